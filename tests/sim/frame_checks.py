@@ -98,9 +98,11 @@ class FrameChecks:
 
     def _standby(self, world: World, host: Host, entry: GroupEntry) -> None:
         assert host.node is not None
+        if not world.held[host.name]:
+            return
+        held = world.held[host.name] - host.node.relocated
         for group in host.node.config.groups:  # the daemon may not have processed the newest configuration yet
             name = group.name
-            held = world.held[host.name] - host.node.relocated
             if group.id == entry.group and any(not gives_up(world, host, vip) for vip in held & set(group.vips)):
                 self._fail(
                     "standby means swept",

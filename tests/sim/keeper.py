@@ -92,9 +92,7 @@ class Keeper:
             for vip, life_ms in lives.items():
                 if life_ms:
                     host.kernel.remove(vip)
-        self._wanted = {
-            v: dataclasses.replace(g, due=False) if lives[v] and v not in failed else g for v, g in self._wanted.items()
-        }
+        self._wanted = {v: g.written() if lives[v] and v not in failed else g for v, g in self._wanted.items()}
         host.look()
         answer = Held(
             host.kernel.holds(now), failed, {v: t for v, t in left_ms.items() if v in self._wanted or self._first}

@@ -119,7 +119,7 @@ def test_group_moves_to_a_member_that_passes_more_checks(passed: int, monitors: 
     ("check", "cause"), [(WEB, Cause.MONITORS), (NEEDED, Cause.MAINTENANCE)], ids=["Demote", "Release"]
 )
 def test_failed_check_is_the_cause_of_the_move(check: Check, cause: Cause) -> None:
-    lab, _ = passing(check, monitors=1, list_hash=election.list_hash((), ["web"]))
+    lab, _ = passing(check, monitors=1, list_hash=election.list_hash((), ("web",)))
     report(lab, web=False)
     lab.run(3 * K)
     assert (lab.entry().handover, lab.entry().cause) == (Handover.ASK, cause)
@@ -141,7 +141,7 @@ def test_target_reports_the_failed_check_as_reason(
 ) -> None:
     lab, peer = owner(lab=Lab(config(groups=[group(checks=[check], maintenance=frozenset(maintenance))])))
     report(lab, web=True).run(K)
-    list_hash = election.list_hash((), ["web"])
+    list_hash = election.list_hash((), ("web",))
     fields: dict[str, Any] = {"epoch": 5, "cause": cause, "target": lab.me, "monitors": passed, "list_hash": list_hash}
     peer.set_state(State.GIVING, handover=Handover.GO, **fields).send_frame()
     lab.run(10)

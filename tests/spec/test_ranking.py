@@ -37,9 +37,9 @@ def test_every_candidate_has_a_unique_position() -> None:
 
 
 def test_hash_of_monitors_does_not_depend_on_their_order() -> None:
-    assert election.list_hash(["10.0.0.1", "10.0.0.2"]) == election.list_hash(["10.0.0.2", "10.0.0.1"]) != 0
-    assert election.list_hash(["10.0.0.1"]) != election.list_hash(["10.0.0.2"])
-    assert election.list_hash([]) == 0
+    assert election.list_hash(("10.0.0.1", "10.0.0.2")) == election.list_hash(("10.0.0.2", "10.0.0.1")) != 0
+    assert election.list_hash(("10.0.0.1",)) != election.list_hash(("10.0.0.2",))
+    assert election.list_hash(()) == 0
 
 
 def test_member_that_was_not_better_in_between_waits_again() -> None:

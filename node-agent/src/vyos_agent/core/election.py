@@ -8,10 +8,11 @@ sections 9 and 10).
 from __future__ import annotations
 
 import dataclasses
+import functools
 import hashlib
 from collections.abc import Iterable, Sequence
 
-from vyos_agent.core.model import MemberId
+from vyos_agent.core.model import NAMES_MAX, MemberId
 
 STAGGER_MS = 50
 """Candidate i waits i x (keepalive + this), so that a better candidate's frame can arrive ([ELECT-6])."""
@@ -74,7 +75,8 @@ def wait_ms(place: int, keepalive_ms: int) -> int:
     return place * (keepalive_ms + STAGGER_MS)
 
 
-def list_hash(monitors: Iterable[str], checks: Iterable[str] = ()) -> int:
+@functools.lru_cache(NAMES_MAX)
+def list_hash(monitors: tuple[str, ...], checks: tuple[str, ...] = ()) -> int:
     """Return 16 bits that identify the monitors and checks in any order; 0: there are none."""
     names = [*sorted(monitors), *(f"check {name}" for name in sorted(checks))]
     if not names:

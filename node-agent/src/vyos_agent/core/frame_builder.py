@@ -44,10 +44,10 @@ def frame(
         groups=tuple(entries),
     )
     parts = wire.split(beat)
+    sealed = tuple(wire.seal(part, config.cluster_id, config.keyring) for part in parts)
+    key_id, keys = config.keyring.send_id, config.keyring.keys
     datagrams = {
-        interface: tuple(
-            wire.seal(dataclasses.replace(part, link=link), config.cluster_id, config.keyring) for part in parts
-        )
+        interface: tuple(wire.reseal(data, link, key_id, keys[key_id]) for data in sealed) if link else sealed
         for link, interface in enumerate(config.interfaces)
         if former or interface not in config.former
     }

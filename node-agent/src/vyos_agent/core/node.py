@@ -491,7 +491,7 @@ class Node:
         if not self._listened:
             due.append(self._started_ms + self.config.init_dead_ms)
         due += [m.announcements.due_ms for m in self._groups.all]
-        return max(now + 1, min((d for d in due if d > now), default=NEVER_MS))
+        return min([d for d in due if d > now], default=NEVER_MS)
 
     def _link_of(self, interface: LinkName) -> int:
         return self.config.interfaces.index(interface) if interface in self.config.interfaces else -1

@@ -58,7 +58,7 @@ class LocalHealth:
         """Return this node as a candidate. A monitor without a verdict counts as reachable ([ELECT-8])."""
         reachable = sum(self.monitors.get(address) is not False for address in group.monitors)
         rating = health_checks.rating(self.checks.passed(group), reachable, len(group.monitors))
-        return Candidate(me, rank, rating, list_hash(group.monitors, (check.name for check in group.checks)))
+        return Candidate(me, rank, rating, list_hash(group.monitors, tuple(check.name for check in group.checks)))
 
     def judged(self, group: Group) -> bool:
         """Whether every monitor and every check of the group has a verdict."""

@@ -13,6 +13,7 @@ from __future__ import annotations
 
 import dataclasses
 import enum
+import functools
 import hashlib
 import hmac
 import struct
@@ -37,6 +38,9 @@ _HEADER = struct.Struct("!4s8B16sIQQIIQ")
 _PEER = struct.Struct("!IQIHBB")
 _GROUP = struct.Struct("!I7sBBBBHBII7sB")
 FRAME_MIN = _HEADER.size + TAG_BYTES
+CACHED_ENTRIES = 4096
+"""How many encoded and decoded group entries are cached, because members repeat them in every frame. The largest
+cluster has 2,048. Only authentic frames reach the cache."""
 
 LEAVE_AHEAD = 128
 """How far the sequence of a prepared leave frame is ahead of the frame that it is made of. If the sender is still
@@ -64,7 +68,7 @@ class Handover(enum.IntEnum):
     WANT = 5
 
 
-_STATES, _HANDOVERS, _CAUSES = tuple(State), tuple(Handover), tuple(Cause)
+_STATES, _PEER_STATES, _HANDOVERS, _CAUSES = tuple(State), tuple(PeerState), tuple(Handover), tuple(Cause)
 """Enum members by number. The numbers have no gaps, and an enum's own lookup takes five times as long."""
 _STATE_NUMBERS = {state: number for number, state in enumerate(_STATES)}
 _STANDBY = _STATE_NUMBERS[State.STANDBY]
@@ -148,6 +152,8 @@ class Beat:
 def split(beat: Beat) -> tuple[Beat, ...]:
     """Split a frame into parts: the peers in order, then the groups. Each part has a sequence of its own ([WIRE-9])."""
     room = FRAME_MAX - FRAME_MIN
+    if len(beat.peers) * _PEER.size + len(beat.groups) * _GROUP.size <= room:
+        return (beat,)
     slices: list[tuple[list[PeerEntry], list[GroupEntry]]] = [([], [])]
     left = room
     entries: list[PeerEntry | GroupEntry] = [*beat.peers, *beat.groups]
@@ -288,10 +294,10 @@ def _decode(body: bytes) -> Beat | Drop:
     for member, life, low, age_ms, state, votes in _PEER.iter_unpack(body[_HEADER.size : groups_at]):
         if not member or state > PeerState.ALIVE:
             return Drop.MALFORMED
-        peers.append(PeerEntry(member, life, low, age_ms, PeerState(state), votes))
+        peers.append(PeerEntry(member, life, low, age_ms, _PEER_STATES[state], votes))
     groups: list[GroupEntry] = []
-    for fields in _GROUP.iter_unpack(body[groups_at:]):
-        entry = _unpack_group(fields)
+    for at in range(groups_at, len(body), _GROUP.size):
+        entry = _unpack_group(body[at : at + _GROUP.size])
         if entry is None:
             return Drop.MALFORMED
         groups.append(entry)
@@ -314,6 +320,7 @@ def _decode(body: bytes) -> Beat | Drop:
     )
 
 
+@functools.lru_cache(CACHED_ENTRIES)
 def _pack_group(g: GroupEntry) -> bytes:
     flags = (
         g.candidate * _CANDIDATE | g.ready * _READY | g.services_stopped * _STOPPED | g.suspended * _SUSPENDED
@@ -334,7 +341,9 @@ def _pack_group(g: GroupEntry) -> bytes:
     )
 
 
-def _unpack_group(fields: tuple[int, bytes, int, int, int, int, int, int, int, int, bytes, int]) -> GroupEntry | None:
+@functools.lru_cache(CACHED_ENTRIES)
+def _unpack_group(data: bytes) -> GroupEntry | None:
+    fields = _GROUP.unpack(data)
     (group, epoch7, state, rank, flags, monitors, list_hash, handover, target, owner, claim7, claim_rank) = fields
     epoch, claim_epoch = int.from_bytes(epoch7, "big"), int.from_bytes(claim7, "big")
     cause, handover = handover >> 4, handover & 0xF

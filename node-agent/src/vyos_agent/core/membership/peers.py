@@ -164,7 +164,7 @@ class Peers:
         peer.promises.forget()
 
     def _accept(self, peer: Peer, beat: wire.Beat, at_ms: int, acked: int) -> None:
-        news = [e for e in beat.groups if peer.groups.get(e.group) != e]
+        news = [e for e in beat.groups if (known := peer.groups.get(e.group)) is not e and known != e]
         if news or (peer.generation, peer.dead_ms, peer.leaving) != (beat.generation, beat.dead_ms, beat.leaving):
             self.changed = True
         self.judge_ms = min(self.judge_ms, at_ms + beat.dead_ms if beat.dead_ms == peer.dead_ms else at_ms)
@@ -188,6 +188,12 @@ class Peers:
             peer.newer_frames = {m: relay for m, relay in peer.newer_frames.items() if m in best}
         for listed in best.values():
             self._relay(peer, listed, at_ms, beat.sequence)
+        if news:
+            self._note_groups(peer, news)
+        peer.named_in |= {e.group: beat.sequence for e in beat.groups if e.group in peer.groups}
+
+    def _note_groups(self, peer: Peer, news: list[wire.GroupEntry]) -> None:
+        """Note the entries that differ from those in the peer's earlier frames."""
         listening = peer.listening
         for entry in news:
             if entry.group not in self.groups_since_ms and len(peer.groups) >= GROUPS_MAX:
@@ -196,7 +202,6 @@ class Peers:
             if entry.state is not State.LISTENING:
                 peer.former_claims.pop(entry.group, None)
         self.revised |= peer.listening != listening
-        peer.named_in |= {e.group: beat.sequence for e in beat.groups if e.group in peer.groups}
 
     def _note_part(self, peer: Peer, beat: wire.Beat, acked: int) -> None:
         """Note one part of a frame. An acknowledgement counts once all parts have arrived in order."""

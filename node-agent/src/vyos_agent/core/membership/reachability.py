@@ -41,7 +41,7 @@ class Contact:
             self._mute_since_ms = None
         elif self._mute_since_ms is None:
             self._mute_since_ms = now
-        self._met |= peers.all_members_believed()
+        self._met = self._met or peers.all_members_believed()
         return self.mute != before
 
     def may_claim_first(self, init_dead_ms: int, now: int) -> bool:

@@ -160,7 +160,9 @@ class GroupMachine:
     def _configured(self) -> tuple[Address, ...]:
         """The group's addresses, without those that an owner must not add yet."""
         withheld, pending = self.first_use.withheld, self.pending_config.vips
-        return tuple(v for v in self.group.vips if v not in pending and (not withheld or v.scoped not in withheld))
+        if not (withheld or pending):
+            return self.group.vips
+        return tuple(v for v in self.group.vips if v not in pending and v.scoped not in withheld)
 
     @property
     def withheld(self) -> tuple[Address, ...]:

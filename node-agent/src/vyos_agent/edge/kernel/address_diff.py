@@ -26,6 +26,10 @@ class Grant:
     issued_ms: int
     due: bool
 
+    def written(self) -> Grant:
+        """Return the same grant after it was written to the kernel."""
+        return Grant(self.life_ms, self.issued_ms, due=False)
+
     def seconds(self, at_ms: int) -> int:
         """Return the lifetime to write now: what remains of the grant, but at least the kernel's unit, one second."""
         late_ms = at_ms - self.issued_ms

@@ -312,8 +312,7 @@ class AddressKeeper(threading.Thread):
         with self._ready:
             if slot.wanted is not None:
                 slot.wanted = {
-                    v: dataclasses.replace(g, due=False) if v in todo and g is wanted.get(v) else g
-                    for v, g in slot.wanted.items()
+                    v: g.written() if v in todo and g is wanted.get(v) else g for v, g in slot.wanted.items()
                 }
 
     def _call_in_loop(self, what: Callable[..., None], *args: object) -> None:
