@@ -32,14 +32,14 @@ from hack.mutants.skew import SKEW
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 PACKAGES = (ROOT / "node-agent/src/vyos_agent", ROOT / "crds/src/vyos_api")
-PATTERNS = (("core/**/*.py", "guardian.py", "release_plan.py"), ("lease_timing.py",))
+PATTERNS = (("core/**/*.py", "guardian.py", "release_plan.py", "kube_sync/witness.py"), ("lease_timing.py",))
 CORE = {
     str(path.relative_to(package.parent)): path.read_text()
     for package, patterns in zip(PACKAGES, PATTERNS, strict=True)
     for pattern in patterns
     for path in sorted(package.glob(pattern))
 }
-"""Source texts of the core's modules, the guardian's and the lease arithmetic, by path."""
+"""Source texts of the core's modules, the guardian's, the witness's and the lease arithmetic, by path."""
 KEPT_MIN, SIMULATED_MIN = 30, 20
 LIMIT_S = 300
 MUTANTS: tuple[Mutant, ...] = (*LEASE, *BELIEF, *CHECKS, *MOVES, *SKEW, *QUORUM, *FIRST_USE, *GUARDIAN)

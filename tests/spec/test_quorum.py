@@ -12,13 +12,14 @@ from spec.lab import VIP, K, Lab, ScriptedPeer, config, group
 from vyos_agent.core import events
 from vyos_agent.core.effects import AskWitness
 from vyos_agent.core.events import WitnessAnswered
-from vyos_agent.core.membership.promises import FREE, JOINT, PROMISED
+from vyos_agent.core.membership.promises import FREE, GRANT_S, JOINT, PROMISED
 from vyos_agent.core.model import Cause, Config, MemberId
 from vyos_agent.core.quorum.electorate import Electorate
 from vyos_agent.core.wire import Handover
 from vyos_api.states_and_reasons import Quorum, Reason, State, WitnessAnswer
 
 D = 5_000
+GRANT_MS = 10_000
 MARGIN_MS = 1_250
 """E + 150 ms."""
 
@@ -234,3 +235,81 @@ def test_leaving_owner_releases_the_vote_of_the_witness(members: str, returns: b
     given = [at for at, e in lab.did if isinstance(e, AskWitness) and at >= left and not e.grant_ms]
     assert len(given) == returns
     assert all(at >= lab.when("remove")[-1] for at in given)
+
+
+@pytest.mark.rule("QUORUM-11")
+def test_grant_counts_for_less_than_its_duration() -> None:
+    lab = Lab(voting("ab", quorum=Quorum.WITNESS))
+    while not questions(lab):
+        lab.run(1)
+    (question,) = questions(lab)
+    end_ms = lab.now + question.grant_ms * 99 // 100 - MARGIN_MS
+    lab.feed(WitnessAnswered(question.request, WitnessAnswer.GRANTED))
+    assert lab.run(end_ms - 1 - lab.now).state() is State.OWNER
+    assert lab.run(1).state() is not State.OWNER
+
+
+@pytest.mark.rule("QUORUM-11")
+def test_grant_of_another_member_ends_with_its_vote() -> None:
+    """Four members need three votes: the node's, that of c, and either that of b or b's grant."""
+    lab = Lab(voting("abcd", quorum=Quorum.WITNESS))
+    b, c, d = voter(lab, "b"), voter(lab, "c"), voter(lab, "d", elects=False)
+    b.votes |= GRANT_S
+    assert lab.meet(b, c, d).run(2 * K).holds() == {VIP}
+    b.stop_sending()
+    assert lab.run(D).holds() == set()
+
+
+@pytest.mark.rule("QUORUM-6")
+@pytest.mark.parametrize(("third", "votes"), [(State.STANDBY, PROMISED | FREE), (State.OWNER, PROMISED)])
+def test_restarted_member_votes_early_only_with_a_single_claimant(third: State, votes: int) -> None:
+    lab = Lab(voting("bca"))
+    b, c = voter(lab, "b").set_state(State.OWNER, epoch=1), voter(lab, "c").set_state(third, epoch=1)
+    listed = lab.meet(b, c).run(2 * K).listed("b")
+    assert listed is not None
+    assert listed.votes == votes
+
+
+@pytest.mark.rule("QUORUM-6")
+@pytest.mark.parametrize(("left_ms", "renews"), [(1_000, False), (2_000, True)])
+def test_adopted_address_is_a_vote_only_with_more_than_a_second_left(left_ms: int, renews: bool) -> None:
+    """The previous incarnation may have given the group and its vote to c, which the node does not hear."""
+    lab = Lab(voting(), left_ms={VIP: left_ms})
+    lab.meet(voter(lab, "b")).run(D)
+    assert Reason.ADOPTED in {d.reason for d in lab.decided()}
+    assert bool(lab.lives_ms()) is renews
+
+
+@pytest.mark.rule("QUORUM-3")
+def test_own_vote_does_not_count_while_it_is_given_to_another_member() -> None:
+    """The node votes for b, which then states a shorter dead interval, and dies.
+
+    The earlier promise still binds when c, the next owner, hands the group over to the node.
+    """
+    lab = Lab(voting("bac"))
+    b, c = voter(lab, "b").set_state(State.OWNER, epoch=1), voter(lab, "c")
+    b.dead_ms = 4 * D
+    lab.meet(b, c).run(2 * K)
+    b.dead_ms = D
+    b.stop_sending().send_frame()
+    c.set_state(State.OWNER, epoch=2)
+    lab.run(2 * D)
+    move = {"epoch": 2, "target": lab.me, "cause": Cause.REQUESTED}
+    c.set_state(State.ASKING, handover=Handover.ASK, **move).send_frame()
+    c.set_state(State.GIVING, handover=Handover.GO, **move).send_frame()
+    assert lab.state() is State.OWNER
+    c.set_state(State.STANDBY, epoch=3, claim_owner=lab.me, claim_epoch=3)
+    assert lab.run(D).lives_ms() == []
+    assert lab.run(2 * D).holds() == {VIP}
+
+
+@pytest.mark.rule("QUORUM-12")
+def test_former_voters_are_needed_until_an_earlier_grant_has_ended() -> None:
+    """b, which the node does not hear, may have the grant under the former list."""
+    lab = Lab(voting("ab", quorum=Quorum.WITNESS))
+    lab.feed(events.Configured(voting("abc", quorum=Quorum.WITNESS, generation=2)))
+    lab.meet(voter(lab, "c"))
+    before, after = lab.run(GRANT_MS).listed("c"), lab.run(D + 2 * K).listed("c")
+    assert before is not None
+    assert after is not None
+    assert (before.votes & JOINT, after.votes & JOINT) == (JOINT, 0)
