@@ -59,7 +59,8 @@ class Release:
     def _helm(self, action: str, chart: Path, tag: str, *more: str) -> str:
         # Run both operators on a node that tests do not switch off, because they write a part of the status.
         place = f'--set-json=operator.nodeSelector={{"kubernetes.io/hostname": "{self._kubernetes.nodes[-1]}"}}'
-        images = [f"--set={part}.image.tag={tag},{part}.image.pullPolicy=Never" for part in ("operator", "agents")]
+        # An empty tag is the chart's default, under which the testbed has the current images.
+        images = [f"--set={part}.image.tag={'' if tag == VERSION else tag}" for part in ("operator", "agents")]
         return self._kubernetes.helm(action, NAME, str(chart), f"--namespace={NAMESPACE}", *images, place, *more)
 
     def uninstall(self) -> None:

@@ -15,6 +15,7 @@ _PACKAGES = [
     *("systemd", "systemd-sysv", "dbus", "openssh-server", "openssh-client"),
     *("containerd", "runc", "containernetworking-plugins", "iptables", "nftables", "conntrack"),
     *("iproute2", "iputils-ping", "iputils-arping", "procps", "kmod", "ethtool", "tcpdump"),
+    "keepalived",  # for the test of a migration; it does not start without a configuration
 ]
 
 # Units that have no use here, or that would change settings of the shared kernel

@@ -11,7 +11,7 @@ import pytest
 from e2e.watch import Holders
 from testbed.api import Ground
 from testbed.product import AGENTS_NAMESPACE, Manifest, Product, group, manifest
-from testbed.shell import say
+from testbed.shell import GroundError, say
 
 pytestmark = pytest.mark.e2e
 
@@ -116,6 +116,8 @@ def test_api_server_outage_moves_no_group(product: Product, holders: Holders, ed
 
 RUNS = 20
 """Runs of each fault in the long tests, which measure how long a group has no owner."""
+FAULT_S = 7
+"""Longer than the dead interval and the lifetime of an address together."""
 
 
 def _stop_api_then_owner(ground: Ground, owner: str, other: str) -> None:
@@ -138,19 +140,28 @@ FAULTS: dict[str, Callable[[Ground, str, str], None]] = {
 
 
 def _run(product: Product, holders: Holders, edge: str, fault: Callable[[Ground, str, str], None]) -> int:
-    """Inject a fault, and repair it later. Return for how many ms there was no owner."""
+    """Inject a fault, and repair it after FAULT_S. Return for how many ms there was no owner until the repair."""
     ground = product.ground
     owner = ground.wait_holder(VIP)
     (other,) = set(PAIR) - {owner}
     holders.watch(VIP)
     fault(ground, owner, other)
-    time.sleep(2 * GRANT_S)  # longer than any vote counts
+    time.sleep(FAULT_S)
     without_owner_ms = holders.without_holder_ms(VIP)
     ground.mend()
-    ground.wait(lambda: product.status(edge)["members"] == "2/2", 2 * SETTLE_S, "both members to be alive")
+    ground.wait(lambda: all(_hears_peer(product, node) for node in PAIR), 2 * SETTLE_S, "both members to be alive")
     product.wait_condition(edge, "Available")
+    time.sleep(GRANT_S + 1)  # until the vote of this run has expired, so that it does not delay the next run
     assert holders.overlap_ms(VIP) == 0, holders.history(VIP)
     return without_owner_ms
+
+
+def _hears_peer(product: Product, node: str) -> bool:
+    """Ask a node's daemon whether it hears the other member. After an outage, the status may be out of date."""
+    try:
+        return [cluster["peers"]["ready"] for cluster in product.agent_report(node)["clusters"]] == [1]
+    except GroundError:  # the agent has not started yet
+        return False
 
 
 @pytest.mark.e2e_long

@@ -18,6 +18,7 @@ import pytest
 from e2e.watch import Holders
 from testbed import nodes
 from testbed.images import VERSION, images_of
+from testbed.paths import digest
 from testbed.product import AGENTS_NAMESPACE, ROOT, Product, group, manifest
 
 pytestmark = pytest.mark.e2e_long
@@ -32,30 +33,34 @@ LISTENED_S = 60
 """Longer than three agents need, one after the other, to listen for initDeadInterval and to fail back."""
 
 
-@pytest.fixture
-def earlier(tmp_path: Path) -> Path:
-    """Return the sources of the earlier release."""
-    done = subprocess.run(["git", "-C", str(ROOT), "archive", BEFORE], capture_output=True)
+def extract(commit: str, folder: Path) -> None:
+    """Write the sources of a commit to a folder."""
+    done = subprocess.run(["git", "-C", str(ROOT), "archive", commit], capture_output=True)
     if done.returncode != 0:
-        pytest.fail(f"commit {BEFORE} is needed, so a whole clone: {done.stderr.decode().strip()}", pytrace=False)
+        pytest.fail(f"commit {commit} is needed, so a whole clone: {done.stderr.decode().strip()}", pytrace=False)
     with tarfile.open(fileobj=io.BytesIO(done.stdout)) as archive:
-        archive.extractall(tmp_path, filter="data")
-    return tmp_path
+        archive.extractall(folder, filter="data")
 
 
-@pytest.fixture
-def upgraded_from(product: Product, earlier: Path) -> Iterator[Product]:
-    """Install the earlier release in place of this one, and restore this one at the end."""
-    tag = BEFORE[:12]
-    for archive in images_of(earlier, tag).values():
+def load_images(sources: Path, tag: str) -> None:
+    """Build the images of these sources, and import them on all nodes."""
+    for archive in images_of(sources, tag).values():
         for node in THREE:
             nodes.import_image(node, archive)
+
+
+@pytest.fixture
+def upgraded_from(product: Product, tmp_path: Path) -> Iterator[Product]:
+    """Install the earlier release in place of this one, and restore this one at the end."""
+    tag = BEFORE[:12]
+    extract(BEFORE, tmp_path)
+    load_images(tmp_path, tag)
     product.uninstall()
     product.ground.wait(
         lambda: "vyos-cluster" not in product.ground.kubectl("get", "namespaces", "-oname"), 90, "the release to go"
     )
     try:
-        product.install(chart=earlier / "charts/vyos-cluster", tag=tag)
+        product.install(chart=tmp_path / "charts/vyos-cluster", tag=tag)
         yield product
     finally:
         product.upgrade()
@@ -94,6 +99,39 @@ def test_helm_upgrade_from_the_first_release_does_not_interrupt_clients(
             assert holders.without_holder_ms(address) < NOTICEABLE_MS, holders.history(address)
         for kind, status in (("Programmed", "True"), ("Available", "True"), ("Degraded", "False")):
             product.wait_condition(name, kind, status)
+
+
+@pytest.fixture
+def later(product: Product, tmp_path: Path) -> Iterator[str]:
+    """Return the tag of a later release: this one with an additional field in each member's configuration."""
+    extract("HEAD", tmp_path / "sources")
+    module = tmp_path / "sources/crds/src/vyos_api/node_config.py"
+    field = "    standby: bool = False\n"
+    module.write_text(module.read_text().replace(field, f"    added_later: int = 1\n{field}"))
+    tag = f"later-{digest(tmp_path / 'sources')}"
+    load_images(tmp_path / "sources", tag)
+    yield tag
+    product.upgrade()
+
+
+@pytest.mark.timeout(600, func_only=True)
+@pytest.mark.parametrize("first", ["operator", "agents"])
+def test_cluster_can_be_edited_between_the_upgrades_of_operator_and_agents(
+    product: Product, later: str, holders: Holders, first: str
+) -> None:
+    ground = product.ground
+    kept = group("a", THREE, f"{VIP}/24/eth0")
+    with product.cluster(manifest("order", kept)) as name:
+        holders.watch(VIP)
+        product.upgrade(f"--set={first}.image.tag={later}")
+        product.apply(manifest(name, kept, group("b", THREE, f"{SECOND}/24/eth0")))
+        product.wait_condition(name, "Programmed")
+        ground.wait_holder(SECOND)
+        assert ("addedLater" in ground.kubectl("get", "configmaps", "-A", "-oyaml")) == (first == "operator")
+        assert image(product, "node1").endswith(later) == (first == "agents")
+        product.upgrade(f"--set=operator.image.tag={later},agents.image.tag={later}")
+        product.wait_condition(name, "Degraded", "False")
+        assert holders.without_holder_ms(VIP) == 0, holders.history(VIP)
 
 
 def image(product: Product, node: str) -> str:

@@ -40,12 +40,12 @@ HTTPServer(("", 8080), Handler).serve_forever()
 """
 
 
-def pod(node: str) -> Manifest:
+def pod(name: str, node: str) -> Manifest:
     """Return a pod that answers with the name of its node."""
     return {
         "apiVersion": "v1",
         "kind": "Pod",
-        "metadata": {"name": "web", "namespace": "default", "labels": {"app": "web"}},
+        "metadata": {"name": name, "namespace": "default", "labels": {"app": "web"}},
         "spec": {
             "nodeName": node,
             "terminationGracePeriodSeconds": 0,
@@ -63,12 +63,12 @@ def pod(node: str) -> Manifest:
     }
 
 
-def place(product: Product, node: str) -> None:
-    """Run the pod on this node, and on no other."""
+def place(product: Product, node: str, name: str = "web") -> None:
+    """Run the pod with this name on this node, and on no other."""
     kubectl = product.ground.kubectl
-    kubectl("delete", "pod", "web", "--namespace=default", "--ignore-not-found")
-    product.apply(pod(node))
-    kubectl("wait", "pod/web", "--namespace=default", "--for=condition=Ready", "--timeout=60s", timeout_s=70)
+    kubectl("delete", "pod", name, "--namespace=default", "--ignore-not-found")
+    product.apply(pod(name, node))
+    kubectl("wait", f"pod/{name}", "--namespace=default", "--for=condition=Ready", "--timeout=60s", timeout_s=70)
 
 
 def ask(ground: Ground, port: int) -> str:
@@ -103,7 +103,7 @@ def web(product: Product) -> Iterator[None]:
     product.upgrade("--set=operator.services.enabled=true")
     place(product, "node3")
     yield
-    for what in (("pod", "web"), ("service", "web"), ("service", "web-external")):
+    for what in (("pod", "web", "second"), ("service", "web"), ("service", "web-external")):
         kubectl("delete", *what, "--namespace=default", "--ignore-not-found")
     product.upgrade("--set=operator.services.enabled=false")
 
@@ -159,5 +159,11 @@ def test_group_follows_the_pod_of_a_service_with_local_traffic_policy(
         move_pod(product, "node2", "node1")
         move_pod(product, "node1", "node2")
         assert product.status(CLUSTER)["groups"][0]["reason"] == "CheckFailed"
+        place(product, "node2", "second")
+        product.wait_condition(CLUSTER, "Degraded", "False")
+        assert ask(ground, PORTS["web"]) == "the pod on node1"
+        ground.fault.power_off("node1")
+        ground.wait(lambda: ask(ground, PORTS["web"]) == "the pod on node2", PATIENCE_S, "an answer of the other pod")
     finally:
+        ground.mend()
         end(product)

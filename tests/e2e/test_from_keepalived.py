@@ -1,0 +1,86 @@
+"""Follow the five steps of docs/from-keepalived.md, from a running keepalived to a VyosCluster."""
+
+from __future__ import annotations
+
+import subprocess
+import sys
+import time
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+import yaml
+
+from e2e.watch import Holders
+from testbed.product import Manifest, Product
+from testbed.shell import say
+
+pytestmark = pytest.mark.e2e_long
+
+VIP = "192.168.0.123"
+PRIORITIES = {"node1": 150, "node2": 100}
+CONF_PATH = "/etc/keepalived/keepalived.conf"
+CONF = """
+vrrp_instance edge {{
+    interface eth0
+    state BACKUP
+    virtual_router_id 51
+    priority {priority}
+    advert_int 1
+    virtual_ipaddress {{
+        {address}/24
+    }}
+}}
+"""
+VRRP_DEAD_MS = 3_600
+"""The migration must interrupt clients for less than a failover of keepalived does (RFC 3768, section 6.1)."""
+
+
+@pytest.fixture
+def converted(product: Product, tmp_path: Path) -> Iterator[Manifest]:
+    """Run keepalived on two routers, and return what `vyos-cluster convert` makes of their configurations."""
+    ground = product.ground
+    for node, priority in PRIORITIES.items():
+        text = CONF.format(priority=priority, address=VIP)
+        (tmp_path / node).write_text(text)
+        ground.exec(node, "tee", CONF_PATH, stdin=text)
+        ground.exec(node, "systemctl", "enable", "--now", "keepalived")
+    try:
+        ground.wait(lambda: ground.holders(VIP) == {"node1"}, 30, "node1 to be the master")
+        command = [str(Path(sys.executable).with_name("vyos-cluster")), "convert"]
+        found = yaml.safe_load(subprocess.check_output([*command, *(f"{n}={tmp_path / n}" for n in PRIORITIES)]))
+        found["spec"]["preSharedSecret"] = {"value": "a new secret"}
+        yield found
+    finally:
+        for node in PRIORITIES:
+            ground.exec(node, "systemctl", "stop", "keepalived")
+            ground.exec(node, "rm", CONF_PATH)
+
+
+@pytest.mark.parametrize("policy", ["Refuse", "Report"])
+def test_only_the_last_step_of_the_migration_interrupts_clients(
+    product: Product, converted: Manifest, holders: Holders, policy: str, capsys: pytest.CaptureFixture[str]
+) -> None:
+    ground = product.ground
+    converted["spec"]["conflictPolicy"] = policy
+    (group,) = converted["spec"]["groups"]
+    group["maintenance"] = list(PRIORITIES)
+    holders.watch(VIP)
+    with product.cluster(converted, settle=False) as name:
+        ground.wait(lambda: product.status(name).get("members") == "2/2", 40, "both members to be alive")
+        ground.exec("node2", "systemctl", "disable", "--now", "keepalived")
+        del group["maintenance"]
+        product.apply(converted)
+        product.wait_condition(name, "Programmed")
+        product.wait_condition(name, "Available", "False", reason="AddressOccupied")
+        assert holders.history(VIP) == ["0 ms: node1"]
+        with ground.probe(VIP, interval_ms=1) as probe:
+            time.sleep(0.5)  # the probe needs answers before the gap
+            ground.exec("node1", "systemctl", "disable", "--now", "keepalived")
+            product.wait_condition(name, "Available")
+            time.sleep(0.5)
+        assert ground.holders(VIP) == {"node1"}
+        assert holders.overlap_ms(VIP) == 0, holders.history(VIP)
+        assert probe.longest_gap_ms < VRRP_DEAD_MS, (probe, holders.history(VIP))
+    with capsys.disabled():
+        say(f"conflictPolicy {policy}: the client got no answer for {probe.longest_gap_ms:.0f} ms")
