@@ -47,7 +47,7 @@ def _bench(options: argparse.Namespace) -> None:
     else:
         name, minutes, count = "bench", BENCH_MINUTES, options.lanes or LANES
         counts = plan.BENCH_N
-    todo = plan.jobs(counts, limits)
+    todo = [] if limits.n == 0 else plan.jobs(counts, limits)
     rests = [] if limits.faults or limits.n else plan.rests(counts, limits)
     systems = sorted({job.system for job in todo} | {job.system for job in rests})
     if not systems:
@@ -65,7 +65,7 @@ def _bench(options: argparse.Namespace) -> None:
             print("\n\n".join(pages.tables(store.rows, store.rest)))
     for job in missed:
         say(f"skipped, because the time was over: {job}")
-    whole = not (limits.systems or limits.settings or limits.faults or limits.n or missed or store.lost)
+    whole = not (limits.systems or limits.settings or limits.faults or limits.n is not None or missed or store.lost)
     for path in pages.draw(name, store.rows, store.rest, pages.DOCS if whole else pages.PARTIAL):
         say(f"wrote {path}")
     say(f"{(time.monotonic() - begin_s) / 60:.0f} minutes; results are in build/{name}.json")
@@ -78,7 +78,7 @@ def _parse(argv: Sequence[str] | None) -> argparse.Namespace:
     add("--systems", nargs="+", default=(), choices=list(SYSTEMS))
     add("--settings", nargs="+", default=(), choices=list(SETTINGS))
     add("--faults", nargs="+", default=(), choices=[fault.value for fault in Fault])
-    add("--n", type=int, help="number of trials for each system, setting and fault; without costs at rest")
+    add("--n", type=int, help="trials for each system, setting and fault; 0: only the costs at rest")
     add("--lanes", type=int, help=f"number of parallel lanes (default: {LANES}, bench-defaults: {DEFAULTS_LANES})")
     add("--rest-minutes", type=int, help=f"soak: minutes at rest (default: {soak.REST_MINUTES})")
     add("--load-minutes", type=int, help=f"soak: minutes with busy CPUs (default: {soak.LOAD_MINUTES})")

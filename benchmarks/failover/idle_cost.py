@@ -38,6 +38,7 @@ def measure(session: Session, lan: Lan, seconds: float = MEASURE_S) -> Iterator[
             "system": session.system.name,
             "setting": session.system.setting.name,
             "groups": len(session.system.addresses),
+            "clusters": len(session.system.addresses) if session.system.separate else 1,
             "role": "owner" if node == NODES[0] else "standby",
             "processes": len(pids[node]),
             "memory_kib": cost.memory_kib(pids[node]),

@@ -31,11 +31,10 @@ NODES = ("r1", "r2")
 NET, NET2 = "10.77.0.", "10.78.0."
 HOSTS = {"r1": 1, "r2": 2, "c": 10, "x": 66}
 """`x` is the stranger, a host that belongs to no system. It sends frames only in trials with a storm."""
-LAST = 160
-VIPS = tuple(f"{NET}{n}" for n in range(129, LAST + 1))
-"""32 addresses, one for each possible group of a cluster. The client probes the first."""
+VIPS = tuple(f"10.77.1.{n}" for n in range(1, 201))
+"""One address for each group. They are in the subnet of the hosts, a /23. The client probes the first."""
 VIP = VIPS[0]
-VIP_RANGE = f"{NET}128/25"
+VIP_RANGE = "10.77.1.0/24"
 LINKS = ("eth0", "eth1")
 
 BR_STATE_DISABLED, BR_STATE_FORWARDING = 0, 3
@@ -159,7 +158,7 @@ def lan(tag: str) -> Iterator[Lan]:
             netns.ip("link", "add", bridge, "type", "bridge", *options, netns=places["lan"])
             netns.ip("link", "set", bridge, "up", netns=places["lan"])
         for host, number in HOSTS.items():
-            _cable(places, host, "eth0", "br0", f"{NET}{number}/24", mac(host))
+            _cable(places, host, "eth0", "br0", f"{NET}{number}/23", mac(host))
             if host in NODES:
                 _cable(places, host, "eth1", "br1", f"{NET2}{number}/24", mac(host, 1))
         watcher = Watcher({node: places[node] for node in NODES})

@@ -121,9 +121,11 @@ def _lane(number: int, pipe: Connection, others: list[Connection], deadline_s: f
 def _carry_out(job: Job | Rest, wires: Lan, prober: Prober, directory: Path, deadline_s: float, tell: Tell) -> None:
     at_s = time.monotonic()
     links = job.links if isinstance(job, Job) else 1
-    groups = job.groups if isinstance(job, Rest) else 1
+    groups, separate = (job.groups, job.separate) if isinstance(job, Rest) else (1, False)
     try:
-        with session(wires, prober, directory, job.system, job.setting, links=links, groups=groups) as s:
+        with session(
+            wires, prober, directory, job.system, job.setting, links=links, groups=groups, separate=separate
+        ) as s:
             if isinstance(job, Rest):
                 for figures in idle_cost.measure(s, wires):
                     tell("rest", figures)

@@ -156,7 +156,7 @@ def _rest(axes: Axes, rows: Sequence[Row], field: str, label: str) -> None:
     axes.bar(range(len(owners)), [r[field] for r in owners], color=[COLOURS[r["system"]] for r in owners])
     axes.set_xticks(
         range(len(owners)),
-        [f"{r['system']} {r['setting']} {r['groups']} groups" for r in owners],
+        [f"{r['system']} {r['setting']} {r['groups']} {'clusters' if r['clusters'] > 1 else 'groups'}" for r in owners],
         rotation=90,
         fontsize=6,
     )

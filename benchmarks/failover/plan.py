@@ -7,6 +7,7 @@ machine does not affect only one system.
 from __future__ import annotations
 
 import dataclasses
+import itertools
 import math
 import random
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -24,6 +25,8 @@ LOUD = ("keepalived-v3", "C", Fault.FREEZE)
 advertisements as fast as they can for a second or two. In other lanes, up to 14 probes were then over 20 ms late."""
 GROUPS = (1, 10, 32)
 """Numbers of groups for which the costs at rest are measured."""
+CLUSTERS = (10, 50, 200)
+"""The same for clusters of one group each, with keepalive intervals of a second or more."""
 REST_LANES = 2
 """Fewer than for trials, because these measure CPU time."""
 
@@ -57,9 +60,11 @@ class Rest:
     system: str
     setting: str
     groups: int
+    separate: bool = False
+    """Whether each group is a cluster, or a VRRP instance, of its own."""
 
     def __str__(self) -> str:
-        return f"{self.system} {self.setting} at rest, {self.groups} groups"
+        return f"{self.system} {self.setting} at rest, {self.groups} {'clusters' if self.separate else 'groups'}"
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -99,13 +104,13 @@ def parts(rests: Sequence[Rest], todo: Sequence[Job], lanes: int) -> list[tuple[
 
 def rests(settings: Iterable[str], limits: Limits) -> list[Rest]:
     """Return all measurements at rest. They would add nothing at D3."""
-    return [
-        Rest(system, setting, groups)
-        for system in SYSTEMS
-        for setting in settings
-        if setting != "D3" and limits.has(system, setting)
-        for groups in GROUPS
-    ]
+    found = []
+    for setting, system in itertools.product(settings, SYSTEMS):
+        if setting != "D3" and limits.has(system, setting):
+            found += [Rest(system, setting, groups) for groups in GROUPS]
+            if system in ("vyoscluster", "keepalived-v3") and SETTINGS[setting].keepalive_ms >= 1_000:
+                found += [Rest(system, setting, clusters, separate=True) for clusters in CLUSTERS]
+    return found
 
 
 def _trials(system: str, setting: str, n: int) -> dict[Fault, int]:

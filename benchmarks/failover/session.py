@@ -73,6 +73,7 @@ class Session:
         """Start a router's daemon."""
         s = self.system
         self._cages[node] = Cage(self._lan.places[node], node, s.setup(node), s.command(node), s.log(node))
+        s.started(node)
 
     def end(self, node: str) -> None:
         """Kill a router's daemon, remove its addresses, and restore its links."""
@@ -305,10 +306,20 @@ class Session:
 
 @contextlib.contextmanager
 def session(
-    lan: Lan, prober: Prober, directory: Path, name: str, setting: str, *, links: int = 1, groups: int = 1
+    lan: Lan,
+    prober: Prober,
+    directory: Path,
+    name: str,
+    setting: str,
+    *,
+    links: int = 1,
+    groups: int = 1,
+    separate: bool = False,
 ) -> Iterator[Session]:
     """Run a session during a `with` block."""
-    found = Session(lan, prober, SYSTEMS[name](SETTINGS[setting], directory, links=links, groups=groups))
+    found = Session(
+        lan, prober, SYSTEMS[name](SETTINGS[setting], directory, links=links, groups=groups, separate=separate)
+    )
     try:
         yield found
     finally:

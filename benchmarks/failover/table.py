@@ -20,7 +20,7 @@ HEAD = (
     "heal: outage",
     "heal: lost",
 )
-REST_HEAD = ("set", "groups", "system", "role", "memory MiB", "CPU ms/s", "bytes/s", "frames/s")
+REST_HEAD = ("set", "clusters", "groups", "system", "role", "memory MiB", "CPU ms/s", "bytes/s", "frames/s")
 SOAK_HEAD = ("phase", "set", "groups", "system", "role", "minutes", "memory MiB", "CPU ms/s", "takeovers")
 
 
@@ -57,6 +57,7 @@ def rest_lines(rows: Iterable[Row]) -> list[tuple[str, ...]]:
     return [
         (
             r["setting"],
+            str(r["clusters"]),
             str(r["groups"]),
             r["system"],
             r["role"],
@@ -65,7 +66,7 @@ def rest_lines(rows: Iterable[Row]) -> list[tuple[str, ...]]:
             f"{r['bytes_per_s']:.0f}",
             f"{r['frames_per_s']:.1f}",
         )
-        for r in sorted(rows, key=lambda r: (r["setting"], r["groups"], r["system"], r["role"]))
+        for r in sorted(rows, key=lambda r: (r["setting"], r["clusters"], r["groups"], r["system"], r["role"]))
     ]
 
 

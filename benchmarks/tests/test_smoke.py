@@ -60,7 +60,7 @@ def test_the_cost_of_a_pair_at_rest(pair: Session, wires: Lan) -> None:
 
 
 def test_the_client_has_real_time_priority(wires: Lan) -> None:
-    netns.ip("addr", "add", f"{VIP}/24", "dev", "eth0", netns=wires.places["r1"])
+    netns.ip("addr", "add", f"{VIP}/23", "dev", "eth0", netns=wires.places["r1"])
     prober = Prober(wires.places["c"])
     try:
         prober.begin()

@@ -37,10 +37,14 @@ class System(abc.ABC):
     rest_partition_ms: ClassVar[int] = 0
     """Extra time before a partition, for the same reason."""
 
-    def __init__(self, setting: Setting, directory: Path, *, links: int = 1, groups: int = 1) -> None:
+    def __init__(
+        self, setting: Setting, directory: Path, *, links: int = 1, groups: int = 1, separate: bool = False
+    ) -> None:
         self.setting = setting
         self.links = links
         self.addresses = VIPS[:groups]
+        self.separate = separate
+        """Whether each group is a cluster of its own. With VRRP, this makes no difference."""
         self._directory = directory
 
     def directory(self, node: str) -> Path:
@@ -77,6 +81,10 @@ class System(abc.ABC):
     @abc.abstractmethod
     def command(self, node: str) -> str:
         """Return the shell command that starts the daemon."""
+
+    def started(self, node: str) -> None:
+        """Finish the configuration after the daemon was started."""
+        return
 
     def main(self, cage: Cage) -> int:
         """Return the process that receives signals."""

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import sys
+from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
@@ -11,7 +12,10 @@ import yaml
 from benchmarks.failover.cage import Cage
 from benchmarks.failover.lan import LINKS, NODES
 from benchmarks.failover.systems.base import NotAvailable, System
+from testbed.shell import wait
 from vyos_agent import control_client
+from vyos_agent.edge.config import standalone_config
+from vyos_api.node_config import to_dict
 
 PROGRAM = Path(sys.executable).with_name("vyos-cluster-heartbeat")
 FORCE = "force"
@@ -28,11 +32,25 @@ class VyosCluster(System):
     second_link = True
 
     def setup(self, node: str) -> str:
+        self._write(node, "bench", self.addresses)
+        return ""
+
+    def started(self, node: str) -> None:
+        """Send several clusters over the control socket, as kube-sync does. A file can have only one."""
+        if self.separate:
+            files = (self._write(node, f"bench-{n}", [address]) for n, address in enumerate(self.addresses))
+            items = (standalone_config.load(file, node) for file in files)
+            clusters = [{"config": to_dict(item.config), "keys": to_dict(item.keys)} for item in items]
+            wait(lambda: self._report(node), 30, f"the daemon of {node} to start")
+            control_client.request(self._socket(node), "configure", {"clusters": clusters})
+
+    def _write(self, node: str, name: str, addresses: Sequence[str]) -> Path:
+        """Write the manifest of a cluster with one group for each address."""
         s = self.setting
         cluster = {
             "apiVersion": "cluster.vyos.io/v1alpha1",
             "kind": "VyosCluster",
-            "metadata": {"name": "bench"},
+            "metadata": {"name": name},
             "spec": {
                 "interfaces": list(LINKS[: self.links]),
                 "keepaliveInterval": s.keepalive_ms,
@@ -46,19 +64,19 @@ class VyosCluster(System):
                         "primary": NODES[0],
                         "secondaries": list(NODES[1:]),
                         "autoFailback": True,
-                        "services": [f"{address}/24/eth0"],
+                        "services": [f"{address}/23/eth0"],
                     }
-                    for number, address in enumerate(self.addresses)
+                    for number, address in enumerate(addresses)
                 ],
             },
         }
-        self.put(node, "cluster.yaml", yaml.safe_dump(cluster))
-        return ""
+        return self.put(node, "cluster.yaml", yaml.safe_dump(cluster))
 
     def command(self, node: str) -> str:
         place = self.directory(node)
-        args = f"--config {place}/cluster.yaml --node {node} --control {self._socket(node)} --state {place}/state"
-        return f"exec {PROGRAM} {args}"
+        # /run is empty in each cage, so that the daemon does not resume the clusters of an earlier job.
+        source = "--state /run/state" if self.separate else f"--config {place}/cluster.yaml --state {place}/state"
+        return f"exec {PROGRAM} --node {node} --control {self._socket(node)} {source}"
 
     def main(self, cage: Cage) -> int:
         return cage.named(b"vyos-cluster-heartbeat")
@@ -67,12 +85,15 @@ class VyosCluster(System):
         """Return the daemon without its guardian, as after a crash or an OOM kill."""
         return [pid for pid in cage.pids() if pid != self.main(cage)]
 
-    def ready(self, node: str) -> bool:
+    def _report(self, node: str) -> dict[str, Any]:
+        """Return the daemon's report; empty if it does not answer."""
         try:
-            answer = control_client.request(self._socket(node), "report")
+            return dict(control_client.request(self._socket(node), "report").get("report", {}))
         except control_client.ControlError:
-            return False
-        clusters = answer.get("report", {}).get("clusters", ())
+            return {}
+
+    def ready(self, node: str) -> bool:
+        clusters = self._report(node).get("clusters", ())
         return bool(clusters) and all(
             c["peers"]["ready"] == c["peers"]["all"] == 1
             and all(g["state"] in ("Owner", "Standby") for g in c["groups"])

@@ -31,7 +31,7 @@ class Ucarp(System):
 
     def setup(self, node: str) -> str:
         for name, verb in (("up.sh", "add"), ("down.sh", "del")):
-            self.put(node, name, f"#!/bin/sh\nexec ip addr {verb} $2/24 dev $1\n", 0o755)
+            self.put(node, name, f"#!/bin/sh\nexec ip addr {verb} $2/23 dev $1\n", 0o755)
         return ""
 
     def command(self, node: str) -> str:
