@@ -19,8 +19,8 @@ from cryptography.hazmat.primitives.hpke import AEAD, KDF, KEM, Suite
 from vyos_api.node_config import KeySet, to_json
 
 SUITE = Suite(KEM.X25519, KDF.HKDF_SHA256, AEAD.CHACHA20_POLY1305)
-CACHED = 64
-"""Decrypted key sets that are kept. A node serves at most 64 clusters (CLUSTERS_MAX in edge/daemon.py)."""
+CACHED = 256
+"""Decrypted key sets that are kept. A node serves at most 256 clusters (CLUSTERS_MAX in edge/daemon.py)."""
 
 
 class SealedKeysError(ValueError):

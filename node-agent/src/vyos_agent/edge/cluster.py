@@ -40,7 +40,7 @@ from vyos_agent.edge.fence import Fence
 from vyos_agent.edge.host.hooks import Executor, GroupHooks, Hooks
 from vyos_agent.edge.host.services import HostServices
 from vyos_agent.edge.kernel import rtnetlink
-from vyos_agent.edge.kernel.address_diff import Grant, granted
+from vyos_agent.edge.kernel.address_diff import Grant, granted, renewal_gap_ms
 from vyos_agent.edge.kernel.address_worker import AddressKeeper, Slot
 from vyos_agent.edge.kernel.link_monitor import Links
 from vyos_agent.edge.kernel.node_addresses import NodeAddresses
@@ -474,7 +474,8 @@ class Cluster:
         self._grants = {vip: granted(self._grants.get(vip), life_ms, at_ms) for vip, life_ms in lifetimes_ms.items()}
         # Include the addresses that wait for a hook, because they are added soon.
         self._fence.renew(vip for vip, life_ms in lifetimes_ms.items() if life_ms)
-        self._shared.keeper.hold(self._slot, self._hooks.ready(lifetimes_ms), at_ms)
+        gap_ms = renewal_gap_ms(self.item.core.dead_ms)
+        self._shared.keeper.hold(self._slot, self._hooks.ready(lifetimes_ms), at_ms, gap_ms=gap_ms)
 
     def _lan_answered(self, vips: tuple[Address, ...], strangers: Mapping[Address, bytes]) -> None:
         known = self._in_use

@@ -40,7 +40,7 @@ from vyos_agent.edge.telemetry.revision import ReportRevision
 from vyos_agent.edge.transport.link_state import interfaces
 from vyos_agent.edge.transport.unicast import Unicast
 from vyos_agent.edge.witness import Witness
-from vyos_agent.release_plan import ReleasePlans
+from vyos_agent.release_plan import PLANS_MAX, ReleasePlans
 from vyos_api import __version__
 from vyos_api import control_protocol as protocol
 from vyos_api.node_config import ConfigError
@@ -53,8 +53,8 @@ if TYPE_CHECKING:
 
 logger = logging.getLogger(__name__)
 
-CLUSTERS_MAX = 64
-"""Each cluster has its own sockets and timer."""
+CLUSTERS_MAX = PLANS_MAX
+"""The guardian has a plan for each cluster."""
 RETRY_MS, RETRY_MAX_MS = 1_000, 60_000
 """First and longest delay between attempts to start a cluster."""
 
@@ -205,6 +205,7 @@ class Daemon:
             await self._links.want(self._interfaces([*ids.values(), *staying]))
             refused = list(ordered.refused)
             for cluster_id, item in ids.items():
+                await asyncio.sleep(0)  # updating hundreds of clusters must not delay their heartbeats
                 others = [other for i, other in prior.items() if i != cluster_id]
                 message = await self._bring(cluster_id, item, others, fresh=fresh)
                 if message is not None:
@@ -381,6 +382,7 @@ class Daemon:
 
     def _address_moved(self, index: int | None, port: int, removed: bool) -> None:
         if port and port == self._keeper.port:
+            self._links.ignore(port)
             return
         self._shared.addresses.moved()
         if removed:

@@ -38,8 +38,8 @@ NODE = re.compile(r"[A-Za-z0-9]([-A-Za-z0-9.]{0,251}[A-Za-z0-9])?")
 BAD_USAGE = 2
 """Exit code for an invalid command line or file, as in argparse."""
 SIGNALS = frozenset({signal.SIGTERM, signal.SIGINT, signal.SIGHUP})
-FILES_MAX = 4096
-"""Enough open files for 64 clusters with 8 interfaces each, and for their former endpoints after a change. systemd's
+FILES_MAX = 16_384
+"""Enough open files for 256 clusters with 8 interfaces each, and for their former endpoints after a change. systemd's
 default limit is 1024."""
 SWITCH_INTERVAL_S = 0.0005
 """How long a busy worker thread may keep the interpreter's lock while the event loop waits for it."""

@@ -36,6 +36,11 @@ def program(checks: Sequence[Instruction], alternatives: Sequence[Sequence[Instr
     return text + _DROP
 
 
+def all_except(checks: Sequence[Instruction]) -> bytes:
+    """Return a program that drops packets that pass all checks, and accepts all others."""
+    return _block(checks) + _DROP + _TAKE
+
+
 def _block(checks: Sequence[Instruction]) -> bytes:
     """Assemble checks; the first one that fails jumps to the second instruction after the block."""
     text = b""

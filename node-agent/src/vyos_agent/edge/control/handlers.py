@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Awaitable, Callable
 
 import msgspec
@@ -16,12 +17,14 @@ from vyos_api.states_and_reasons import Force
 def handlers(daemon: Daemon, *, file: str | None, restart: Callable[[], Awaitable[None]]) -> Handlers:
     """Return the handlers. `file` is the manifest, if the configuration comes from one; `restart` restarts the
     daemon."""
+    in_order = asyncio.Lock()
 
     async def configure(request: protocol.ConfigureRequest) -> protocol.ConfigureAnswer:
         if file is not None:
             raise ControlError(f"this daemon is configured by {file}; edit that and send SIGHUP")
         try:
-            ordered = configure_request.read(request.clusters, daemon.node)
+            async with in_order:  # in a thread, because reading hundreds of clusters would delay heartbeats
+                ordered = await asyncio.to_thread(configure_request.read, request.clusters, daemon.node)
         except configure_request.OrderError as error:
             raise ControlError(str(error)) from None
         return protocol.ConfigureAnswer(tuple(refusal.report for refusal in await daemon.configure(ordered)))

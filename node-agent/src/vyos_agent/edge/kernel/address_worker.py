@@ -55,17 +55,23 @@ class Slot:
         """Increases when the set of wanted addresses changes. Answers for an older level are not delivered."""
         self.verify = True
         """Read the kernel's addresses before the next change, because the known ones may be out of date."""
+        self.renewed = False
+        """Whether all lifetimes of the last Hold were written."""
         self.closed = False
         self.indexes: frozenset[int] = frozenset()
         """Interfaces that have the cluster's addresses."""
         # Used by the event loop only:
         self.reported: Held | None = None
         self.first = True
+        self.last_hold: tuple[Mapping[Address, int], int] | None = None
+        """The lifetimes and the time of the last Hold that was passed to the worker."""
         # Used by the worker thread only:
         self.placed: dict[Address, Entry] = {}
         self.own: set[Entry] = set()
         self.waiting: set[Entry] = set()
         """Addresses with their former prefix, broadcast or interface, kept until the new form is added."""
+        self.answered: int | None = None
+        """The level of the last answer, if the kernel had exactly the wanted addresses."""
 
 
 class AddressKeeper(threading.Thread):
@@ -103,16 +109,25 @@ class AddressKeeper(threading.Thread):
         with self._ready:
             slot.scope, slot.verify = scope, True
 
-    def hold(self, slot: Slot, lifetimes_ms: Mapping[Address, int], at_ms: int) -> None:
-        """Carry out a Hold. The slot's `answer` is called in the event loop if the result has changed."""
+    def hold(self, slot: Slot, lifetimes_ms: Mapping[Address, int], at_ms: int, *, gap_ms: int = 0) -> None:
+        """Carry out a Hold. The slot's `answer` is called in the event loop if the result has changed.
+
+        A Hold that only repeats the last one within `gap_ms` is skipped (`address_diff.renewal_gap_ms`).
+        """
         with self._ready:
+            if slot.last_hold is not None and slot.renewed and not slot.verify:
+                last_ms, last_at_ms = slot.last_hold
+                if at_ms - last_at_ms < gap_ms and lifetimes_ms == last_ms:
+                    return
+            slot.last_hold, slot.renewed = (lifetimes_ms, at_ms), False
             old = slot.wanted or {}
-            forms = {vip.scoped: grant for vip, grant in old.items()}
+            same = old.keys() == lifetimes_ms.keys()
+            forms = {} if same else {vip.scoped: grant for vip, grant in old.items()}
             wanted = {
                 vip: granted(old.get(vip) or forms.get(vip.scoped), life_ms, at_ms)
                 for vip, life_ms in lifetimes_ms.items()
             }
-            if slot.wanted is None or old.keys() != wanted.keys():
+            if slot.wanted is None or not same:
                 slot.level += 1
                 slot.reported = None
             slot.wanted = wanted
@@ -174,15 +189,20 @@ class AddressKeeper(threading.Thread):
     def _serve(self, kernel: Kernel, slot: Slot) -> None:
         with self._ready:
             wanted, scope, level, verify = slot.wanted, slot.scope, slot.level, slot.verify
-            slot.verify = False
+            slot.verify = slot.renewed = False
         if wanted is None:
             return
+        renews = slot.answered == level and not verify
         try:
-            failed = self._apply(kernel, slot, wanted, scope, verify=verify)
+            failed = self._write(kernel, slot, wanted, {}, {}) if renews else self._apply(kernel, slot, wanted, scope)
         except OSError as error:
             About(logger, slot.name).error("cannot read addresses from the kernel: %s", error.strerror)
             failed = dict.fromkeys(wanted, error.strerror or str(error))
             self._doubt(slot)
+        complete = not failed and len(slot.placed) == len(wanted)
+        slot.answered = level if complete else None
+        if renews and complete:
+            return  # the last answer is still true
         failed = {vip: text for vip, text in failed.items() if wanted[vip].life_ms}  # the others were only looked up
         slot.own = {dataclasses.replace(e, marked=True) for e in (*slot.placed.values(), *slot.waiting)}
         slot.release.cover(slot.own)
@@ -192,11 +212,9 @@ class AddressKeeper(threading.Thread):
         self._call_in_loop(self._deliver, slot, level, Held(frozenset(slot.placed), failed, left_ms))
 
     def _apply(
-        self, kernel: Kernel, slot: Slot, wanted: Mapping[Address, Grant], scope: frozenset[Address], *, verify: bool
+        self, kernel: Kernel, slot: Slot, wanted: Mapping[Address, Grant], scope: frozenset[Address]
     ) -> dict[Address, str]:
         """Make the kernel's addresses match the wanted ones. Returns the errors by address."""
-        if not verify and slot.placed.keys() == wanted.keys():
-            return self._write(kernel, slot, wanted, {}, {})
         found = self._compare(kernel, slot, wanted, scope)
         for index in found.promote:
             self._promote(kernel, slot, found, index)
@@ -249,23 +267,25 @@ class AddressKeeper(threading.Thread):
         at_ms, releases = self._clock(), slot.release.count
         todo: dict[Address, Put] = {}
         for vip, grant in wanted.items():
-            entry, life_s = absent.get(vip) or slot.placed.get(vip), grant.seconds(at_ms)
-            if entry is not None and life_s and (grant.due or vip in absent):
-                todo[vip] = address_diff.put(vip, entry, life_s, new=vip in absent)
+            new = vip in absent
+            entry, life_s = absent[vip] if new else slot.placed.get(vip), grant.seconds(at_ms)
+            if entry is not None and life_s and (grant.due or new):
+                todo[vip] = address_diff.put(vip, entry, life_s, new=new)
         if not todo or not slot.gate(at_ms):
             return {}
         slot.release.cover({put.entry for put in todo.values()}, more=True)
         failed: dict[Address, str] = {}
-        former = {old for vip in todo for old in replaced.get(vip, ())}
-        blocking = {old for vip in todo for old in replaced.get(vip, ()) if address_diff.blocks(old, todo[vip].entry)}
+        successors = {old: todo[vip].entry for vip, olds in replaced.items() if vip in todo for old in olds}
+        former = set(successors)
+        blocking = {old for old, entry in successors.items() if address_diff.blocks(old, entry)}
         stand_ins = self._make_room(kernel, slot, todo, blocking) if blocking else []
         for (vip, put), refusal in zip(todo.items(), kernel.put(list(todo.values())), strict=True):
             if refusal is not None:
                 slot.placed.pop(vip, None)
                 failed[vip] = refusal.strerror or str(refusal)
                 continue
-            slot.placed[vip] = put.entry
             if put.new:
+                slot.placed[vip] = put.entry
                 text = "added %s/%d to %s for %d s"
                 About(logger, slot.name).info(text, vip.address, put.entry.prefix, vip.interface, put.life_s)
         if former:
@@ -310,6 +330,7 @@ class AddressKeeper(threading.Thread):
 
     def _written(self, slot: Slot, wanted: Mapping[Address, Grant], todo: Mapping[Address, Put]) -> None:
         with self._ready:
+            slot.renewed = slot.wanted is wanted and len(todo) == len(wanted)
             if slot.wanted is not None:
                 slot.wanted = {
                     v: g.written() if v in todo and g is wanted.get(v) else g for v, g in slot.wanted.items()

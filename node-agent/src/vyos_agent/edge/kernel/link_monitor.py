@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import concurrent.futures
+import contextlib
 import dataclasses
 import errno
 import logging
@@ -27,6 +28,7 @@ from pyroute2.netlink.rtnl import (
     RTMGRP_LINK,
 )
 
+from vyos_agent.edge import socket_filter
 from vyos_agent.edge.kernel.netlink_socket import RECEIVE_BYTES, Message, split
 from vyos_agent.edge.kernel.rtnetlink import READY, Kernel, Link
 from vyos_agent.edge.process import realtime
@@ -40,6 +42,8 @@ LINK = struct.Struct("=20xiI")
 """Index and flags in a message about a link (struct ifinfomsg, after the 16 bytes of the header)."""
 ADDRESS = struct.Struct("=20xI")
 """Index in a message about an address (struct ifaddrmsg)."""
+PORT_AT = 12
+"""The position of the port ID in a message (struct nlmsghdr)."""
 READS_MAX = 64
 """Maximum number of datagrams read per call: a burst of events, as when pods start, must not delay heartbeats."""
 RECEIVE_BUFFER = 1 << 20
@@ -113,6 +117,13 @@ class Links:
                 logger.error("cannot read links from the kernel: %s", error)
                 self._table |= dict.fromkeys(new)
                 self._look_soon()
+
+    def ignore(self, port: int) -> None:
+        """Let the kernel drop the events that the socket with this port ID causes, so that they cost no CPU time."""
+        assert self._sock is not None
+        caused = [(socket_filter.LD_W, PORT_AT), (socket_filter.JEQ, socket.htonl(port))]
+        with contextlib.suppress(OSError):  # the events are then still delivered, which is harmless
+            socket_filter.attach(self._sock, socket_filter.all_except(caused))
 
     def get(self, name: str | None) -> Link | None:
         """Return the state of a tracked interface, or None if it does not exist or is not tracked."""

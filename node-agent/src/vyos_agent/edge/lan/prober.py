@@ -146,6 +146,8 @@ class Prober:
         self._loop = asyncio.get_running_loop()
         self._query = NeighborQuery()
         self._probes: list[Probe] = []
+        self._awaited: dict[str, dict[IpAddress, list[Probe]]] = {}
+        """The checks that an answer concerns, by its interface and address."""
         self._listeners: dict[str, NeighborListener] = {}
         self._logged: set[str] = set()
         self._timer: asyncio.TimerHandle | None = None
@@ -230,10 +232,14 @@ class Prober:
         self._timer = None
         at_ms = self._clock()
         changed: dict[Watch, None] = {}
-        for probe in self._probes:
-            if probe.next_ms <= at_ms and self._due(probe, at_ms):
-                changed[probe.watch] = None
+        due = [probe for probe in self._probes if probe.next_ms <= at_ms]
+        for probe in due:
+            if probe.begun_ms is None:
+                self._begin(probe, at_ms)
         self._listen()
+        for probe in due:
+            if self._due(probe, at_ms):
+                changed[probe.watch] = None
         self._arm()
         for watch in changed:
             watch.on_change()
@@ -245,8 +251,6 @@ class Prober:
             probe.begun_ms = None
             probe.next_ms = at_ms + ROUND_MS
             return self._find(probe, None)
-        if probe.begun_ms is None:
-            self._begin(probe, at_ms)
         if probe.asked < ASKS:
             probe.asked += 1
             for ip in (probe.ip, probe.beacon):
@@ -270,7 +274,6 @@ class Prober:
         if not probe.part.mine and probe.part.owner is not None:
             text = probe.watch.beacon(probe.part.owner, probe.interface)
             probe.beacon = ipaddress.ip_address(text) if text is not None else None
-        self._listen()
 
     def _find(self, probe: Probe, verdict: Answer | None) -> bool:
         if verdict is probe.verdict:
@@ -288,11 +291,12 @@ class Prober:
 
     def _listen(self) -> None:
         """Listen on each interface that has addresses to check, and on no other."""
-        wanted: dict[str, set[IpAddress]] = {}
+        wanted: dict[str, dict[IpAddress, list[Probe]]] = {}
         for probe in self._probes:
-            wanted.setdefault(probe.interface, set()).update(
-                ip for ip in (probe.ip, probe.beacon if probe.begun_ms is not None else None) if ip is not None
-            )
+            for ip in (probe.ip, probe.beacon if probe.begun_ms is not None else None):
+                if ip is not None:
+                    wanted.setdefault(probe.interface, {}).setdefault(ip, []).append(probe)
+        self._awaited = wanted
         for name in [
             n for n, listener in self._listeners.items() if n not in wanted or not listener.fits(self._look(n))
         ]:
@@ -329,7 +333,7 @@ class Prober:
         # Read the MACs once for all queued replies, because a node can have hundreds of interfaces.
         ours = functools.cache(own_macs)
         for reply in listener.hear():
-            for probe in [p for p in self._probes if p.vip.interface == name]:
+            for probe in self._awaited[name].get(reply.ip, ()):
                 self._take(probe, reply, listener.link, ours)
 
     def _take(self, probe: Probe, reply: NeighborReply, link: Link, ours: Callable[[], Collection[bytes]]) -> None:
