@@ -123,8 +123,9 @@ soak: setup ## measure the idle daemon for 30 minutes, then 10 with all CPUs bus
 	  $(call option,LOAD_MINUTES,load-minutes)
 
 .PHONY: bench-scale
-bench-scale: setup ## measure the operator and kube-sync with 1,000 clusters (CLUSTERS, QUIET minutes)
-	PYTHONPATH=tests $(BIN)/python -m benchmarks.scale --clusters $${CLUSTERS:-1000} --quiet-minutes $${QUIET:-10}
+bench-scale: setup ## measure the operator and kube-sync with 1,000 clusters (CLUSTERS, QUIET minutes, WITNESS=1)
+	PYTHONPATH=tests $(BIN)/python -m benchmarks.scale --clusters $${CLUSTERS:-1000} --quiet-minutes $${QUIET:-10} \
+	  $${WITNESS:+--witness}
 
 .PHONY: docs
 docs: setup ## build the documentation site in build/site; warnings are errors

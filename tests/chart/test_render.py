@@ -8,7 +8,7 @@ import pytest
 import yaml
 
 import vyos_operator.settings
-from benchmarks.scale.__main__ import MALLOC
+from benchmarks.scale.installation import MALLOC
 from chart.helm import AGENT, AGENT_NAMESPACE, CHART, CRD, RELEASE_NAMESPACE, VALUES, helm, one, render, template
 from testbed.bins import KUBERNETES
 from testbed.shell import GroundError
