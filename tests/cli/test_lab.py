@@ -110,7 +110,7 @@ def test_simulate_predicts_the_failover(up: Callable[[], Up]) -> None:
     wait_for_peers(lab.name)
     message = forecast(lab.name, "--down", "node1")
     assert (message.returncode, message.stdout) == (0, "edge/cluster: node1 -> node2\n")
-    assert forecast(lab.name, "--down", "node2").stdout == "edge/cluster: stays at node1\n"
+    assert forecast(lab.name, "--down", "node2").stdout == "edge/cluster: stays on node1\n"
     row = {"cluster": "edge", "group": "cluster", "owner": "node1", "then": "node2"}
     assert json.loads(forecast(lab.name, "--down", "node1", "-o", "json").stdout) == [row]
     assert yaml.safe_load(forecast(lab.name, "--down", "node1", "-o", "yaml").stdout) == [row]

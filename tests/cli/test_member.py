@@ -121,4 +121,4 @@ def test_force_moves_a_group_or_explains_why_it_stays(routers: Lan) -> None:
     routers["r2"].end(signal.SIGKILL)
     wait(lambda: "r2 is not a candidate: it is no longer heard.\n" in run(routers, "r1", "explain").stdout, "its death")
     refused = run(routers, "r1", "force", "standby", "--wait", "1")
-    assert (refused.returncode, refused.stdout.splitlines()[1:]) == (3, ["edge/cluster: stays at r1"])
+    assert (refused.returncode, refused.stdout.splitlines()[1:]) == (3, ["edge/cluster: stays on r1"])

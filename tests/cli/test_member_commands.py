@@ -195,9 +195,9 @@ def test_empty_group_name_is_refused(desk: Daemon, command: tuple[str, ...], nam
     ("command", "owner", "state", "code", "line"),
     [
         ("active", "R1", "Owner", 0, "edge/cluster: R2 -> R1"),
-        ("active", "R2", "Standby", 3, "edge/cluster: stays at R2"),
-        ("standby", "R2", "Standby", 0, "edge/cluster: stays at R2"),
-        ("standby", "R2", "Yielding", 3, "edge/cluster: stays at R2"),
+        ("active", "R2", "Standby", 3, "edge/cluster: stays on R2"),
+        ("standby", "R2", "Standby", 0, "edge/cluster: stays on R2"),
+        ("standby", "R2", "Yielding", 3, "edge/cluster: stays on R2"),
     ],
 )
 def test_force_with_wait_prints_the_result(

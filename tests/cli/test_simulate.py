@@ -34,7 +34,7 @@ RESTING = row("r2", candidate=False)
     [
         (found("r1", row("r1"), row("r2"), row("r3")), "r1", "edge/g: r1 -> r2"),
         (found("r1", row("r1"), row("r3"), row("r2")), "r1", "edge/g: r1 -> r3"),  # the order of the table matters
-        (found("r1", row("r1"), row("r2")), "r2", "edge/g: stays at r1"),
+        (found("r1", row("r1"), row("r2")), "r2", "edge/g: stays on r1"),
         (found("r2", row("r1"), row("r2")), "r2", "edge/g: r2 -> r1"),
         (found("r1", row("r1"), RESTING, row("r3")), "r1", "edge/g: r1 -> r3"),
         (
@@ -68,9 +68,9 @@ def test_router_without_clusters() -> None:
 @pytest.mark.parametrize(
     ("placement", "down", "lines"),
     [
-        ("Ordered", "node1", ["edge/cluster: node1 -> node2", "edge/v6: stays at node2"]),
-        ("Spread", "node1", ["edge/cluster: node1 -> node2", "edge/v6: stays at node2"]),  # node3 is in maintenance
-        ("Ordered", "node2", ["edge/cluster: stays at node1", "edge/v6: node2 -> node1"]),
+        ("Ordered", "node1", ["edge/cluster: node1 -> node2", "edge/v6: stays on node2"]),
+        ("Spread", "node1", ["edge/cluster: node1 -> node2", "edge/v6: stays on node2"]),  # node3 is in maintenance
+        ("Ordered", "node2", ["edge/cluster: stays on node1", "edge/v6: node2 -> node1"]),
     ],
 )
 def test_forecast_of_a_manifest(placement: str, down: str, lines: list[str]) -> None:

@@ -30,7 +30,7 @@ class Move:
         """Return the forecast as a sentence."""
         what = f"{self.cluster}/{self.group}"
         if self.owner == self.then:
-            return f"{what}: stays at {self.owner}" if self.owner else f"{what}: has no owner, and gets none"
+            return f"{what}: stays on {self.owner}" if self.owner else f"{what}: has no owner, and gets none"
         if self.then is None:
             return f"{what}: {self.owner} -> nobody ({'; '.join(self.why_not)})"
         return f"{what}: {self.owner or 'nobody'} -> {self.then}"
