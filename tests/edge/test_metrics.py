@@ -64,7 +64,7 @@ async def test_owner_reports_its_state_and_reason(desk: Desk) -> None:
     assert {**group, "epoch": 1} == {"name": "cluster", "state": "Owner", "owning": True, "epoch": 1, "addresses": 1}
     assert {"group": "cluster", "state": "Owner", "reason": "FirstClaim", "count": 1} in edge["transitions"]
     assert edge["interfaces"] == {"eth0": True}
-    assert len(metrics._families(desk.daemon.metrics())) == 21, (
+    assert len(metrics._families(desk.daemon.metrics())) == 23, (
         "kube-sync must convert a real daemon's answer into all its metrics"
     )
     assert edge["peers"] == {"r2": "Unheard"}

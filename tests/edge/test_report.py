@@ -119,12 +119,19 @@ def test_missing_votes(reporter: ClusterReporter) -> None:
     assert build(reporter, quorum=few, groups=(listening,))["deviations"] == [], "it has just started"
 
 
+def test_last_answer_of_the_witness_is_kept_while_it_is_asked_again(reporter: ClusterReporter) -> None:
+    states = ("Asked", "Refused", "Asked", "Unreachable", "Asked", "Granted", "Asked")
+    shown = [build(reporter, quorum=QuorumReport(1, 2, WitnessState(state)))["votes"]["witness"] for state in states]
+    assert shown == ["Asked", "Refused", "Refused", "Unreachable", "Unreachable", "Granted", "Asked"]
+
+
 def test_reason_why_a_member_without_votes_claims_no_group(reporter: ClusterReporter) -> None:
     unowned = dataclasses.replace(REPORT.groups[0], state=State.STANDBY, owner=None)
     report = dataclasses.replace(REPORT, groups=(unowned,), quorum=QuorumReport(1, 2, WitnessState.REFUSED))
     reported = reporter.build(values.config(), Keyring(2, {2: b"new"}), report, Facts())
     (group,) = status.cluster(values.config(), reported, report, {}, {}).groups
     assert group.waits == ("it has 1 of 2 votes; the vote of the Kubernetes API is Refused",)
+    assert status.cluster(values.config(), reported, report, {}, {}).votes == reported.votes
 
 
 def test_host_service_that_is_not_allowed(reporter: ClusterReporter) -> None:

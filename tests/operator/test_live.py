@@ -143,12 +143,24 @@ def test_cordon_is_sent_to_the_member(api: Api, running: Operator, make: Make) -
     assert api.config_map("plain", "node1") == before, "a cluster without onCordon must not be written"
 
 
+def test_answers_of_the_witness_have_events(api: Api, running: Operator, make: Make) -> None:
+    make("edge")
+    api.says("edge", "Accepted", "True", "Accepted")
+    for state in ("Unused", "Granted"):
+        status = {"nodes": [{"name": "node1", "groups": [], "quorum": {"votes": 2, "needed": 2, "witness": state}}]}
+        api.request("PATCH", f"{harness.CLUSTERS}/edge/status", {"status": status}, "application/merge-patch+json")
+        until(lambda: "node1 (runs" in api.condition("edge", "Programmed")["message"], "the operator to see the entry")
+    note = "node1 needed another vote: the Kubernetes API has granted its vote."
+    until(lambda: [e["note"] for e in api.events("edge") if e["reason"] == "WitnessGranted"] == [note], "the Event")
+
+
 def test_secret_is_created_changed_and_deleted(api: Api, running: Operator, make: Make) -> None:
     wanted = {"secretKeyRef": {"name": "late", "key": "psk"}}
     make("edge", spec(preSharedSecret=wanted))
     assert api.says("edge", "Accepted", "False", "SecretNotFound") == (
         "spec.preSharedSecret.secretKeyRef: there is no Secret op-release/late: create it with the key 'psk'."
     )
+    api.says("edge", "Degraded", "Unknown", "NotRunning")
     assert api.key_secret("edge") is None
     assert api.config_map("edge", "node1") is None
     api.psk("late", other="x")

@@ -20,12 +20,14 @@ def test_paused_cluster_reports_owners_and_can_be_deleted(
     agents.owns("node1", "cluster", 1, "FirstClaim")
     agents.rests("node1", "node2")
     api.says("edge", "Available", "True", "Available")
+    assert "vyos_cluster_operator_paused_clusters 0.0" in running.metrics()
     before = api.config_map("edge", "node1"), api.key_secret("edge")
 
     make("edge", spec(paused=True, keepaliveInterval="500ms"))
     note = "Generation 2 is not applied, because spec.paused is true. The members keep generation 1."
     assert api.says("edge", "Programmed", "False", "Paused") == note
     assert api.condition("edge", "Reconciling") == {}
+    assert "vyos_cluster_operator_paused_clusters 1.0" in running.metrics()
     until(lambda: note in [e["note"] for e in api.events("edge") if e["reason"] == "Paused"], "the Event")
     agents.owns("node2", "cluster", 2, "PeerDead")
     agents.says("node1", 1, {"cluster": ("Standby", "node2")})

@@ -109,8 +109,10 @@ def refused(api: Api, name: str, reason: str) -> Json:
 def test_service_follows_its_group(api: Api, make: Make, serve: Callable[..., None], operator: Operator) -> None:
     serve("web", "edge/cluster")
     assert "there is no VyosCluster 'edge'" in refused(api, "web", "GroupNotFound")["note"]
+    assert 'vyos_cluster_operator_services{state="Refused"} 1.0' in operator.metrics()
     make("edge")
     has(api, "web", VIP)
+    assert 'vyos_cluster_operator_services{state="Served"} 1.0' in operator.metrics()
     make("edge", spec(address=f"{OTHER}/24/eth0"))
     has(api, "web", OTHER)
     edit(api, "web", {"status": {"loadBalancer": {"ingress": [{"ip": "192.0.2.1"}]}}}, "/status")

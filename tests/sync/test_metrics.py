@@ -59,6 +59,7 @@ async def test_documented_answer_is_converted(tmp_path: Path) -> None:
     assert found["vyos_cluster_peer_state{edge,node2,Alive}"] == 1
     assert found["vyos_cluster_check_passes{web,edge,cluster}"] == 1
     assert found["vyos_cluster_quorum{edge}"] == 1
+    assert (found["vyos_cluster_votes{edge}"], found["vyos_cluster_votes_needed{edge}"]) == (2, 2)
     assert found["vyos_cluster_transitions_total{edge,cluster,PeerDead,Owner}"] == 1
     assert found["vyos_cluster_frames_dropped_total{edge,BadTag}"] == 12
     assert found["vyos_cluster_send_errors_total{edge,ENETUNREACH,multicast}"] == 3
@@ -107,8 +108,10 @@ def test_exported_metrics_match_the_documentation() -> None:
         operators.ERRORS: (),
         operators.CLUSTERS: ("condition", "status"),
         operators.LEADER: (),
+        operators.PAUSED: (),
+        operators.SERVICES: ("state",),
     }
-    assert len(known) == len(series) + 4
+    assert len(known) == len(series) + 6
     rows = re.findall(r"^\| `(vyos_cluster_\w+)` \| ([^|]*) \| (.*) \|$", DOCUMENT.read_text(), re.MULTILINE)
     assert {name: tuple(re.findall(r"`(\w+)`", labels)) for name, labels, _ in rows} == known
     texts = {name: text.replace("`", "") for name, _, text in rows}

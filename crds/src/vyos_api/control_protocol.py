@@ -331,6 +331,8 @@ class ClusterStatus(Message, frozen=True):
     peers: tuple[PeerStatus, ...]
     interfaces: dict[str, bool]
     deviations: tuple[Deviation, ...]
+    votes: Votes | None = None
+    """None if the members do not vote."""
 
 
 class StatusRequest(Request, frozen=True, tag="status"):
@@ -443,6 +445,8 @@ class ClusterMetrics(Message, frozen=True):
     """Whether each health check passes, by group; None while undecided."""
     quorum: bool | None = None
     """Whether this member has enough votes to own a group; None if the members do not vote."""
+    votes: Votes | None = None
+    """None if the members do not vote."""
 
 
 class Metrics(Message, frozen=True):

@@ -215,6 +215,16 @@ class WitnessState(enum.StrEnum):
     """The Kubernetes API does not answer."""
 
 
+WITNESS_TEXTS: dict[str | None, str] = {
+    WitnessState.UNUSED: "the vote of the Kubernetes API is not requested",
+    WitnessState.ASKED: "the Kubernetes API has not answered the request for its vote yet",
+    WitnessState.GRANTED: "the Kubernetes API has granted its vote",
+    WitnessState.REFUSED: "the Kubernetes API has refused its vote, because another member has it",
+    WitnessState.UNREACHABLE: "the Kubernetes API does not answer the request for its vote",
+}
+"""Each WitnessState as a clause for messages."""
+
+
 class Force(enum.StrEnum):
     """A user's request to a node (`vyos-cluster force`)."""
 

@@ -70,7 +70,7 @@ async def run(found: Settings) -> None:
     liveness = Liveness()
     queue = WorkQueue()
     store = Store(found, queue.mark)
-    metrics = Metrics(store.conditions)
+    metrics = Metrics(store.conditions, store.paused, store.assignments)
     async with contextlib.AsyncExitStack() as stack:
         try:
             await stack.enter_async_context(liveness.served(found.liveness_address, found.liveness_port, metrics.page))

@@ -1,4 +1,4 @@
-"""The operator's Prometheus metrics: leadership, duration and errors of reconciliations, and clusters by condition.
+"""The operator's Prometheus metrics: leadership, duration and errors of reconciliations, clusters, and Services.
 
 There are no labels for clusters or errors, because their number is unlimited. The status of each cluster has them.
 """
@@ -14,6 +14,7 @@ from prometheus_client.core import GaugeMetricFamily, Metric
 from prometheus_client.registry import Collector
 
 from vyos_api.states_and_reasons import ConditionType
+from vyos_operator.load_balancer import Assignment
 
 CONTENT_TYPE = exposition.CONTENT_TYPE_PLAIN_0_0_4
 BUCKETS_S = (0.001, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0, 30.0)
@@ -22,6 +23,8 @@ SECONDS = "vyos_cluster_operator_reconcile_seconds"
 ERRORS = "vyos_cluster_operator_reconcile_errors_total"
 LEADER = "vyos_cluster_operator_leader"
 CLUSTERS = "vyos_cluster_operator_clusters"
+PAUSED = "vyos_cluster_operator_paused_clusters"
+SERVICES = "vyos_cluster_operator_services"
 STATUSES = ("True", "False", "Unknown")
 
 Condition = tuple[str, str]
@@ -31,8 +34,13 @@ Condition = tuple[str, str]
 class Metrics:
     """The metrics of this process."""
 
-    def __init__(self, conditions: Callable[[], Iterable[Condition]]) -> None:
-        """`conditions()`: the conditions of all clusters, called at each scrape."""
+    def __init__(
+        self,
+        conditions: Callable[[], Iterable[Condition]],
+        paused: Callable[[], int] = lambda: 0,
+        assignments: Callable[[], Iterable[Assignment]] = lambda: (),
+    ) -> None:
+        """The arguments describe all clusters and Services, and are called at each scrape."""
         self._registry = CollectorRegistry()
         self._seconds = Histogram(
             SECONDS, "Duration of reconciliations of a cluster.", registry=self._registry, buckets=BUCKETS_S
@@ -40,6 +48,8 @@ class Metrics:
         self._errors = Counter(ERRORS, "Failed reconciliations, which are retried.", registry=self._registry)
         self._leader = Gauge(LEADER, "Whether this operator is the leader.", registry=self._registry)
         self._registry.register(_Conditions(conditions))
+        Gauge(PAUSED, "Clusters with spec.paused.", registry=self._registry).set_function(paused)
+        self._registry.register(_Services(assignments))
 
     def follow(self, leading: Callable[[], bool]) -> None:
         """Report `leading()` at each scrape. Until this is called, the metric is 0."""
@@ -72,4 +82,17 @@ class _Conditions(Collector):
         for kind in ConditionType:
             for status in STATUSES:
                 family.add_metric((kind.value, status), counted[kind.value, status])
+        return [family]
+
+
+class _Services(Collector):
+    def __init__(self, assignments: Callable[[], Iterable[Assignment]]) -> None:
+        self._assignments = assignments
+
+    def collect(self) -> Iterable[Metric]:
+        """Return a series for every state, including those without Services."""
+        states = ["Served" if a.addresses else "Refused" if a.refusal else "Pending" for a in self._assignments()]
+        family = GaugeMetricFamily(SERVICES, "Services of type LoadBalancer by state.", labels=("state",))
+        for state in ("Served", "Refused", "Pending"):
+            family.add_metric((state,), states.count(state))
         return [family]

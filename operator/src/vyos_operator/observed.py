@@ -16,6 +16,7 @@ from vyos_operator.spec.address_conflicts import Claim, Place
 from vyos_operator.spec.node_addresses import UsedAddresses
 from vyos_operator.spec.render_cache import Rendering
 from vyos_operator.spec.service_checks import LocalServices
+from vyos_operator.status.witness_changes import WitnessChange
 
 Body = Mapping[str, Any]
 """An object from the API server, or one to apply."""
@@ -68,6 +69,7 @@ class World:
     """For each Node with an agent pod, why that agent does not run or cannot report; None if it can."""
     witness: Body | None = None
     """The Lease with the vote of the Kubernetes API, without its spec."""
+    witness_changes: tuple[WitnessChange, ...] = ()
     former: Mapping[str, str] = dataclasses.field(default_factory=dict)
     """The previous owner of each group whose owner has changed."""
     used_addresses: UsedAddresses = dataclasses.field(default_factory=UsedAddresses)

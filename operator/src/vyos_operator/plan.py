@@ -22,7 +22,6 @@ from vyos_operator.observed import Body, Plan, Ref, World
 from vyos_operator.spec import spec_fields, validation
 from vyos_operator.spec.validation import Verdict
 from vyos_operator.status import agent_pods, conditions, deviations, health
-from vyos_operator.status.deviations import Reported
 
 EVENT_AGE_MAX_S = 600
 """The maximum age of a change that is reported in an Event, so that a restarted operator does not repeat old ones."""
@@ -86,6 +85,7 @@ def plan_for(world: World) -> Plan:
         events=(
             *_verdict_events(world, verdict, known),
             *_pause_events(world, fields, known),
+            *_witness_events(world),
             *_ownership_events(world, running, known),
             *_deviation_events(world, running, known),
         ),
@@ -210,6 +210,14 @@ def _pause_events(world: World, fields: Body, known: Status) -> Iterator[Body]:
             yield manifests.event(world, *identity, action=reason, reason=reason, note=note, warning=False)
 
 
+def _witness_events(world: World) -> Iterator[Body]:
+    """Yield an Event for each recent change of the vote of the Kubernetes API."""
+    for member, reason, note, warning, version, seen in world.witness_changes:
+        if (world.now - seen).total_seconds() < EVENT_AGE_MAX_S:
+            identity = ("witness", member, version)
+            yield manifests.event(world, *identity, action=reason, reason=reason, note=note, warning=warning)
+
+
 def _ownership_events(world: World, running: NodeConfig | None, known: Status) -> Iterator[Body]:
     """Yield an Event for each new owner, identified by its epoch."""
     groups = {group.name for group in running.groups} if running else set()
@@ -231,7 +239,7 @@ def _deviation_events(world: World, running: NodeConfig | None, known: Status) -
         for found in entry.deviations or ():
             unserved = running and entry.name in running.members and deviations.keeps_unserved(found.kind, found.state)
             if unserved and _is_news(world, found):
-                reported = Reported(entry.name, found.kind, found.name, found.state)
+                reported = deviations.of_entry(entry, found)
                 identity = ("deviation", entry.name, found.name, found.since or "")
                 reason = deviations.reason(found.kind, found.state)
                 (note,) = deviations.explain([reported], world.rendered().spec)

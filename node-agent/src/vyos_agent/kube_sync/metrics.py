@@ -93,6 +93,10 @@ QUORUM = Series(
     "Whether this member has enough votes to own a group; no series without spec.quorum.",
     ("cluster",),
 )
+VOTES = Series("vyos_cluster_votes", "Votes that this member has; no series without spec.quorum.", ("cluster",))
+NEEDED = Series(
+    "vyos_cluster_votes_needed", "Votes needed to own a group; no series without spec.quorum.", ("cluster",)
+)
 MOVES = Series("vyos_cluster_transitions_total", "Changes of this member's state.", (*_GROUP, "state", "reason"))
 DROPS = Series(
     "vyos_cluster_frames_dropped_total",
@@ -179,6 +183,8 @@ def _families(found: protocol.Metrics) -> list[Metric]:
             if passes is not None
         ),
         QUORUM.of(((c.cluster,), c.quorum) for c in clusters if c.quorum is not None),
+        VOTES.of(((c.cluster,), c.votes.present) for c in clusters if c.votes is not None),
+        NEEDED.of(((c.cluster,), c.votes.needed) for c in clusters if c.votes is not None),
         MOVES.of(((c.cluster, m.group, m.state, m.reason), m.count) for c in clusters for m in c.transitions),
         DROPS.of(((c.cluster, reason), n) for c in clusters for reason, n in c.drops.items()),
         UNSENT.of(

@@ -26,6 +26,7 @@ from vyos_operator.spec.node_addresses import UsedAddresses
 from vyos_operator.spec.render_cache import Rendering
 from vyos_operator.spec.service_checks import LocalServices
 from vyos_operator.status import agent_pods
+from vyos_operator.status.witness_changes import WitnessChanges
 
 SERVICES = "Services"
 """The name under which all Services are marked together. No cluster can have it, because of the upper-case letter."""
@@ -52,6 +53,7 @@ class _Known:
     rendering: Rendering
     planned: frozenset[Place] = frozenset()
     owners: dict[str, _Ownership] = dataclasses.field(default_factory=dict)
+    witness: WitnessChanges = dataclasses.field(default_factory=WitnessChanges)
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -115,6 +117,14 @@ class Store:
             for condition in (body.get("status") or {}).get("conditions") or ():
                 yield condition.get("type", ""), condition.get("status", "")
 
+    def paused(self) -> int:
+        """Return the number of clusters with `spec.paused`."""
+        return sum(bool((body.get("spec") or {}).get("paused")) for body in self._objects[resources.CLUSTERS].values())
+
+    def assignments(self) -> Iterable[load_balancer.Assignment]:
+        """Return the addresses that each Service should have."""
+        return load_balancer.assign(*self._services())
+
     def plan_to_hold(self, name: str, places: frozenset[Place]) -> None:
         """Reserve addresses for a cluster before its ConfigMaps are written, so that no other cluster gets them."""
         known = self._known.get(name)
@@ -156,6 +166,7 @@ class Store:
             addresses=shared.addresses,
             agents=shared.agents,
             witness=self._objects[resources.LEASES].get((settings.agent_namespace, names.witness_lease(name))),
+            witness_changes=tuple(self._known[name].witness.latest.values()),
             former={group: found.former for group, found in self._known[name].owners.items() if found.former},
             used_addresses=shared.used_addresses,
             local_services=self._local_services(name),
@@ -164,11 +175,14 @@ class Store:
 
     def services_plan(self, now: datetime.datetime) -> ServicesPlan:
         """Plan the addresses of all Services."""
+        return load_balancer.plan(*self._services(), now, self._settings.instance)
+
+    def _services(self) -> tuple[list[load_balancer.Service], dict[str, load_balancer.Groups | None]]:
+        """Return the Services of this load balancer, and the groups of the clusters that they name."""
         found = (body["service"] for body in self._objects[resources.SERVICES].values())
         services = [service for service in found if service is not None]
         wanted = {service.cluster for service in services} & self._known.keys()
-        clusters = {name: self._groups(name) for name in wanted}
-        return load_balancer.plan(services, clusters, now, self._settings.instance)
+        return services, {name: self._groups(name) for name in wanted}
 
     def _local_services(self, name: str) -> LocalServices:
         mine = [body["service"] for body in self._belonging(resources.SERVICES, name)]
@@ -241,6 +255,7 @@ class Store:
                 same_life = known if known and known.generation[0] == generation[0] else None
                 known = self._known[name] = _remember(body, generation, same_life)
             _note_owners(known, body)
+            known.witness.observe(body, datetime.datetime.now(datetime.UTC))
             self._mark(name)
             if not changed:
                 return  # a status does not change claims
@@ -414,7 +429,7 @@ def _remember(body: Body, generation: tuple[str, int, bool], before: _Known | No
     )
     if before is None:
         return fresh
-    return dataclasses.replace(fresh, planned=before.planned, owners=before.owners)
+    return dataclasses.replace(fresh, planned=before.planned, owners=before.owners, witness=before.witness)
 
 
 def _reference(body: Body) -> str | None:

@@ -9,7 +9,8 @@ from typing import NamedTuple
 from vyos_api import service_checks
 from vyos_api.host_units import NOT_ALLOWED
 from vyos_api.node_config import Group
-from vyos_api.states_and_reasons import DegradedReason, DeviationKind, VerifiedReason
+from vyos_api.states_and_reasons import WITNESS_TEXTS, DegradedReason, DeviationKind, VerifiedReason
+from vyos_api.status import Deviation, NodeStatus
 from vyos_api.v1alpha1 import Spec
 from vyos_operator.spec import spec_fields
 from vyos_operator.status import wording
@@ -41,6 +42,12 @@ class Reported(NamedTuple):
     kind: str
     name: str
     state: str
+
+
+def of_entry(entry: NodeStatus, found: Deviation) -> Reported:
+    """Return a member's deviation. The name of missing votes includes the answer of the Kubernetes API."""
+    answer = WITNESS_TEXTS.get(entry.quorum.witness) if entry.quorum and found.kind == DeviationKind.QUORUM else None
+    return Reported(entry.name, found.kind, f"{found.name} ({answer})" if answer else found.name, found.state)
 
 
 def reason(kind: str, state: str) -> DegradedReason:

@@ -15,7 +15,7 @@ from vyos_api.states_and_reasons import OWNING, DeviationKind, State
 from vyos_api.status import GroupStatus, NodeStatus, Status
 from vyos_operator.observed import Absence
 from vyos_operator.status import agent_pods
-from vyos_operator.status.deviations import Reported
+from vyos_operator.status.deviations import Reported, of_entry
 
 READY = OWNING | {State.STANDBY}
 """States of a member that has the group or could take it."""
@@ -108,7 +108,7 @@ def assess(config: NodeConfig, status: Status, absent: Mapping[str, Absence], mo
         ownerless=ownerless,
         disagreements=tuple(disagreements),
         deviations=tuple(
-            Reported(m, d.kind, d.name, d.state)
+            of_entry(entries[m], d)
             for m in sorted(alive)
             for d in entries[m].deviations or ()
             if not (d.kind == DeviationKind.PEER and d.name not in alive)

@@ -16,7 +16,7 @@ from vyos_agent.core.effects import Decided
 from vyos_agent.core.events import Frame
 from vyos_agent.core.model import Drop, MemberId, wire_id
 from vyos_agent.core.report import Report
-from vyos_agent.edge.telemetry.report import interfaces
+from vyos_agent.edge.telemetry.report import interfaces, votes
 from vyos_api import control_protocol as protocol
 from vyos_api.node_config import NodeConfig
 from vyos_api.states_and_reasons import OWNING
@@ -124,6 +124,7 @@ def cluster(
         monitors=dict(report.monitors),
         checks={group: dict(checks) for group, checks in report.checks.items()},
         quorum=None if report.quorum is None else report.quorum.reached,
+        votes=votes(report),
         transitions=transitions.moves(frozenset(group.name for group in config.groups)),
         # Include zeros, so that the first dropped frame of each kind is visible as an increase.
         drops={drop.value: report.drops.get(drop.value, 0) for drop in Drop},

@@ -15,7 +15,7 @@ from vyos_agent.edge.transport.link_check import Trouble
 from vyos_api import control_protocol as protocol
 from vyos_api import host_units
 from vyos_api.node_config import NodeConfig
-from vyos_api.states_and_reasons import DeviationKind, Liveness, Serving, State
+from vyos_api.states_and_reasons import DeviationKind, Liveness, Serving, State, WitnessState
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -51,6 +51,7 @@ class ClusterReporter:
         self._clock = clock
         self._calendar = Calendar()
         self._used: set[object] = set()
+        self._witness: str | None = None
 
     def build(self, config: NodeConfig, keyring: Keyring, report: Report, facts: Facts) -> protocol.ClusterReport:
         """Return the report. It contains the numbers of the heartbeat keys, never the keys."""
@@ -69,11 +70,20 @@ class ClusterReporter:
             monitors=protocol.Count(sum(v is True for v in report.monitors.values()), len(report.monitors)),
             interfaces=protocol.Count(sum(links.values()), len(links)),
             checks=_checks(report),
-            votes=_votes(report),
+            votes=self._votes(report),
             deviations=tuple(self._deviations(report, links, facts)),
         )
         self._calendar.keep(self._used)
         return built
+
+    def _votes(self, report: Report) -> protocol.Votes | None:
+        """Keep the last answer while the witness is asked again. Otherwise each attempt would change the status."""
+        found = votes(report)
+        denied = self._witness in (WitnessState.REFUSED, WitnessState.UNREACHABLE)
+        if denied and found is not None and found.witness == WitnessState.ASKED:
+            return protocol.Votes(found.present, found.needed, self._witness)
+        self._witness = found.witness if found is not None else None
+        return found
 
     def _group(self, group: GroupReport, units: tuple[str, ...]) -> protocol.GroupReport:
         return protocol.GroupReport(
@@ -135,7 +145,8 @@ def _checks(report: Report) -> protocol.Count | None:
     return protocol.Count(sum(passes is True for passes in found), len(found)) if found else None
 
 
-def _votes(report: Report) -> protocol.Votes | None:
+def votes(report: Report) -> protocol.Votes | None:
+    """Return this member's votes; None if the members do not vote."""
     quorum = report.quorum
     return protocol.Votes(quorum.votes, quorum.needed, quorum.witness) if quorum is not None else None
 

@@ -41,6 +41,7 @@ def cluster(
         peers=tuple(protocol.PeerStatus(p.name, p.state, tuple(map(_link, p.links))) for p in report.peers),
         interfaces=interfaces(report),
         deviations=reported.deviations,
+        votes=reported.votes,
     )
 
 

@@ -1,0 +1,55 @@
+"""Changes of `status.nodes[].quorum.witness`, for Events. The status has only the current state, and no time. Pure."""
+
+from __future__ import annotations
+
+import dataclasses
+import datetime
+from collections.abc import Mapping
+from typing import Any, NamedTuple
+
+from vyos_api.states_and_reasons import WITNESS_TEXTS, WitnessState
+
+REPEAT_S = 60
+"""The least time between two Events with the same member and reason. An unreliable link can cause many changes."""
+
+
+class WitnessChange(NamedTuple):
+    """A change that an Event reports."""
+
+    member: str
+    reason: str
+    note: str
+    warning: bool
+    version: str
+    """The first resourceVersion that showed the change, so that a standby operator gives the Event the same name."""
+    seen: datetime.datetime
+
+
+@dataclasses.dataclass(slots=True)
+class WitnessChanges:
+    """The changes in one cluster."""
+
+    latest: dict[tuple[str, str], WitnessChange] = dataclasses.field(default_factory=dict)
+    """By member and reason."""
+    _states: dict[str, str | None] = dataclasses.field(default_factory=dict)
+
+    def observe(self, cluster: Mapping[str, Any], now: datetime.datetime) -> None:
+        """Record the changes in a new version. A member's first state is no change, so a restart repeats no Event."""
+        entries = (cluster.get("status") or {}).get("nodes") or ()
+        before, self._states = self._states, {e["name"]: (e.get("quorum") or {}).get("witness") for e in entries}
+        self.latest = {key: change for key, change in self.latest.items() if change.member in self._states}
+        for member, state in self._states.items():
+            if state not in WITNESS_TEXTS or state in (WitnessState.UNUSED, before.get(member, state)):
+                continue
+            lost = before[member] == WitnessState.GRANTED
+            reason = "WitnessLost" if lost else f"Witness{state}"
+            last = self.latest.get((member, reason))
+            if last is None or (now - last.seen).total_seconds() >= REPEAT_S:
+                self.latest[member, reason] = WitnessChange(
+                    member=member,
+                    reason=reason,
+                    note=f"{member} {'has lost a' if lost else 'needed another'} vote: {WITNESS_TEXTS[state]}.",
+                    warning=lost or state in (WitnessState.REFUSED, WitnessState.UNREACHABLE),
+                    version=cluster["metadata"].get("resourceVersion", ""),
+                    seen=now,
+                )
