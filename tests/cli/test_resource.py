@@ -302,6 +302,18 @@ def test_invalid_cluster_does_not_hide_the_others(
     assert (why in found.output) is (args != ("explain", "edge/cluster"))
 
 
+def test_explanation_mentions_paused_and_spread() -> None:
+    found = two("r2", "Standby", "Owner", autoFailback=True)
+    paused, spread = (
+        explained(found.model_copy(update={"spec": found.spec.model_copy(update=change)}))
+        for change in ({"paused": True}, {"placement": "Spread"})
+    )
+    assert "brings it back" in explained(found)
+    assert "brings it back" not in paused
+    assert (explain_resource.PAUSED in paused, explain_resource.SPREAD in paused) == (True, False)
+    assert (explain_resource.PAUSED in spread, explain_resource.SPREAD in spread) == (False, True)
+
+
 def test_member_with_too_few_votes_cannot_take_the_group() -> None:
     """In a partition, the primary is alone: it must not be presented as the next owner."""
     text = explained(two("r2", ("Standby", dead("r2"), FEW_VOTES), ("Owner", dead("r1"))))

@@ -22,7 +22,7 @@ from vyos_cluster.connect.daemon import refusals
 from vyos_cluster.connect.kubectl import ApiError, Kubectl
 from vyos_cluster.connect.options import selects_target
 from vyos_cluster.output.formats import table
-from vyos_cluster.views import live_table
+from vyos_cluster.views import live_table, member_votes
 
 INTERVAL_S, API_INTERVAL_S = 0.2, 1.0
 """Minimum intervals between two queries, of a daemon and of Kubernetes. The latter lists all VyosClusters each time."""
@@ -61,8 +61,13 @@ def picture(answer: StatusAnswer) -> RenderableType:
             state = Text(peer.state, "green" if peer.state == Liveness.ALIVE else "red")
             peers.add_row(Text(cluster.cluster), Text(peer.name), state, Text(" ".join(peer.links)))
     wrong = [Text(f"{c.cluster}: {d.kind} {d.name}: {d.state}", "red") for c in answer.clusters for d in c.deviations]
+    votes = [
+        Text(f"{c.cluster}: {line}")
+        for c in answer.clusters
+        for line in member_votes.lines(member_votes.of_daemon(answer.node, c))
+    ]
     # deviations are first, because a terminal that is too short shows only the top
-    return Group(*wrong, groups, peers, *(found for found in (links, monitors, checks) if found.row_count))
+    return Group(*wrong, groups, peers, *(found for found in (links, monitors, checks) if found.row_count), *votes)
 
 
 @selects_target

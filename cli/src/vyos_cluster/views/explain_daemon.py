@@ -17,6 +17,7 @@ from vyos_api import service_checks
 from vyos_api.control_protocol import ClusterStatus, GroupStatus, StatusAnswer
 from vyos_api.states_and_reasons import DeviationKind, Liveness, State, reason_text
 from vyos_cluster.output.formats import columns
+from vyos_cluster.views import member_votes
 
 HEAD = ("", "member", "state", "candidate", "monitors", "preference", "ready", "heard over")
 CHECKS = 5
@@ -63,6 +64,7 @@ def _group(node: str, cluster: ClusterStatus, group: GroupStatus) -> Row:
         }
         for c in group.candidates
     ]
+    votes = member_votes.of_daemon(node, cluster)
     row: Row = {
         "cluster": cluster.cluster,
         "group": group.name,
@@ -80,8 +82,10 @@ def _group(node: str, cluster: ClusterStatus, group: GroupStatus) -> Row:
         "checks": len(group.checks),
         "failedChecks": {name: check.problem for name, check in group.checks.items() if check.passes is False},
         "candidates": candidates,
+        **member_votes.fields(votes),
     }
-    return row | {"why": list(_why(row)), "order": list(_order(candidates, row["monitors"], row["checks"]))}
+    why = [*_why(row), *(f"{line}." for line in member_votes.lines(votes))]
+    return row | {"why": why, "order": list(_order(candidates, row["monitors"], row["checks"]))}
 
 
 def _in_use(cluster: ClusterStatus, group: GroupStatus) -> Iterator[str]:

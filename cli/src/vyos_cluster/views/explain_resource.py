@@ -11,6 +11,7 @@ from typing import Any
 
 from vyos_api.states_and_reasons import DeviationKind, State, reason_text
 from vyos_cluster.output.formats import columns
+from vyos_cluster.views import member_votes
 from vyos_cluster.views.from_resource import View
 from vyos_cluster.views.status_report import Presence
 
@@ -20,6 +21,11 @@ MISSING_DETAILS = (
     "The status does not show which members are ready for a move, which links carry heartbeats, which move is in "
     "progress, and which nodes are cordoned. To see them, run vyos-cluster explain --socket on a router."
 )
+PAUSED = (
+    "The cluster is paused (spec.paused): its members keep their previous configuration, and still fail over. The "
+    "table is based on the current spec, which is not applied."
+)
+SPREAD = "spec.placement is Spread: the preference is calculated, and does not follow primary and secondaries."
 
 Row = dict[str, Any]
 
@@ -55,8 +61,16 @@ def row(view: View) -> Row:
         "members": members,
         "waits": list(view.waits),
         "inUse": view.in_use,
+        "paused": view.cluster.spec.paused,
+        "placement": view.cluster.spec.placement,
+        **member_votes.fields(view.votes),
     }
-    return found | {"why": list(_why(found))}
+    why = [*_why(found), *(f"{line}." for line in member_votes.lines(view.votes))]
+    if found["placement"] == "Spread":
+        why.append(SPREAD)
+    if found["paused"]:
+        why.append(PAUSED)
+    return found | {"why": why}
 
 
 def text(found: Row) -> str:
@@ -102,7 +116,8 @@ def _why(found: Row) -> Iterator[str]:
     reason = found["reason"]
     if reason is not None:
         yield f"{owner} took it: {reason}: {reason_text(reason)}"
-    yield from _stays(found, owner)
+    if not found["paused"]:  # otherwise the members may use another order, or another autoFailback
+        yield from _stays(found, owner)
 
 
 def _stays(found: Row, owner: str) -> Iterator[str]:

@@ -6,6 +6,7 @@ from collections.abc import Iterator, Mapping
 
 from vyos_api.control_protocol import ClusterStatus, GroupStatus, StatusAnswer
 from vyos_api.states_and_reasons import Liveness, State
+from vyos_cluster.views import member_votes
 from vyos_cluster.views.status_report import Group, Member, Presence
 
 PRESENCE: Mapping[str, Presence] = {
@@ -36,6 +37,7 @@ def _group(node: str, cluster: ClusterStatus, group: GroupStatus) -> Group:
         monitors=group.monitors,
         checks=group.checks,
         waits=group.waits,
+        votes=member_votes.of_daemon(node, cluster),
     )
 
 

@@ -11,7 +11,7 @@ import ipaddress
 from collections.abc import Collection, Iterator, Mapping
 
 from vyos_api import placement, service_checks, services
-from vyos_api.control_protocol import CheckStatus
+from vyos_api.control_protocol import CheckStatus, Votes
 from vyos_api.member_liveness import Death, deaths, living, milliseconds
 from vyos_api.node_config import Address
 from vyos_api.states_and_reasons import OWNING, DeviationKind, Liveness, Serving
@@ -133,6 +133,12 @@ class View:
                 found.append(d.name if d.state == "Occupied" else f"{d.kind} {d.name} is {d.state}")
         return found
 
+    @property
+    def votes(self) -> dict[str, Votes]:
+        """The votes of `node`, or else of each living member."""
+        found = {m: self.entries[m].quorum for m in self.living if self.node in (None, m)}
+        return {m: Votes(q.votes, q.needed, q.witness) for m, q in found.items() if q is not None}
+
     def missing_votes(self, member: str) -> list[str]:
         """Return how many votes a member has, such as "1 of 2 votes", if they are too few to own a group."""
         return [d.name for d in _deviations(self.entries.get(member)) if d.kind == DeviationKind.QUORUM]
@@ -183,6 +189,7 @@ class View:
                 for name in self.checks
             },
             waits=self.waits,
+            votes=self.votes,
         )
 
     def _members(self) -> Iterator[Member]:
@@ -213,7 +220,7 @@ def views(clusters: Collection[VyosCluster], node: str | None) -> list[View]:
     groups. The status report then fails with VyOS's message.
     """
     found = []
-    for cluster in map(placement.ordered, clusters):
+    for cluster in clusters:
         entries = {n.name: n for n in cluster.status.nodes if n.groups is not None}
         left = [
             Death(name, d.name, milliseconds(d.since))
@@ -222,7 +229,7 @@ def views(clusters: Collection[VyosCluster], node: str | None) -> list[View]:
             if (d.kind, d.state) == (DeviationKind.PEER, Liveness.LEFT)
         ]
         alive = living(entries, [*deaths(entries, ()), *left], cluster.spec.dead_interval.ms)
-        found += [View(cluster, spec, node, entries, alive) for spec in cluster.spec.groups]
+        found += [View(cluster, spec, node, entries, alive) for spec in placement.ordered(cluster).spec.groups]
     return [view for view in found if node in (None, *view.spec.members)] or found
 
 

@@ -12,9 +12,10 @@ import enum
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from vyos_api.control_protocol import CheckStatus
+from vyos_api.control_protocol import CheckStatus, Votes
 from vyos_api.states_and_reasons import OWNING, State
 from vyos_cluster.output.diagnostics import CommandError
+from vyos_cluster.views import member_votes
 
 FLUX = frozenset({State.GIVING, State.SUSPENDED, State.YIELDING})
 """States in which a group is changing its owner (docs/protocol.md)."""
@@ -81,6 +82,8 @@ class Group:
     """The results of the health checks there, by name."""
     waits: tuple[str, ...] = ()
     """Why no member makes the first claim of the group, if the reasons are known."""
+    votes: Mapping[str, Votes] = dataclasses.field(default_factory=dict)
+    """By member; empty if the members do not vote."""
 
     @property
     def me(self) -> Member | None:
@@ -119,6 +122,7 @@ def _block(group: Group, *, named: bool) -> str:
         lines += [f"  {role} {_named(group, member.name)}: {_member(group, phase, member)}", ""]
     lines += [f"  Monitor {address}: {_monitor(phase, reached)}" for address, reached in group.monitors.items()]
     lines += [f"  Check {name}: {_check(phase, check)}" for name, check in group.checks.items()]
+    lines += [f"  {line}" for line in member_votes.lines(group.votes)]
     lines += ["", f"  Resources [{' '.join(group.resources)}]:", f"    {_resources(group, phase)}", "", ""]
     return "\n".join(lines)
 
@@ -149,6 +153,7 @@ def _row(group: Group) -> dict[str, Any]:
             {"name": name, "passes": c.passes, "problem": c.problem, "status": _check(phase, c)}
             for name, c in group.checks.items()
         ],
+        **member_votes.fields(group.votes),
     }
 
 
