@@ -11,6 +11,7 @@ from api import objects
 from api.cases import HERE, REFUSED, TRAPS, Case
 from api.client import APPLY, CLUSTERS, Client, Refused
 from api.conftest import ROOT
+from documents import reading
 from testbed.apiserver import ApiServer
 from vyos_api import limits, v1alpha1
 from vyos_api.schema.validation_errors import InvalidObject
@@ -134,6 +135,17 @@ def test_examples(client: Client, path: Any) -> None:
         else:
             client.request("POST", "/api/v1/namespaces/default/secrets?dryRun=All", _here(document))
     assert [d["kind"] for d in documents].count("VyosCluster") == 1
+
+
+def test_manifests_in_the_documents(client: Client) -> None:
+    blocks = [
+        fence for page in reading.pages() for fence in reading.fences(page) if "\nkind: VyosCluster" in fence.text
+    ]
+    texts = [reading.PROMPT.sub("", fence.text) for fence in blocks]  # some are the output of a command
+    found = [d for text in texts for d in yaml.safe_load_all(text) if d.get("kind") == "VyosCluster"]
+    assert len(found) >= 6
+    for document in found:
+        client.create(document, dry=True)
 
 
 def _here(secret: dict[str, Any]) -> dict[str, Any]:
