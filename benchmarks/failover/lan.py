@@ -24,7 +24,7 @@ from pyroute2.netlink.rtnl.ifinfmsg import IFF_UP, ifinfmsg
 
 from testbed import netns
 from testbed.sockets import be_prompt
-from vyos_agent.edge.kernel.netlink_socket import RECEIVE_BYTES, Message, NetlinkSocket, decoded, encode, split
+from vyos_agent.edge.kernel.netlink_socket import RECEIVE_BYTES, NetlinkMessage, NetlinkSocket, decoded, encode, split
 
 PREFIX = "vcb"
 NODES = ("r1", "r2")
@@ -80,7 +80,7 @@ class Watcher(threading.Thread):
         """Return the routers that have the probed address now."""
         return {node for node, holds in self.holds.items() if holds}
 
-    def _take(self, node: str, message: Message, at_ns: int) -> None:
+    def _take(self, node: str, message: NetlinkMessage, at_ns: int) -> None:
         holds = message.kind == RTM_NEWADDR
         if not holds and message.kind != RTM_DELADDR:
             return

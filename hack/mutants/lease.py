@@ -35,7 +35,7 @@ LEASE = (
     Mutant(
         "no-top-up",
         "addresses are also renewed between frames if the keepalive interval is long and the lifetime is short",
-        "Lease.top_up_due",
+        "AddressLease.top_up_due",
         "0 < self.top_up_ms() <= now",
         "False",
         _L + "test_healthy_owner_keeps_its_address_despite_dead_standbys_and_lost_frames",

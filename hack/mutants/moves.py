@@ -202,7 +202,7 @@ MOVES = (
     Mutant(
         "no-backoff",
         "a member that could not bring the group up backs off",
-        "Backoff.fail",
+        "FailureBackoff.fail",
         "min(BACKOFF_MAX_MS, ...)",
         "0",
         "sim/test_stories.py::test_address_refused_by_the_kernel_moves_to_the_other_member",

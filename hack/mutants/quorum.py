@@ -99,7 +99,7 @@ QUORUM = (
     Mutant(
         "granted-from-the-answer",
         "a grant counts from when the request was sent",
-        "Witness.answered",
+        "WitnessVote.answered",
         "question.asked_ms + question.grant_ms - question.grant_ms // VOTE_DRIFT",
         "now + question.grant_ms",
         _SIM + "test_late_grant_counts_from_the_time_of_its_request",
@@ -107,7 +107,7 @@ QUORUM = (
     Mutant(
         "believes-an-old-answer",
         "the answer to an earlier request is ignored",
-        "Witness.answered",
+        "WitnessVote.answered",
         "event.request != question.request",
         "False",
         _SPEC + "test_only_the_answer_to_the_newest_witness_request_counts",

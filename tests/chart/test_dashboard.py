@@ -20,7 +20,7 @@ from chart.helm import RELEASE_NAMESPACE, ROOT, one, render
 from sync.fakes import documented_metrics
 from vyos_agent.kube_sync import metrics
 from vyos_agent.kube_sync.api.kube_client import Counts
-from vyos_agent.kube_sync.state import World
+from vyos_agent.kube_sync.state import SharedState
 from vyos_api.control_protocol import Metrics
 from vyos_operator import metrics as operators
 
@@ -48,10 +48,10 @@ def exported() -> board.Exported:
     """Return the metrics of an agent with a documented daemon status, and of an operator."""
     counts = Counts(writes=1, success_s=1.0)
     counts.errors.update(["409"])
-    own = metrics.Metrics("", World(), counts)._own()
+    own = metrics.MetricsPage("", SharedState(), counts)._own()
     families = [*metrics._families(msgspec.convert(documented_metrics()["metrics"], Metrics)), *own]
     agent = exposition.generate_latest(metrics._Found(families)).decode()
-    return board.exported(agent, operators.Metrics(lambda: ()).page().decode())
+    return board.exported(agent, operators.OperatorMetrics(lambda: ()).page().decode())
 
 
 def test_queries_use_only_existing_metrics_and_labels(dashboard: dict[str, Any], exported: board.Exported) -> None:

@@ -9,7 +9,7 @@ import pytest
 
 from cli.test_resource import two
 from vyos_cluster.connect import agent_pod, kubectl
-from vyos_cluster.connect.kubectl import ApiError, Kubectl
+from vyos_cluster.connect.kubectl import Kubectl, KubectlError
 
 
 class Status:
@@ -45,7 +45,7 @@ def test_owner_is_found_after_a_handover() -> None:
 def test_missing_owner_is_an_error_that_suggests_a_router(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(agent_pod, "SETTLE_S", 0.3)
     between = two("r1", "Standby", "Standby")
-    with pytest.raises(ApiError, match="has no owner according to its status; give a router with --node"):
+    with pytest.raises(KubectlError, match="has no owner according to its status; give a router with --node"):
         agent_pod.of_owner(Status(between), None, between.spec.groups[0].name)
 
 
@@ -54,7 +54,7 @@ def test_group_of_a_valid_cluster_is_found_beside_an_invalid_one(monkeypatch: py
     monkeypatch.setattr(status, "clusters", lambda: (status.states, ["VyosCluster bad is invalid"]))
     agent, _ = agent_pod.of_owner(status, "edge", "cluster")
     assert agent.node == "r1"
-    with pytest.raises(ApiError, match="name CLUSTER/cluster; VyosCluster bad is invalid"):
+    with pytest.raises(KubectlError, match="name CLUSTER/cluster; VyosCluster bad is invalid"):
         agent_pod.of_owner(status, None, "cluster")
 
 
@@ -64,5 +64,5 @@ def test_kubectl_that_gets_no_answer_is_ended(monkeypatch: pytest.MonkeyPatch, t
     (tmp_path / "kubectl").chmod(0o755)
     monkeypatch.setenv("PATH", str(tmp_path))
     monkeypatch.setattr(kubectl, "LIMIT_S", 0.2)
-    with pytest.raises(ApiError, match=r"kubectl got no answer within 0\.2 s; --socket queries a router directly"):
+    with pytest.raises(KubectlError, match=r"kubectl got no answer within 0\.2 s; --socket queries a router directly"):
         Kubectl().clusters()

@@ -13,7 +13,7 @@ from click.testing import Result
 from typer.testing import CliRunner
 
 from cli.members import Daemon, daemon
-from vyos_agent.edge.telemetry.history import Kind, Step
+from vyos_agent.edge.telemetry.history import MoveKind, Step
 from vyos_cluster.__main__ import app
 from vyos_cluster.commands import history
 
@@ -96,7 +96,7 @@ def test_texts_for_each_kind_of_move(desk: Daemon, found: dict[str, Any], messag
 
 def test_every_step_and_kind_of_the_daemon_has_a_text() -> None:
     assert list(history.STEPS) == [step.value for step in Step]
-    assert history.WITH.keys() | history.ALONE.keys() == {kind.value for kind in Kind}
+    assert history.WITH.keys() | history.ALONE.keys() == {kind.value for kind in MoveKind}
 
 
 def test_unknown_value_of_another_release(desk: Daemon) -> None:

@@ -17,7 +17,7 @@ from sim import bounds
 from vyos_api import lease_timing
 from vyos_cluster.__main__ import app
 from vyos_cluster.linting import advice, manifest_lint
-from vyos_cluster.linting.advice import Rule
+from vyos_cluster.linting.advice import AdviceRule
 from vyos_cluster.output.diagnostics import printable
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -54,7 +54,7 @@ def run(text: str | bytes, *options: str) -> Result:
     return CliRunner().invoke(app, ["lint", *options, "-"], input=text)
 
 
-def found(text: str, gap_ms: int | None = None) -> list[manifest_lint.Finding]:
+def found(text: str, gap_ms: int | None = None) -> list[manifest_lint.LintFinding]:
     return manifest_lint.check([("f.yaml", text)], gap_ms)
 
 
@@ -145,71 +145,79 @@ def monitored(*monitors: str) -> str:
 
 ADVICE = [
     (
-        Rule.ONE_INTERFACE,
+        AdviceRule.ONE_INTERFACE,
         CLEAN.replace(", eth1", ""),
         "10:3: .*spec.interfaces: eth0 alone .* name a second interface \\(",
     ),
-    (Rule.ONE_INTERFACE, CLEAN.replace(", eth1]", "]\n  unicast: true"), "10:3: .* .unicast helps only where"),
+    (AdviceRule.ONE_INTERFACE, CLEAN.replace(", eth1]", "]\n  unicast: true"), "10:3: .* .unicast helps only where"),
     (
-        Rule.NEEDED_UNIT,
+        AdviceRule.NEEDED_UNIT,
         CLEAN.replace("ices:\n", "ices:\n        - kubelet\n"),
         "20:11: .*services.0.: a node needs kubelet",
     ),
-    (Rule.SINGLE_MONITOR, monitored("10.0.0.1"), "19:7: .*spec.groups.0..monitors: 10.0.0.1 alone decides"),
+    (AdviceRule.SINGLE_MONITOR, monitored("10.0.0.1"), "19:7: .*spec.groups.0..monitors: 10.0.0.1 alone decides"),
     (
-        Rule.PROMISE,
+        AdviceRule.PROMISE,
         CLEAN.replace("6s", "2699ms").replace("1s", "700ms"),
         "12:3: .* write 2700 .* or set fence: Nftables",
     ),
-    (Rule.PROMISE, CLEAN.replace("6s", "2s").replace("1s", "100ms"), "12:3: .* too short: after a kill.* write 2100 "),
-    (Rule.PROMISE, CLEAN.replace("6s", "3s"), "12:3: .* tolerates no lost frame.* write 3700 "),
-    (Rule.FEW_KEEPALIVES, CLEAN.replace("6s", "14s").replace("1s", "5s"), "12:3: .* less than 3 times .* write 15000 "),
     (
-        Rule.FEW_KEEPALIVES,
+        AdviceRule.PROMISE,
+        CLEAN.replace("6s", "2s").replace("1s", "100ms"),
+        "12:3: .* too short: after a kill.* write 2100 ",
+    ),
+    (AdviceRule.PROMISE, CLEAN.replace("6s", "3s"), "12:3: .* tolerates no lost frame.* write 3700 "),
+    (
+        AdviceRule.FEW_KEEPALIVES,
+        CLEAN.replace("6s", "14s").replace("1s", "5s"),
+        "12:3: .* less than 3 times .* write 15000 ",
+    ),
+    (
+        AdviceRule.FEW_KEEPALIVES,
         CLEAN.replace("6s", "25s\n  monitorDeadInterval: 25s").replace("1s", "12s"),
         "12:3: .* send more often",
     ),
     (
-        Rule.MCAST_FAMILY,
+        AdviceRule.MCAST_FAMILY,
         SIX,
         "9:1: .*mcastGroup: 239.251.252.253 is IPv4, and all addresses on eth0 are IPv6: .* name an IPv6 group "
         ".such as ff05::4:2., or see to it that eth0 has an IPv4 address on each member",
     ),
     (
-        Rule.MCAST_FAMILY,
+        AdviceRule.MCAST_FAMILY,
         SIX.replace("fe80::1/64", "192.168.0.1/24").replace("1s\n", "1s\n  mcastGroup: ff05::4:2\n"),
         "12:3: .*mcastGroup: ff05::4:2 is IPv6, and all addresses on eth0 are IPv4: ",
     ),
-    (Rule.MISSING_SECRET, CLUSTER, "9:5: .*secretKeyRef: the Secret edge-psk is not in these files"),
+    (AdviceRule.MISSING_SECRET, CLUSTER, "9:5: .*secretKeyRef: the Secret edge-psk is not in these files"),
     (
-        Rule.SECRET_NAMESPACE,
+        AdviceRule.SECRET_NAMESPACE,
         CLEAN.replace(", namespace: vyos-cluster", ""),
         "3:1: .*Secret edge-psk: metadata.namespace: ",
     ),
     (
-        Rule.OPEN_SECRET,
+        AdviceRule.OPEN_SECRET,
         CLUSTER.replace("secretKeyRef: {name: edge-psk, key: secret}", "value: x"),
         "9:5: .*preSharedSecret.value: users who can read",
     ),
     (
-        Rule.ONE_MEMBER,
+        AdviceRule.ONE_MEMBER,
         CLEAN.replace("      services:", "      maintenance: [node1, node3]\n      services:"),
         "19:7: .*maintenance: leaves only node2 to own group g",
     ),
     (
-        Rule.ONE_MEMBER,
+        AdviceRule.ONE_MEMBER,
         CLEAN.replace("      services:", "      maintenance: [node1, node2, node3]\n      services:"),
         "19:7: .*maintenance: leaves no member to own group g",
     ),
-    (Rule.SAME_NAME, CLEAN + "---\n" + CLUSTER, "25:12: .*metadata.name: is also used at <stdin>:6; "),
+    (AdviceRule.SAME_NAME, CLEAN + "---\n" + CLUSTER, "25:12: .*metadata.name: is also used at <stdin>:6; "),
     (
-        Rule.ADDRESS_COLLISION,
+        AdviceRule.ADDRESS_COLLISION,
         CLEAN + OTHER,
         "37:11: .*VyosCluster lab: .*: 192.168.0.123 on node1 is also used by VyosCluster edge .<stdin>:6",
     ),
-    (Rule.ADDRESS_COLLISION, CLEAN + OTHER, "38:11: .*services.1.: fe80::1%eth0 on node1 is also used by"),
+    (AdviceRule.ADDRESS_COLLISION, CLEAN + OTHER, "38:11: .*services.1.: fe80::1%eth0 on node1 is also used by"),
     (
-        Rule.ADDRESS_COLLISION,
+        AdviceRule.ADDRESS_COLLISION,
         CLEAN + OTHER.replace("192.168.0.123/24/eth0", "10.0.0.1/24").replace("fe80::1/64", "FE80:0::1/64"),
         "38:11: .*fe80::1%eth0 on node1",
     ),
@@ -217,7 +225,7 @@ ADVICE = [
 
 
 @pytest.mark.parametrize(("rule", "text", "expected"), ADVICE)
-def test_advice_is_given(rule: Rule, text: str, expected: str) -> None:
+def test_advice_is_given(rule: AdviceRule, text: str, expected: str) -> None:
     done = run(text)
     assert done.exit_code == 0, done.stdout
     assert run(text, "--strict").exit_code == 1
@@ -248,36 +256,39 @@ def test_advice_for_measured_heartbeat_gaps(gap: str, expected: str | None) -> N
 
 
 NO_ADVICE = [
-    (Rule.PROMISE, CLEAN.replace("6s", "2s\n  fence: Nftables").replace("1s", "100ms")),
-    (Rule.PROMISE, CLEAN.replace("6s", "3100ms")),
-    (Rule.FEW_KEEPALIVES, CLEAN.replace("6s", "3s")),
-    (Rule.NEEDED_UNIT, CLEAN.replace("ices:\n", "ices:\n        - ssh\n        - openvpn@tun0\n")),
-    (Rule.SINGLE_MONITOR, monitored()),
-    (Rule.SINGLE_MONITOR, monitored("10.0.0.1", "10.0.0.2")),
-    (Rule.ADDRESS_COLLISION, CLEAN + OTHER.replace("primary: node1", "primary: node5")),
-    (Rule.ADDRESS_COLLISION, CLEAN + OTHER.replace("name: lab}", "name: edge}")),
-    (Rule.ADDRESS_COLLISION, CLEAN + OTHER.replace("192.168.0.123/", "192.168.0.12/").replace("64/eth0", "64/eth1")),
-    (Rule.MISSING_SECRET, CLUSTER + "---\n" + SECRET),
-    (Rule.MCAST_FAMILY, CLEAN),
-    (Rule.MCAST_FAMILY, SIX.replace("[eth0]", "[eth0, eth1]")),
-    (Rule.MCAST_FAMILY, SIX.replace("1s\n", "1s\n  unicast: true\n")),
-    (Rule.MCAST_FAMILY, SIX.replace("1s\n", "1s\n  mcastGroup: ff05::4:2\n")),
-    (Rule.ONE_MEMBER, CLEAN.replace("      services:", "      maintenance: [node1]\n      services:")),
-    (Rule.SECRET_NAMESPACE, CLEAN + "---\napiVersion: v1\nkind: Secret\nmetadata: {name: unrelated}\n"),
+    (AdviceRule.PROMISE, CLEAN.replace("6s", "2s\n  fence: Nftables").replace("1s", "100ms")),
+    (AdviceRule.PROMISE, CLEAN.replace("6s", "3100ms")),
+    (AdviceRule.FEW_KEEPALIVES, CLEAN.replace("6s", "3s")),
+    (AdviceRule.NEEDED_UNIT, CLEAN.replace("ices:\n", "ices:\n        - ssh\n        - openvpn@tun0\n")),
+    (AdviceRule.SINGLE_MONITOR, monitored()),
+    (AdviceRule.SINGLE_MONITOR, monitored("10.0.0.1", "10.0.0.2")),
+    (AdviceRule.ADDRESS_COLLISION, CLEAN + OTHER.replace("primary: node1", "primary: node5")),
+    (AdviceRule.ADDRESS_COLLISION, CLEAN + OTHER.replace("name: lab}", "name: edge}")),
+    (
+        AdviceRule.ADDRESS_COLLISION,
+        CLEAN + OTHER.replace("192.168.0.123/", "192.168.0.12/").replace("64/eth0", "64/eth1"),
+    ),
+    (AdviceRule.MISSING_SECRET, CLUSTER + "---\n" + SECRET),
+    (AdviceRule.MCAST_FAMILY, CLEAN),
+    (AdviceRule.MCAST_FAMILY, SIX.replace("[eth0]", "[eth0, eth1]")),
+    (AdviceRule.MCAST_FAMILY, SIX.replace("1s\n", "1s\n  unicast: true\n")),
+    (AdviceRule.MCAST_FAMILY, SIX.replace("1s\n", "1s\n  mcastGroup: ff05::4:2\n")),
+    (AdviceRule.ONE_MEMBER, CLEAN.replace("      services:", "      maintenance: [node1]\n      services:")),
+    (AdviceRule.SECRET_NAMESPACE, CLEAN + "---\napiVersion: v1\nkind: Secret\nmetadata: {name: unrelated}\n"),
 ]
 
 
 @pytest.mark.parametrize(("rule", "text"), NO_ADVICE)
-def test_good_manifests_get_no_advice(rule: Rule, text: str) -> None:
-    if rule is Rule.PROMISE and "3100ms" in text:
-        rule = Rule.FEW_KEEPALIVES  # at 3.1 s the guarantee has little margin, and three keepalive intervals fit
+def test_good_manifests_get_no_advice(rule: AdviceRule, text: str) -> None:
+    if rule is AdviceRule.PROMISE and "3100ms" in text:
+        rule = AdviceRule.FEW_KEEPALIVES  # at 3.1 s the guarantee has little margin, and three keepalive intervals fit
     assert [f for f in found(text) if f.rule is rule or f.level == manifest_lint.ERROR] == []
 
 
 def test_every_rule_has_a_test_case_and_is_documented() -> None:
     page_text = (ROOT / "docs/cli.md").read_text()
-    assert {rule for rule, *_ in ADVICE} | {Rule.MEASURED_GAP} == set(Rule)
-    assert set(re.findall(r"^\| `([a-z-]+)` \|", page_text.partition("## lint")[2], re.MULTILINE)) == set(Rule)
+    assert {rule for rule, *_ in ADVICE} | {AdviceRule.MEASURED_GAP} == set(AdviceRule)
+    assert set(re.findall(r"^\| `([a-z-]+)` \|", page_text.partition("## lint")[2], re.MULTILINE)) == set(AdviceRule)
 
 
 def test_documented_output_matches_the_command(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -317,7 +328,7 @@ def test_kubernetes_list_is_accepted() -> None:
     items[1]["spec"]["interfaces"] = 5
     text = yaml.safe_dump({"apiVersion": "v1", "items": [*items, 7], "kind": "List"})
     (missing, wrong, stray) = found(text)
-    assert missing.rule is Rule.MISSING_SECRET
+    assert missing.rule is AdviceRule.MISSING_SECRET
     assert (wrong.document, wrong.field, wrong.text) == ("VyosCluster edge", "spec.interfaces", "must be a list, not 5")
     assert text.splitlines()[wrong.at.line - 1].strip() == "interfaces: 5"
     assert (stray.document, text.splitlines()[stray.at.line - 1]) == ("document 1 item 3", "- 7")
@@ -391,7 +402,7 @@ def test_published_manifests_have_no_findings(text: str) -> None:
 
     Most have one interface, like VyOS's own examples, and some leave the Secret to `kubectl create secret`.
     """
-    allowed = [Rule.ONE_INTERFACE, Rule.MISSING_SECRET, Rule.SINGLE_MONITOR]
+    allowed = [AdviceRule.ONE_INTERFACE, AdviceRule.MISSING_SECRET, AdviceRule.SINGLE_MONITOR]
     done = run(text, "--strict", *(o for rule in allowed for o in ("--allow", rule)))
     assert (done.exit_code, done.stdout) == (0, "0 errors, 0 advice\n")
 

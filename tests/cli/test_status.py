@@ -23,7 +23,7 @@ CHECKS = {"dns": {"passes": True}, "web": {"passes": False, "problem": "port 80:
 
 def view(
     node: str, owner: str | None, mine: str, theirs: str | None, peer: str = "Alive", **more: Any
-) -> status_report.Group:
+) -> status_report.GroupSection:
     """Return the group as `node` sees it, with its own state and that of the other member.
 
     R1 is the primary, R2 the secondary.
@@ -38,7 +38,7 @@ def view(
     return found
 
 
-def cases(node: str) -> dict[str, status_report.Group]:
+def cases(node: str) -> dict[str, status_report.GroupSection]:
     """Return the states that VyOS could report, as `node` sees them. The keys are VyOS's names for these states."""
     other = "R2" if node == "R1" else "R1"
     owned = view(node, node, "Owner", "Standby")
@@ -70,7 +70,7 @@ VYOS = {
 }
 
 
-def three(owner: str | None, *states: str | None, **peers: str) -> status_report.Group:
+def three(owner: str | None, *states: str | None, **peers: str) -> status_report.GroupSection:
     """Return a group of three members as R1 sees it."""
     rows = [row(name, state, monitors=1) for name, state in zip(("R1", "R2", "R3"), states, strict=True)]
     (found,) = from_daemon.groups(seen("R1", group(owner, *rows), **peers))

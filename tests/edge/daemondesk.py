@@ -15,9 +15,9 @@ from edge import values
 from edge.waiting import TIMEOUT_S
 from vyos_agent.edge.control import server
 from vyos_agent.edge.control.handlers import handlers
-from vyos_agent.edge.control.server import ControlError
+from vyos_agent.edge.control.server import RequestError
 from vyos_agent.edge.daemon import Daemon
-from vyos_agent.edge.process.state_store import State
+from vyos_agent.edge.process.state_store import StateStore
 
 SECOND_UID = "11111111-2222-3333-4444-555555555555"
 ALONE = {"keepalive_ms": 50, "dead_ms": 300, "init_dead_ms": 300}
@@ -39,7 +39,7 @@ class Desk:
 
     def __init__(self, directory: Path, hooks: Path | None = None) -> None:
         """Create a daemon. With `hooks`, it runs the hooks itself, as on a router without Kubernetes."""
-        self.daemon = Daemon("r1", State(directory), keep_configs=hooks is None, hooks=hooks)
+        self.daemon = Daemon("r1", StateStore(directory), keep_configs=hooks is None, hooks=hooks)
         self.restarts: list[None] = []
         self.handlers = handlers(self.daemon, file=None, restart=self._restart)
 
@@ -47,11 +47,11 @@ class Desk:
         self.restarts.append(None)
 
     async def ask(self, op: str, **fields: Any) -> dict[str, Any]:
-        """Return the answer without its `ok`. Raises ControlError for a refusal."""
+        """Return the answer without its `ok`. Raises RequestError for a refusal."""
         answer = await server.answer(self.handlers, json.dumps({"op": op, **fields}).encode())
         found: dict[str, Any] = json.loads(msgspec.json.encode(answer))
         if not found.pop("ok"):
-            raise ControlError(found["error"])
+            raise RequestError(found["error"])
         return found
 
     async def configure(self, *entries: Any) -> list[str]:

@@ -12,7 +12,7 @@ from vyos_api import names, v1alpha1
 from vyos_api.control_protocol import Report
 from vyos_api.node_config import NodeConfig
 from vyos_api.status import Status
-from vyos_operator.spec.validation import Verdict
+from vyos_operator.spec.validation import ValidationResult
 from vyos_operator.status import conditions, health
 
 NOW = "2026-12-18T00:00:00Z"
@@ -55,7 +55,7 @@ class Published:
         status = self._parsed()
         fields = conditions.fields(
             generation=config.generation,
-            verdict=Verdict(None, configs=(config,)),
+            verdict=ValidationResult(None, configs=(config,)),
             rotation=None,
             unusable_keys=(),
             running=config,
@@ -69,7 +69,7 @@ class Published:
     def _parsed(self) -> Status:
         return Status.model_validate(self.status())
 
-    def _apply(self, entry: status_entries.Entry) -> None:
+    def _apply(self, entry: status_entries.StatusEntry) -> None:
         value = dict(entry.value)
         if entry.field == "nodes":
             self.nodes[value["name"]] = value

@@ -11,7 +11,7 @@ from edge.hosts import Host
 from edge.waiting import until
 from vyos_agent.core.events import Served
 from vyos_agent.core.model import Config
-from vyos_agent.edge.host.services import HostServices, Slot
+from vyos_agent.edge.host.services import ClusterServices, HostServices
 from vyos_agent.edge.host.units import Times
 from vyos_api import host_units
 from vyos_api.host_units import HostUnits
@@ -49,7 +49,7 @@ class Desk:
         await self.services.close()
         assert self.crashes == []
 
-    def open(self, name: str, uid: str) -> Slot:
+    def open(self, name: str, uid: str) -> ClusterServices:
         return self.services.open(name, uid, self.reports.append, self.crashes.append)
 
     def serve(self, *units: str, group: str = "cluster") -> None:

@@ -21,8 +21,8 @@ from edge.waiting import until
 from vyos_agent.core.health_checks import Results
 from vyos_agent.edge.checks import probes
 from vyos_agent.edge.checks import scheduled_check as scheduled_module
-from vyos_agent.edge.checks.checks import Checks, Problems, Watch
-from vyos_agent.edge.checks.verdict import CALM_MS, DOUBLINGS_MAX, Verdict
+from vyos_agent.edge.checks.checks import Checks, ClusterChecks, Problems
+from vyos_agent.edge.checks.verdict import CALM_MS, DOUBLINGS_MAX, CheckVerdict
 from vyos_agent.edge.host.child_process import ChildProcesses
 from vyos_agent.edge.host.hooks import Hooks
 from vyos_api.node_config import Check, ExecProbe, HttpProbe, TcpProbe
@@ -33,7 +33,7 @@ LOCAL = "127.0.0.1"
 # -- verdicts
 
 
-def feed(verdict: Verdict, results: str, at_ms: int = 0) -> str:
+def feed(verdict: CheckVerdict, results: str, at_ms: int = 0) -> str:
     """Feed results ("+" for success), and return the verdict after each."""
     found = ""
     for each in results:
@@ -53,11 +53,11 @@ def feed(verdict: Verdict, results: str, at_ms: int = 0) -> str:
     ],
 )
 def test_consecutive_results_change_the_verdict(results: str, verdicts: str) -> None:
-    assert feed(Verdict(fall=3, rise=2), results) == verdicts
+    assert feed(CheckVerdict(fall=3, rise=2), results) == verdicts
 
 
 def test_flapping_check_needs_more_successes_each_time() -> None:
-    verdict, needed = Verdict(fall=1, rise=2), []
+    verdict, needed = CheckVerdict(fall=1, rise=2), []
     feed(verdict, "+-")
     for _ in range(DOUBLINGS_MAX + 3):
         count = 0
@@ -213,7 +213,7 @@ class Desk:
         self.results: Results = {}
         self.problems: Problems = {}
         self.answers = 0
-        self.watch: Watch = self.checks.open("edge", self._note)
+        self.watch: ClusterChecks = self.checks.open("edge", self._note)
 
     def _note(self, results: Results, problems: Problems) -> None:
         self.results, self.problems = results, problems

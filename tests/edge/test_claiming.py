@@ -19,7 +19,7 @@ from testbed.netns import ip
 from vyos_agent.core.effects import Hold
 from vyos_agent.edge import fence
 from vyos_agent.edge.host import hooks as hooks_module
-from vyos_agent.edge.host.hooks import Event
+from vyos_agent.edge.host.hooks import HookEvent
 from vyos_agent.edge.kernel.rtnetlink import Kernel, Put
 from vyos_agent.edge.lan import prober
 from vyos_agent.edge.process.clock import now
@@ -56,8 +56,8 @@ async def desk(tmp_path: Path, far: str, monkeypatch: pytest.MonkeyPatch) -> Asy
     """Run a daemon whose group `slow` has a hook that delays each claim until the test ends it."""
     hooks = tmp_path / "hooks"
     hooks.mkdir(mode=0o755)
-    (hooks / Event.BEFORE_ACQUIRE).write_text(HOOK.format(end=tmp_path / "end"))
-    (hooks / Event.BEFORE_ACQUIRE).chmod(0o755)
+    (hooks / HookEvent.BEFORE_ACQUIRE).write_text(HOOK.format(end=tmp_path / "end"))
+    (hooks / HookEvent.BEFORE_ACQUIRE).chmod(0o755)
     monkeypatch.setattr(hooks_module, "BEFORE_S", 60.0)
     async with at_work(tmp_path / "state", hooks) as desk:
         yield desk

@@ -18,7 +18,7 @@ from typing import Any
 import pytest
 
 from vyos_agent import control_client as client
-from vyos_agent.edge.control.server import CONNECTIONS_MAX, LINE_MAX, ControlError, ControlServer, Handlers, InUse
+from vyos_agent.edge.control.server import CONNECTIONS_MAX, LINE_MAX, ControlServer, Handlers, InUse, RequestError
 from vyos_api.control_protocol import Answer, Request
 
 
@@ -47,7 +47,7 @@ async def echo(request: Echo) -> Echoed:
 
 
 async def refuse(request: Refuse) -> Answer:
-    raise ControlError("say: is not what I like to hear")
+    raise RequestError("say: is not what I like to hear")
 
 
 async def wait(request: Wait) -> Answer:

@@ -23,12 +23,12 @@ from vyos_agent.edge import daemon
 from vyos_agent.edge.cluster import Cluster
 from vyos_agent.edge.config import configure_request
 from vyos_agent.edge.control.handlers import handlers
-from vyos_agent.edge.control.server import ControlError
+from vyos_agent.edge.control.server import RequestError
 from vyos_agent.edge.host.hooks import GroupHooks
 from vyos_agent.edge.process import cluster_lock
-from vyos_agent.edge.process.state_store import State
+from vyos_agent.edge.process.state_store import StateStore
 from vyos_agent.edge.telemetry.history import History
-from vyos_agent.edge.telemetry.metrics import Gaps, TransitionCounter
+from vyos_agent.edge.telemetry.metrics import GapHistograms, TransitionCounter
 from vyos_agent.edge.telemetry.report import ClusterReporter
 from vyos_agent.edge.transport.staged_heartbeats import StagedHeartbeats
 from vyos_api import control_protocol as protocol
@@ -92,7 +92,7 @@ async def test_failed_update_can_be_repeated(desk: Desk, monkeypatch: pytest.Mon
     await desk.configure(first())
     with monkeypatch.context() as patch:
         patch.setattr(StagedHeartbeats, "apply", broken)
-        with pytest.raises(ControlError, match="internal error"):
+        with pytest.raises(RequestError, match="internal error"):
             await desk.configure(first(generation=2))
     assert await desk.configure(first(generation=2)) == []
     assert (await desk.clusters())["edge"]["generation"] == 2
@@ -243,7 +243,7 @@ async def test_each_run_has_its_own_incarnation(tmp_path: Path) -> None:
 
 
 async def test_state_directory_of_another_node(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
-    state = State(tmp_path)
+    state = StateStore(tmp_path)
     state.start()
     item = values.item("r2")
     state.save(item.core.cluster_id, item.config, item.keys)
@@ -441,14 +441,14 @@ async def test_address_that_the_node_has_permanently(desk: Desk) -> None:
     ],
 )
 async def test_invalid_requests(desk: Desk, op: str, request_: dict[str, Any], error: str) -> None:
-    with pytest.raises(ControlError) as caught:
+    with pytest.raises(RequestError) as caught:
         await desk.ask(op, **request_)
     assert str(caught.value).startswith(error)
 
 
 async def test_daemon_with_a_configuration_file_refuses_configure(desk: Desk) -> None:
     desk.handlers = handlers(desk.daemon, file="/etc/cluster.yaml", restart=asyncio.Event().wait)
-    with pytest.raises(ControlError, match=r"configured by /etc/cluster.yaml"):
+    with pytest.raises(RequestError, match=r"configured by /etc/cluster.yaml"):
         await desk.ask("configure", clusters=[])
 
 
@@ -524,9 +524,9 @@ async def test_history_answer(desk: Desk) -> None:
     ]
     assert all(c["sinceMs"] <= m["atMs"] for c in both for m in c["moves"])
     assert [c["cluster"] for c in (await desk.ask("history", cluster="edge"))["clusters"]] == ["edge"]
-    with pytest.raises(ControlError, match=r"no group x of any cluster here; it is one of: edge/cluster, second/g2$"):
+    with pytest.raises(RequestError, match=r"no group x of any cluster here; it is one of: edge/cluster, second/g2$"):
         await desk.ask("history", group="x")
-    with pytest.raises(ControlError, match=r"no group g2 of cluster edge; it is one of: edge/cluster, second/g2$"):
+    with pytest.raises(RequestError, match=r"no group g2 of cluster edge; it is one of: edge/cluster, second/g2$"):
         await desk.ask("history", cluster="edge", group="g2")
 
 
@@ -575,7 +575,7 @@ async def test_failing_observers_do_not_stop_a_cluster(desk: Desk, monkeypatch: 
     for method in ("held", "announced", "verified"):
         monkeypatch.setattr(History, method, fault)
     monkeypatch.setattr(Cluster, "_log", fault)
-    monkeypatch.setattr(Gaps, "heard", fault)
+    monkeypatch.setattr(GapHistograms, "heard", fault)
     await desk.configure(first())
     await desk.owns("edge")
     (cluster,) = desk.daemon._clusters.values()
@@ -590,11 +590,11 @@ async def test_slow_disk_does_not_delay_other_clusters(desk: Desk, monkeypatch: 
 
     readers: list[threading.Thread] = []
 
-    def noted(state: State, cluster_id: bytes) -> dict[str, int]:
+    def noted(state: StateStore, cluster_id: bytes) -> dict[str, int]:
         readers.append(threading.current_thread())
         return {}
 
-    monkeypatch.setattr(State, "epochs", noted)
+    monkeypatch.setattr(StateStore, "epochs", noted)
     await desk.configure(first(), second())
     assert readers
     assert threading.current_thread() not in readers

@@ -9,7 +9,7 @@ from spec.lab import CLUSTER_ID, KEY, D, K, Lab, ScriptedPeer, config, group, me
 from vyos_agent.core import wire
 from vyos_agent.core.events import Frame, Woke
 from vyos_agent.core.model import Keyring
-from vyos_agent.edge.telemetry.metrics import BOUNDS_MS, Gaps
+from vyos_agent.edge.telemetry.metrics import BOUNDS_MS, GapHistograms
 from vyos_api import v1alpha1
 from vyos_api.limits import MEMBERS
 from vyos_api.schema.durations import Duration
@@ -20,7 +20,7 @@ class Receiver(Lab):
     """A node with the counter of heartbeat gaps that the daemon attaches to it."""
 
     def __init__(self, *peers: str, **fields: Any) -> None:
-        self.gaps = Gaps()
+        self.gaps = GapHistograms()
         self.gaps.configure(peers or ("b",))
         super().__init__(config(groups=[group(members=("a", *(peers or ("b",))))], **fields))
 
@@ -47,7 +47,7 @@ def living_peer(receiver: Receiver) -> ScriptedPeer:
     receiver.run(K)
     b.send_frame()
     assert receiver.node._peers.table[b.id].believed
-    receiver.gaps = Gaps()
+    receiver.gaps = GapHistograms()
     receiver.gaps.configure(["b"])
     receiver.run(K)
     b.send_frame()

@@ -21,7 +21,7 @@ from vyos_agent.core.effects import Decided
 from vyos_agent.edge.host import child_process
 from vyos_agent.edge.host import hooks as module
 from vyos_agent.edge.host.child_process import ChildProcesses
-from vyos_agent.edge.host.hooks import Call, Event, GroupHooks, Hooks
+from vyos_agent.edge.host.hooks import Call, GroupHooks, HookEvent, Hooks
 from vyos_agent.edge.host.services import HostServices
 from vyos_api.node_config import Address
 from vyos_api.states_and_reasons import Reason, State
@@ -44,7 +44,7 @@ class Desk:
         self.directory.mkdir()
         self.log = directory / "log"
 
-    def write(self, event: Event, text: str = RECORD, mode: int = 0o755) -> Path:
+    def write(self, event: HookEvent, text: str = RECORD, mode: int = 0o755) -> Path:
         path = self.directory / event
         path.write_text(text.format(log=str(self.log)))
         path.chmod(mode)
@@ -77,7 +77,7 @@ async def hooks(desk: Desk) -> AsyncIterator[Hooks]:
     await made.close()
 
 
-def call(event: Event = Event.ACQUIRE, group: str = "cluster", **facts: str) -> Call:
+def call(event: HookEvent = HookEvent.ACQUIRE, group: str = "cluster", **facts: str) -> Call:
     return Call(event, "edge", group, facts)
 
 
@@ -85,7 +85,7 @@ async def test_hook_gets_documented_arguments_and_environment(
     desk: Desk, hooks: Hooks, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("SECRET", "x")
-    desk.write(Event.ACQUIRE)
+    desk.write(HookEvent.ACQUIRE)
     await hooks.call(call(ADDRESSES="a; rm -rf / $(b)", EPOCH="7"))
     ((argv, environment),) = desk.calls()
     assert argv == ["acquire", "edge", "cluster"]
@@ -103,7 +103,7 @@ async def test_hook_gets_documented_arguments_and_environment(
 async def test_missing_hook_is_ignored(desk: Desk, hooks: Hooks) -> None:
     await hooks.scan()
     assert not hooks.delays_addresses
-    await hooks.call(call(Event.RELEASE))
+    await hooks.call(call(HookEvent.RELEASE))
     await Hooks(None, ChildProcesses()).call(call())
     assert desk.calls() == []
 
@@ -115,7 +115,7 @@ async def test_missing_hook_is_ignored(desk: Desk, hooks: Hooks) -> None:
 async def test_hook_writable_by_others_is_not_run(
     desk: Desk, hooks: Hooks, mode: int, text: str, caplog: pytest.LogCaptureFixture
 ) -> None:
-    desk.write(Event.ACQUIRE, mode=mode)
+    desk.write(HookEvent.ACQUIRE, mode=mode)
     await hooks.call(call())
     await hooks.call(call())
     assert desk.calls() == []
@@ -125,7 +125,7 @@ async def test_hook_writable_by_others_is_not_run(
 async def test_hook_that_does_not_belong_to_root_is_not_run(
     desk: Desk, hooks: Hooks, caplog: pytest.LogCaptureFixture
 ) -> None:
-    os.chown(desk.write(Event.ACQUIRE), 65534, 65534)
+    os.chown(desk.write(HookEvent.ACQUIRE), 65534, 65534)
     await hooks.call(call())
     assert desk.calls() == []
     assert "does not belong to root" in caplog.text
@@ -136,10 +136,12 @@ async def test_hooks_of_one_group_run_sequentially(desk: Desk, hooks: Hooks) -> 
     there = desk.directory.parent
     both = f"touch {there}/$3; until [ -e {there}/cluster ] && [ -e {there}/other ]; do sleep 0.01; done"
     report = "echo '[[\"'$1-$3'\"], {{}}]' >> {log}\n"
-    desk.write(Event.ACQUIRE, f"#!/bin/sh\n{both}\n{report}")
-    desk.write(Event.RELEASE, f"#!/bin/sh\n{report}")
+    desk.write(HookEvent.ACQUIRE, f"#!/bin/sh\n{both}\n{report}")
+    desk.write(HookEvent.RELEASE, f"#!/bin/sh\n{report}")
     await asyncio.gather(
-        hooks.call(call(Event.ACQUIRE)), hooks.call(call(Event.RELEASE)), hooks.call(call(Event.ACQUIRE, "other"))
+        hooks.call(call(HookEvent.ACQUIRE)),
+        hooks.call(call(HookEvent.RELEASE)),
+        hooks.call(call(HookEvent.ACQUIRE, "other")),
     )
     found = desk.events()
     assert found.index("acquire-cluster") < found.index("release-cluster")
@@ -150,7 +152,7 @@ async def test_hook_is_killed_with_its_child_processes(
     desk: Desk, hooks: Hooks, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     monkeypatch.setattr(module, "HOOK_S", 0.3)
-    desk.write(Event.ACQUIRE, "#!/bin/sh\ntrap '' TERM\nsleep 4711 &\nwait\nsleep 4711\n")
+    desk.write(HookEvent.ACQUIRE, "#!/bin/sh\ntrap '' TERM\nsleep 4711 &\nwait\nsleep 4711\n")
     await hooks.call(call())
     assert "killed: it did not end in 0.3 s" in caplog.text
     await until(lambda: not sleepers())
@@ -181,13 +183,13 @@ async def test_hook_whose_end_cannot_be_noticed_is_killed(desk: Desk, monkeypatc
 
 async def test_hook_output_and_exit_code_are_logged(desk: Desk, hooks: Hooks, caplog: pytest.LogCaptureFixture) -> None:
     caplog.set_level("INFO")
-    desk.write(Event.ACQUIRE, "#!/bin/sh\necho to the log\nhead -c 100000 /dev/zero | tr '\\0' x\nexit 3\n")
+    desk.write(HookEvent.ACQUIRE, "#!/bin/sh\necho to the log\nhead -c 100000 /dev/zero | tr '\\0' x\nexit 3\n")
     await hooks.call(call())
     assert "to the log" in caplog.text
     assert "exit code 3" in caplog.text
     assert len(caplog.text) < 20_000
-    desk.write(Event.RELEASE, "no program at all")
-    await hooks.call(call(Event.RELEASE))
+    desk.write(HookEvent.RELEASE, "no program at all")
+    await hooks.call(call(HookEvent.RELEASE))
     assert "cannot be run: Exec format error" in caplog.text
 
 
@@ -202,7 +204,7 @@ async def test_hook_is_started_outside_the_event_loop(
         return start(*arguments)
 
     monkeypatch.setattr(child_process, "_start", noted)
-    desk.write(Event.ACQUIRE)
+    desk.write(HookEvent.ACQUIRE)
     await hooks.call(call())
     assert desk.events() == ["acquire"]
     assert threading.current_thread() not in starters
@@ -213,7 +215,7 @@ async def test_internal_error_stops_no_later_hook(desk: Desk, caplog: pytest.Log
         async def run(self, argv: list[str], environment: dict[str, str], limit_s: float) -> str:
             raise ZeroDivisionError
 
-    desk.write(Event.ACQUIRE)
+    desk.write(HookEvent.ACQUIRE)
     hooks = Hooks(desk.directory, Broken())
     for _ in range(2):
         await asyncio.wait_for(hooks.call(call()), 10)
@@ -222,7 +224,7 @@ async def test_internal_error_stops_no_later_hook(desk: Desk, caplog: pytest.Log
 
 
 async def test_group_that_moves_faster_than_its_hooks(desk: Desk, hooks: Hooks) -> None:
-    desk.write(Event.ACQUIRE, "#!/bin/sh\nsleep 0.01\necho '[[\"'$1'\"], {{}}]' >> {log}\n")
+    desk.write(HookEvent.ACQUIRE, "#!/bin/sh\nsleep 0.01\necho '[[\"'$1'\"], {{}}]' >> {log}\n")
     calls = [hooks.call(call()) for _ in range(3 * module.QUEUE_MAX)]
     await asyncio.gather(*calls)
     assert module.QUEUE_MAX <= len(desk.events()) <= module.QUEUE_MAX + 1
@@ -232,7 +234,7 @@ async def test_slow_disk_does_not_block_the_event_loop(
     desk: Desk, hooks: Hooks, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """A slow disk does not block the event loop, which sends the heartbeats."""
-    desk.write(Event.BEFORE_ACQUIRE)
+    desk.write(HookEvent.BEFORE_ACQUIRE)
     await hooks.scan()
     unsafe, readers = module._unsafe, set()
 
@@ -253,7 +255,7 @@ async def test_slow_disk_does_not_block_the_event_loop(
 async def test_new_hook_is_found(desk: Desk, hooks: Hooks, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(module, "SCAN_S", 0.01)
     hooks.start()
-    path = desk.write(Event.BEFORE_ACQUIRE)
+    path = desk.write(HookEvent.BEFORE_ACQUIRE)
     await until(lambda: hooks.delays_addresses)
     path.unlink()
     await until(lambda: not hooks.delays_addresses)
@@ -284,8 +286,8 @@ class Cluster:
 
 
 async def test_addresses_wait_for_the_before_acquire_hook(desk: Desk, hooks: Hooks) -> None:
-    desk.write(Event.BEFORE_ACQUIRE, RECORD + "import time; time.sleep(0.2)\n")
-    desk.write(Event.ACQUIRE)
+    desk.write(HookEvent.BEFORE_ACQUIRE, RECORD + "import time; time.sleep(0.2)\n")
+    desk.write(HookEvent.ACQUIRE)
     await hooks.scan()
     cluster = Cluster(hooks)
     assert cluster.live
@@ -304,7 +306,7 @@ async def test_addresses_wait_only_until_the_hooks_time_limit(
     desk: Desk, hooks: Hooks, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(module, "BEFORE_S", 0.2)
-    desk.write(Event.BEFORE_ACQUIRE, "#!/bin/sh\nsleep 1000\n")
+    desk.write(HookEvent.BEFORE_ACQUIRE, "#!/bin/sh\nsleep 1000\n")
     await hooks.scan()
     cluster = Cluster(hooks)
     cluster.decided(State.STANDBY, State.OWNER)
@@ -316,8 +318,8 @@ async def test_addresses_do_not_wait_longer_for_a_queued_hook(
 ) -> None:
     monkeypatch.setattr(module, "BEFORE_S", 0.2)
     end = desk.directory.parent / "end"
-    desk.write(Event.RELEASE, f"#!/bin/sh\nuntil [ -e {end} ]; do sleep 0.01; done\n")
-    desk.write(Event.BEFORE_ACQUIRE)
+    desk.write(HookEvent.RELEASE, f"#!/bin/sh\nuntil [ -e {end} ]; do sleep 0.01; done\n")
+    desk.write(HookEvent.BEFORE_ACQUIRE)
     await hooks.scan()
     cluster = Cluster(hooks)
     cluster.decided(State.OWNER, State.YIELDING)
@@ -329,8 +331,8 @@ async def test_addresses_do_not_wait_longer_for_a_queued_hook(
 
 
 async def test_lost_group_does_not_wait_for_its_hook(desk: Desk, hooks: Hooks) -> None:
-    desk.write(Event.BEFORE_ACQUIRE, "#!/bin/sh\nsleep 0.2\n")
-    desk.write(Event.RELEASE)
+    desk.write(HookEvent.BEFORE_ACQUIRE, "#!/bin/sh\nsleep 0.2\n")
+    desk.write(HookEvent.RELEASE)
     await hooks.scan()
     cluster = Cluster(hooks)
     cluster.decided(State.STANDBY, State.OWNER)
@@ -341,15 +343,15 @@ async def test_lost_group_does_not_wait_for_its_hook(desk: Desk, hooks: Hooks) -
 
 
 async def test_addresses_do_not_wait_without_a_before_acquire_hook(desk: Desk, hooks: Hooks) -> None:
-    desk.write(Event.ACQUIRE, "#!/bin/sh\nsleep 0.2\n")
+    desk.write(HookEvent.ACQUIRE, "#!/bin/sh\nsleep 0.2\n")
     cluster = Cluster(hooks)
     cluster.decided(State.STANDBY, State.OWNER)
     assert cluster.live
 
 
 async def test_adopted_addresses_do_not_wait_for_a_hook(desk: Desk, hooks: Hooks) -> None:
-    desk.write(Event.BEFORE_ACQUIRE)
-    desk.write(Event.ACQUIRE)
+    desk.write(HookEvent.BEFORE_ACQUIRE)
+    desk.write(HookEvent.ACQUIRE)
     await hooks.scan()
     cluster = Cluster(hooks)
     cluster.decided(State.LISTENING, State.OWNER, reason=Reason.ADOPTED)
@@ -358,7 +360,7 @@ async def test_adopted_addresses_do_not_wait_for_a_hook(desk: Desk, hooks: Hooks
 
 
 async def test_change_between_owning_states_runs_no_hook(desk: Desk, hooks: Hooks) -> None:
-    for event in Event:
+    for event in HookEvent:
         desk.write(event)
     cluster = Cluster(hooks)
     for before, after in (
@@ -398,17 +400,17 @@ async def by_host(desk: Desk, host: Host) -> AsyncIterator[Hooks]:
 async def test_host_systemd_runs_the_hook(
     desk: Desk, by_host: Hooks, host: Host, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
-    desk.write(Event.ACQUIRE)
-    desk.write(Event.RELEASE, "#!/bin/sh\nexit 7\n")
-    desk.write(Event.CONFLICT, "#!/bin/sh\ntrap '' TERM\nsleep 4712\n")
+    desk.write(HookEvent.ACQUIRE)
+    desk.write(HookEvent.RELEASE, "#!/bin/sh\nexit 7\n")
+    desk.write(HookEvent.CONFLICT, "#!/bin/sh\ntrap '' TERM\nsleep 4712\n")
     await by_host.call(call(ADDRESSES="a b; c"))
     ((argv, environment),) = desk.calls()
     assert argv == ["acquire", "edge", "cluster"]
     assert environment["VYOS_CLUSTER_ADDRESSES"] == "a b; c"
-    await by_host.call(call(Event.RELEASE))
+    await by_host.call(call(HookEvent.RELEASE))
     assert "hook release: exit code 7" in caplog.text
     monkeypatch.setattr(module, "HOOK_S", 0.5)
-    await by_host.call(call(Event.CONFLICT))
+    await by_host.call(call(HookEvent.CONFLICT))
     assert "killed: it did not end in 0.5 s" in caplog.text
     assert host.ctl("list-units", "--all", "--plain", "--no-legend", "vyos-cluster-hook-*") == "", (
         "no hook unit may be left"
@@ -418,7 +420,7 @@ async def test_host_systemd_runs_the_hook(
 @pytest.mark.netns
 async def test_first_hook_waits_for_the_connection_to_systemd(desk: Desk, host: Host) -> None:
     """The first hook waits for the connection to systemd, which a daemon without host services opens only then."""
-    desk.write(Event.ACQUIRE)
+    desk.write(HookEvent.ACQUIRE)
     services = HostServices(address=host.address)
     made = Hooks(desk.directory, services)
     try:
@@ -441,7 +443,7 @@ async def test_systemd_passes_arguments_unchanged(desk: Desk, host: Host) -> Non
 
     An nftables ruleset is one such argument.
     """
-    path = desk.write(Event.ACQUIRE)
+    path = desk.write(HookEvent.ACQUIRE)
     services = HostServices(address=host.address)
     services.connection()
     await until(lambda: services.connection()._bus is not None)
@@ -455,7 +457,7 @@ async def test_systemd_passes_arguments_unchanged(desk: Desk, host: Host) -> Non
 
 @pytest.mark.netns
 async def test_unreachable_systemd_is_reported(desk: Desk, tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
-    desk.write(Event.ACQUIRE)
+    desk.write(HookEvent.ACQUIRE)
     services = HostServices(address=f"unix:path={tmp_path}/nothing")
     made = Hooks(desk.directory, services)
     await made.call(call())

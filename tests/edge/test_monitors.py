@@ -18,7 +18,7 @@ from vyos_agent.edge.kernel.rtnetlink import IpAddress
 from vyos_agent.edge.lan.announcer import checksum
 from vyos_agent.edge.monitors import icmp
 from vyos_agent.edge.monitors.icmp import Pinger, Reply
-from vyos_agent.edge.monitors.monitors import LATE_MS, Monitors, Watch
+from vyos_agent.edge.monitors.monitors import LATE_MS, ClusterMonitors, Monitors
 
 K, D = 100, 300
 A, B, A6 = "192.0.2.1", "192.0.2.2", "2001:db8::1"
@@ -62,7 +62,9 @@ class Desk:
     def _note(self, verdicts: Mapping[str, bool]) -> None:
         self.verdicts_seen.append(dict(verdicts))
 
-    def set(self, *addresses: str, interval_ms: int = K, dead_ms: int = D, watch: Watch | None = None) -> None:
+    def set(
+        self, *addresses: str, interval_ms: int = K, dead_ms: int = D, watch: ClusterMonitors | None = None
+    ) -> None:
         (watch or self.watch).set(addresses, interval_ms=interval_ms, dead_ms=dead_ms, scope=lambda: 7)
 
     def run(self, ms: int, step: int = 10) -> None:

@@ -10,7 +10,7 @@ import pytest
 from edge import values
 from edge.fakes import Clock
 from vyos_agent.core.report import GroupReport
-from vyos_agent.edge.lan.prober import Part, Probe, Watch
+from vyos_agent.edge.lan.prober import AddressProbe, ClusterProbes, Part
 from vyos_agent.edge.lan.verifier import GAP_MS, Ownership
 from vyos_api.node_config import Address
 from vyos_api.states_and_reasons import Reason, State
@@ -30,10 +30,10 @@ class Stub:
         self.conflicts: list[bytes] = []
         self.answers: dict[str, str] = {}
 
-    def set(self, watch: Watch, parts: dict[Address, Part]) -> None:
+    def set(self, watch: ClusterProbes, parts: dict[Address, Part]) -> None:
         self.on_rival = watch.on_rival
         self.parts = dict(parts)
-        watch.probes = {vip: Probe(vip, watch) for vip in parts}
+        watch.probes = {vip: AddressProbe(vip, watch) for vip in parts}
         for vip, probe in watch.probes.items():
             probe.part = parts[vip]
 

@@ -19,7 +19,7 @@ from vyos_agent.edge.kernel.rtnetlink import Kernel, Link
 from vyos_agent.edge.lan import announcer, prober
 from vyos_agent.edge.lan import listener as neighbours
 from vyos_agent.edge.lan.listener import NeighborListener, NeighborQuery
-from vyos_agent.edge.lan.prober import Answer, Part, Prober, Watch
+from vyos_agent.edge.lan.prober import ClusterProbes, Part, Prober, WrongAnswer
 from vyos_api.node_config import Address
 
 pytestmark = [pytest.mark.netns, pytest.mark.usefixtures("own_netns")]
@@ -89,7 +89,7 @@ class Desk:
         self.verified: set[tuple[Address, str]] = set()
         self.beacons: dict[str, str] = {"r2": OWNER}
         self.prober = Prober(lambda name: lan.link if name == "eth0" else None)
-        self.watch = Watch(
+        self.watch = ClusterProbes(
             self.prober,
             "edge",
             beacon=lambda member, interface: self.beacons.get(member),
@@ -389,4 +389,4 @@ async def test_socket_filter_for_many_addresses(lan: Lan) -> None:
 
 
 def test_names_of_the_results() -> None:
-    assert [str(a) for a in Answer] == ["NoAnswer", "WrongMAC", "TwoMACs"]
+    assert [str(a) for a in WrongAnswer] == ["NoAnswer", "WrongMAC", "TwoMACs"]

@@ -13,7 +13,7 @@ from edge import values
 from edge.fakes import Clock
 from vyos_agent.core.model import Keyring
 from vyos_agent.core.quorum.rule import QuorumReport
-from vyos_agent.core.report import GroupReport, PeerReport, Report
+from vyos_agent.core.report import GroupReport, NodeReport, PeerReport
 from vyos_agent.edge.kernel.rtnetlink import Link
 from vyos_agent.edge.process import clock as clocks
 from vyos_agent.edge.telemetry import status
@@ -24,7 +24,7 @@ from vyos_api.node_config import Address
 from vyos_api.states_and_reasons import Liveness, Reason, Serving, State, WitnessState
 
 VIP = Address("192.168.0.123", 24, "eth0")
-REPORT = Report(
+REPORT = NodeReport(
     revision=3,
     generation=2,
     groups=(GroupReport("cluster", State.OWNER, "r1", 7, Reason.PEER_DEAD, 999_000, (VIP,)),),

@@ -20,7 +20,7 @@ from edge.waiting import until, wait
 from vyos_agent import guardian
 from vyos_agent.edge.host import systemd
 from vyos_agent.edge.host.service_lease import ServiceLease
-from vyos_agent.edge.host.systemd import Refused, Systemd, Unreachable
+from vyos_agent.edge.host.systemd import Systemd, SystemdRefused, SystemdUnreachable
 
 pytestmark = pytest.mark.skipif(bool(hosts.possible()), reason=hosts.possible())
 ROW = ["a.service", "", "loaded", "active", "running", "", "/org/freedesktop/systemd1/unit/a", 0, "", "/"]
@@ -108,7 +108,7 @@ async def test_hanging_systemd_counts_as_disconnected(desk: Desk, monkeypatch: p
     desk.fake.hangs.add("ListUnitsByNames")
     with monkeypatch.context() as patch:  # only for this call, because others are answered later on a busy machine
         patch.setattr(systemd, "CALL_S", 0.2)
-        with pytest.raises(Unreachable, match=r"no answer to ListUnitsByNames in 0\.2 s"):
+        with pytest.raises(SystemdUnreachable, match=r"no answer to ListUnitsByNames in 0\.2 s"):
             await desk.systemd.look("a.service")
     await until(lambda: len(desk.links) >= 3)
     assert desk.links[-1] is None, "the client must connect again"
@@ -118,7 +118,7 @@ async def test_hanging_systemd_counts_as_disconnected(desk: Desk, monkeypatch: p
 
 async def test_refusal_has_the_dbus_error_name(desk: Desk) -> None:
     desk.fake.refuses["StartUnit"] = "org.freedesktop.DBus.Error.AccessDenied"
-    with pytest.raises(Refused, match="not you") as refusal:
+    with pytest.raises(SystemdRefused, match="not you") as refusal:
         await desk.systemd.start_unit("a.service")
     assert refusal.value.name == "org.freedesktop.DBus.Error.AccessDenied"
 
@@ -126,7 +126,7 @@ async def test_refusal_has_the_dbus_error_name(desk: Desk) -> None:
 async def test_subscription_is_renewed_after_a_systemd_restart(desk: Desk) -> None:
     desk.fake.stop()
     await asyncio.sleep(0.1)
-    with pytest.raises((Unreachable, Refused)):
+    with pytest.raises((SystemdUnreachable, SystemdRefused)):
         await desk.systemd.look("a.service")
     await desk.fake.start()
     await until(lambda: desk.fake.calls.count("Subscribe") >= 2)
@@ -139,7 +139,7 @@ async def test_pending_call_is_not_refused_by_a_systemd_restart(desk: Desk) -> N
     call = asyncio.create_task(desk.systemd.look("a.service"))
     await until(lambda: "ListUnitsByNames" in desk.fake.calls)
     desk.fake.stop()
-    with pytest.raises(Unreachable):
+    with pytest.raises(SystemdUnreachable):
         await call
     await desk.fake.start()
     await until(lambda: desk.links[1:] and desk.links[-1] is None)
@@ -151,7 +151,7 @@ async def test_pending_call_ends_with_the_connection(desk: Desk) -> None:
     await until(lambda: "ListUnitsByNames" in desk.fake.calls)
     assert desk.systemd._bus is not None
     desk.systemd._bus.disconnect()
-    with pytest.raises(Unreachable):
+    with pytest.raises(SystemdUnreachable):
         await asyncio.wait_for(call, 30)
 
 
@@ -160,7 +160,7 @@ async def test_missing_bus(tmp_path: Path) -> None:
     desk.systemd.start()
     await until(lambda: desk.links)
     assert desk.links[0] == "there is no system bus (is /run/dbus of the host mounted?)"
-    with pytest.raises(Unreachable, match="no system bus"):
+    with pytest.raises(SystemdUnreachable, match="no system bus"):
         await desk.systemd.look("a.service")
     await desk.systemd.close()
 

@@ -6,16 +6,16 @@ import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
 from vyos_api.states_and_reasons import ConditionType
-from vyos_operator.metrics import CLUSTERS, ERRORS, LEADER, SECONDS, Metrics
+from vyos_operator.metrics import CLUSTERS, ERRORS, LEADER, SECONDS, OperatorMetrics
 
 
-def samples(metrics: Metrics) -> dict[tuple[str, tuple[str, ...]], float]:
+def samples(metrics: OperatorMetrics) -> dict[tuple[str, tuple[str, ...]], float]:
     families = text_string_to_metric_families(metrics.page().decode())
     return {(s.name, tuple(s.labels.values())): s.value for f in families for s in f.samples}
 
 
 async def test_reconciles_and_failures_are_counted() -> None:
-    metrics = Metrics(lambda: ())
+    metrics = OperatorMetrics(lambda: ())
 
     async def look(fail: bool) -> None:
         if fail:
@@ -32,7 +32,7 @@ async def test_reconciles_and_failures_are_counted() -> None:
 
 def test_clusters_are_counted_by_known_conditions_only() -> None:
     conditions = [("Available", "True"), ("Available", "True"), ("Available", "False"), ("Stranger", "True")]
-    found = samples(Metrics(lambda: conditions))
+    found = samples(OperatorMetrics(lambda: conditions))
     assert found[CLUSTERS, ("Available", "True")] == 2
     assert found[CLUSTERS, ("Available", "False")] == 1
     assert found[CLUSTERS, ("Degraded", "True")] == 0, "the series must exist with the value 0"
@@ -40,7 +40,7 @@ def test_clusters_are_counted_by_known_conditions_only() -> None:
 
 
 def test_leader_metric() -> None:
-    metrics, answers = Metrics(lambda: ()), [True, False]
+    metrics, answers = OperatorMetrics(lambda: ()), [True, False]
     assert samples(metrics)[LEADER, ()] == 0
     metrics.follow(lambda: answers.pop(0))
     assert [samples(metrics)[LEADER, ()] for _ in range(2)] == [1, 0]

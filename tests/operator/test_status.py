@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from vyos_agent.edge.lan.prober import Answer
+from vyos_agent.edge.lan.prober import WrongAnswer
 from vyos_api.host_units import CURE
 from vyos_api.states_and_reasons import VerifiedReason
 from vyos_operator import plan
@@ -411,7 +411,7 @@ def test_verified_condition(entries: list[Json], groups: list[Json], expected: t
 
 
 def test_probe_results_of_agents_are_known() -> None:
-    assert {str(a) for a in Answer} <= {str(r) for r in VerifiedReason}
+    assert {str(a) for a in WrongAnswer} <= {str(r) for r in VerifiedReason}
 
 
 @pytest.mark.parametrize(

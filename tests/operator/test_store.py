@@ -8,9 +8,9 @@ from vyos_api import names
 from vyos_operator import plan
 from vyos_operator.kube import resources
 from vyos_operator.kube.cache import Store
-from vyos_operator.kube.resources import Watch
+from vyos_operator.kube.resources import ResourceWatch
 from vyos_operator.settings import Settings
-from vyos_operator.spec.address_conflicts import Place, conflicts
+from vyos_operator.spec.address_conflicts import AddressOnNode, conflicts
 from vyos_operator.status import agent_pods
 
 from .worlds import NOW, claim, cluster, group, owned, secret
@@ -238,7 +238,7 @@ def test_child_object_change_reconciles_its_cluster(store: Store, marked: list[s
     world = store.world("edge", NOW)
     assert world is not None
     assert len(world.config_maps) == 1
-    assert world.held == {Place("node1", "192.168.0.123")}
+    assert world.held == {AddressOnNode("node1", "192.168.0.123")}
     relabelled = {**found, "metadata": {**found["metadata"], "labels": {}, "resourceVersion": "5"}}
     store.put(resources.CONFIG_MAPS, relabelled)
     assert news(marked) == {"edge"}
@@ -286,9 +286,9 @@ def test_resource_versions_are_tracked_by_watch(store: Store) -> None:
     found = secret(secret="x")
     found["metadata"]["resourceVersion"] = "4"
     store.put(resources.SECRETS, found)
-    assert store.versions(Watch(resources.CLUSTERS, None)) == {"edge": ("uid-of-edge", "7")}
-    assert store.versions(Watch(resources.SECRETS, "release")) == {"psk": ("s", "4")}
-    assert store.versions(Watch(resources.SECRETS, "agents")) == {}
+    assert store.versions(ResourceWatch(resources.CLUSTERS, None)) == {"edge": ("uid-of-edge", "7")}
+    assert store.versions(ResourceWatch(resources.SECRETS, "release")) == {"psk": ("s", "4")}
+    assert store.versions(ResourceWatch(resources.SECRETS, "agents")) == {}
 
 
 class TestAddresses:

@@ -19,11 +19,11 @@ from kubernetes.aio import client
 
 from edge.waiting import until
 from vyos_operator.__main__ import IDENTITY
-from vyos_operator.http_server import Liveness
+from vyos_operator.http_server import ProcessHealth
 from vyos_operator.kube import handlers, kube_client, resources, watch_audit
 from vyos_operator.kube.cache import Store, Version
 from vyos_operator.kube.kube_client import ApiError, KubeClient, Unreachable
-from vyos_operator.kube.resources import Watch
+from vyos_operator.kube.resources import ResourceWatch
 from vyos_operator.kube.watch_audit import WatchAudit
 from vyos_operator.kube.workqueue import Retry
 from vyos_operator.observed import Plan, Ref
@@ -31,7 +31,7 @@ from vyos_operator.settings import Settings
 
 from . import virtual
 
-NODES = Watch(resources.NODES, None)
+NODES = ResourceWatch(resources.NODES, None)
 
 
 class Lists:
@@ -40,7 +40,7 @@ class Lists:
     def __init__(self, *answers: dict[str, Version] | Retry) -> None:
         self.answers = list(answers)
 
-    async def versions(self, watch: Watch) -> dict[str, Version]:
+    async def versions(self, watch: ResourceWatch) -> dict[str, Version]:
         answer = self.answers.pop(0) if len(self.answers) > 1 else self.answers[0]
         if isinstance(answer, Retry):
             raise answer
@@ -51,11 +51,11 @@ def node(name: str, version: int, uid: str = "u") -> dict[str, dict[str, str]]:
     return {"metadata": {"name": name, "uid": uid, "resourceVersion": str(version)}}
 
 
-def setting(lists: Lists, *shown: dict[str, dict[str, str]]) -> tuple[WatchAudit, Store, Liveness]:
+def setting(lists: Lists, *shown: dict[str, dict[str, str]]) -> tuple[WatchAudit, Store, ProcessHealth]:
     store = Store(Settings("release", "agents"), lambda name: None)
     for body in shown:
         store.put(resources.NODES, body)
-    liveness = Liveness()
+    liveness = ProcessHealth()
     return WatchAudit(lists, store, liveness, [NODES], every_s=60), store, liveness  # type: ignore[arg-type]
 
 
@@ -110,7 +110,7 @@ def test_object_with_a_missed_deletion_is_removed() -> None:
 
 
 def test_objects_of_several_namespaces_are_distinguished() -> None:
-    services = Watch(resources.SERVICES, None)
+    services = ResourceWatch(resources.SERVICES, None)
     audit, store, liveness = setting(Lists({"one/web": ("u", "1")}))
     for namespace in ("one", "two"):
         body = node("web", 1)
@@ -137,7 +137,7 @@ def test_deleted_object_with_a_finalizer_is_kept(monkeypatch: pytest.MonkeyPatch
     monkeypatch.setattr(api, "request", AsyncMock(return_value=leaving))
     done = Plan(delete=(Ref(resources.CONFIG_MAPS, "agents", "edge.node1", "u"),))
     virtual.run(api.carry_out("edge", done, store))
-    assert store.versions(Watch(resources.CONFIG_MAPS, "agents")) == {"edge.node1": ("u", "2")}
+    assert store.versions(ResourceWatch(resources.CONFIG_MAPS, "agents")) == {"edge.node1": ("u", "2")}
 
 
 @pytest.mark.parametrize("error", [Unreachable("list of nodes: TimeoutError"), ApiError("list", 500, "InternalError")])
@@ -307,7 +307,7 @@ async def test_watches_that_end_at_once_are_not_repeated_without_a_delay(monkeyp
 
 
 async def test_probe_responses() -> None:
-    liveness = Liveness()
+    liveness = ProcessHealth()
     with socket.create_server(("127.0.0.1", 0)) as free:
         port = free.getsockname()[1]
 

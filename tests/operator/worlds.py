@@ -11,7 +11,7 @@ from typing import Any
 from vyos_operator import plan
 from vyos_operator.kube import cache
 from vyos_operator.observed import Body, Plan, World
-from vyos_operator.spec.address_conflicts import Claim, Place
+from vyos_operator.spec.address_conflicts import AddressOnNode, AddressRequest
 
 Json = dict[str, Any]
 NOW = datetime.datetime(2026, 11, 24, 12, 0, 0, tzinfo=datetime.UTC)
@@ -142,13 +142,13 @@ def edited(before: World, body: Json) -> World:
     return dataclasses.replace(before, cluster=after)
 
 
-def claim(name: str, wanted: str = "", held_: str = "", created: str = CREATED) -> Claim:
+def claim(name: str, wanted: str = "", held_: str = "", created: str = CREATED) -> AddressRequest:
     """Parse claims of addresses, written as `node1:192.168.0.9 node2:...`."""
 
-    def places(text: str) -> frozenset[Place]:
-        return frozenset(Place(*word.split(":", 1)) for word in text.split())
+    def places(text: str) -> frozenset[AddressOnNode]:
+        return frozenset(AddressOnNode(*word.split(":", 1)) for word in text.split())
 
-    return Claim(name, created, places(wanted), places(held_))
+    return AddressRequest(name, created, places(wanted), places(held_))
 
 
 def conditions(found: Plan) -> dict[str, tuple[str, str]]:

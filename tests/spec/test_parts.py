@@ -7,7 +7,7 @@ import pytest
 from spec.lab import VIP
 from vyos_agent.core.addresses.lease import Adoption, witnessed
 from vyos_agent.core.membership.peer import KEPT_MS, SPARE, SentLog
-from vyos_agent.core.ownership.host_services import Backoff, Services
+from vyos_agent.core.ownership.host_services import FailureBackoff, Services
 from vyos_agent.core.ownership.pending_config import PendingConfig
 from vyos_api.node_config import Address
 from vyos_api.states_and_reasons import Serving
@@ -20,7 +20,7 @@ class TestBackoff:
     """docs/protocol.md [MOVE-5]: 30 s x 2^n, at most 1 h."""
 
     def test_command_resets_the_backoff(self) -> None:
-        backoff = Backoff()
+        backoff = FailureBackoff()
         backoff.fail(0)
         assert backoff.active(29_999)
         assert not backoff.active(30_000)

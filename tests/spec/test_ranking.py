@@ -7,7 +7,7 @@ import itertools
 import pytest
 
 from vyos_agent.core import election
-from vyos_agent.core.election import Candidate, Watch
+from vyos_agent.core.election import BetterMembers, Candidate
 from vyos_agent.core.model import MemberId
 
 A, B, C = MemberId(1), MemberId(2), MemberId(3)
@@ -43,7 +43,7 @@ def test_hash_of_monitors_does_not_depend_on_their_order() -> None:
 
 
 def test_member_that_was_not_better_in_between_waits_again() -> None:
-    watch = Watch()
+    watch = BetterMembers()
     watch.see([A, B], 100)
     watch.see([B], 200)
     watch.see([A, B], 300)

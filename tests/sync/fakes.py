@@ -18,7 +18,14 @@ from pathlib import Path
 from typing import Any
 
 from vyos_agent.kube_sync import desired
-from vyos_agent.kube_sync.api.kube_client import ApiProblem, Counts, Kind, NoSuchCluster, NoSuchType, Object
+from vyos_agent.kube_sync.api.kube_client import (
+    ApiProblem,
+    Counts,
+    NoSuchCluster,
+    NoSuchType,
+    WatchedKind,
+    WatchedObject,
+)
 from vyos_api import names, node_config, sealed_keys
 
 NODE = "node1"
@@ -305,21 +312,21 @@ class FakeApi:
         """The resource version of lists."""
         self.counts = Counts()
         self._keys: dict[str, node_config.KeySet] = {}
-        self._objects: dict[Kind, dict[str, Object]] = {k: {} for k in Kind}
-        self._events: dict[Kind, list[asyncio.Queue[tuple[str, Object]]]] = {k: [] for k in Kind}
+        self._objects: dict[WatchedKind, dict[str, WatchedObject]] = {k: {} for k in WatchedKind}
+        self._events: dict[WatchedKind, list[asyncio.Queue[tuple[str, WatchedObject]]]] = {k: [] for k in WatchedKind}
 
     def put(self, manifest: Mapping[str, Any]) -> None:
         """Create or replace a ConfigMap."""
-        kind = Kind(manifest["kind"])
+        kind = WatchedKind(manifest["kind"])
         meta = manifest["metadata"]
-        found = Object(meta["name"], meta["labels"], manifest["data"])
+        found = WatchedObject(meta["name"], meta["labels"], manifest["data"])
         self._objects[kind][found.name] = found
         self._tell(kind, "MODIFIED", found)
         self._seal(found.labels[names.LABEL_CLUSTER])
 
     def delete(self, manifest: Mapping[str, Any]) -> None:
         """Delete a ConfigMap."""
-        kind = Kind(manifest["kind"])
+        kind = WatchedKind(manifest["kind"])
         self._tell(kind, "DELETED", self._objects[kind].pop(manifest["metadata"]["name"]))
 
     def add(self, found: node_config.NodeConfig, status: Mapping[str, Any] | None = None, fill: int = 7) -> None:
@@ -335,14 +342,14 @@ class FakeApi:
         self._seal(cluster)
 
     def _seal(self, cluster: str) -> None:
-        found = self._objects[Kind.CONFIG_MAP].get(names.config_map(cluster, NODE))
+        found = self._objects[WatchedKind.CONFIG_MAP].get(names.config_map(cluster, NODE))
         status = self.clusters.get(cluster, {}).get("status", {})
         public_key = next((n.get("publicKey") for n in status.get("nodes", []) if n["name"] == NODE), None)
         if found is not None and cluster in self._keys and public_key is not None:
             text = sealed_keys.seal(self._keys[cluster], NODE, public_key, "1")
             found = dataclasses.replace(found, data={**found.data, names.SEALED_KEYS_KEY: text})
-            self._objects[Kind.CONFIG_MAP][found.name] = found
-            self._tell(Kind.CONFIG_MAP, "MODIFIED", found)
+            self._objects[WatchedKind.CONFIG_MAP][found.name] = found
+            self._tell(WatchedKind.CONFIG_MAP, "MODIFIED", found)
 
     def remove(self, found: node_config.NodeConfig) -> None:
         """Delete a cluster with its children, as the garbage collector does."""
@@ -358,12 +365,12 @@ class FakeApi:
         found: dict[str, Any] = self.clusters[cluster].setdefault("status", {})
         return found
 
-    async def list(self, kind: Kind) -> tuple[str, dict[str, Object]]:
+    async def list(self, kind: WatchedKind) -> tuple[str, dict[str, WatchedObject]]:
         self._check()
         return self.version, dict(self._objects[kind])
 
-    async def watch(self, kind: Kind, version: str, timeout_s: int) -> AsyncIterator[tuple[str, Object]]:
-        queue: asyncio.Queue[tuple[str, Object]] = asyncio.Queue()
+    async def watch(self, kind: WatchedKind, version: str, timeout_s: int) -> AsyncIterator[tuple[str, WatchedObject]]:
+        queue: asyncio.Queue[tuple[str, WatchedObject]] = asyncio.Queue()
         self._events[kind].append(queue)
         try:
             while True:
@@ -399,7 +406,7 @@ class FakeApi:
             self._seal(name)
         return copy.deepcopy(self.clusters[name])
 
-    def _tell(self, kind: Kind, event: str, found: Object) -> None:
+    def _tell(self, kind: WatchedKind, event: str, found: WatchedObject) -> None:
         for queue in self._events[kind]:
             queue.put_nowait((event, found))
 

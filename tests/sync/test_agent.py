@@ -18,7 +18,7 @@ from sync.fakes import Daemon, FakeApi, config, config_map, keys, vyos_cluster
 from vyos_agent.kube_sync import configurer, http_server
 from vyos_agent.kube_sync.api import cluster_cache
 from vyos_agent.kube_sync.api.kube_client import Api, ApiProblem
-from vyos_agent.kube_sync.app import Agent
+from vyos_agent.kube_sync.app import KubeSync
 from vyos_agent.kube_sync.settings import Settings
 from vyos_agent.kube_sync.state import now_ms
 from vyos_agent.kube_sync.status import status_publisher
@@ -48,9 +48,9 @@ def no_secret_in_the_log(caplog: pytest.LogCaptureFixture) -> Iterator[None]:
 
 
 @contextlib.asynccontextmanager
-async def running(api: FakeApi, daemon: Daemon, relist_s: int = 60) -> AsyncIterator[Agent]:
+async def running(api: FakeApi, daemon: Daemon, relist_s: int = 60) -> AsyncIterator[KubeSync]:
     settings = Settings("node1", "agents", control_socket=str(daemon.path), health_port=0, relist_s=relist_s)
-    agent = Agent(settings, cast(Api, api))
+    agent = KubeSync(settings, cast(Api, api))
     task = asyncio.create_task(agent.run(asyncio.Event()))
     try:
         yield agent
@@ -431,7 +431,7 @@ async def test_last_report_of_a_stopping_daemon_is_written(api: FakeApi, daemon:
     api.add(config())
     settings = Settings("node1", "agents", control_socket=str(daemon.path), health_port=0)
     stop = asyncio.Event()
-    agent = Agent(settings, cast(Api, api))
+    agent = KubeSync(settings, cast(Api, api))
 
     def reported(state: str) -> bool:
         report = agent.world.report

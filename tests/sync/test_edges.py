@@ -17,7 +17,7 @@ from edge.fakes import Clock
 from sync.fakes import Daemon
 from vyos_agent.control_client import ANSWER_MAX, AsyncSession, ControlError, Session
 from vyos_agent.kube_sync import http_server
-from vyos_agent.kube_sync.api.kube_client import Api, ApiProblem, Kind
+from vyos_agent.kube_sync.api.kube_client import Api, ApiProblem, WatchedKind
 from vyos_agent.kube_sync.http_server import Beats, Server, probes
 from vyos_agent.kube_sync.settings import Settings, from_environment
 from vyos_agent.kube_sync.state import Signal
@@ -311,14 +311,14 @@ class TestApi:
     async def test_error_of_a_load_balancer_without_content_type(self) -> None:
         async with api_server(b"HTTP/1.1 503 Service Unavailable") as (api, _):
             with pytest.raises(ApiProblem) as caught:
-                await api.list(Kind.CONFIG_MAP)
+                await api.list(WatchedKind.CONFIG_MAP)
         assert caught.value.status == 503
 
     async def test_watches_that_end_at_once_are_not_repeated_without_a_delay(self) -> None:
         async with api_server(b"HTTP/1.1 200 OK") as (api, requests):
             with pytest.raises(TimeoutError):
                 async with asyncio.timeout(0.5):
-                    await anext(api.watch(Kind.CONFIG_MAP, "1", 60))
+                    await anext(api.watch(WatchedKind.CONFIG_MAP, "1", 60))
         assert len(requests) == 1
 
 

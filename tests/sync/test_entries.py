@@ -21,7 +21,7 @@ SINCE_MS = 1_790_000_000_999
 SINCE = "2026-09-21T14:13:20Z"
 OWNER = GroupReport("g1", "Owner", "node1", 7, SINCE_MS, "PeerDead", ("192.168.0.123/24/eth0",), ())
 STANDBY = GroupReport("g1", "Standby", "node2", 7, SINCE_MS, None, (), ())
-EMPTY = status_entries.View("uid-1", False, frozenset({"node1", "node2"}), {}, None, "1")
+EMPTY = status_entries.NodeView("uid-1", False, frozenset({"node1", "node2"}), {}, None, "1")
 
 
 def cluster(*groups: GroupReport, **change: Any) -> ClusterReport:
@@ -33,14 +33,16 @@ def whole(*clusters: ClusterReport, refused: tuple[Refusal, ...] = ()) -> Report
     return Report(1, "node1", "0.1.0", "abc", clusters, refused)
 
 
-def found(what: ClusterReport, shown: status_entries.View = EMPTY, refused: tuple[Refusal, ...] = ()) -> dict[str, Any]:
+def found(
+    what: ClusterReport, shown: status_entries.NodeView = EMPTY, refused: tuple[Refusal, ...] = ()
+) -> dict[str, Any]:
     return {
         e.manager: e.value
         for e in status_entries.entries("node1", PUBLIC_KEY, whole(what, refused=refused), what, shown)
     }
 
 
-def showing(owner: str, epoch: int) -> status_entries.View:
+def showing(owner: str, epoch: int) -> status_entries.NodeView:
     return dataclasses.replace(EMPTY, groups={"g1": {"name": "g1", "owner": owner, "epoch": epoch}})
 
 
@@ -150,7 +152,7 @@ def test_much_higher_epoch_is_written_in_steps_that_the_policy_allows() -> None:
         pytest.param(showing("node2", limits.EPOCH_MAX + 1), limits.EPOCH_MAX, id="what an older schema let through"),
     ],
 )
-def test_epochs_above_the_daemons_maximum_are_not_sent(shown: status_entries.View, hint: int) -> None:
+def test_epochs_above_the_daemons_maximum_are_not_sent(shown: status_entries.NodeView, hint: int) -> None:
     """kube-sync sends no epoch above the daemon's maximum. The daemon would refuse the item with the whole cluster."""
     claims = status_entries.unknown_claims("node1", cluster(OWNER), shown)
     assert claims == {"g1": StatusClaim(hint, "node2")}
@@ -209,11 +211,11 @@ def test_view_of_a_resource() -> None:
         },
         "b",
     )
-    assert seen == status_entries.View(
+    assert seen == status_entries.NodeView(
         "u", True, frozenset("abc"), {"g1": {"name": "g1", "epoch": 1}}, {"name": "b", "peers": "1/2"}, "5"
     )
     seen = status_entries.view({"metadata": {"uid": "u", "resourceVersion": "5"}}, "b")
-    assert seen == status_entries.View("u", False, frozenset(), {}, None, "5")
+    assert seen == status_entries.NodeView("u", False, frozenset(), {}, None, "5")
 
 
 def test_server_side_apply_document() -> None:

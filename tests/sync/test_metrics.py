@@ -16,9 +16,9 @@ from edge.waiting import until
 from sync.fakes import Daemon, FakeApi, documented_metrics
 from vyos_agent.kube_sync import metrics
 from vyos_agent.kube_sync.api.kube_client import Api, Counts
-from vyos_agent.kube_sync.app import Agent
+from vyos_agent.kube_sync.app import KubeSync
 from vyos_agent.kube_sync.settings import Settings
-from vyos_agent.kube_sync.state import World
+from vyos_agent.kube_sync.state import SharedState
 from vyos_operator import metrics as operators
 
 DOCUMENT = Path(__file__).parents[2] / "docs/metrics.md"
@@ -36,9 +36,9 @@ async def answering(path: Path, answer: dict[str, Any]) -> AsyncIterator[None]:
         yield
 
 
-async def page(path: Path, world: World | None = None, counts: Counts | None = None) -> dict[str, float]:
+async def page(path: Path, world: SharedState | None = None, counts: Counts | None = None) -> dict[str, float]:
     """Return the samples of the page by name and labels."""
-    text = (await metrics.Metrics(str(path), world or World(), counts or Counts()).page()).decode()
+    text = (await metrics.MetricsPage(str(path), world or SharedState(), counts or Counts()).page()).decode()
     found = {}
     for family in text_string_to_metric_families(text):
         for s in family.samples:
@@ -82,7 +82,7 @@ async def test_heartbeat_gaps_are_a_histogram(tmp_path: Path) -> None:
 async def test_own_metrics_of_kube_sync(tmp_path: Path) -> None:
     counts = Counts(writes=4, success_s=1_790_000_000.5)
     counts.errors.update(["409", "none", "none"])
-    found = await page(tmp_path / "nobody", World(connected=True), counts)
+    found = await page(tmp_path / "nobody", SharedState(connected=True), counts)
     assert found == {
         "vyos_cluster_agent_up": 0,
         "vyos_cluster_sync_connected": 1,
@@ -128,7 +128,7 @@ async def test_metrics_are_served_on_both_addresses(tmp_path: Path, unused_tcp_p
         return answer
 
     async with daemon.life():
-        agent = Agent(settings, cast(Api, FakeApi()))
+        agent = KubeSync(settings, cast(Api, FakeApi()))
         task = asyncio.create_task(agent.run(asyncio.Event()))
         try:
             await until(lambda: agent.world.connected)

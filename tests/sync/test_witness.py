@@ -24,9 +24,9 @@ from vyos_agent.edge.control.server import ControlServer
 from vyos_agent.edge.daemon import Daemon
 from vyos_agent.kube_sync import desired
 from vyos_agent.kube_sync import witness as carrier
-from vyos_agent.kube_sync.api.kube_client import Api, ApiProblem, Kind, Lease
-from vyos_agent.kube_sync.state import World
-from vyos_agent.kube_sync.witness import Seen, Witness
+from vyos_agent.kube_sync.api.kube_client import Api, ApiProblem, Lease, WatchedKind
+from vyos_agent.kube_sync.state import SharedState
+from vyos_agent.kube_sync.witness import SeenLease, WitnessClient
 from vyos_api.control_protocol import WitnessQuestion
 from vyos_api.states_and_reasons import WitnessAnswer
 
@@ -69,13 +69,13 @@ class LeaseApi(FakeApi):
 
     @property
     def lease(self) -> Lease:
-        return cast(Lease, self._objects[Kind.LEASE]["edge"])
+        return cast(Lease, self._objects[WatchedKind.LEASE]["edge"])
 
     def show(self, found: Lease, *, silent: bool = False) -> None:
         """Store a version of a Lease. With `silent`, the watches do not show it yet."""
-        self._objects[Kind.LEASE][found.name] = found
+        self._objects[WatchedKind.LEASE][found.name] = found
         if not silent:
-            self._tell(Kind.LEASE, "MODIFIED", found)
+            self._tell(WatchedKind.LEASE, "MODIFIED", found)
 
     async def hold_lease(self, found: Lease, holder: str, duration_ms: int) -> Lease:
         self._check()
@@ -94,12 +94,14 @@ class LeaseApi(FakeApi):
 
 
 @contextlib.asynccontextmanager
-async def carrying(api: LeaseApi, socket: Path, node: str = "node1", quorum: str = "Witness") -> AsyncIterator[Witness]:
+async def carrying(
+    api: LeaseApi, socket: Path, node: str = "node1", quorum: str = "Witness"
+) -> AsyncIterator[WitnessClient]:
     """Run the part of kube-sync that carries questions."""
-    world = World()
+    world = SharedState()
     written = config_map(msgspec.structs.replace(config(node=node), quorum=quorum))
     world.configs = {"edge": desired.config_of(written["metadata"]["labels"], written["data"], node)}
-    found = Witness(world, cast(Api, api), node, str(socket), 60, lambda name: lambda: None)
+    found = WitnessClient(world, cast(Api, api), node, str(socket), 60, lambda name: lambda: None)
     task = asyncio.create_task(found.run())
     try:
         yield found
@@ -126,9 +128,9 @@ def api() -> LeaseApi:
 
 
 @pytest.fixture
-async def daemon(tmp_path: Path) -> AsyncIterator[desk.Witness]:
+async def daemon(tmp_path: Path) -> AsyncIterator[desk.WitnessQueue]:
     """Serve the daemon's questions on a control socket."""
-    found = desk.Witness()
+    found = desk.WitnessQueue()
     stub = cast(Daemon, types.SimpleNamespace(witness=found))
 
     async def restart() -> None:
@@ -164,7 +166,7 @@ async def daemon(tmp_path: Path) -> AsyncIterator[desk.Witness]:
     ],
 )
 def test_conditions_for_becoming_the_holder(held: Lease, asked: WitnessQuestion, silent_ms: int, why: str) -> None:
-    found = Seen(held, 1_000).refuses(asked, "node1", 1_000 + silent_ms)
+    found = SeenLease(held, 1_000).refuses(asked, "node1", 1_000 + silent_ms)
     assert found.startswith(why) if why else found == ""
 
 
@@ -178,15 +180,15 @@ def test_conditions_for_becoming_the_holder(held: Lease, asked: WitnessQuestion,
     ],
 )
 def test_only_a_renewal_restarts_the_lease_time(after: Lease, since_ms: int) -> None:
-    assert Seen(LEASE, 5).next(after, 70) == Seen(after, since_ms)
+    assert SeenLease(LEASE, 5).next(after, 70) == SeenLease(after, since_ms)
 
 
 def test_older_version_does_not_replace_a_newer_one() -> None:
-    newest = Seen(lease(version="10", holder="node1", renewed=START), 5)
+    newest = SeenLease(lease(version="10", holder="node1", renewed=START), 5)
     assert newest.next(lease(version="9", holder="node2"), 70) == newest
 
 
-async def ask(daemon: desk.Witness, asked: WitnessQuestion) -> WitnessAnswer:
+async def ask(daemon: desk.WitnessQueue, asked: WitnessQuestion) -> WitnessAnswer:
     """Ask as the core does, and return the answer."""
     answers: asyncio.Queue[WitnessAnswer] = asyncio.Queue()
     daemon.ask(asked, answers.put_nowait)
@@ -194,14 +196,14 @@ async def ask(daemon: desk.Witness, asked: WitnessQuestion) -> WitnessAnswer:
         return await answers.get()
 
 
-async def wait_expired(clock: Clock, *carriers: Witness) -> None:
+async def wait_expired(clock: Clock, *carriers: WitnessClient) -> None:
     """Let each of them see the Lease without a renewal for long enough."""
     await until(lambda: all(found._seen for found in carriers))
     clock.ms += GRANT_MS
 
 
 async def test_vote_is_granted_renewed_and_refused_to_others(
-    api: LeaseApi, daemon: desk.Witness, clock: Clock, tmp_path: Path
+    api: LeaseApi, daemon: desk.WitnessQueue, clock: Clock, tmp_path: Path
 ) -> None:
     async with carrying(api, tmp_path / "control.sock") as found:
         await wait_expired(clock, found)
@@ -217,7 +219,7 @@ async def test_vote_is_granted_renewed_and_refused_to_others(
 
 @pytest.mark.rule("QUORUM-14")
 async def test_released_vote_is_available_immediately(
-    api: LeaseApi, daemon: desk.Witness, clock: Clock, tmp_path: Path
+    api: LeaseApi, daemon: desk.WitnessQueue, clock: Clock, tmp_path: Path
 ) -> None:
     async with carrying(api, tmp_path / "control.sock") as one, carrying(api, tmp_path / "other", "node2") as other:
         await wait_expired(clock, one, other)
@@ -287,7 +289,7 @@ async def test_vote_is_granted_after_the_api_server_was_restored_from_a_backup(
         api.down = True
         api.version = "50"
         api.show(lease(version="40"))
-        await until(lambda: not api._events[Kind.LEASE], what="the end of the watch")
+        await until(lambda: not api._events[WatchedKind.LEASE], what="the end of the watch")
         api.down = False
         await until(lambda: found._seen["edge"].lease == api.lease, timeout_s=5)
         assert (await found.answer(question("q2"))).answer is REFUSED, "another node may have the vote"
@@ -339,10 +341,10 @@ async def test_no_requests_without_a_cluster_with_a_witness(api: LeaseApi, tmp_p
 class TestDesk:
     async def test_without_kube_sync_the_answer_is_unknown(self, monkeypatch: pytest.MonkeyPatch) -> None:
         monkeypatch.setattr(desk, "LIMIT_S", 0.05)
-        assert await ask(desk.Witness(), question()) is UNKNOWN
+        assert await ask(desk.WitnessQueue(), question()) is UNKNOWN
 
     async def test_newer_question_replaces_the_previous_one(self) -> None:
-        found, answers = desk.Witness(), list[tuple[str, WitnessAnswer]]()
+        found, answers = desk.WitnessQueue(), list[tuple[str, WitnessAnswer]]()
 
         def ask(request: str) -> None:
             found.ask(question(request), lambda answer: answers.append((request, answer)))
@@ -358,7 +360,7 @@ class TestDesk:
         assert await found.questions(0.01) == ()
 
     async def test_stopped_cluster_gets_no_answer(self) -> None:
-        found, answers = desk.Witness(), list[WitnessAnswer]()
+        found, answers = desk.WitnessQueue(), list[WitnessAnswer]()
         found.ask(question(), answers.append)
         found.forget("uid-1")
         found.answer("q1", GRANTED)

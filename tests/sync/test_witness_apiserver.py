@@ -17,8 +17,8 @@ from sync.test_witness import clock
 from testbed.apiserver import CLUSTERS, ApiServer
 from vyos_agent.kube_sync import desired
 from vyos_agent.kube_sync.api.kube_client import Api
-from vyos_agent.kube_sync.state import World
-from vyos_agent.kube_sync.witness import Witness
+from vyos_agent.kube_sync.state import SharedState
+from vyos_agent.kube_sync.witness import WitnessClient
 from vyos_api import names
 from vyos_api.control_protocol import WitnessQuestion
 from vyos_api.states_and_reasons import WitnessAnswer
@@ -81,15 +81,15 @@ def lease(apiserver: ApiServer, agents: dict[str, Path]) -> Iterator[Leases]:
 
 
 @contextlib.asynccontextmanager
-async def carrying(kubeconfig: Path, node: str, tmp_path: Path) -> AsyncIterator[Witness]:
+async def carrying(kubeconfig: Path, node: str, tmp_path: Path) -> AsyncIterator[WitnessClient]:
     """Run the part of a node's kube-sync that carries questions, with the node's own token."""
     found = lightkube.KubeConfig.from_file(kubeconfig).get()
     assert found is not None
-    api, world = Api(found, AGENT_NAMESPACE, node), World()
+    api, world = Api(found, AGENT_NAMESPACE, node), SharedState()
     written = fakes.config_map(fakes.config(node=node))
     text = json.dumps(json.loads(written["data"][names.CONFIG_KEY]) | {"quorum": "Witness"})
     world.configs = {"edge": desired.config_of(written["metadata"]["labels"], {names.CONFIG_KEY: text}, node)}
-    witness = Witness(world, api, node, str(tmp_path / "nowhere"), 60, lambda name: lambda: None)
+    witness = WitnessClient(world, api, node, str(tmp_path / "nowhere"), 60, lambda name: lambda: None)
     task = asyncio.create_task(witness.run())
     try:
         yield witness
@@ -100,11 +100,11 @@ async def carrying(kubeconfig: Path, node: str, tmp_path: Path) -> AsyncIterator
         await api.close()
 
 
-async def ask(lease: Leases, witness: Witness, generation: int = 1) -> WitnessAnswer:
+async def ask(lease: Leases, witness: WitnessClient, generation: int = 1) -> WitnessAnswer:
     return (await witness.answer(WitnessQuestion("edge", lease.uid, "q", GRANT_MS, generation))).answer
 
 
-async def first(lease: Leases, witness: Witness, clock: Clock) -> None:
+async def first(lease: Leases, witness: WitnessClient, clock: Clock) -> None:
     """Ask until the Lease was seen without a renewal for long enough."""
     for _ in range(300):
         if await ask(lease, witness) is GRANTED:

@@ -275,7 +275,7 @@ class Candidate(Message, frozen=True):
     """The number of health checks that it passes; None as for `monitors`."""
 
 
-class Handover(Message, frozen=True):
+class HandoverReport(Message, frozen=True):
     """A planned move that is under way."""
 
     target: str
@@ -310,7 +310,7 @@ class GroupStatus(GroupReport, frozen=True, kw_only=True):
     """The state of the host services here; None if there are none, or if nothing is known yet."""
     waits: tuple[str, ...]
     """Why this member makes no first claim, as sentences."""
-    handover: Handover | None
+    handover: HandoverReport | None
     candidates: tuple[Candidate, ...]
     """All members, best first."""
 

@@ -11,12 +11,12 @@ from vyos_api.node_config import COMMAND, HTTP_HOST, HTTP_PATH
 from vyos_api.schema import cel_rules
 from vyos_api.schema.cel_rules import Rule
 from vyos_api.schema.durations import Duration
-from vyos_api.schema.field_types import ApiModel, Checked, DurationField, matches
+from vyos_api.schema.field_types import ApiModel, DurationField, Satisfies, matches
 
 CheckName = Annotated[
     str,
     Field(min_length=1, max_length=limits.CHECK_NAME),
-    Checked(
+    Satisfies(
         matches(
             r"^[a-zA-Z0-9]([-a-zA-Z0-9_]*[a-zA-Z0-9])?$",
             "a check's name is letters, digits, '-' and '_', with a letter or digit at both ends",
@@ -27,7 +27,7 @@ Port = Annotated[int, Field(ge=1, le=65535)]
 Address = Annotated[
     str,
     Field(max_length=limits.ADDRESS_TEXT),
-    Checked(Rule(cel="isIP(self)", message="address must be an IPv4 or IPv6 address", holds=cel_rules.is_ip)),
+    Satisfies(Rule(cel="isIP(self)", message="address must be an IPv4 or IPv6 address", holds=cel_rules.is_ip)),
 ]
 
 
@@ -48,7 +48,7 @@ class HttpCheck(ApiModel):
     path: Annotated[
         str,
         Field(min_length=1, max_length=limits.HTTP_PATH),
-        Checked(matches(HTTP_PATH, "path must begin with '/', and have no spaces and only ASCII characters")),
+        Satisfies(matches(HTTP_PATH, "path must begin with '/', and have no spaces and only ASCII characters")),
     ]
     """The path of the request, such as /healthz. It can contain a query."""
     address: Address = "127.0.0.1"
@@ -57,7 +57,7 @@ class HttpCheck(ApiModel):
         Annotated[
             str,
             Field(min_length=1, max_length=limits.NODE_NAME),
-            Checked(matches(HTTP_HOST, "host must be a host name or an IP address, without scheme and path")),
+            Satisfies(matches(HTTP_HOST, "host must be a host name or an IP address, without scheme and path")),
         ]
         | None
     ) = None
@@ -74,7 +74,7 @@ class ExecCheck(ApiModel):
     command: Annotated[
         str,
         Field(min_length=1, max_length=limits.COMMAND),
-        Checked(
+        Satisfies(
             matches(
                 COMMAND, "command must be the name of a file in the directory of the hooks, without path and arguments"
             )

@@ -13,7 +13,7 @@ from pydantic import ConfigDict, Field
 
 from vyos_api import limits, node_config
 from vyos_api.schema.cel_rules import Rule
-from vyos_api.schema.field_types import Checked, LenientModel, ListMap, Many, Ordered
+from vyos_api.schema.field_types import LenientModel, ListMap, Many, Ordered, Satisfies
 
 
 def _is_time(text: str) -> bool:
@@ -26,13 +26,13 @@ def _is_time(text: str) -> bool:
 Timestamp = Annotated[
     str,
     Field(max_length=35, json_schema_extra={"format": "date-time"}),
-    Checked(Rule(cel="", message="must be a time such as 2026-01-02T03:04:05Z", holds=_is_time)),
+    Satisfies(Rule(cel="", message="must be a time such as 2026-01-02T03:04:05Z", holds=_is_time)),
 ]
 """RFC 3339, UTC, whole seconds."""
 Int64 = Annotated[
     int,
     Field(ge=0, json_schema_extra={"format": "int64"}),
-    Checked(Rule(cel="", message="must be less than 2^63", holds=lambda number: number < 2**63)),
+    Satisfies(Rule(cel="", message="must be less than 2^63", holds=lambda number: number < 2**63)),
 ]
 Count = Annotated[str, Field(max_length=16, pattern=r"^[0-9]{1,4}/[0-9]{1,4}$")]
 """The number of ready items and of all items, such as "1/2"."""

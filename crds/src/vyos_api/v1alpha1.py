@@ -22,7 +22,6 @@ from vyos_api.schema.cel_rules import Rule, unique
 from vyos_api.schema.durations import Duration, cel_duration, cel_ok
 from vyos_api.schema.field_types import (
     ApiModel,
-    Checked,
     DurationField,
     GroupName,
     InterfaceName,
@@ -33,6 +32,7 @@ from vyos_api.schema.field_types import (
     MulticastGroup,
     NodeName,
     Ordered,
+    Satisfies,
     SecretKey,
     SecretName,
     ServiceText,
@@ -136,7 +136,7 @@ class Group(ApiModel):
     primary: NodeName
     """The preferred owner of the group."""
     secondaries: Annotated[
-        Many[NodeName], Field(min_length=1, max_length=limits.SECONDARIES), Ordered, Checked(unique("secondaries"))
+        Many[NodeName], Field(min_length=1, max_length=limits.SECONDARIES), Ordered, Satisfies(unique("secondaries"))
     ]
     """The nodes that take over, in order of preference."""
     auto_failback: bool = False
@@ -144,17 +144,17 @@ class Group(ApiModel):
     failback_delay: Annotated[Duration, DurationField("failbackDelay", most="24h", many=True)] | None = None
     """How long the preferred member must be available before the group returns, at most 24h. Default: deadInterval."""
     monitors: Annotated[
-        Many[MonitorAddress], Field(max_length=limits.MONITORS), Ordered, Checked(unique("monitors"))
+        Many[MonitorAddress], Field(max_length=limits.MONITORS), Ordered, Satisfies(unique("monitors"))
     ] = ()
     """Addresses that each member pings to check its uplink."""
     checks: Annotated[Many[Check], Field(max_length=limits.CHECKS), ListMap("name")] = ()
     """Health checks that decide which members can own the group."""
     maintenance: Annotated[
-        Many[NodeName], Field(max_length=limits.MAINTENANCE), Ordered, Checked(unique("maintenance"))
+        Many[NodeName], Field(max_length=limits.MAINTENANCE), Ordered, Satisfies(unique("maintenance"))
     ] = ()
     """Members that must not own the group for now. If the owner is listed, it hands over the group."""
     services: Annotated[
-        Many[ServiceText], Field(min_length=1, max_length=limits.SERVICES), Ordered, Checked(unique("services"))
+        Many[ServiceText], Field(min_length=1, max_length=limits.SERVICES), Ordered, Satisfies(unique("services"))
     ]
     """IP addresses (ADDRESS/PREFIX[/INTERFACE[/BROADCAST]]) and systemd units, in the order in which they start.
     Without INTERFACE, an address is on the interface whose subnet contains it."""
@@ -192,7 +192,7 @@ class Spec(ApiModel):
     """The desired state."""
 
     interfaces: Annotated[
-        Many[InterfaceName], Field(min_length=1, max_length=limits.INTERFACES), Ordered, Checked(unique("interfaces"))
+        Many[InterfaceName], Field(min_length=1, max_length=limits.INTERFACES), Ordered, Satisfies(unique("interfaces"))
     ]
     """The network interfaces that carry heartbeats, by name or alternative name."""
     keepalive_interval: Annotated[

@@ -21,14 +21,14 @@ from vyos_api.runtime import env_settings
 from vyos_api.runtime.env_settings import SettingsError
 from vyos_api.runtime.log_format import About
 from vyos_operator import logs, plan, settings
-from vyos_operator.http_server import Liveness
+from vyos_operator.http_server import ProcessHealth
 from vyos_operator.kube import handlers, kube_client, resources
 from vyos_operator.kube.cache import SERVICES, Store
 from vyos_operator.kube.election import Election
 from vyos_operator.kube.kube_client import KubeClient
 from vyos_operator.kube.watch_audit import WatchAudit
 from vyos_operator.kube.workqueue import Retry, WorkQueue
-from vyos_operator.metrics import Metrics
+from vyos_operator.metrics import OperatorMetrics
 from vyos_operator.settings import Settings
 
 logger = logging.getLogger(__name__)
@@ -67,10 +67,10 @@ def main() -> None:
 async def run(found: Settings) -> None:
     """Run until SIGTERM or SIGINT, which cancel this."""
     _cancel_at_signal()
-    liveness = Liveness()
+    liveness = ProcessHealth()
     queue = WorkQueue()
     store = Store(found, queue.mark)
-    metrics = Metrics(store.conditions)
+    metrics = OperatorMetrics(store.conditions)
     async with contextlib.AsyncExitStack() as stack:
         try:
             await stack.enter_async_context(liveness.served(found.liveness_address, found.liveness_port, metrics.page))
@@ -95,10 +95,10 @@ async def _operate(
     found: Settings,
     api: KubeClient,
     election: Election,
-    liveness: Liveness,
+    liveness: ProcessHealth,
     store: Store,
     queue: WorkQueue,
-    metrics: Metrics,
+    metrics: OperatorMetrics,
 ) -> None:
     watches = resources.watches(found)
     audit = WatchAudit(api, store, liveness, [w for each in watches.values() for w in each], every_s=found.audit_s)

@@ -17,7 +17,7 @@ from vyos_operator.metrics import CONTENT_TYPE
 logger = logging.getLogger(__name__)
 
 
-class Liveness:
+class ProcessHealth:
     """The current problems of this process, by topic."""
 
     def __init__(self) -> None:

@@ -70,7 +70,7 @@ class Service:
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
-class Refusal:
+class ServiceRefusal:
     """Why a Service gets no address, with a message that names the field and the fix."""
 
     reason: ServiceReason
@@ -83,7 +83,7 @@ class Assignment:
 
     service: Service
     addresses: tuple[str, ...] = ()
-    refusal: Refusal | None = None
+    refusal: ServiceRefusal | None = None
 
     @property
     def ingress(self) -> tuple[Mapping[str, Any], ...]:
@@ -121,9 +121,9 @@ def assign(services: Iterable[Service], clusters: Mapping[str, Groups | None]) -
     found = []
     for service in sorted(services, key=lambda s: (s.created, s.namespace, s.name)):
         result = _addresses(service, clusters)
-        if not isinstance(result, Refusal):
+        if not isinstance(result, ServiceRefusal):
             result = _conflict(service, result, taken) or result
-        if isinstance(result, Refusal):
+        if isinstance(result, ServiceRefusal):
             found.append(Assignment(service, refusal=result))
             continue
         taken |= {(address, port): service for address in result for port in service.ports}
@@ -174,7 +174,7 @@ def groups(config: NodeConfig) -> Groups:
     }
 
 
-def _event(service: Service, refusal: Refusal, now: datetime.datetime, instance: str) -> Body:
+def _event(service: Service, refusal: ServiceRefusal, now: datetime.datetime, instance: str) -> Body:
     """Build the Event of a refusal. A new one is created every hour, because the API server deletes them after that."""
     about = {"namespace": service.namespace, "name": service.name, "uid": service.uid}
     return manifests.event_about(
@@ -189,34 +189,34 @@ def _event(service: Service, refusal: Refusal, now: datetime.datetime, instance:
     )
 
 
-def _addresses(service: Service, clusters: Mapping[str, Groups | None]) -> tuple[str, ...] | Refusal:
+def _addresses(service: Service, clusters: Mapping[str, Groups | None]) -> tuple[str, ...] | ServiceRefusal:
     field = f"metadata.annotations[{names.ANNOTATION_GROUP}]"
     cluster, _, group = service.group.partition("/")
     if not cluster or not group or "/" in group or len(service.group) > GROUP_TEXT:
         problem = f"{service.group!r} is not CLUSTER/GROUP" if service.group else "is not set"
         example = "set it to the names of a VyosCluster and one of its groups, such as edge/cluster."
-        return Refusal(ServiceReason.INVALID_ANNOTATION, f"{field}: {problem}: {example}")
+        return ServiceRefusal(ServiceReason.INVALID_ANNOTATION, f"{field}: {problem}: {example}")
     if cluster not in clusters:
         message = f"{field}: there is no VyosCluster {cluster!r}: correct the name, or create the VyosCluster."
-        return Refusal(ServiceReason.GROUP_NOT_FOUND, message)
+        return ServiceRefusal(ServiceReason.GROUP_NOT_FOUND, message)
     known = clusters[cluster]
     if known is None:
         return ()
     if group not in known:
         message = f"{field}: VyosCluster {cluster} has no group {group!r}: use one of {wording.names(known)}."
-        return Refusal(ServiceReason.GROUP_NOT_FOUND, message)
+        return ServiceRefusal(ServiceReason.GROUP_NOT_FOUND, message)
     selected = _selected(service, known[group])
-    return selected if isinstance(selected, Refusal) else _of_families(service, selected)
+    return selected if isinstance(selected, ServiceRefusal) else _of_families(service, selected)
 
 
-def _selected(service: Service, offered: tuple[str, ...]) -> tuple[str, ...] | Refusal:
+def _selected(service: Service, offered: tuple[str, ...]) -> tuple[str, ...] | ServiceRefusal:
     """Return the addresses that the Service selects from those of its group."""
     if not service.addresses:
         return offered
     field = f"metadata.annotations[{names.ANNOTATION_ADDRESS}]"
     if len(service.addresses) > ADDRESSES_TEXT:
         message = f"{field}: has more than {ADDRESSES_TEXT} characters: name fewer addresses."
-        return Refusal(ServiceReason.INVALID_ANNOTATION, message)
+        return ServiceRefusal(ServiceReason.INVALID_ANNOTATION, message)
     found = []
     for text in (part.strip() for part in service.addresses.split(",")):
         ip = cel_rules.parse_ip(text)
@@ -225,15 +225,17 @@ def _selected(service: Service, offered: tuple[str, ...]) -> tuple[str, ...] | R
                 f"{field}: {text[: limits.ADDRESS_TEXT]!r} is not an IP address: write one, or several separated by "
                 "commas."
             )
-            return Refusal(ServiceReason.INVALID_ANNOTATION, message)
+            return ServiceRefusal(ServiceReason.INVALID_ANNOTATION, message)
         if str(ip) not in offered:
             fix = f"use {wording.names(offered)}" if offered else "add one to the group"
-            return Refusal(ServiceReason.NO_ADDRESS, f"{field}: {ip} is not an address of {service.group}: {fix}.")
+            return ServiceRefusal(
+                ServiceReason.NO_ADDRESS, f"{field}: {ip} is not an address of {service.group}: {fix}."
+            )
         found.append(str(ip))
     return tuple(dict.fromkeys(found))
 
 
-def _of_families(service: Service, addresses: tuple[str, ...]) -> tuple[str, ...] | Refusal:
+def _of_families(service: Service, addresses: tuple[str, ...]) -> tuple[str, ...] | ServiceRefusal:
     """Return the addresses of the Service's IP families, in the order of these families."""
     by_family = {
         family: tuple(a for a in addresses if f"IPv{ipaddress.ip_address(a).version}" == family)
@@ -246,11 +248,13 @@ def _of_families(service: Service, addresses: tuple[str, ...]) -> tuple[str, ...
             f"spec.ipFamilies: {service.group} has no {wording.names(missing)} address{selection}: "
             "add one to the group, or change ipFamilies or ipFamilyPolicy."
         )
-        return Refusal(ServiceReason.NO_ADDRESS, message)
+        return ServiceRefusal(ServiceReason.NO_ADDRESS, message)
     return tuple(address for found in by_family.values() for address in found)
 
 
-def _conflict(service: Service, addresses: Iterable[str], taken: Mapping[tuple[str, Port], Service]) -> Refusal | None:
+def _conflict(
+    service: Service, addresses: Iterable[str], taken: Mapping[tuple[str, Port], Service]
+) -> ServiceRefusal | None:
     for address in addresses:
         for port in sorted(service.ports):
             other = taken.get((address, port))
@@ -259,5 +263,5 @@ def _conflict(service: Service, addresses: Iterable[str], taken: Mapping[tuple[s
                     f"spec.ports: the older Service {other.path} has {address} port {port.number}/{port.protocol}: "
                     f"use another port, or select another address with the annotation {names.ANNOTATION_ADDRESS}."
                 )
-                return Refusal(ServiceReason.PORT_CONFLICT, message)
+                return ServiceRefusal(ServiceReason.PORT_CONFLICT, message)
     return None

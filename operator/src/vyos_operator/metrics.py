@@ -28,7 +28,7 @@ Condition = tuple[str, str]
 """(type, status)"""
 
 
-class Metrics:
+class OperatorMetrics:
     """The metrics of this process."""
 
     def __init__(self, conditions: Callable[[], Iterable[Condition]]) -> None:

@@ -11,8 +11,8 @@ from collections.abc import Mapping
 from typing import Any
 
 from vyos_api.states_and_reasons import AcceptedReason
-from vyos_operator.kube.resources import Kind
-from vyos_operator.spec.address_conflicts import Claim, Place
+from vyos_operator.kube.resources import ResourceKind
+from vyos_operator.spec.address_conflicts import AddressOnNode, AddressRequest
 from vyos_operator.spec.node_addresses import UsedAddresses
 from vyos_operator.spec.render_cache import Rendering
 from vyos_operator.spec.service_checks import LocalServices
@@ -56,9 +56,9 @@ class World:
     key_secret: Body | None
     """The Secret with the heartbeat keys."""
     created: str
-    held: frozenset[Place]
+    held: frozenset[AddressOnNode]
     """Addresses that agents may hold for this cluster, according to existing and planned ConfigMaps."""
-    other_claims: tuple[Claim, ...]
+    other_claims: tuple[AddressRequest, ...]
     """Claims of other clusters that share an address with this one."""
     addresses: Mapping[str, tuple[str, ...]] = dataclasses.field(default_factory=dict)
     """The InternalIPs of each Node."""
@@ -85,7 +85,7 @@ class World:
 class Ref:
     """An object to delete, unless another one with the same name has replaced it."""
 
-    kind: Kind
+    kind: ResourceKind
     namespace: str
     name: str
     uid: str
@@ -108,7 +108,7 @@ class Plan:
     """The operator's complete part of the status; None if it is up to date."""
     unreadable_status: bool = False
     """The status cannot be read. Until it can, keys, status and Events stay unchanged."""
-    holds: frozenset[Place] | None = None
+    holds: frozenset[AddressOnNode] | None = None
     """Addresses that agents may hold after these changes; None if the configuration stays unchanged."""
     again_s: float | None = None
     """When to plan again, even if nothing changes; None if this is not necessary."""

@@ -20,7 +20,7 @@ from vyos_operator.key_sealing import Sealing
 from vyos_operator.kube import resources
 from vyos_operator.observed import Body, Plan, Ref, World
 from vyos_operator.spec import spec_fields, validation
-from vyos_operator.spec.validation import Verdict
+from vyos_operator.spec.validation import ValidationResult
 from vyos_operator.status import agent_pods, conditions, deviations, health
 from vyos_operator.status.deviations import Reported
 
@@ -111,7 +111,7 @@ def _state(world: World, running: NodeConfig, known: Status, moved: Collection[s
     return health.assess(running, known, absent, moved)
 
 
-def _rotation(world: World, verdict: Verdict, known: Status, state: health.Health | None) -> Rotation | None:
+def _rotation(world: World, verdict: ValidationResult, known: Status, state: health.Health | None) -> Rotation | None:
     """Return the keys that the members should use now; None while the spec is not applied."""
     if not verdict.applied or state is None:
         return None
@@ -123,7 +123,7 @@ def _rotation(world: World, verdict: Verdict, known: Status, state: health.Healt
 
 
 def _children(
-    world: World, verdict: Verdict, rotation: Rotation | None, sealing: Sealing
+    world: World, verdict: ValidationResult, rotation: Rotation | None, sealing: Sealing
 ) -> tuple[tuple[Body, Body | None], ...]:
     """Return the wanted objects, each with the existing one, in the order in which they are needed.
 
@@ -158,7 +158,7 @@ def _to_apply(children: Iterable[tuple[Body, Body | None]]) -> tuple[Body, ...]:
     )
 
 
-def _to_delete(world: World, verdict: Verdict) -> tuple[Ref, ...]:
+def _to_delete(world: World, verdict: ValidationResult) -> tuple[Ref, ...]:
     """Return the ConfigMaps of former members. They are known only if the spec is applied."""
     if not verdict.applied:
         return ()
@@ -170,7 +170,7 @@ def _to_delete(world: World, verdict: Verdict) -> tuple[Ref, ...]:
     )
 
 
-def _to_prune(known: Status, verdict: Verdict) -> tuple[str, ...]:
+def _to_prune(known: Status, verdict: ValidationResult) -> tuple[str, ...]:
     """Return the field managers that wrote status entries of former members and groups."""
     if not verdict.applied:
         return ()
@@ -182,7 +182,7 @@ def _to_prune(known: Status, verdict: Verdict) -> tuple[str, ...]:
     )
 
 
-def _verdict_events(world: World, verdict: Verdict, known: Status) -> tuple[Body, ...]:
+def _verdict_events(world: World, verdict: ValidationResult, known: Status) -> tuple[Body, ...]:
     """Return an Event if the Accepted condition changes."""
     generation = world.cluster["metadata"].get("generation", 0)
     said = conditions.accepted(generation, verdict)

@@ -13,8 +13,8 @@ from vyos_api.names import DNS_LABEL, DNS_SUBDOMAIN
 from vyos_cluster.output import reading
 from vyos_cluster.output.diagnostics import Note, Place, Refused
 from vyos_cluster.vrrp import merger, sources
-from vyos_cluster.vrrp.model import Report
-from vyos_cluster.vrrp.sources import Source
+from vyos_cluster.vrrp.model import ConversionReport
+from vyos_cluster.vrrp.sources import RouterFile
 from vyos_cluster.vyos_config import exporter, importer, tokenizer
 
 
@@ -92,7 +92,7 @@ def _convert(text: str, to: To, name: str | None, namespace: str | None) -> tupl
     return written, [note] if note else []
 
 
-def _check(routers: list[Source], arguments: int, to: To) -> None:
+def _check(routers: list[RouterFile], arguments: int, to: To) -> None:
     """Raise BadParameter if the command line does not name the configurations of several routers."""
     nodes = [router.node for router in routers]
     if len(nodes) < arguments or len(nodes) < 2:
@@ -106,8 +106,8 @@ def _check(routers: list[Source], arguments: int, to: To) -> None:
             raise typer.BadParameter(f"{node!r} is not the name of a Node: lower-case letters, digits, '-' and '.'")
 
 
-def _convert_vrrp(routers: list[Source], name: str | None, namespace: str | None) -> tuple[str, list[Note]]:
-    default, report = importer.Names(), Report()
+def _convert_vrrp(routers: list[RouterFile], name: str | None, namespace: str | None) -> tuple[str, list[Note]]:
+    default, report = importer.Names(), ConversionReport()
     names = importer.Names(name or default.cluster, namespace or default.namespace)
     read = [router.read(report) for router in routers]
     cluster = merger.merge([router for router in read if router], names, report)

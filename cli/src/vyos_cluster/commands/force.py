@@ -17,11 +17,11 @@ from vyos_api.control_protocol import ForceAnswer, ForceRequest, GroupReport, Re
 from vyos_api.states_and_reasons import Force, State
 from vyos_cluster.commands.show import NOT_CONFIGURED
 from vyos_cluster.connect import agent_pod
-from vyos_cluster.connect.agent_pod import Agent
+from vyos_cluster.connect.agent_pod import AgentPod
 from vyos_cluster.connect.daemon import Target, ask, refusals, split
 from vyos_cluster.connect.kubectl import Kubectl
 from vyos_cluster.connect.options import node_of, selects_target
-from vyos_cluster.views.failover_forecast import Move
+from vyos_cluster.views.failover_forecast import PredictedMove
 
 NOT_MOVED = 3
 """Exit code: a group has not moved as requested within the time limit."""
@@ -115,7 +115,7 @@ def _force(to: Force, where: Path | Kubectl, node: str | None, target: str | Non
 
 def _followed(
     to: Force,
-    where: Path | Agent,
+    where: Path | AgentPod,
     target: tuple[str | None, str | None],
     before: Groups,
     wait_s: float,
@@ -132,7 +132,7 @@ def _followed(
             break
     for key, group in now.items():
         owner = before[key].owner if key in before else None
-        typer.echo(Move(*key, owner, group.owner).line())
+        typer.echo(PredictedMove(*key, owner, group.owner).line())
     return there
 
 

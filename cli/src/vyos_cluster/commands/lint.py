@@ -8,8 +8,8 @@ import typer
 
 from vyos_api.schema import durations
 from vyos_cluster.linting import manifest_lint
-from vyos_cluster.linting.advice import Rule
-from vyos_cluster.linting.manifest_lint import Finding
+from vyos_cluster.linting.advice import AdviceRule
+from vyos_cluster.linting.manifest_lint import LintFinding
 from vyos_cluster.output import reading
 from vyos_cluster.output.diagnostics import Refused
 from vyos_cluster.output.formats import Form, Output, show
@@ -22,7 +22,7 @@ def command(
     output: Form = Output.TEXT,
     strict: Annotated[bool, typer.Option("--strict", help="Exit with code 1 for advice too.")] = False,
     allow: Annotated[
-        list[Rule] | None, typer.Option("--allow", help="Disable a rule for advice. May be repeated.")
+        list[AdviceRule] | None, typer.Option("--allow", help="Disable a rule for advice. May be repeated.")
     ] = None,
     gaps: Annotated[
         str | None,
@@ -41,14 +41,14 @@ def command(
         raise typer.Exit(1)
 
 
-def _findings(files: list[str], gap_ms: int | None, allow: list[Rule]) -> list[Finding]:
+def _findings(files: list[str], gap_ms: int | None, allow: list[AdviceRule]) -> list[LintFinding]:
     texts, found = [], []
     names = [reading.title(file) for file in files]
     for name, file in zip(names, files, strict=True):
         try:
             texts.append((name, reading.read(file)))
         except Refused as error:
-            found += [Finding(at, "", "", text) for at, text in error.within(name).faults]
+            found += [LintFinding(at, "", "", text) for at, text in error.within(name).faults]
     if texts:
         found += manifest_lint.check(texts, gap_ms)
     return sorted((f for f in found if f.rule not in allow), key=lambda f: names.index(f.at.file))
@@ -63,7 +63,7 @@ def _gap_ms(text: str | None) -> int | None:
         raise typer.BadParameter("must be a duration such as 900ms or 1.2s", param_hint="--gaps") from None
 
 
-def _sum(found: list[Finding]) -> str:
+def _sum(found: list[LintFinding]) -> str:
     errors = sum(f.level == manifest_lint.ERROR for f in found)
     counted = f"{errors} error{'s' if errors != 1 else ''}"
     return f"{counted}, {len(found) - errors} advice"

@@ -14,9 +14,9 @@ import typer
 from vyos_agent import control_client
 from vyos_api.control_protocol import Report, ReportAnswer, ReportRequest, RestartAnswer, RestartRequest
 from vyos_cluster.connect import agent_pod
-from vyos_cluster.connect.agent_pod import Agent
+from vyos_cluster.connect.agent_pod import AgentPod
 from vyos_cluster.connect.daemon import ask, refusals
-from vyos_cluster.connect.kubectl import ApiError, Kubectl
+from vyos_cluster.connect.kubectl import Kubectl, KubectlError
 from vyos_cluster.connect.options import node_of, selects_target
 
 BACK_S = 60.0
@@ -50,7 +50,7 @@ def command(
     typer.echo("Success!")
 
 
-def _await(where: Path | Agent, before: str, served: set[str]) -> None:
+def _await(where: Path | AgentPod, before: str, served: set[str]) -> None:
     """Wait until a new instance of the daemon serves the same clusters. Raises ControlError after BACK_S."""
     end_s = time.monotonic() + BACK_S
     while True:
@@ -60,7 +60,7 @@ def _await(where: Path | Agent, before: str, served: set[str]) -> None:
             if report.instance != before and not missing:
                 return
             problem = f"it does not serve {', '.join(sorted(missing))} yet" if missing else "it has not left yet"
-        except (control_client.ControlError, ApiError) as error:
+        except (control_client.ControlError, KubectlError) as error:
             problem = str(error)
         if time.monotonic() > end_s:
             typer.echo()

@@ -77,7 +77,7 @@ def end(command: str, errors: Sequence[str], owners: Iterable[str | None]) -> No
         raise typer.Exit(OWNERLESS)
 
 
-def _from_daemon(socket: Path, cluster: str | None) -> tuple[list[status_report.Group], dict[str, Any]]:
+def _from_daemon(socket: Path, cluster: str | None) -> tuple[list[status_report.GroupSection], dict[str, Any]]:
     answer = ask(socket, StatusRequest(), StatusAnswer)
     clusters = [c for c in answer.clusters if cluster in (None, c.cluster)]
     if cluster is not None and not clusters:
@@ -95,7 +95,7 @@ def _from_daemon(socket: Path, cluster: str | None) -> tuple[list[status_report.
 
 def _from_kubernetes(
     clusters: Sequence[VyosCluster], node: str | None
-) -> tuple[list[status_report.Group], dict[str, Any]]:
+) -> tuple[list[status_report.GroupSection], dict[str, Any]]:
     groups = [view.group() for view in from_resource.views(clusters, node)]
     rows = status_report.rows(groups)  # first, because it raises CommandError if NODE is not a member
     concerned = {group.cluster for group in groups}

@@ -15,7 +15,7 @@ from vyos_cluster.connect.daemon import OptionalSocket, ask, refusals
 from vyos_cluster.output import reading
 from vyos_cluster.output.diagnostics import Refused
 from vyos_cluster.output.formats import Form, Output, show
-from vyos_cluster.output.reading import Object
+from vyos_cluster.output.reading import ManifestObject
 from vyos_cluster.views import failover_forecast, partition_forecast
 
 LEFT_ALONE = 3
@@ -83,7 +83,7 @@ def _clusters(file: str) -> list[VyosCluster]:
     return [_parsed(document) for document in documents if document.raw.get("kind") == names.KIND]
 
 
-def _parsed(document: Object) -> VyosCluster:
+def _parsed(document: ManifestObject) -> VyosCluster:
     try:
         return parse(document.raw)
     except InvalidObject as error:

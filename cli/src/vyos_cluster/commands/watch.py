@@ -19,7 +19,7 @@ from vyos_agent import control_client
 from vyos_api.control_protocol import StatusAnswer, StatusRequest
 from vyos_api.states_and_reasons import Liveness
 from vyos_cluster.connect.daemon import refusals
-from vyos_cluster.connect.kubectl import ApiError, Kubectl
+from vyos_cluster.connect.kubectl import Kubectl, KubectlError
 from vyos_cluster.connect.options import selects_target
 from vyos_cluster.output.formats import table
 from vyos_cluster.views import live_table
@@ -112,7 +112,7 @@ def _look_or_wait(look: Callable[[], RenderableType]) -> RenderableType:
         return look()
     except control_client.ControlError as error:
         return Text(f"waiting for the daemon: {error}", "red")
-    except ApiError as error:
+    except KubectlError as error:
         return Text(f"waiting for Kubernetes: {error}", "red")
 
 

@@ -11,7 +11,7 @@ import typer
 
 from vyos_agent import control_client
 from vyos_api.control_protocol import Answer, Request
-from vyos_cluster.connect.agent_pod import Agent
+from vyos_cluster.connect.agent_pod import AgentPod
 from vyos_cluster.output.diagnostics import CommandError, Refused
 
 A = TypeVar("A", bound=Answer)
@@ -36,12 +36,12 @@ def split(target: str | None) -> tuple[str | None, str | None]:
     return cluster or None, group
 
 
-def ask(where: Path | Agent, request: Request, kind: type[A]) -> A:
+def ask(where: Path | AgentPod, request: Request, kind: type[A]) -> A:
     """Send a request to the daemon of this router or to an agent, and return its answer of this type.
 
-    Raises ControlError, which includes refusals by the daemon, and ApiError.
+    Raises ControlError, which includes refusals by the daemon, and KubectlError.
     """
-    if isinstance(where, Agent):
+    if isinstance(where, AgentPod):
         return where.ask(request, kind)
     with contextlib.closing(control_client.Session(where)) as session:
         return session.ask(request, kind)

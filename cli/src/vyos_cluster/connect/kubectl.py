@@ -29,7 +29,7 @@ NOISE = ("E", "W", "I")
 """First letters of the log lines that kubectl's libraries write to stderr (klog: E1128 19:20:00 …)."""
 
 
-class ApiError(CommandError):
+class KubectlError(CommandError):
     """Kubernetes cannot be queried, or refuses the request. The message says why."""
 
 
@@ -52,7 +52,7 @@ class Kubectl:
     """The namespace of the agents."""
 
     def done(self, *words: str, stdin: str | None = None) -> Done:
-        """Run kubectl, and return its result even if it fails. Raises ApiError if it gives none."""
+        """Run kubectl, and return its result even if it fails. Raises KubectlError if it gives none."""
         where = [f"--context={self.context}"] if self.context is not None else []
         where += [f"--kubeconfig={self.kubeconfig}"] if self.kubeconfig is not None else []
         command = [PROGRAM, *where, *words]
@@ -68,35 +68,35 @@ class Kubectl:
             )
         except subprocess.TimeoutExpired:
             message = f"{PROGRAM} got no answer within {LIMIT_S:g} s; --socket queries a router directly"
-            raise ApiError(message) from None
+            raise KubectlError(message) from None
         except FileNotFoundError:
-            raise ApiError(f"there is no {PROGRAM} in PATH, which is needed to query Kubernetes") from None
+            raise KubectlError(f"there is no {PROGRAM} in PATH, which is needed to query Kubernetes") from None
         except (OSError, ValueError) as error:  # an argument with a NUL, or longer than the system allows
-            raise ApiError(f"{PROGRAM} cannot be run: {error}") from None
+            raise KubectlError(f"{PROGRAM} cannot be run: {error}") from None
         return Done(done.returncode, done.stdout, _words(done.stderr))
 
     def run(self, *words: str) -> str:
-        """Run kubectl, and return its standard output. Raises ApiError if it fails."""
+        """Run kubectl, and return its standard output. Raises KubectlError if it fails."""
         done = self.done(*words)
         if done.code:
-            raise ApiError(done.words or f"{PROGRAM} ended with exit code {done.code} and no message")
+            raise KubectlError(done.words or f"{PROGRAM} ended with exit code {done.code} and no message")
         return done.text
 
     def get(self, *words: str) -> dict[str, Any]:
-        """Run `kubectl get`, and return the parsed object. Raises ApiError."""
+        """Run `kubectl get`, and return the parsed object. Raises KubectlError."""
         text = self.run("get", *words, "--output=json")
         try:
             found = json.loads(text)
         except ValueError:
             found = None
         if not isinstance(found, dict):
-            raise ApiError(f"{PROGRAM} get did not return a JSON object")
+            raise KubectlError(f"{PROGRAM} get did not return a JSON object")
         return found
 
     def clusters(self, name: str | None = None) -> tuple[list[VyosCluster], list[str]]:
         """Return all VyosClusters, or only the one with this name, and an error for each that is invalid.
 
-        The API server accepts some errors that only the operator finds. Raises ApiError, also if all are invalid.
+        The API server accepts some errors that only the operator finds. Raises KubectlError, also if all are invalid.
         """
         found = self.get(RESOURCE, *([] if name is None else [name]))
         clusters, errors = [], []
@@ -108,7 +108,7 @@ class Kubectl:
                 text = f"VyosCluster {title} is invalid or from another release: {error}"
                 errors.append(printable(f"{text}; kubectl describe vyoscluster {title} shows its status"))
         if errors and not clusters:
-            raise ApiError("; ".join(errors))
+            raise KubectlError("; ".join(errors))
         return clusters, errors
 
 

@@ -18,7 +18,7 @@ import typer
 from vyos_cluster.connect.daemon import refusals
 from vyos_cluster.lab import layout
 from vyos_cluster.lab.namespaces import Lab
-from vyos_cluster.lab.probes import Owners, Probe
+from vyos_cluster.lab.probes import Owners, PingProbe
 from vyos_cluster.output.diagnostics import CommandError
 
 PROGRAM = "vyos-cluster"
@@ -120,7 +120,7 @@ def _up(lab: Lab, file: Path, *, fast: bool) -> None:
             signal.signal(number, stop)
         lab.sweep()
         lab.directory.mkdir(mode=0o700, parents=True)
-        probes: list[Probe] = []
+        probes: list[PingProbe] = []
         try:
             for note in planned.notes:
                 say(f"note: {note}")
@@ -130,7 +130,7 @@ def _up(lab: Lab, file: Path, *, fast: bool) -> None:
             say(f"running: {', '.join(planned.routers)}. Press Ctrl-C to remove the lab.")
             kill = f"{_program()} lab kill {planned.routers[0]}{'' if lab.name == 'lab' else f' --name {lab.name}'}"
             say(f"To see a failover, run this in another terminal: {kill}")
-            probes += [Probe(lab, address, say) for address in planned.vips]
+            probes += [PingProbe(lab, address, say) for address in planned.vips]
             owners = Owners(lab, planned.routers, planned.vips, say)
             while not over.wait(LOOK_S):
                 owners.look()

@@ -21,7 +21,7 @@ SILENT_S = 0.35
 Say = Callable[[str], None]
 
 
-class Probe:
+class PingProbe:
     """A `ping` of one address in the client's namespace."""
 
     def __init__(self, lab: Lab, address: str, say: Say) -> None:

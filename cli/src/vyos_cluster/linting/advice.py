@@ -25,7 +25,7 @@ _EXAMPLES = {4: "239.251.252.253", 6: "ff05::4:2"}
 DEAD_UNDER_MS = durations.parse_ms(limits.INTERVAL_UNDER)
 
 
-class Rule(enum.StrEnum):
+class AdviceRule(enum.StrEnum):
     """Names of the rules. docs/cli.md explains them."""
 
     ADDRESS_COLLISION = "address-collision"
@@ -48,7 +48,7 @@ class Advice:
     """Advice on one field."""
 
     field: str
-    rule: Rule
+    rule: AdviceRule
     text: str
 
 
@@ -59,11 +59,11 @@ def of_spec(spec: Spec, gap_ms: int | None = None) -> Iterator[Advice]:
             f"{spec.interfaces[0]} alone carries heartbeats: while it is cut, each side owns the groups; name a second"
         )
         rest = " (unicast helps only where the node addresses are on another)" if spec.unicast else ""
-        yield Advice("spec.interfaces", Rule.ONE_INTERFACE, f"{text} interface{rest}")
+        yield Advice("spec.interfaces", AdviceRule.ONE_INTERFACE, f"{text} interface{rest}")
     yield from _family(spec)
     if spec.pre_shared_secret.value is not None:
         text = "users who can read this resource see the secret; put it into a Secret and name that in secretKeyRef"
-        yield Advice("spec.preSharedSecret.value", Rule.OPEN_SECRET, text)
+        yield Advice("spec.preSharedSecret.value", AdviceRule.OPEN_SECRET, text)
     yield from _dead_interval(spec, gap_ms)
     for i, group in enumerate(spec.groups):
         yield from _group(f"spec.groups[{i}]", group)
@@ -85,7 +85,7 @@ def _family(spec: Spec) -> Iterator[Advice]:
         f"of its own carries no heartbeats then, and no group gets a first owner; name an IPv{shown} group (such as "
         f"{_EXAMPLES[shown]}), or see to it that {names} has an {lacking} address on each member"
     )
-    yield Advice("spec.mcastGroup", Rule.MCAST_FAMILY, text)
+    yield Advice("spec.mcastGroup", AdviceRule.MCAST_FAMILY, text)
 
 
 def claims(spec: Spec) -> Iterator[tuple[str, str, tuple[str, ...]]]:
@@ -108,19 +108,19 @@ def _dead_interval(spec: Spec, gap_ms: int | None) -> Iterator[Advice]:
             else ("tolerates no lost frame: if one is lost before the owner's agent dies, two", _first_ms(keepalive_ms))
         )
         text = f"{what} routers may hold an address for a moment; {_longer(least_ms)}, or set fence: Nftables"
-        yield Advice(at, Rule.PROMISE, f"{said} {text}")
+        yield Advice(at, AdviceRule.PROMISE, f"{said} {text}")
     least_ms = (LOST_FRAMES + 1) * keepalive_ms
     if dead_ms < least_ms:
         what = f"is less than {LOST_FRAMES + 1} times keepaliveInterval ({spec.keepalive_interval})"
         text = f"{what}: {LOST_FRAMES} lost frames in a row make a living member look dead; {_longer(least_ms)}"
-        yield Advice(at, Rule.FEW_KEEPALIVES, f"{said} {text}")
+        yield Advice(at, AdviceRule.FEW_KEEPALIVES, f"{said} {text}")
     if gap_ms is not None and dead_ms < GAP_FACTOR * gap_ms:
         what = (
             f"is not longer than the longest gap measured ({gap_ms}ms): living members would have been taken for dead"
             if dead_ms <= gap_ms
             else f"is less than {GAP_FACTOR} times the longest gap measured ({gap_ms}ms)"
         )
-        yield Advice(at, Rule.MEASURED_GAP, f"{said} {what}; {_longer(GAP_FACTOR * gap_ms)}")
+        yield Advice(at, AdviceRule.MEASURED_GAP, f"{said} {what}; {_longer(GAP_FACTOR * gap_ms)}")
 
 
 def _longer(least_ms: int) -> str:
@@ -140,14 +140,14 @@ def _first_ms(keepalive_ms: int) -> int:
 def _group(at: str, group: Group) -> Iterator[Advice]:
     if len(group.monitors) == 1:
         text = f"{group.monitors[0]} alone decides whose uplink works; name a second monitor, best of another path"
-        yield Advice(f"{at}.monitors", Rule.SINGLE_MONITOR, text)
+        yield Advice(f"{at}.monitors", AdviceRule.SINGLE_MONITOR, text)
     for j, text in enumerate(group.services):
         unit = services.parse(text)
         if isinstance(unit, services.Unit) and host_units.is_needed(unit.name):
             text = f"a node needs {unit.name}: the agents leave it as it is; {host_units.CURE}"
-            yield Advice(f"{at}.services[{j}]", Rule.NEEDED_UNIT, text)
+            yield Advice(f"{at}.services[{j}]", AdviceRule.NEEDED_UNIT, text)
     left = [m for m in group.members if m not in group.maintenance]
     if len(left) < 2:
         who = f"only {left[0]}" if left else "no member"
         text = f"leaves {who} to own group {group.name}; end the maintenance of another member when you can"
-        yield Advice(f"{at}.maintenance", Rule.ONE_MEMBER, text)
+        yield Advice(f"{at}.maintenance", AdviceRule.ONE_MEMBER, text)

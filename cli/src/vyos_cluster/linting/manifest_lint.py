@@ -16,24 +16,24 @@ from vyos_api.manifests import manifest_file
 from vyos_api.schema.validation_errors import InvalidObject
 from vyos_api.v1alpha1 import Spec
 from vyos_cluster.linting import advice
-from vyos_cluster.linting.advice import Rule
+from vyos_cluster.linting.advice import AdviceRule
 from vyos_cluster.output import reading
 from vyos_cluster.output.diagnostics import Place, Refused, printable
-from vyos_cluster.output.reading import Object
+from vyos_cluster.output.reading import ManifestObject
 
 ERROR, ADVICE = "error", "advice"
 SECRET_AT = "spec.preSharedSecret.secretKeyRef"  # noqa: S105 - a field's path
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
-class Finding:
+class LintFinding:
     """An error, or advice with the name of its rule."""
 
     at: Place
     document: str
     field: str
     text: str
-    rule: Rule | None = None
+    rule: AdviceRule | None = None
 
     @property
     def level(self) -> str:
@@ -60,17 +60,17 @@ class Finding:
         }
 
 
-Checked = tuple[Object, Spec]
+Checked = tuple[ManifestObject, Spec]
 
 
-def check(texts: Iterable[tuple[str, str]], gap_ms: int | None = None) -> list[Finding]:
+def check(texts: Iterable[tuple[str, str]], gap_ms: int | None = None) -> list[LintFinding]:
     """Return the findings for these pairs of file name and text. All files are checked together.
 
     `gap_ms` is the longest measured gap between heartbeats.
     """
-    found: list[Finding] = []
+    found: list[LintFinding] = []
     clusters: list[Checked] = []
-    secrets: dict[str, list[Object]] = {}
+    secrets: dict[str, list[ManifestObject]] = {}
     files = []
     asked = False
     for file, text in texts:
@@ -78,11 +78,11 @@ def check(texts: Iterable[tuple[str, str]], gap_ms: int | None = None) -> list[F
         try:
             items = reading.objects(text, file)
         except Refused as error:
-            found += [Finding(at, "", "", text) for at, text in error.faults]
+            found += [LintFinding(at, "", "", text) for at, text in error.faults]
             continue
         for item in items:
             if not all(isinstance(item.raw.get(field), str) for field in ("apiVersion", "kind")):
-                found.append(Finding(item.place(), item.title, "", "must be an object with apiVersion and kind"))
+                found.append(LintFinding(item.place(), item.title, "", "must be an object with apiVersion and kind"))
             elif _is_cluster(item.raw):
                 asked = True
                 spec = _spec(item, found)
@@ -91,7 +91,7 @@ def check(texts: Iterable[tuple[str, str]], gap_ms: int | None = None) -> list[F
                 found += _secret(item)
                 secrets.setdefault(item.name, []).append(item)
     if not asked and not found:
-        found.append(Finding(Place(file=files[0]), "", "", f"the files contain no {names.KIND}"))
+        found.append(LintFinding(Place(file=files[0]), "", "", f"the files contain no {names.KIND}"))
     for item, spec in clusters:
         found += [_find(item, a.field, a.text, a.rule) for a in advice.of_spec(spec, gap_ms)]
         found += _reference(item, spec, secrets)
@@ -99,8 +99,8 @@ def check(texts: Iterable[tuple[str, str]], gap_ms: int | None = None) -> list[F
     return sorted(found, key=lambda f: (files.index(f.at.file), f.at, f.level == ADVICE, f.text))
 
 
-def _find(item: Object, field: str, text: str, rule: Rule | None = None) -> Finding:
-    return Finding(item.place(field), item.title, field, text, rule)
+def _find(item: ManifestObject, field: str, text: str, rule: AdviceRule | None = None) -> LintFinding:
+    return LintFinding(item.place(field), item.title, field, text, rule)
 
 
 def _is_cluster(raw: Mapping[str, Any]) -> bool:
@@ -108,7 +108,7 @@ def _is_cluster(raw: Mapping[str, Any]) -> bool:
     return bool(raw["kind"] == names.KIND or raw["apiVersion"].startswith(f"{names.GROUP}/"))
 
 
-def _spec(item: Object, found: list[Finding]) -> Spec | None:
+def _spec(item: ManifestObject, found: list[LintFinding]) -> Spec | None:
     """Return the spec, or None after adding its errors to `found`."""
     try:  # like the operator, ignore the status, which users do not write
         return v1alpha1.parse({key: value for key, value in item.raw.items() if key != "status"}).spec
@@ -132,7 +132,7 @@ def _fix(field: str, text: str) -> str:
     return ""
 
 
-def _secret(item: Object) -> Iterator[Finding]:
+def _secret(item: ManifestObject) -> Iterator[LintFinding]:
     """Yield errors for what the API server would refuse in a Secret."""
     metadata = item.raw.get("metadata")
     if not isinstance(metadata, dict) or not isinstance(metadata.get("name"), str):
@@ -154,14 +154,14 @@ def _secret(item: Object) -> Iterator[Finding]:
         yield _find(item, at, text)
 
 
-def _reference(item: Object, spec: Spec, secrets: Mapping[str, list[Object]]) -> Iterator[Finding]:
+def _reference(item: ManifestObject, spec: Spec, secrets: Mapping[str, list[ManifestObject]]) -> Iterator[LintFinding]:
     """Check the Secret that the cluster names. If several have that name, one of them must be valid."""
     ref = spec.pre_shared_secret.secret_key_ref
     if ref is None:
         return
     if ref.name not in secrets:
         text = f"the Secret {ref.name} is not in these files; the cluster needs it, with the key {ref.key}, in the "
-        yield _find(item, SECRET_AT, f"{text}operator's namespace", Rule.MISSING_SECRET)
+        yield _find(item, SECRET_AT, f"{text}operator's namespace", AdviceRule.MISSING_SECRET)
         return
     faults = [_fault(secret, ref.key) for secret in secrets[ref.name]]
     if all(faults):
@@ -170,10 +170,10 @@ def _reference(item: Object, spec: Spec, secrets: Mapping[str, list[Object]]) ->
         metadata = secret.raw["metadata"]
         if not metadata.get("namespace"):
             text = "is not given; kubectl would take its current one, and the operator looks in its own (vyos-cluster)"
-            yield _find(secret, "metadata.namespace", text, Rule.SECRET_NAMESPACE)
+            yield _find(secret, "metadata.namespace", text, AdviceRule.SECRET_NAMESPACE)
 
 
-def _fault(secret: Object, key: str) -> str:
+def _fault(secret: ManifestObject, key: str) -> str:
     try:
         found = manifest_file.content(secret.raw, key)
     except manifest_file.ManifestError:
@@ -187,17 +187,17 @@ def _fault(secret: Object, key: str) -> str:
     return ""
 
 
-def _together(clusters: list[Checked]) -> Iterator[Finding]:
+def _together(clusters: list[Checked]) -> Iterator[LintFinding]:
     """Yield advice on clusters that are applied together."""
-    by_name: dict[str, Object] = {}
-    held: dict[tuple[str, str], Object] = {}
+    by_name: dict[str, ManifestObject] = {}
+    held: dict[tuple[str, str], ManifestObject] = {}
     for item, spec in clusters:
         first = by_name.setdefault(item.name, item)
         if first is not item:
             text = f"is also used at {_where(first)}; the one that is applied later replaces the other"
-            yield _find(item, "metadata.name", text, Rule.SAME_NAME)
+            yield _find(item, "metadata.name", text, AdviceRule.SAME_NAME)
         for field, address, nodes in advice.claims(spec):
-            rivals: dict[int, tuple[Object, list[str]]] = {}
+            rivals: dict[int, tuple[ManifestObject, list[str]]] = {}
             for node in nodes:
                 rival = held.setdefault((address, node), item)
                 if rival.name != item.name:
@@ -205,8 +205,8 @@ def _together(clusters: list[Checked]) -> Iterator[Finding]:
             for rival, where in rivals.values():
                 text = f"{address} on {', '.join(where)} is also used by {rival.title} ({_where(rival)}); the "
                 more = "operator accepts the older cluster only: remove it from one of the two"
-                yield _find(item, field, text + more, Rule.ADDRESS_COLLISION)
+                yield _find(item, field, text + more, AdviceRule.ADDRESS_COLLISION)
 
 
-def _where(item: Object) -> str:
+def _where(item: ManifestObject) -> str:
     return f"{item.file}:{item.place().line}"

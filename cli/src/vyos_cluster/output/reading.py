@@ -15,7 +15,7 @@ MIB_MOST = 4
 
 
 @dataclasses.dataclass(frozen=True, slots=True, eq=False)
-class Object:
+class ManifestObject:
     """A document of a manifest, or an item of a list in it. `raw` is empty if it is not an object."""
 
     title: str
@@ -36,7 +36,7 @@ class Object:
         return Place(*self.document.place(".".join(filter(None, (self.below, field)))), file=self.file)
 
 
-def objects(text: str, file: str = "") -> list[Object]:
+def objects(text: str, file: str = "") -> list[ManifestObject]:
     """Return the objects of a manifest. Raises Refused."""
     try:
         documents = yaml_documents.read(text)
@@ -55,8 +55,8 @@ def objects(text: str, file: str = "") -> list[Object]:
     return found
 
 
-def _object(title: str, raw: Any, document: yaml_documents.Document, file: str, below: str = "") -> Object:
-    found = Object(title, raw if isinstance(raw, dict) else {}, document, file, below)
+def _object(title: str, raw: Any, document: yaml_documents.Document, file: str, below: str = "") -> ManifestObject:
+    found = ManifestObject(title, raw if isinstance(raw, dict) else {}, document, file, below)
     named = f"{found.raw.get('kind')} {found.name}"
     is_named = found.name and isinstance(found.raw.get("kind"), str) and named.isprintable()
     return dataclasses.replace(found, title=named) if is_named else found

@@ -11,7 +11,7 @@ from typing import Any
 
 from vyos_api.states_and_reasons import DeviationKind, State, reason_text
 from vyos_cluster.output.formats import columns
-from vyos_cluster.views.from_resource import View
+from vyos_cluster.views.from_resource import ReportedGroup
 from vyos_cluster.views.status_report import Presence
 
 HEAD = ("member", "state", "preference", "monitors", "cannot take it")
@@ -24,7 +24,7 @@ MISSING_DETAILS = (
 Row = dict[str, Any]
 
 
-def row(view: View) -> Row:
+def row(view: ReportedGroup) -> Row:
     """Return a group as a dict for JSON and YAML."""
     record, owner = view.record, view.owner
     by_owner = record is not None and record.owner == owner

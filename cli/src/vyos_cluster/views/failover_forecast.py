@@ -16,7 +16,7 @@ from vyos_cluster.output.diagnostics import CommandError
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
-class Move:
+class PredictedMove:
     """The owner of a group before and after the loss."""
 
     cluster: str
@@ -36,14 +36,14 @@ class Move:
         return f"{what}: {self.owner or 'nobody'} -> {self.then}"
 
 
-def without(answer: StatusAnswer, node: str) -> list[Move]:
+def without(answer: StatusAnswer, node: str) -> list[PredictedMove]:
     """Return the forecast for every group. Raises CommandError."""
     members = {c.name for cluster in answer.clusters for group in cluster.groups for c in group.candidates}
     check(node, members, "that this router knows")
     return [_move(cluster.cluster, group, node) for cluster in answer.clusters for group in cluster.groups]
 
 
-def of_manifest(clusters: Iterable[VyosCluster], node: str) -> list[Move]:
+def of_manifest(clusters: Iterable[VyosCluster], node: str) -> list[PredictedMove]:
     """Return the forecast for clusters whose other members all work. Raises CommandError."""
     groups = [(c.metadata.name, group) for c in map(placement.ordered, clusters) for group in c.spec.groups]
     check(node, {member for _, group in groups for member in group.members}, "in this file")
@@ -52,7 +52,7 @@ def of_manifest(clusters: Iterable[VyosCluster], node: str) -> list[Move]:
         able = [member for member in group.members if member not in group.maintenance]
         then = next((member for member in able if member != node), None)
         why_not = tuple(f"{member} is in maintenance" for member in group.maintenance if member != node)
-        found.append(Move(cluster, group.name, able[0] if able else None, then, why_not))
+        found.append(PredictedMove(cluster, group.name, able[0] if able else None, then, why_not))
     return found
 
 
@@ -63,13 +63,13 @@ def check(node: str, members: Collection[str], where: str) -> None:
         raise CommandError(f"{node} is a member of no group {where}; members are: {known}")
 
 
-def _move(cluster: str, group: GroupStatus, node: str) -> Move:
+def _move(cluster: str, group: GroupStatus, node: str) -> PredictedMove:
     owner = group.owner
     if owner is not None and owner != node:
-        return Move(cluster, group.name, owner, owner)
+        return PredictedMove(cluster, group.name, owner, owner)
     others = [c for c in group.candidates if c.name != node]
     successor = next((c.name for c in others if c.candidate), None)
-    return Move(cluster, group.name, owner, successor, () if successor else tuple(map(_reason, others)))
+    return PredictedMove(cluster, group.name, owner, successor, () if successor else tuple(map(_reason, others)))
 
 
 def _reason(member: Candidate) -> str:

@@ -6,7 +6,7 @@ from collections.abc import Iterator, Mapping
 
 from vyos_api.control_protocol import ClusterStatus, GroupStatus, StatusAnswer
 from vyos_api.states_and_reasons import Liveness, State
-from vyos_cluster.views.status_report import Group, Member, Presence
+from vyos_cluster.views.status_report import GroupSection, Member, Presence
 
 PRESENCE: Mapping[str, Presence] = {
     Liveness.ALIVE: Presence.HEARD,
@@ -20,13 +20,13 @@ UNIT = ".service"
 """Suffix of unit names, which VyOS's report omits."""
 
 
-def groups(answer: StatusAnswer) -> list[Group]:
+def groups(answer: StatusAnswer) -> list[GroupSection]:
     """Return every group of the answer."""
     return [_group(answer.node, cluster, group) for cluster in answer.clusters for group in cluster.groups]
 
 
-def _group(node: str, cluster: ClusterStatus, group: GroupStatus) -> Group:
-    return Group(
+def _group(node: str, cluster: ClusterStatus, group: GroupStatus) -> GroupSection:
+    return GroupSection(
         cluster=cluster.cluster,
         name=group.name,
         node=node,

@@ -19,7 +19,7 @@ from vyos_api.status import Condition, Deviation, GroupStatus, NodeStatus
 from vyos_api.v1alpha1 import Group as GroupSpec
 from vyos_api.v1alpha1 import VyosCluster
 from vyos_cluster.views.from_daemon import UNIT
-from vyos_cluster.views.status_report import FLUX, Group, Member, Presence
+from vyos_cluster.views.status_report import FLUX, GroupSection, Member, Presence
 
 AWAY: Mapping[str | None, Presence] = {
     Liveness.DEAD: Presence.GONE,
@@ -38,7 +38,7 @@ BLOCKING: Mapping[str, tuple[str, ...]] = {
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
-class View:
+class ReportedGroup:
     """A group of a resource, as one member or all members together report it."""
 
     cluster: VyosCluster
@@ -164,13 +164,13 @@ class View:
         found = [d.name for d in reported if (d.kind, d.state) == (DeviationKind.ADDRESS, "InUse")]
         return [name for name in found if name.partition(": ")[0] in addresses]
 
-    def group(self) -> Group:
+    def group(self) -> GroupSection:
         """Return the data for a status report."""
         owner, me = self.owner, self.node
         asked = me or owner
         failed = self.failed_checks(asked) if asked else {}
         checked = asked is not None and self.has_results(asked, DeviationKind.CHECK)
-        return Group(
+        return GroupSection(
             cluster=self.cluster.metadata.name,
             name=self.spec.name,
             node=me,
@@ -206,7 +206,7 @@ class View:
         return True if self.has_results(member, DeviationKind.MONITOR) else None
 
 
-def views(clusters: Collection[VyosCluster], node: str | None) -> list[View]:
+def views(clusters: Collection[VyosCluster], node: str | None) -> list[ReportedGroup]:
     """Return a view of every group. With `node`, return only the groups of that member, as it reports them.
 
     The members of each group are in the order of preference that is in use. If the node is a member of none, return all
@@ -222,7 +222,7 @@ def views(clusters: Collection[VyosCluster], node: str | None) -> list[View]:
             if (d.kind, d.state) == (DeviationKind.PEER, Liveness.LEFT)
         ]
         alive = living(entries, [*deaths(entries, ()), *left], cluster.spec.dead_interval.ms)
-        found += [View(cluster, spec, node, entries, alive) for spec in cluster.spec.groups]
+        found += [ReportedGroup(cluster, spec, node, entries, alive) for spec in cluster.spec.groups]
     return [view for view in found if node in (None, *view.spec.members)] or found
 
 

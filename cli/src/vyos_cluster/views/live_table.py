@@ -14,7 +14,7 @@ from vyos_api.v1alpha1 import VyosCluster
 from vyos_cluster.output.diagnostics import printable
 from vyos_cluster.output.formats import table
 from vyos_cluster.views import from_resource
-from vyos_cluster.views.from_resource import View
+from vyos_cluster.views.from_resource import ReportedGroup
 from vyos_cluster.views.status_report import Presence
 
 LIFE = {
@@ -43,7 +43,7 @@ def picture(clusters: Sequence[VyosCluster], errors: Sequence[str] = ()) -> Rend
     return Group(*(Text(error, "red") for error in errors), *wrong, groups, members)
 
 
-def _group(view: View) -> tuple[Text, ...]:
+def _group(view: ReportedGroup) -> tuple[Text, ...]:
     record, owner = view.record, view.owner
     reported = record is not None and record.owner == owner
     cells = [
@@ -56,7 +56,7 @@ def _group(view: View) -> tuple[Text, ...]:
     return name, Text(printable(owner), "green") if owner else Text("nobody", "red"), *map(_plain, cells)
 
 
-def _member(views: Sequence[View], name: str) -> tuple[Text, ...]:
+def _member(views: Sequence[ReportedGroup], name: str) -> tuple[Text, ...]:
     mine = [view for view in views if name in view.spec.members]
     presence, entry = mine[0].presence(name), mine[0].entries.get(name)
     here = " ".join(f"{v.spec.name}:{v.state(name)}" for v in mine if presence is Presence.HEARD and v.state(name))

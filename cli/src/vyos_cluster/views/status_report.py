@@ -64,7 +64,7 @@ class Member:
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
-class Group:
+class GroupSection:
     """The data of one group's report."""
 
     cluster: str
@@ -99,17 +99,17 @@ class Group:
         return "primary" if name == self.members[0].name else "secondary"
 
 
-def text(groups: Sequence[Group]) -> str:
+def text(groups: Sequence[GroupSection]) -> str:
     """Return the reports of all groups. Raises CommandError."""
     return "".join(_block(group, named=len(groups) > 1) for group in groups)
 
 
-def rows(groups: Sequence[Group]) -> list[dict[str, Any]]:
+def rows(groups: Sequence[GroupSection]) -> list[dict[str, Any]]:
     """Return the reports as dicts for JSON and YAML. Raises CommandError."""
     return [_row(group) for group in groups]
 
 
-def _block(group: Group, *, named: bool) -> str:
+def _block(group: GroupSection, *, named: bool) -> str:
     phase = _phase(group)
     where = "" if group.node is None else f" on {group.role(group.node)} node {group.node}"
     title = f", group {group.cluster}/{group.name}" if named else ""
@@ -123,7 +123,7 @@ def _block(group: Group, *, named: bool) -> str:
     return "\n".join(lines)
 
 
-def _row(group: Group) -> dict[str, Any]:
+def _row(group: GroupSection) -> dict[str, Any]:
     phase = _phase(group)
     return {
         "cluster": group.cluster,
@@ -152,7 +152,7 @@ def _row(group: Group) -> dict[str, Any]:
     }
 
 
-def _phase(group: Group) -> Phase:
+def _phase(group: GroupSection) -> Phase:
     me = group.me
     if me is not None and me.presence is Presence.HEARD:
         if me.state == State.LISTENING:
@@ -168,7 +168,7 @@ def _phase(group: Group) -> Phase:
     return Phase.SETTLED
 
 
-def _member(group: Group, phase: Phase, member: Member) -> str:
+def _member(group: GroupSection, phase: Phase, member: Member) -> str:
     if phase is Phase.UNKNOWN:
         return UNKNOWN
     if phase is Phase.MOVING:
@@ -192,7 +192,7 @@ def _member(group: Group, phase: Phase, member: Member) -> str:
     return "Active (standby)" if member.candidate else "Active (standby, not a candidate)"
 
 
-def _awaited(group: Group, me: Member) -> str:
+def _awaited(group: GroupSection, me: Member) -> str:
     """Return VyOS's text for a group of two members, or else the names of the members that have not been heard."""
     if len(group.members) == 2:
         return "secondary" if group.role(me.name) == "primary" else "primary"
@@ -217,7 +217,7 @@ def _check(phase: Phase, check: CheckStatus) -> str:
     return "Passes" if check.passes else f"Fails ({check.problem})" if check.problem else "Fails"
 
 
-def _resources(group: Group, phase: Phase) -> str:
+def _resources(group: GroupSection, phase: Phase) -> str:
     if phase is Phase.UNKNOWN:
         return UNKNOWN
     if phase is Phase.MOVING:
@@ -230,5 +230,5 @@ def _resources(group: Group, phase: Phase) -> str:
     return f"Active on {group.role(group.owner)} {_named(group, group.owner)}"
 
 
-def _named(group: Group, name: str) -> str:
+def _named(group: GroupSection, name: str) -> str:
     return f"{name} (this node)" if name == group.node else name

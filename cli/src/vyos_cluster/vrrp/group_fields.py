@@ -11,7 +11,7 @@ from vyos_api import limits
 from vyos_api.schema import durations
 from vyos_cluster.vrrp import links, timing
 from vyos_cluster.vrrp.grouping import Group, VirtualRouter
-from vyos_cluster.vrrp.model import Address, Check, Event, Instance, Ip, Report
+from vyos_cluster.vrrp.model import Address, Check, ConversionReport, Instance, Ip, ScriptEvent
 
 Held = dict[str, tuple[Instance, Address]]
 """A virtual address as each router has it configured, by node name."""
@@ -21,15 +21,15 @@ CHECK_LEAST_MS, CHECK_MOST_MS, CHECK_TIMEOUT_MOST_MS = map(
     durations.parse_ms, (limits.CHECK_INTERVAL_LEAST, limits.CHECK_INTERVAL_MOST, limits.CHECK_TIMEOUT_MOST)
 )
 _HOOKS = {
-    Event.MASTER: "the hook `acquire`",
-    Event.BACKUP: "the hook `release`",
-    Event.FAULT: "the hook `release`",
-    Event.STOP: "the hook `release`",
-    Event.ANY: "the hooks `acquire` and `release`",
+    ScriptEvent.MASTER: "the hook `acquire`",
+    ScriptEvent.BACKUP: "the hook `release`",
+    ScriptEvent.FAULT: "the hook `release`",
+    ScriptEvent.STOP: "the hook `release`",
+    ScriptEvent.ANY: "the hooks `acquire` and `release`",
 }
 
 
-def entries(groups: Sequence[Group], report: Report) -> list[dict[str, Any]]:
+def entries(groups: Sequence[Group], report: ConversionReport) -> list[dict[str, Any]]:
     """Return `spec.groups`."""
     shared = {str(network.ip) for group in groups for instance in group.instances for network in instance.addresses}
     found = []
@@ -51,7 +51,7 @@ def entries(groups: Sequence[Group], report: Report) -> list[dict[str, Any]]:
     return found
 
 
-def _name(group: Group, taken: set[str], report: Report) -> str:
+def _name(group: Group, taken: set[str], report: ConversionReport) -> str:
     """Return a valid name that no other group has."""
     name = _valid(group.name, limits.GROUP_NAME) or "group"
     number = 1
@@ -64,7 +64,7 @@ def _name(group: Group, taken: set[str], report: Report) -> str:
     return name
 
 
-def _failback(group: Group, report: Report) -> dict[str, Any]:
+def _failback(group: Group, report: ConversionReport) -> dict[str, Any]:
     """Return the fields for preemption. The primary's settings count, as only it normally preempts others."""
     primary = group.on(group.order[0])
     failback = all(instance.preempt.value for instance in primary)
@@ -79,7 +79,7 @@ def _failback(group: Group, report: Report) -> dict[str, Any]:
     return {"autoFailback": failback} | ({"failbackDelay": timing.text(delay_ms)} if delay_ms else {})
 
 
-def _monitors(group: Group, shared: set[str], at: str, report: Report) -> dict[str, Any]:
+def _monitors(group: Group, shared: set[str], at: str, report: ConversionReport) -> dict[str, Any]:
     monitors: list[str] = []
     for ping in (ping for tracking in group.tracking for ping in tracking.pings):
         if ping.address in shared:
@@ -90,7 +90,7 @@ def _monitors(group: Group, shared: set[str], at: str, report: Report) -> dict[s
     return {"monitors": monitors} if monitors else {}
 
 
-def _checks(group: Group, at: str, report: Report) -> dict[str, Any]:
+def _checks(group: Group, at: str, report: ConversionReport) -> dict[str, Any]:
     """Return the health checks. If the routers have different settings for one, those of the first router count."""
     found: dict[str, Check] = {}
     for check in (check for tracking in group.tracking for check in tracking.checks):
@@ -130,13 +130,13 @@ def _program(command: str) -> str:
     return (command.split() or ["it"])[0]
 
 
-def _scripts(group: Group, name: str, report: Report) -> None:
+def _scripts(group: Group, name: str, report: ConversionReport) -> None:
     for script in (script for tracking in group.tracking for script in tracking.scripts):
         text = f"by hand: run {_program(script.command)} for group {name} in {_HOOKS[script.event]} of each router"
         report.note(script.at, f"{script.option}: {text}")
 
 
-def _services(group: Group, at: str, report: Report) -> list[str]:
+def _services(group: Group, at: str, report: ConversionReport) -> list[str]:
     services: list[str] = []
     for virtual in group.virtual_routers:
         for instance in virtual.instances.values():
@@ -149,7 +149,7 @@ def _services(group: Group, at: str, report: Report) -> list[str]:
     return services
 
 
-def _addresses(virtual: VirtualRouter, report: Report) -> list[Held]:
+def _addresses(virtual: VirtualRouter, report: ConversionReport) -> list[Held]:
     """Return each address as each router has it configured."""
     found: dict[Ip, Held] = {}
     for node, instance in virtual.instances.items():
@@ -162,7 +162,7 @@ def _addresses(virtual: VirtualRouter, report: Report) -> list[Held]:
     return list(found.values())
 
 
-def _service(held: Held, group: Group, report: Report) -> str:
+def _service(held: Held, group: Group, report: ConversionReport) -> str:
     """Return an address as a service, and report differences between the routers."""
     (node, (instance, address)), *others = held.items()
     ip, interface = address.network.ip, links.interface_of(instance, address)

@@ -7,7 +7,7 @@ import itertools
 from collections.abc import Sequence
 
 from vyos_cluster.output.diagnostics import Place
-from vyos_cluster.vrrp.model import Instance, Ip, Report, Router, Tracking
+from vyos_cluster.vrrp.model import ConversionReport, Instance, Ip, Router, Tracking
 
 Key = tuple[Ip, str | None]
 
@@ -47,7 +47,7 @@ class Group:
         return [instance for virtual in self.virtual_routers for instance in virtual.instances.values()]
 
 
-def groups(routers: Sequence[Router], report: Report) -> list[Group]:
+def groups(routers: Sequence[Router], report: ConversionReport) -> list[Group]:
     """Return the groups in the order of the configuration."""
     virtual_routers, by_instance = _virtual_routers(routers)
     sync_tracking: dict[str, list[Tracking]] = {}
@@ -117,7 +117,7 @@ def keys(instance: Instance) -> list[Key]:
     return [(n.ip, (a.interface or own) if n.is_link_local else None) for n, a in instance.addresses.items()]
 
 
-def _order(group: Group, nodes: Sequence[str], report: Report) -> list[str]:
+def _order(group: Group, nodes: Sequence[str], report: ConversionReport) -> list[str]:
     """Return the members of a group by priority, then by interface address, both highest first, then as in `nodes`."""
     members = [node for node in nodes if group.on(node)]
     priorities = {node: [-instance.priority.value for instance in group.on(node)] for node in members}

@@ -9,17 +9,27 @@ from vyos_cluster.output.diagnostics import Place
 from vyos_cluster.vrrp import keepalived_blocks, reader, reasons
 from vyos_cluster.vrrp.keepalived_blocks import Statement
 from vyos_cluster.vrrp.keepalived_text import Expander
-from vyos_cluster.vrrp.model import Check, Event, Instance, Report, Router, Script, Setting, SyncGroup, Tracking
+from vyos_cluster.vrrp.model import (
+    Check,
+    ConversionReport,
+    Instance,
+    Router,
+    Script,
+    ScriptEvent,
+    Setting,
+    SyncGroup,
+    Tracking,
+)
 from vyos_cluster.vrrp.reader import Reader
 from vyos_cluster.vyos_config.tokenizer import Word
 
 _UNDEFINED = re.compile(r"\$(\{[A-Za-z_]|[A-Za-z_])")
 _SCRIPTS = {
-    "notify_master": Event.MASTER,
-    "notify_backup": Event.BACKUP,
-    "notify_fault": Event.FAULT,
-    "notify_stop": Event.STOP,
-    "notify": Event.ANY,
+    "notify_master": ScriptEvent.MASTER,
+    "notify_backup": ScriptEvent.BACKUP,
+    "notify_fault": ScriptEvent.FAULT,
+    "notify_stop": ScriptEvent.STOP,
+    "notify": ScriptEvent.ANY,
 }
 _NOT_CARRIED = {
     "accept": reasons.DEFAULT,
@@ -69,7 +79,7 @@ _ADDRESS_OPTIONS = ("dev", "brd", "broadcast", "label", "scope", "peer", "prefer
 """Options of a virtual address that have a value."""
 
 
-def read(text: str, file: str, node: str, identity: str, report: Report) -> Router:
+def read(text: str, file: str, node: str, identity: str, report: ConversionReport) -> Router:
     """Return the VRRP configuration of a router. Raises Refused if the syntax is invalid."""
     expander = Expander(identity)
     statements = keepalived_blocks.parse(expander.lines(text, file))
@@ -85,7 +95,7 @@ def read(text: str, file: str, node: str, identity: str, report: Report) -> Rout
 class _Reader(Reader):
     explanations = _NOT_CARRIED
 
-    def __init__(self, router: Router, report: Report, statements: list[Statement]) -> None:
+    def __init__(self, router: Router, report: ConversionReport, statements: list[Statement]) -> None:
         super().__init__(router, report)
         self.version = Setting(2, router.at)
         self.scripts = {s.values[0].text: s for s in statements if s.option.text == "vrrp_script" and s.values}

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from vyos_api import limits
 from vyos_cluster.output.diagnostics import Place
 from vyos_cluster.vrrp.grouping import Group
-from vyos_cluster.vrrp.model import Address, Instance, Report
+from vyos_cluster.vrrp.model import Address, ConversionReport, Instance
 
 
 def interface_of(instance: Instance, address: Address) -> str | None:
@@ -15,7 +15,7 @@ def interface_of(instance: Instance, address: Address) -> str | None:
     return address.interface or (instance.interface.text if instance.interface else None)
 
 
-def compare(first: tuple[str, str | None], other: tuple[str, str | None], at: Place, report: Report) -> None:
+def compare(first: tuple[str, str | None], other: tuple[str, str | None], at: Place, report: ConversionReport) -> None:
     """Report interfaces with the same purpose but different names on two routers. Both are (node, interface)."""
     if first[1] and other[1] and first[1] != other[1]:
         text = f"{first[0]} uses {first[1]} for this, and {other[0]} {other[1]}, but a VyosCluster has one name for all"
@@ -23,7 +23,7 @@ def compare(first: tuple[str, str | None], other: tuple[str, str | None], at: Pl
         report.note(at, f"{text}; {fix}, and write it instead of {first[1]}")
 
 
-def heartbeat_interfaces(groups: Sequence[Group], report: Report) -> list[str]:
+def heartbeat_interfaces(groups: Sequence[Group], report: ConversionReport) -> list[str]:
     """Return the interfaces that carried VRRP, and those that were tracked."""
     found: dict[str, Place] = {}
     for virtual in (virtual for group in groups for virtual in group.virtual_routers):
@@ -52,7 +52,7 @@ def heartbeat_interfaces(groups: Sequence[Group], report: Report) -> list[str]:
     return [name for name, _ in kept]
 
 
-def unicast(groups: Sequence[Group], report: Report) -> bool:
+def unicast(groups: Sequence[Group], report: ConversionReport) -> bool:
     """Return whether an instance uses unicast. Its peers must be among the routers."""
     instances = [instance for group in groups for instance in group.instances]
     sources = {str(instance.source) for instance in instances}

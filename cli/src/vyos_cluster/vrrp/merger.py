@@ -11,11 +11,11 @@ from vyos_api.v1alpha1 import parse
 from vyos_cluster.linting import advice
 from vyos_cluster.output.diagnostics import Refused
 from vyos_cluster.vrrp import group_fields, grouping, links, timing
-from vyos_cluster.vrrp.model import Report, Router
+from vyos_cluster.vrrp.model import ConversionReport, Router
 from vyos_cluster.vyos_config.importer import Names, place_of
 
 
-def merge(routers: Sequence[Router], names: Names, report: Report) -> dict[str, Any]:
+def merge(routers: Sequence[Router], names: Names, report: ConversionReport) -> dict[str, Any]:
     """Return the VyosCluster. Raises Refused with all errors, including those that the report already has."""
     _refuse(report)
     groups = grouping.groups(routers, report)
@@ -54,7 +54,7 @@ def merge(routers: Sequence[Router], names: Names, report: Report) -> dict[str, 
     return cluster
 
 
-def _validate(cluster: dict[str, Any], report: Report) -> None:
+def _validate(cluster: dict[str, Any], report: ConversionReport) -> None:
     """Report what the API refuses, and intervals with which two routers could hold an address."""
     start = report.where["spec.groups[0]"]
     try:
@@ -63,10 +63,10 @@ def _validate(cluster: dict[str, Any], report: Report) -> None:
         report.faults += [(place_of(line, report.where, start), line) for line in error.problems]
         return
     for found in advice.of_spec(spec):
-        if found.rule is advice.Rule.PROMISE:
+        if found.rule is advice.AdviceRule.PROMISE:
             report.note(place_of(found.field, report.where, start), found.text)
 
 
-def _refuse(report: Report) -> None:
+def _refuse(report: ConversionReport) -> None:
     if report.faults:
         raise Refused(*sorted(set(report.faults)))

@@ -37,7 +37,7 @@ class Address:
     broadcast: str | None = None
 
 
-class Event(enum.StrEnum):
+class ScriptEvent(enum.StrEnum):
     """State changes that run a script."""
 
     MASTER = "master"
@@ -51,7 +51,7 @@ class Event(enum.StrEnum):
 class Script:
     """A script that runs when the state changes. `option` is its name in the configuration."""
 
-    event: Event
+    event: ScriptEvent
     option: str
     command: str
     at: Place
@@ -140,7 +140,7 @@ class Router:
 
 
 @dataclasses.dataclass(slots=True)
-class Report:
+class ConversionReport:
     """The notes and errors of a conversion."""
 
     notes: list[Note] = dataclasses.field(default_factory=list)

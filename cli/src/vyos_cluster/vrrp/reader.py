@@ -8,7 +8,7 @@ from collections.abc import Mapping, Sequence
 
 from vyos_api.node_config import is_link_local
 from vyos_cluster.vrrp import reasons
-from vyos_cluster.vrrp.model import Address, Instance, Interface, Ip, Report, Router, Setting
+from vyos_cluster.vrrp.model import Address, ConversionReport, Instance, Interface, Ip, Router, Setting
 from vyos_cluster.vyos_config.tokenizer import Word
 
 ADVERT_LEAST_MS, ADVERT_MOST_S = 10, 255
@@ -24,7 +24,7 @@ class Reader:
     explanations: Mapping[str, str]
     """Why options are not carried, by name."""
 
-    def __init__(self, router: Router, report: Report) -> None:
+    def __init__(self, router: Router, report: ConversionReport) -> None:
         self.router = router
         self.report = report
 

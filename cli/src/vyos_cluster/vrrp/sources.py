@@ -8,7 +8,7 @@ import re
 from vyos_cluster.output import reading
 from vyos_cluster.output.diagnostics import Refused
 from vyos_cluster.vrrp import keepalived, vyos
-from vyos_cluster.vrrp.model import Report, Router
+from vyos_cluster.vrrp.model import ConversionReport, Router
 
 _ARGUMENT = re.compile(r"([^/=@]+)(?:@([^/=@]+))?=(.+)", re.DOTALL)
 _VYOS = re.compile(r"^[ \t]*(set[ \t]|(high-availability|interfaces|system|cluster)[ \t]*\{)", re.MULTILINE)
@@ -16,14 +16,14 @@ _KEEPALIVED = re.compile(r"^[ \t]*(vrrp_instance|vrrp_sync_group)\b", re.MULTILI
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
-class Source:
+class RouterFile:
     """A router's file. `identity` is the router's name in the @conditions of keepalived."""
 
     node: str
     identity: str
     file: str
 
-    def read(self, report: Report) -> Router | None:
+    def read(self, report: ConversionReport) -> Router | None:
         """Return the VRRP configuration, or None after reporting the errors."""
         title = reading.title(self.file)
         try:
@@ -36,10 +36,10 @@ class Source:
             return None
 
 
-def parse(argument: str) -> Source | None:
+def parse(argument: str) -> RouterFile | None:
     """Return the source that an argument names, or None if it is only a file."""
     found = _ARGUMENT.fullmatch(argument)
-    return Source(found[1], found[2] or found[1].partition(".")[0], found[3]) if found else None
+    return RouterFile(found[1], found[2] or found[1].partition(".")[0], found[3]) if found else None
 
 
 def is_keepalived(text: str) -> bool:

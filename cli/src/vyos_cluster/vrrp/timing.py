@@ -8,7 +8,7 @@ from typing import Any
 from vyos_api import limits
 from vyos_api.schema import durations
 from vyos_cluster.vrrp.grouping import Group
-from vyos_cluster.vrrp.model import Report, Router, Setting
+from vyos_cluster.vrrp.model import ConversionReport, Router, Setting
 
 KEEPALIVE_MOST_MS = 7_000
 """With a longer interval, the dead interval of VRRP would exceed the 30 s that the API allows."""
@@ -21,7 +21,7 @@ def text(value_ms: int) -> str:
     return f"{value_ms}ms" if value_ms % 1_000 else f"{value_ms // 1_000}s"
 
 
-def fields(groups: Sequence[Group], routers: Sequence[Router], report: Report) -> dict[str, Any]:
+def fields(groups: Sequence[Group], routers: Sequence[Router], report: ConversionReport) -> dict[str, Any]:
     """Return the spec's fields for intervals and announcements."""
     keepalive_ms = _keepalive_ms(groups, report)
     dead_ms = _dead_ms(groups, keepalive_ms)
@@ -41,7 +41,7 @@ def _longest(settings: Sequence[Setting[int]]) -> Setting[int]:
     return max(settings, key=lambda s: s.value)
 
 
-def _keepalive_ms(groups: Sequence[Group], report: Report) -> int:
+def _keepalive_ms(groups: Sequence[Group], report: ConversionReport) -> int:
     settings = [instance.advert_ms for group in groups for instance in group.instances]
     longest = _longest(settings)
     report.where |= {"spec.keepaliveInterval": longest.at, "spec.deadInterval": longest.at}
@@ -63,7 +63,7 @@ def _dead_ms(groups: Sequence[Group], keepalive_ms: int) -> int:
     return int(-(-dead_ms // DEAD_STEP_MS)) * DEAD_STEP_MS
 
 
-def _monitor_dead(groups: Sequence[Group], keepalive_ms: int, report: Report) -> dict[str, str]:
+def _monitor_dead(groups: Sequence[Group], keepalive_ms: int, report: ConversionReport) -> dict[str, str]:
     pings = [ping for group in groups for tracking in group.tracking for ping in tracking.pings]
     if not pings:
         return {}
@@ -76,7 +76,7 @@ def _monitor_dead(groups: Sequence[Group], keepalive_ms: int, report: Report) ->
     return {}
 
 
-def _announcements(routers: Sequence[Router], report: Report) -> dict[str, Any]:
+def _announcements(routers: Sequence[Router], report: ConversionReport) -> dict[str, Any]:
     found: dict[str, Any] = {}
     if counts := [count for router in routers for count in router.announcements]:
         most = _longest(counts)

@@ -10,13 +10,13 @@ from vyos_cluster.output.diagnostics import Place
 from vyos_cluster.vrrp import reader, reasons
 from vyos_cluster.vrrp.model import (
     Check,
-    Event,
+    ConversionReport,
     Instance,
     Ip,
     Ping,
-    Report,
     Router,
     Script,
+    ScriptEvent,
     SyncGroup,
     Tracking,
 )
@@ -28,7 +28,12 @@ _BLOCKS = ("authentication", "garp", "global-parameters", "health-check", "track
 """Nodes that have no value. In the syntax with braces, they are on a separate line."""
 _ADDRESSES = ("address", "virtual-address", "excluded-address", "virtual-address-excluded")
 """The second and the fourth are the names in VyOS 1.3."""
-_SCRIPTS = {"master": Event.MASTER, "backup": Event.BACKUP, "fault": Event.FAULT, "stop": Event.STOP}
+_SCRIPTS = {
+    "master": ScriptEvent.MASTER,
+    "backup": ScriptEvent.BACKUP,
+    "fault": ScriptEvent.FAULT,
+    "stop": ScriptEvent.STOP,
+}
 _NOT_CARRIED = {
     "authentication": reasons.PASSWORD,
     "hello-source-address": reasons.SOURCE,
@@ -54,7 +59,7 @@ class _Health:
     """The name and the value of each option, by the name."""
 
 
-def read(text: str, file: str, node: str, report: Report) -> Router:
+def read(text: str, file: str, node: str, report: ConversionReport) -> Router:
     """Return the VRRP configuration of a router. Raises Refused if the syntax is invalid."""
     source = tokenizer.read(text, ("high-availability", "interfaces", "service"), file)
     return _Reader(Router(node, Place(file=file)), report, source.paths).router
@@ -63,7 +68,7 @@ def read(text: str, file: str, node: str, report: Report) -> Router:
 class _Reader(Reader):
     explanations = _NOT_CARRIED
 
-    def __init__(self, router: Router, report: Report, paths: tuple[Path, ...]) -> None:
+    def __init__(self, router: Router, report: ConversionReport, paths: tuple[Path, ...]) -> None:
         super().__init__(router, report)
         self.health: dict[Place, _Health] = {}
         settings = [path[1:] for path in paths if path[0].text == "high-availability" and path[1:]]

@@ -14,7 +14,7 @@ from vyos_api import names
 from vyos_api.manifests import manifest_file, yaml_documents
 from vyos_api.v1alpha1 import VyosCluster
 from vyos_cluster.output.diagnostics import Note, Place, Refused
-from vyos_cluster.output.reading import Object
+from vyos_cluster.output.reading import ManifestObject
 from vyos_cluster.vyos_config.importer import Names
 
 NO_OPTION = "VyOS has no option for it; remove it"
@@ -27,14 +27,14 @@ _ORDINARY = (("apiVersion", "v1"), ("kind", "Secret"), ("type", "Opaque"), ("imm
 class Secret:
     """The Secret that the VyosCluster names."""
 
-    given: Object
+    given: ManifestObject
     name: str
     key: str
     at: Place
     """The position at which the VyosCluster names it."""
 
     @classmethod
-    def find(cls, cluster: VyosCluster, given: Object, objects: list[Object]) -> Secret | None:
+    def find(cls, cluster: VyosCluster, given: ManifestObject, objects: list[ManifestObject]) -> Secret | None:
         """Return the first Secret with the name, or None. Raises Refused if the VyosCluster names no Secret."""
         at = given.place("spec.preSharedSecret")
         ref = cluster.spec.pre_shared_secret.secret_key_ref
@@ -66,7 +66,7 @@ class Secret:
         return value
 
 
-def faults(objects: list[Object], cluster: Object, secret: Secret | None) -> list[tuple[Place, str]]:
+def faults(objects: list[ManifestObject], cluster: ManifestObject, secret: Secret | None) -> list[tuple[Place, str]]:
     """Return errors for everything that VyOS cannot store, except the fields of the VyosCluster itself."""
     kept = (cluster, secret.given) if secret else (cluster,)
     found = [

@@ -63,7 +63,7 @@ def _check(found: tuple[Rule, ...], value: Any, *, all_of_them: bool = False) ->
         raise blame(*(broken if all_of_them else broken[:1]))
 
 
-class Checked:
+class Satisfies:
     """Annotation: the value must satisfy these rules."""
 
     def __init__(self, *found: Rule) -> None:
@@ -200,7 +200,7 @@ Ordered = Field(json_schema_extra={"x-kubernetes-list-type": "atomic"})
 InterfaceName = Annotated[
     str,
     Field(min_length=1, max_length=limits.INTERFACE_NAME),
-    Checked(
+    Satisfies(
         Rule(
             cel=f"self.matches('{INTERFACE}') && !(self in ['.', '..'])",
             message=f"an interface's name is {services.INTERFACE_HELP}",
@@ -212,31 +212,33 @@ InterfaceName = Annotated[
 NodeName = Annotated[
     str,
     Field(min_length=1, max_length=limits.NODE_NAME),
-    Checked(matches(_NODE, "a node's name is lower-case letters, digits, '-' and '.', as kubectl get nodes prints it")),
+    Satisfies(
+        matches(_NODE, "a node's name is lower-case letters, digits, '-' and '.', as kubectl get nodes prints it")
+    ),
 ]
 
 GroupName = Annotated[
     str,
     Field(min_length=1, max_length=limits.GROUP_NAME),
-    Checked(matches(_GROUP, "a group's name is letters, digits, '-' and '_', with a letter or digit at both ends")),
+    Satisfies(matches(_GROUP, "a group's name is letters, digits, '-' and '_', with a letter or digit at both ends")),
 ]
 
 SecretName = Annotated[
     str,
     Field(min_length=1, max_length=limits.NODE_NAME),
-    Checked(matches(_NODE, "a Secret's name is lower-case letters, digits, '-' and '.'")),
+    Satisfies(matches(_NODE, "a Secret's name is lower-case letters, digits, '-' and '.'")),
 ]
 
 SecretKey = Annotated[
     str,
     Field(min_length=1, max_length=limits.NODE_NAME),
-    Checked(matches(_DATA_KEY, "a key of a Secret is letters, digits, '-', '_' and '.'")),
+    Satisfies(matches(_DATA_KEY, "a key of a Secret is letters, digits, '-', '_' and '.'")),
 ]
 
 MulticastGroup = Annotated[
     str,
     Field(max_length=limits.ADDRESS_TEXT),
-    Checked(
+    Satisfies(
         Rule(
             cel="isIP(self) && (ip(self).family() == 4 ? cidr('239.0.0.0/8').containsIP(ip(self)) : "
             f"self.matches('{_SITE_SCOPE}'))",
@@ -250,7 +252,7 @@ MulticastGroup = Annotated[
 MonitorAddress = Annotated[
     str,
     Field(max_length=limits.ADDRESS_TEXT),
-    Checked(
+    Satisfies(
         Rule(
             cel="isIP(self) && (ip(self).isGlobalUnicast() || ip(self).isLinkLocalUnicast())",
             message="a monitor is the IPv4 or IPv6 address of another machine (not 0.0.0.0, ::, loopback, multicast or "
@@ -260,4 +262,4 @@ MonitorAddress = Annotated[
     ),
 ]
 
-ServiceText = Annotated[str, Field(min_length=1, max_length=limits.SERVICE_TEXT), Checked(*services.RULES)]
+ServiceText = Annotated[str, Field(min_length=1, max_length=limits.SERVICE_TEXT), Satisfies(*services.RULES)]

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 
-from vyos_agent.core.addresses.lease import Lease
+from vyos_agent.core.addresses.lease import AddressLease
 from vyos_agent.core.effects import Announce, Hold
 from vyos_agent.core.events import Held
 from vyos_agent.core.model import Config
@@ -21,7 +21,7 @@ class AddressPlan:
     """The wanted and the actual addresses of one node."""
 
     def __init__(self) -> None:
-        self.lease = Lease()
+        self.lease = AddressLease()
         self.held: frozenset[Address] | None = None
         """The addresses that the kernel holds, by its last answer; None: no answer yet."""
         self.failed: Mapping[Address, str] = {}

@@ -84,7 +84,7 @@ def list_hash(monitors: tuple[str, ...], checks: tuple[str, ...] = ()) -> int:
     return int.from_bytes(hashlib.sha256("\n".join(names).encode()).digest()[:2], "big") or 1
 
 
-class Watch:
+class BetterMembers:
     """Since when each member has been better than this one without a break. Planned moves wait for this."""
 
     def __init__(self) -> None:

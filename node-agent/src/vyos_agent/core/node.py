@@ -47,7 +47,7 @@ from vyos_agent.core.membership.reachability import Contact
 from vyos_agent.core.model import NEVER_MS, Config, Drop, Ending, LinkName, MemberId, wire_id
 from vyos_agent.core.ownership.handover import RESEND_MS
 from vyos_agent.core.quorum.rule import QuorumRule
-from vyos_agent.core.report import Report
+from vyos_agent.core.report import NodeReport
 from vyos_agent.core.snapshot import LocalHealth, NodeSnapshot
 from vyos_api.node_config import Address
 from vyos_api.states_and_reasons import Reason
@@ -160,10 +160,10 @@ class Node:
         """Addresses that belong to another group now, and are held until that group's owner has them."""
         return frozenset(vip for machine in self._groups.all for vip in machine.relocated)
 
-    def report(self) -> Report:
+    def report(self) -> NodeReport:
         """Return a snapshot of this node for the status and the control socket."""
         held = self._address_plan.held or frozenset()
-        return Report(
+        return NodeReport(
             revision=self.revision,
             generation=self.config.generation,
             groups=reports.groups(self._groups.pairs(), held),

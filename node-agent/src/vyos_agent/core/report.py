@@ -87,7 +87,7 @@ class PeerReport:
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
-class Report:
+class NodeReport:
     """The state of one cluster on one node."""
 
     revision: int

@@ -34,7 +34,7 @@ from vyos_agent.core.leave import Leave
 from vyos_agent.core.lifecycle import RELEASE_LIMIT_MS, STOP_LIMIT_MS
 from vyos_agent.core.model import Config, Ending, LinkName
 from vyos_agent.core.node import Node
-from vyos_agent.core.report import Report
+from vyos_agent.core.report import NodeReport
 from vyos_agent.edge.config.configure_request import Item
 from vyos_agent.edge.fence import Fence
 from vyos_agent.edge.host.hooks import Executor, GroupHooks, Hooks
@@ -52,16 +52,16 @@ from vyos_agent.edge.monitors.monitors import Monitors
 from vyos_agent.edge.process import cluster_lock
 from vyos_agent.edge.process.clock import now, wall_ms
 from vyos_agent.edge.process.prepared_release import PreparedRelease
-from vyos_agent.edge.process.state_store import State
+from vyos_agent.edge.process.state_store import StateStore
 from vyos_agent.edge.runner import Runner, Task
 from vyos_agent.edge.telemetry import metrics, status
 from vyos_agent.edge.telemetry.history import History, MoveContext
-from vyos_agent.edge.telemetry.metrics import Gaps
+from vyos_agent.edge.telemetry.metrics import GapHistograms
 from vyos_agent.edge.telemetry.report import ClusterReporter, Facts
 from vyos_agent.edge.transport.link_state import LinkStates
 from vyos_agent.edge.transport.staged_heartbeats import StagedHeartbeats
 from vyos_agent.edge.transport.unicast import Unicast
-from vyos_agent.edge.witness import Witness
+from vyos_agent.edge.witness import WitnessQueue
 from vyos_agent.release_plan import ReleasePlans
 from vyos_api import control_protocol
 from vyos_api.node_config import Address
@@ -69,7 +69,7 @@ from vyos_api.runtime.log_format import About
 from vyos_api.states_and_reasons import OWNING, Force, Reason
 
 if TYPE_CHECKING:
-    from vyos_agent.edge.checks.checks import Checks, Problems, Watch
+    from vyos_agent.edge.checks.checks import Checks, ClusterChecks, Problems
 
 logger = logging.getLogger(__name__)
 
@@ -86,7 +86,7 @@ class SharedResources:
     links: Links
     addresses: NodeAddresses
     announcer: Announcer
-    state: State
+    state: StateStore
     monitors: Monitors
     checks: Callable[[], Checks]
     """Returns the health checks. Their code is loaded only when a group has one."""
@@ -96,7 +96,7 @@ class SharedResources:
     hooks: Hooks
     executor: Executor
     """Runs programs on the host."""
-    witness: Witness
+    witness: WitnessQueue
 
 
 class Cluster:
@@ -130,7 +130,7 @@ class Cluster:
         """Shared addresses that other hosts had at the latest check of the LAN, and the first MAC found for each."""
         shared.addresses.listeners.add(self.addresses_changed)
         self._watch = shared.monitors.open(item.config.cluster, lambda verdicts: self._turn(Monitored(verdicts)))
-        self._checks: Watch | None = None
+        self._checks: ClusterChecks | None = None
         self._problems: Problems = {}
         """Why health checks fail on this node."""
         self._ownership = Ownership(
@@ -152,7 +152,7 @@ class Cluster:
         self._failed: dict[Address, str] = {}
         self._report: control_protocol.ClusterReport | None = None
         self._transitions = metrics.TransitionCounter()
-        self._gaps = Gaps()
+        self._gaps = GapHistograms()
         self._history = History()
         self._since_wall_ms = wall_ms()
         self._release = PreparedRelease(shared.plans, item.config.cluster)
@@ -264,7 +264,7 @@ class Cluster:
         self._report = None
         self._on_change()
 
-    def _facts(self, report: Report) -> Facts:
+    def _facts(self, report: NodeReport) -> Facts:
         mine = [v for g in self.item.core.groups if self.item.core.me in g.members for v in g.vips]
         return Facts(
             failed=[vip.text for vip in self._failed],

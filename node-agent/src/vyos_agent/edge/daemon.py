@@ -33,13 +33,13 @@ from vyos_agent.edge.lan.announcer import Announcer
 from vyos_agent.edge.lan.prober import Prober
 from vyos_agent.edge.monitors.monitors import Monitors
 from vyos_agent.edge.process.clock import now
-from vyos_agent.edge.process.cluster_lock import Taken
+from vyos_agent.edge.process.cluster_lock import ClusterLocked
 from vyos_agent.edge.process.realtime import ProcessTuning
-from vyos_agent.edge.process.state_store import State
+from vyos_agent.edge.process.state_store import StateStore
 from vyos_agent.edge.telemetry.revision import ReportRevision
 from vyos_agent.edge.transport.link_state import interfaces
 from vyos_agent.edge.transport.unicast import Unicast
-from vyos_agent.edge.witness import Witness
+from vyos_agent.edge.witness import WitnessQueue
 from vyos_agent.release_plan import ReleasePlans
 from vyos_api import __version__
 from vyos_api import control_protocol as protocol
@@ -75,7 +75,7 @@ class Daemon:
     def __init__(
         self,
         node: str,
-        state: State,
+        state: StateStore,
         *,
         keep_configs: bool = True,
         services: HostServices | None = None,
@@ -91,7 +91,7 @@ class Daemon:
         self.broken: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         """Completed with the error if the process cannot continue."""
         self.tuning = ProcessTuning()
-        self.witness = Witness()
+        self.witness = WitnessQueue()
         self._state = state
         self._keep_configs = keep_configs
         self.instance = str(uuid.uuid4())
@@ -246,7 +246,7 @@ class Daemon:
                 on_crash=self._crashed,
                 on_end=self._ended_itself,
             )
-        except Taken as error:
+        except ClusterLocked as error:
             return str(error)
         except OSError as error:  # no file descriptor is free
             return f"cannot be started: {error.strerror}"

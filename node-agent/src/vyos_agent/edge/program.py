@@ -22,11 +22,11 @@ from vyos_agent import guardian
 from vyos_agent.edge.config import manifest_reader
 from vyos_agent.edge.config.configure_request import Item, Orders
 from vyos_agent.edge.control import handlers
-from vyos_agent.edge.control.server import ControlError, ControlServer, InUse
+from vyos_agent.edge.control.server import ControlServer, InUse, RequestError
 from vyos_agent.edge.daemon import Daemon
 from vyos_agent.edge.host.services import HostServices
 from vyos_agent.edge.process import logs, realtime
-from vyos_agent.edge.process.state_store import State
+from vyos_agent.edge.process.state_store import StateStore
 from vyos_agent.release_plan import ReleasePlans
 from vyos_api import __version__, host_units
 from vyos_api.host_units import HostUnits
@@ -99,7 +99,7 @@ async def _run(options: argparse.Namespace, item: Item | None, plans: ReleasePla
     if plans is not None:
         _follow(plans.guardian, leaving)
     services = HostServices(allowed=HostUnits(options.host_services))
-    state = State(options.state)
+    state = StateStore(options.state)
     daemon = Daemon(options.node, state, keep_configs=item is None, services=services, hooks=options.hooks, plans=plans)
     control = _control(options, daemon, lambda: _restart(options, leaving))
     _start(daemon)
@@ -201,14 +201,14 @@ async def _reload(options: argparse.Namespace, daemon: Daemon, asked: asyncio.Ev
 
 
 async def _restart(options: argparse.Namespace, leaving: _Leaving) -> None:
-    """Restart the daemon. Raises ControlError if its manifest is invalid.
+    """Restart the daemon. Raises RequestError if its manifest is invalid.
 
     A separate process reads the manifest, which takes seconds on a busy router; heartbeats continue in the meantime.
     """
     try:
         await asyncio.to_thread(_load_as_member, options)
     except ValueError as error:
-        raise ControlError(f"it could not start again: {error}") from None
+        raise RequestError(f"it could not start again: {error}") from None
     leaving.ask(End.RESTART, "restart")
 
 

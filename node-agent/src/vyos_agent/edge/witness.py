@@ -24,7 +24,7 @@ class _Open:
     timer: asyncio.TimerHandle
 
 
-class Witness:
+class WitnessQueue:
     """The open questions, at most one for each cluster. Use it in the event loop's thread."""
 
     def __init__(self) -> None:

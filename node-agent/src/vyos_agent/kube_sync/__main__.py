@@ -13,7 +13,7 @@ import lightkube
 
 from vyos_agent.kube_sync import settings
 from vyos_agent.kube_sync.api.kube_client import Api
-from vyos_agent.kube_sync.app import Agent
+from vyos_agent.kube_sync.app import KubeSync
 from vyos_api import __version__
 from vyos_api.runtime import env_settings
 from vyos_api.runtime.env_settings import SettingsError
@@ -53,7 +53,7 @@ async def _run(found: settings.Settings, config: lightkube.SingleConfig) -> None
     logger.info("kube-sync %s for node %s, namespace %s", __version__, found.node, found.namespace)
     api = Api(config, found.namespace, found.node)
     try:
-        await Agent(found, api).run(stop)
+        await KubeSync(found, api).run(stop)
     except* OSError as group:
         sys.exit(f"vyos-cluster-kube-sync: HEALTH_PORT: {group.exceptions[0]}")
     finally:

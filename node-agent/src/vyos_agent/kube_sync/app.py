@@ -14,18 +14,18 @@ from collections.abc import Mapping
 from vyos_agent.kube_sync import desired
 from vyos_agent.kube_sync.api.cluster_cache import Clusters
 from vyos_agent.kube_sync.api.informer import Follower
-from vyos_agent.kube_sync.api.kube_client import Api, Kind, Object
+from vyos_agent.kube_sync.api.kube_client import Api, WatchedKind, WatchedObject
 from vyos_agent.kube_sync.configurer import Configurer
 from vyos_agent.kube_sync.http_server import Answer, Beats, Server, probes
 from vyos_agent.kube_sync.settings import Settings
-from vyos_agent.kube_sync.state import World, now_ms
+from vyos_agent.kube_sync.state import SharedState, now_ms
 from vyos_agent.kube_sync.status import report_listener
 from vyos_agent.kube_sync.status.status_publisher import Publisher
-from vyos_agent.kube_sync.witness import Witness
+from vyos_agent.kube_sync.witness import WitnessClient
 from vyos_api import names, sealed_keys
 
 if typing.TYPE_CHECKING:
-    from vyos_agent.kube_sync.metrics import Metrics
+    from vyos_agent.kube_sync.metrics import MetricsPage
 
 logger = logging.getLogger(__name__)
 
@@ -39,12 +39,12 @@ LISTEN_AGAIN_S = 30.0
 """Delay before trying again to listen on the address for /metrics, which may not exist yet."""
 
 
-class Agent:
+class KubeSync:
     """The kube-sync of one node."""
 
     def __init__(self, settings: Settings, api: Api) -> None:
         self._settings = settings
-        self.world = World()
+        self.world = SharedState()
         self._clusters = Clusters(api, settings.node, self.world.changed)
         beats = Beats()
         idle_ms = max(STUCK_MS, 2 * settings.relist_s * 1000)
@@ -56,11 +56,13 @@ class Agent:
         public_key = sealed_keys.public_key(self._private_key)
         beat = beats.add("publish", idle_ms)
         self._publisher = Publisher(self.world, self._clusters, node, public_key, settings.relist_s, beat)
-        beat = beats.add(Kind.CONFIG_MAP.value, idle_ms)
-        self._follower = Follower(api, Kind.CONFIG_MAP, settings.relist_s, self._config_maps, beat)
-        self._witness = Witness(self.world, api, node, socket, settings.relist_s, lambda name: beats.add(name, idle_ms))
+        beat = beats.add(WatchedKind.CONFIG_MAP.value, idle_ms)
+        self._follower = Follower(api, WatchedKind.CONFIG_MAP, settings.relist_s, self._config_maps, beat)
+        self._witness = WitnessClient(
+            self.world, api, node, socket, settings.relist_s, lambda name: beats.add(name, idle_ms)
+        )
         self._socket, self._api = socket, api
-        self._metrics: Metrics | None = None
+        self._metrics: MetricsPage | None = None
         pages = {b"/metrics": self._page}
         self._health = Server(probes(beats, lambda: self.world.ready) | pages)
         self._open = Server(pages)  # separate, so that scrapers on the LAN cannot use up the kubelet's connections
@@ -73,7 +75,7 @@ class Agent:
                 group.create_task(self._configurer.run(), name="configure"),
                 group.create_task(self._publisher.run(), name="publish"),
                 group.create_task(self._witness.run(), name="witness"),
-                group.create_task(self._follower.run(), name=Kind.CONFIG_MAP.value),
+                group.create_task(self._follower.run(), name=WatchedKind.CONFIG_MAP.value),
             ]
             if self._settings.health_port:
                 tasks.append(group.create_task(self._health.serve(self._settings.health_port), name="health"))
@@ -86,9 +88,9 @@ class Agent:
 
     async def _page(self) -> Answer:
         # Imported here to save the library's 2 MiB in agents without metrics.
-        from vyos_agent.kube_sync.metrics import CONTENT_TYPE, Metrics
+        from vyos_agent.kube_sync.metrics import CONTENT_TYPE, MetricsPage
 
-        self._metrics = self._metrics or Metrics(self._socket, self.world, self._api.counts)
+        self._metrics = self._metrics or MetricsPage(self._socket, self.world, self._api.counts)
         return 200, await self._metrics.page(), CONTENT_TYPE
 
     async def _serve_metrics(self) -> None:
@@ -110,7 +112,7 @@ class Agent:
             async with asyncio.timeout(LAST_WRITE_MS / 1000):
                 await self._publisher.caught_up(self.world.changed.version)
 
-    def _config_maps(self, objects: Mapping[str, Object]) -> None:
+    def _config_maps(self, objects: Mapping[str, WatchedObject]) -> None:
         node = self._settings.node
         mine = {
             cluster: o

@@ -12,10 +12,10 @@ from collections.abc import Mapping
 
 from vyos_agent import control_client
 from vyos_agent.kube_sync import desired
-from vyos_agent.kube_sync.api.cluster_cache import Clusters, Verdict
+from vyos_agent.kube_sync.api.cluster_cache import Clusters, OrphanVerdict
 from vyos_agent.kube_sync.api.kube_client import ApiProblem
 from vyos_agent.kube_sync.http_server import Beat
-from vyos_agent.kube_sync.state import Attempts, World, now_ms
+from vyos_agent.kube_sync.state import Attempts, SharedState, now_ms
 from vyos_agent.kube_sync.status import status_entries
 from vyos_api.control_protocol import ConfigureAnswer, ConfigureRequest, Refusal, Report
 from vyos_api.runtime.log_format import About
@@ -35,7 +35,7 @@ Claims = Mapping[str, Mapping[str, status_entries.StatusClaim]]
 class Configurer:
     """Configures the daemon, and remembers what the daemon has received since its start."""
 
-    def __init__(self, world: World, clusters: Clusters, node: str, socket: str, beat: Beat) -> None:
+    def __init__(self, world: SharedState, clusters: Clusters, node: str, socket: str, beat: Beat) -> None:
         self._world = world
         self._clusters = clusters
         self._node = node
@@ -126,14 +126,14 @@ class Configurer:
             if self._stays.get(question, 0) > now_ms():
                 continue
             match await self._clusters.judge(*question):
-                case Verdict.GONE:
+                case OrphanVerdict.GONE:
                     log = About(logger, question[0])
                     log.info("deleted, or this node is no longer a member: releasing it")
                     self._gone.add(question)
                     return 0
-                case Verdict.STAYS:
+                case OrphanVerdict.STAYS:
                     self._stays[question] = now_ms() + ASK_AGAIN_MS
-                case Verdict.UNSURE:
+                case OrphanVerdict.UNSURE:
                     raise ApiProblem("VyosClusters are not served", 404)
         return ASK_AGAIN_MS if questions else IDLE_MS
 

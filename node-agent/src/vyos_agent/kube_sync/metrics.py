@@ -18,7 +18,7 @@ from prometheus_client.registry import Collector
 
 from vyos_agent import control_client
 from vyos_agent.kube_sync.api.kube_client import Counts
-from vyos_agent.kube_sync.state import World
+from vyos_agent.kube_sync.state import SharedState
 from vyos_api import control_protocol as protocol
 
 logger = logging.getLogger(__name__)
@@ -111,10 +111,10 @@ SUCCESS = Series(
 )
 
 
-class Metrics:
+class MetricsPage:
     """The /metrics page of one node."""
 
-    def __init__(self, socket: str, world: World, counts: Counts) -> None:
+    def __init__(self, socket: str, world: SharedState, counts: Counts) -> None:
         self._socket = socket
         self._world = world
         self._counts = counts

@@ -93,7 +93,7 @@ class Signal:
 
 
 @dataclasses.dataclass(slots=True)
-class World:
+class SharedState:
     """The state that all loops share."""
 
     changed: Signal = dataclasses.field(default_factory=Signal)

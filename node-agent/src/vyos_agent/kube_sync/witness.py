@@ -14,10 +14,10 @@ from collections.abc import Callable, Mapping
 
 from vyos_agent import control_client
 from vyos_agent.kube_sync.api.informer import Follower
-from vyos_agent.kube_sync.api.kube_client import CONFLICT, Api, ApiProblem, Kind, Lease, Object
+from vyos_agent.kube_sync.api.kube_client import CONFLICT, Api, ApiProblem, Lease, WatchedKind, WatchedObject
 from vyos_agent.kube_sync.desired import Config
 from vyos_agent.kube_sync.http_server import Beat
-from vyos_agent.kube_sync.state import Attempts, Signal, World, now_ms
+from vyos_agent.kube_sync.state import Attempts, SharedState, Signal, now_ms
 from vyos_api import names
 from vyos_api.control_protocol import WitnessQuestion, WitnessQuestions, WitnessReply, WitnessRequest
 from vyos_api.runtime.log_format import About
@@ -36,13 +36,13 @@ ANSWER_MS = 2_500
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
-class Seen:
+class SeenLease:
     """A Lease, and since when this process has seen no renewal of it."""
 
     lease: Lease
     since_ms: int
 
-    def next(self, lease: Lease, at_ms: int) -> Seen:
+    def next(self, lease: Lease, at_ms: int) -> SeenLease:
         """Return the state after another version was seen. Only a renewal restarts the time.
 
         The watch may show an older version than the answer to a write.
@@ -50,7 +50,7 @@ class Seen:
         if lease.uid == self.lease.uid and not is_newer(lease.version, self.lease.version):
             return self
         same = (lease.uid, lease.holder, lease.renewed) == (self.lease.uid, self.lease.holder, self.lease.renewed)
-        return Seen(lease, self.since_ms if same else at_ms)
+        return SeenLease(lease, self.since_ms if same else at_ms)
 
     def refuses(self, question: WitnessQuestion, node: str, at_ms: int) -> str:
         """Return why this node must not become the holder now, or "" if it may ([QUORUM-9], [QUORUM-12])."""
@@ -66,11 +66,11 @@ class Seen:
         return f"{lease.holder} holds the Lease" if lease.holder else "the Lease is too new"
 
 
-class Witness:
+class WitnessClient:
     """Carries the daemon's questions to the API server."""
 
     def __init__(
-        self, world: World, api: Api, node: str, socket: str, relist_s: int, add_beat: Callable[[str], Beat]
+        self, world: SharedState, api: Api, node: str, socket: str, relist_s: int, add_beat: Callable[[str], Beat]
     ) -> None:
         self._world = world
         self._api = api
@@ -78,7 +78,7 @@ class Witness:
         self._socket = socket
         self._relist_s = relist_s
         self._add_beat = add_beat
-        self._seen: dict[str, Seen] = {}
+        self._seen: dict[str, SeenLease] = {}
         """The Leases by cluster."""
         self._logged: dict[str, str] = {}
         """The last answer for each of these clusters."""
@@ -89,21 +89,23 @@ class Witness:
         """Wait until a cluster needs the witness, and then answer questions until cancelled."""
         while not self._needed():
             await self._world.changed.wait(self._world.changed.version, POLL_MS)
-        follower = Follower(self._api, Kind.LEASE, self._relist_s, self.see, self._add_beat(Kind.LEASE.value))
+        follower = Follower(
+            self._api, WatchedKind.LEASE, self._relist_s, self.see, self._add_beat(WatchedKind.LEASE.value)
+        )
         async with asyncio.TaskGroup() as group:
-            group.create_task(follower.run(), name=Kind.LEASE.value)
+            group.create_task(follower.run(), name=WatchedKind.LEASE.value)
             group.create_task(self._serve(self._add_beat("witness")), name="witness")
 
     def _needed(self) -> bool:
         configs = (self._world.configs or {}).values()
         return any(isinstance(config, Config) and config.quorum == Quorum.WITNESS for config in configs)
 
-    def see(self, objects: Mapping[str, Object]) -> None:
+    def see(self, objects: Mapping[str, WatchedObject]) -> None:
         """Update the known Leases."""
         at_ms = now_ms()
         leases = [found for found in objects.values() if isinstance(found, Lease)]
         self._seen = {
-            lease.name: before.next(lease, at_ms) if (before := self._seen.get(lease.name)) else Seen(lease, at_ms)
+            lease.name: before.next(lease, at_ms) if (before := self._seen.get(lease.name)) else SeenLease(lease, at_ms)
             for lease in leases
         }
         self._logged = {c: text for c, text in self._logged.items() if names.witness_lease(c) in self._seen}

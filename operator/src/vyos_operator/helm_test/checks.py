@@ -21,11 +21,11 @@ from vyos_operator.helm_test import failover
 from vyos_operator.helm_test.failover import Trial
 from vyos_operator.kube import kube_client
 from vyos_operator.kube.kube_client import KubeClient
-from vyos_operator.kube.resources import Kind
+from vyos_operator.kube.resources import ResourceKind
 from vyos_operator.kube.workqueue import Retry
 
-DEPLOYMENTS = Kind("apps/v1", "Deployment", "deployments", namespaced=True)
-DAEMON_SETS = Kind("apps/v1", "DaemonSet", "daemonsets", namespaced=True)
+DEPLOYMENTS = ResourceKind("apps/v1", "Deployment", "deployments", namespaced=True)
+DAEMON_SETS = ResourceKind("apps/v1", "DaemonSet", "daemonsets", namespaced=True)
 WAIT_S = 60
 """Long enough for both to start if the images are present. Helm waits for five minutes."""
 POLL_S = 1.0

@@ -16,12 +16,12 @@ from vyos_api.node_config import NodeConfig, from_json
 from vyos_api.runtime.resource_version import is_newer
 from vyos_operator import load_balancer
 from vyos_operator.kube import resources
-from vyos_operator.kube.resources import Kind, Watch
+from vyos_operator.kube.resources import ResourceKind, ResourceWatch
 from vyos_operator.load_balancer import ServicesPlan
 from vyos_operator.observed import Absence, Body, World
 from vyos_operator.settings import Settings
 from vyos_operator.spec import address_conflicts, node_addresses
-from vyos_operator.spec.address_conflicts import Claim, Claims, Place
+from vyos_operator.spec.address_conflicts import AddressOnNode, AddressRequest, Claims
 from vyos_operator.spec.node_addresses import UsedAddresses
 from vyos_operator.spec.render_cache import Rendering
 from vyos_operator.spec.service_checks import LocalServices
@@ -48,9 +48,9 @@ class _Known:
     generation: tuple[str, int, bool]
     members: frozenset[str]
     secret: str | None
-    requested: frozenset[Place]
+    requested: frozenset[AddressOnNode]
     rendering: Rendering
-    planned: frozenset[Place] = frozenset()
+    planned: frozenset[AddressOnNode] = frozenset()
     owners: dict[str, _Ownership] = dataclasses.field(default_factory=dict)
 
 
@@ -72,15 +72,15 @@ class Store:
     def __init__(self, settings: Settings, mark: Callable[[str], None]) -> None:
         self._settings = settings
         self._mark = mark
-        self._objects: dict[Kind, dict[tuple[str, str], Body]] = {kind: {} for kind in resources.WATCHED}
-        self._of: dict[tuple[Kind, str], dict[tuple[str, str], Body]] = {}
+        self._objects: dict[ResourceKind, dict[tuple[str, str], Body]] = {kind: {} for kind in resources.WATCHED}
+        self._of: dict[tuple[ResourceKind, str], dict[tuple[str, str], Body]] = {}
         """The ConfigMaps and Services of each cluster, and the pods on each Node."""
         self._known: dict[str, _Known] = {}
         self._agents: dict[str, Absence | None] = {}
         self._claims = Claims()
         self._shared: _Shared | None = None
 
-    def put(self, kind: Kind, body: Body) -> None:
+    def put(self, kind: ResourceKind, body: Body) -> None:
         """Store an object from a watch or from the answer to a write, unless it is older than the known one."""
         key = _key(body)
         before = self._objects[kind].get(key)
@@ -88,14 +88,14 @@ class Store:
             return
         self._replace(kind, key, before, _trimmed(kind, body, self._settings.services))
 
-    def drop(self, kind: Kind, namespace: str | None, name: str, uid: str) -> None:
+    def drop(self, kind: ResourceKind, namespace: str | None, name: str, uid: str) -> None:
         """Remove an object, unless another one with the same name has replaced it."""
         key = (namespace or "", name)
         before = self._objects[kind].get(key)
         if before is not None and before["metadata"].get("uid") == uid:
             self._replace(kind, key, before, None)
 
-    def versions(self, watch: Watch) -> dict[str, Version]:
+    def versions(self, watch: ResourceWatch) -> dict[str, Version]:
         """Return the versions of the objects that a watch has shown, by name."""
         every = watch.kind.namespaced and watch.namespace is None
         found = self._objects[watch.kind].items()
@@ -115,7 +115,7 @@ class Store:
             for condition in (body.get("status") or {}).get("conditions") or ():
                 yield condition.get("type", ""), condition.get("status", "")
 
-    def plan_to_hold(self, name: str, places: frozenset[Place]) -> None:
+    def plan_to_hold(self, name: str, places: frozenset[AddressOnNode]) -> None:
         """Reserve addresses for a cluster before its ConfigMaps are written, so that no other cluster gets them."""
         known = self._known.get(name)
         if known is not None and known.planned != places:
@@ -181,7 +181,7 @@ class Store:
         mine = [(generation, groups) for of, generation, groups in found if of == uid]
         return max(mine, key=lambda each: each[0])[1] if mine else None
 
-    def _replace(self, kind: Kind, key: tuple[str, str], before: Body | None, after: Body | None) -> None:
+    def _replace(self, kind: ResourceKind, key: tuple[str, str], before: Body | None, after: Body | None) -> None:
         """Replace, add or remove an object, and mark the clusters that this affects."""
         if after is None:
             del self._objects[kind][key]
@@ -196,11 +196,11 @@ class Store:
             self._of.setdefault((kind, new), {})[key] = after
         self._changed(kind, key, before, after)
 
-    def _belonging(self, kind: Kind, name: str) -> Iterable[Body]:
+    def _belonging(self, kind: ResourceKind, name: str) -> Iterable[Body]:
         """Return the ConfigMaps or Services of a cluster, or the pods on a Node."""
         return self._of.get((kind, name), {}).values()
 
-    def _changed(self, kind: Kind, key: tuple[str, str], before: Body | None, after: Body | None) -> None:
+    def _changed(self, kind: ResourceKind, key: tuple[str, str], before: Body | None, after: Body | None) -> None:
         namespace, name = key
         related = {body["of"] for body in (before, after) if body is not None and body.get("of")}
         if kind is resources.CLUSTERS:
@@ -269,9 +269,9 @@ class Store:
         claim = None
         if known is not None and body is not None:
             created = body["metadata"].get("creationTimestamp", "")
-            claim = Claim(name, created, known.requested, held | known.planned)
+            claim = AddressRequest(name, created, known.requested, held | known.planned)
         elif held:  # deleted, but agents may hold its addresses until its ConfigMaps are gone
-            claim = Claim(name, "", frozenset(), held)
+            claim = AddressRequest(name, "", frozenset(), held)
         self._mark_all(self._claims.replace(name, claim))
 
     def _mark_services(self) -> None:
@@ -311,7 +311,7 @@ def _newer(body: Body, known: Body) -> bool:
     return is_newer(version(body)[1], version(known)[1])
 
 
-def _trimmed(kind: Kind, body: Body, services: bool) -> Body:
+def _trimmed(kind: ResourceKind, body: Body, services: bool) -> Body:
     """Reduce an object to the fields that the operator uses, to save memory. `of` is its cluster or Node, if any."""
     meta = {key: value for key, value in body["metadata"].items() if key != "managedFields"}
     if kind is resources.NODES:
@@ -424,12 +424,12 @@ def _reference(body: Body) -> str | None:
     return value if isinstance(value, str) else None
 
 
-def held(config_map: Body) -> frozenset[Place]:
+def held(config_map: Body) -> frozenset[AddressOnNode]:
     """Return the addresses that a ConfigMap allows its member to hold; none if it is unreadable."""
     return _held(_config(config_map))
 
 
-def _held(config: NodeConfig | None) -> frozenset[Place]:
+def _held(config: NodeConfig | None) -> frozenset[AddressOnNode]:
     if config is None:
         return frozenset()
     return frozenset(place for place in address_conflicts.places(config) if place.node == config.node)

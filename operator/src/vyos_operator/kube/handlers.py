@@ -17,7 +17,7 @@ import kopf
 
 from vyos_operator.kube import kube_client, resources
 from vyos_operator.kube.cache import Store
-from vyos_operator.kube.resources import Kind, Watch
+from vyos_operator.kube.resources import ResourceKind, ResourceWatch
 
 RETRY_S = (1.0, 2.0)
 RETRY_MAX_S = 3.0
@@ -53,7 +53,7 @@ class NoDiffs(kopf.DiffBaseStorage):
         """Do nothing."""
 
 
-def register(store: Store, watches: Iterable[Watch], on_listed: Callable[[], None]) -> kopf.OperatorRegistry:
+def register(store: Store, watches: Iterable[ResourceWatch], on_listed: Callable[[], None]) -> kopf.OperatorRegistry:
     """Return handlers that put watched objects into `store`. `on_listed` is called when a watch lists again."""
     registry = kopf.OperatorRegistry()
     logins = itertools.count()
@@ -119,7 +119,7 @@ def settings() -> kopf.OperatorSettings:
     return found
 
 
-def _watch(registry: kopf.OperatorRegistry, kind: Kind, store: Store, on_listed: Callable[[], None]) -> None:
+def _watch(registry: kopf.OperatorRegistry, kind: ResourceKind, store: Store, on_listed: Callable[[], None]) -> None:
     @kopf.on.event(kind.group, kind.version, kind.plural, id=kind.plural, registry=registry)
     async def seen(event: kopf.RawEvent, **_: Any) -> None:
         body = event["object"]

@@ -40,7 +40,7 @@ from vyos_api.runtime.log_format import About
 from vyos_operator import manifests
 from vyos_operator.kube import resources
 from vyos_operator.kube.cache import Store, Version
-from vyos_operator.kube.resources import Kind, Watch
+from vyos_operator.kube.resources import ResourceKind, ResourceWatch
 from vyos_operator.kube.workqueue import Outage, Retry
 from vyos_operator.load_balancer import Assignment, ServicesPlan
 from vyos_operator.observed import Body, Plan, Ref
@@ -114,11 +114,11 @@ class KubeClient:
             return False
         return {names.PLURAL, f"{names.PLURAL}/status"} <= {r.get("name") for r in found.get("resources") or ()}
 
-    async def read(self, kind: Kind, namespace: str, name: str) -> dict[str, Any]:
+    async def read(self, kind: ResourceKind, namespace: str, name: str) -> dict[str, Any]:
         """Read an object. Raises ApiError or Unreachable."""
         return await self.request("GET", kind.path(namespace, name), what=f"{kind.name} {namespace}/{name}")
 
-    async def versions(self, watch: Watch) -> dict[str, Version]:
+    async def versions(self, watch: ResourceWatch) -> dict[str, Version]:
         """List the versions of the objects of a watch, by name. Only metadata is requested."""
         found: dict[str, Version] = {}
         query = {"limit": str(LIST_PAGE)}

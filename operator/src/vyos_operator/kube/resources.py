@@ -9,7 +9,7 @@ from vyos_operator.settings import Settings
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
-class Kind:
+class ResourceKind:
     """A Kubernetes resource, with the selectors of its watch."""
 
     api: str
@@ -42,13 +42,13 @@ class Kind:
         return "/" + "/".join([*parts, self.plural, *(p for p in (name, sub) if p)])
 
 
-CLUSTERS = Kind(f"{names.GROUP}/{names.VERSION}", names.KIND, names.PLURAL, namespaced=False)
-NODES = Kind("v1", "Node", "nodes", namespaced=False)
-CONFIG_MAPS = Kind("v1", "ConfigMap", "configmaps", namespaced=True, label_selector=names.LABEL_CLUSTER)
-SECRETS = Kind("v1", "Secret", "secrets", namespaced=True, field_selector="type!=helm.sh/release.v1")
+CLUSTERS = ResourceKind(f"{names.GROUP}/{names.VERSION}", names.KIND, names.PLURAL, namespaced=False)
+NODES = ResourceKind("v1", "Node", "nodes", namespaced=False)
+CONFIG_MAPS = ResourceKind("v1", "ConfigMap", "configmaps", namespaced=True, label_selector=names.LABEL_CLUSTER)
+SECRETS = ResourceKind("v1", "Secret", "secrets", namespaced=True, field_selector="type!=helm.sh/release.v1")
 """Secrets, except Helm's releases, which can have a megabyte each."""
-LEASES = Kind("coordination.k8s.io/v1", "Lease", "leases", namespaced=True, label_selector=names.LABEL_CLUSTER)
-PODS = Kind(
+LEASES = ResourceKind("coordination.k8s.io/v1", "Lease", "leases", namespaced=True, label_selector=names.LABEL_CLUSTER)
+PODS = ResourceKind(
     "v1",
     "Pod",
     "pods",
@@ -56,18 +56,18 @@ PODS = Kind(
     label_selector="app.kubernetes.io/part-of=vyos-cluster,app.kubernetes.io/component=agent",
 )
 """The agents' pods, by the labels of the chart."""
-SERVICES = Kind("v1", "Service", "services", namespaced=True, field_selector="spec.type=LoadBalancer")
-EVENTS = Kind("events.k8s.io/v1", "Event", "events", namespaced=True)
+SERVICES = ResourceKind("v1", "Service", "services", namespaced=True, field_selector="spec.type=LoadBalancer")
+EVENTS = ResourceKind("events.k8s.io/v1", "Event", "events", namespaced=True)
 
 WATCHED = (CLUSTERS, NODES, CONFIG_MAPS, SECRETS, LEASES, PODS, SERVICES)
 WRITTEN = {kind.name: kind for kind in (CONFIG_MAPS, SECRETS, LEASES, EVENTS)}
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
-class Watch:
+class ResourceWatch:
     """A resource in one namespace, or in all namespaces if `namespace` is None."""
 
-    kind: Kind
+    kind: ResourceKind
     namespace: str | None
 
     def __str__(self) -> str:
@@ -78,7 +78,7 @@ class Watch:
         return f"{namespace}/{name}" if self.kind.namespaced and self.namespace is None else name
 
 
-def watches(settings: Settings) -> dict[str | None, tuple[Watch, ...]]:
+def watches(settings: Settings) -> dict[str | None, tuple[ResourceWatch, ...]]:
     """Return the operator's watches by namespace, or None for all namespaces. Each key has its own kopf operator.
 
     A single one would watch ConfigMaps in both namespaces, but the operator may not read those in its own. The one for
@@ -86,11 +86,11 @@ def watches(settings: Settings) -> dict[str | None, tuple[Watch, ...]]:
     """
     agents, own = settings.agent_namespace, settings.operator_namespace
     kinds = (kind for kind in WATCHED if kind is not SERVICES)
-    found: dict[str | None, tuple[Watch, ...]] = {
-        agents: tuple(Watch(kind, agents if kind.namespaced else None) for kind in kinds)
+    found: dict[str | None, tuple[ResourceWatch, ...]] = {
+        agents: tuple(ResourceWatch(kind, agents if kind.namespaced else None) for kind in kinds)
     }
     if own != agents:
-        found[own] = (Watch(SECRETS, own),)
+        found[own] = (ResourceWatch(SECRETS, own),)
     if settings.services:
-        found[None] = (Watch(SERVICES, None),)
+        found[None] = (ResourceWatch(SERVICES, None),)
     return found

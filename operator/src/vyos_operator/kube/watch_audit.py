@@ -14,10 +14,10 @@ import dataclasses
 import logging
 from collections.abc import Iterable, Mapping
 
-from vyos_operator.http_server import Liveness
+from vyos_operator.http_server import ProcessHealth
 from vyos_operator.kube.cache import Store, Version
 from vyos_operator.kube.kube_client import KubeClient
-from vyos_operator.kube.resources import Watch
+from vyos_operator.kube.resources import ResourceWatch
 from vyos_operator.kube.workqueue import Retry
 
 logger = logging.getLogger(__name__)
@@ -65,7 +65,13 @@ class WatchAudit:
     """Compares lists with watches periodically."""
 
     def __init__(
-        self, cluster: KubeClient, store: Store, liveness: Liveness, watches: Iterable[Watch], *, every_s: float
+        self,
+        cluster: KubeClient,
+        store: Store,
+        liveness: ProcessHealth,
+        watches: Iterable[ResourceWatch],
+        *,
+        every_s: float,
     ) -> None:
         self._cluster = cluster
         self._store = store
@@ -105,7 +111,7 @@ class WatchAudit:
             for watch in self._watches:
                 await self.check(watch)
 
-    async def check(self, watch: Watch) -> None:
+    async def check(self, watch: ResourceWatch) -> None:
         """Compare one watch with the API server's list, and again after GRACE_S if they differ."""
         topic = f"watch of {watch}"
         try:

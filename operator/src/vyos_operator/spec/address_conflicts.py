@@ -14,7 +14,7 @@ from typing import NamedTuple
 from vyos_api.node_config import NodeConfig
 
 
-class Place(NamedTuple):
+class AddressOnNode(NamedTuple):
     """An address on a node. A link-local address includes its interface, because it is unique only there."""
 
     node: str
@@ -22,16 +22,16 @@ class Place(NamedTuple):
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
-class Claim:
+class AddressRequest:
     """The addresses that a cluster asks for and holds, and its creation time."""
 
     cluster: str
     created: str
     """RFC 3339 in UTC and whole seconds, as written by the API server, so that it can be sorted as text."""
-    requested: frozenset[Place]
-    held: frozenset[Place]
+    requested: frozenset[AddressOnNode]
+    held: frozenset[AddressOnNode]
 
-    def rank(self, place: Place) -> tuple[bool, str, str]:
+    def rank(self, place: AddressOnNode) -> tuple[bool, str, str]:
         """Return the sort key for a place: a cluster that holds it comes first, then the older one, then by name."""
         return (place not in self.held, self.created, self.cluster)
 
@@ -40,22 +40,22 @@ class Claim:
 class Conflict:
     """An address that another cluster gets."""
 
-    place: Place
+    place: AddressOnNode
     winner: str
     held: bool
 
 
-def places(config: NodeConfig) -> frozenset[Place]:
+def places(config: NodeConfig) -> frozenset[AddressOnNode]:
     """Return every address on every member that may hold it."""
     return frozenset(
-        Place(member, address.scoped)
+        AddressOnNode(member, address.scoped)
         for group in config.groups
         for address in group.addresses
         for member in group.members
     )
 
 
-def conflicts(mine: Claim, others: Iterable[Claim]) -> tuple[Conflict, ...]:
+def conflicts(mine: AddressRequest, others: Iterable[AddressRequest]) -> tuple[Conflict, ...]:
     """Return the addresses that `mine` asks for but does not get, sorted by address and node."""
     found = []
     for place in mine.requested:
@@ -70,10 +70,10 @@ class Claims:
     """The claims of all clusters, indexed by address, so that a change only affects clusters that share one."""
 
     def __init__(self) -> None:
-        self._by_cluster: dict[str, Claim] = {}
-        self._by_place: dict[Place, set[str]] = {}
+        self._by_cluster: dict[str, AddressRequest] = {}
+        self._by_place: dict[AddressOnNode, set[str]] = {}
 
-    def replace(self, name: str, claim: Claim | None) -> frozenset[str]:
+    def replace(self, name: str, claim: AddressRequest | None) -> frozenset[str]:
         """Replace or delete (None) the claim of a cluster. Returns the other clusters that must be reconciled."""
         before = self._by_cluster.get(name)
         if claim == before:
@@ -92,18 +92,18 @@ class Claims:
             self._by_cluster[name] = claim
         return self._sharing(name, old | new)
 
-    def of(self, name: str) -> Claim | None:
+    def of(self, name: str) -> AddressRequest | None:
         """Return the claim of a cluster."""
         return self._by_cluster.get(name)
 
-    def competing(self, name: str) -> tuple[Claim, ...]:
+    def competing(self, name: str) -> tuple[AddressRequest, ...]:
         """Return the claims of other clusters that share an address and node with `name`."""
         sharing = self._sharing(name, _all(self._by_cluster.get(name)))
         return tuple(self._by_cluster[other] for other in sorted(sharing))
 
-    def _sharing(self, name: str, wanted: frozenset[Place]) -> frozenset[str]:
+    def _sharing(self, name: str, wanted: frozenset[AddressOnNode]) -> frozenset[str]:
         return frozenset(other for place in wanted for other in self._by_place.get(place, ()) if other != name)
 
 
-def _all(claim: Claim | None) -> frozenset[Place]:
+def _all(claim: AddressRequest | None) -> frozenset[AddressOnNode]:
     return claim.requested | claim.held if claim else frozenset()

@@ -19,7 +19,7 @@ from vyos_api.node_config_render import members, render
 from vyos_api.schema.validation_errors import InvalidObject
 from vyos_api.v1alpha1 import Spec, VyosCluster, parse
 from vyos_operator.spec import address_conflicts, service_checks
-from vyos_operator.spec.address_conflicts import Place
+from vyos_operator.spec.address_conflicts import AddressOnNode
 from vyos_operator.spec.service_checks import LocalServices
 
 
@@ -53,7 +53,7 @@ class Rendering:
         return placement.ordered(self.cluster) if self.cluster is not None else None
 
     @functools.cached_property
-    def requested(self) -> frozenset[Place]:
+    def requested(self) -> frozenset[AddressOnNode]:
         """The addresses in the spec, on each member that may hold them."""
         cluster = self._ordered
         return address_conflicts.places(render(cluster, self.members[0])) if cluster is not None else frozenset()

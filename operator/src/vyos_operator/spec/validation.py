@@ -1,7 +1,7 @@
 """Validation of a spec against everything else in the Kubernetes cluster. Pure.
 
 The checks run in order, and the first problem found refuses the spec; the members then keep their configuration. A
-member without a Node or an agent is no reason to refuse a spec (`Verdict.note`): the other members can serve the
+member without a Node or an agent is no reason to refuse a spec (it is only noted): the other members can serve the
 groups, and deleting a Node by mistake must not remove the configuration of a running cluster.
 """
 
@@ -23,7 +23,7 @@ from vyos_operator.status import agent_pods, wording
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
-class Verdict:
+class ValidationResult:
     """The result of the validation. `configs` and `secret` are empty if the spec is refused or paused.
 
     `configs` has the configurations of the members, followed by those of departing nodes.
@@ -45,26 +45,26 @@ class Verdict:
         return self.refusal is None and not self.paused
 
 
-def judge(world: World, known: Status) -> Verdict:
+def judge(world: World, known: Status) -> ValidationResult:
     """Accept or refuse the newest spec. `known`: the status, with the agents' reports."""
     rendering = world.rendered()
     cluster = rendering.cluster
     if cluster is None:
-        return Verdict(Finding(AcceptedReason.INVALID_SPEC, rendering.problem))
+        return ValidationResult(Finding(AcceptedReason.INVALID_SPEC, rendering.problem))
     secret = key_rotation.find(world, cluster.spec)
     if isinstance(secret, Finding):
-        return Verdict(secret)
+        return ValidationResult(secret)
     refusal = addresses_foreign(world, cluster.spec) or addresses_free(world, rendering, cluster)
     if refusal is not None:
-        return Verdict(refusal)
+        return ValidationResult(refusal)
     note = (
         nodes_with_shared_addresses(world, cluster.spec)
         or unknown_nodes(world, cluster.spec)
         or nodes_without_agent(world, cluster.spec, [entry.name for entry in known.nodes])
     )
     if cluster.spec.paused:
-        return Verdict(refusal=None, note=note, paused=True)
-    return Verdict(
+        return ValidationResult(refusal=None, note=note, paused=True)
+    return ValidationResult(
         refusal=None,
         note=note,
         configs=rendering.configs(
@@ -80,7 +80,7 @@ def judge(world: World, known: Status) -> Verdict:
 
 def addresses_free(world: World, rendering: Rendering, cluster: VyosCluster) -> Finding | None:
     """Check that no other cluster holds an address of this one on the same node, or claimed it first."""
-    mine = address_conflicts.Claim(
+    mine = address_conflicts.AddressRequest(
         cluster=cluster.metadata.name,
         created=world.created,
         requested=rendering.requested,

@@ -26,7 +26,7 @@ from vyos_api.states_and_reasons import (
 from vyos_api.status import Condition, Status
 from vyos_api.v1alpha1 import Spec
 from vyos_operator.key_rotation import Rotation
-from vyos_operator.spec.validation import Verdict
+from vyos_operator.spec.validation import ValidationResult
 from vyos_operator.status import deviations, wording
 from vyos_operator.status.deviations import Reported
 from vyos_operator.status.health import Health
@@ -48,7 +48,7 @@ class Result:
 def fields(
     *,
     generation: int,
-    verdict: Verdict,
+    verdict: ValidationResult,
     rotation: Rotation | None,
     unusable_keys: Sequence[str],
     running: NodeConfig | None,
@@ -98,7 +98,7 @@ def owners(running: NodeConfig, status: Status) -> str:
     return text if len(text) <= limits.OWNERS_TEXT else text[: limits.OWNERS_TEXT - 3] + "..."
 
 
-def accepted(generation: int, verdict: Verdict) -> Result:
+def accepted(generation: int, verdict: ValidationResult) -> Result:
     """Return the condition Accepted: whether the spec can be applied as written."""
     finding = verdict.refusal or verdict.note
     if finding is None:
@@ -108,7 +108,7 @@ def accepted(generation: int, verdict: Verdict) -> Result:
 
 def programmed(
     generation: int,
-    verdict: Verdict,
+    verdict: ValidationResult,
     rotation: Rotation | None,
     unusable_keys: Sequence[str],
     running: NodeConfig | None,

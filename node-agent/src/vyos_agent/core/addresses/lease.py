@@ -18,7 +18,7 @@ FRAMES_REMEMBERED = 3
 ([LEASE-2])."""
 
 
-class Lease:
+class AddressLease:
     """When the addresses were last renewed, and the dead intervals by which the peers may judge this node."""
 
     def __init__(self) -> None:

@@ -29,7 +29,7 @@ from vyos_agent.core.effects import Decided
 from vyos_agent.core.election import Claim, strongest, wait_ms
 from vyos_agent.core.model import NEVER_MS, Group, MemberId
 from vyos_agent.core.ownership import handover
-from vyos_agent.core.ownership.host_services import Backoff, Services
+from vyos_agent.core.ownership.host_services import FailureBackoff, Services
 from vyos_agent.core.ownership.move_policy import MovePolicy
 from vyos_agent.core.ownership.pending_config import PendingConfig
 from vyos_agent.core.ownership.relocation import Relocated
@@ -64,7 +64,7 @@ class ImpossibleTransitionError(RuntimeError):
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
-class Taken:
+class AcceptedHandover:
     """A handover that this member accepted.
 
     Until the previous owner has released the group, address lifetimes are short and frames are frequent.
@@ -107,11 +107,11 @@ class GroupMachine:
         """Listening: addresses that a previous incarnation of this node left in the kernel."""
         self.unowned_ms: int | None = None
         """Standby: since when this member could claim the group, which has no owner."""
-        self.move: handover.Move | None = None
+        self.move: handover.PlannedMove | None = None
         """Asking, Giving: the planned move."""
         self._gave_before_sleep = False
         """Suspended: this owner said GO before the stall, so the target may have claimed the next epoch."""
-        self.taken: Taken | None = None
+        self.taken: AcceptedHandover | None = None
         """Owning: the handover by which this member got the group, until its giver has released it."""
         self.move_policy = MovePolicy()
         """Owning: the reasons to move the group."""
@@ -126,7 +126,7 @@ class GroupMachine:
         self.first_use = FirstUse()
         self.announcements = AnnouncementSchedule()
         self.services = Services()
-        self.backoff = Backoff()
+        self.backoff = FailureBackoff()
         """After a failure on this node. While it runs, this member takes over only from an owner that died."""
         self.declined: MemberId | None = None
         """The member whose handover failed here. It is refused until it stops offering the group."""
@@ -305,7 +305,7 @@ class GroupMachine:
         patience_ms = handover.patience_ms(snap.node.config.keepalive_ms, giver.peer.keepalive_ms)
         reason = handover.taker_reason(giver, self.group, snap)
         self._enter(State.OWNER, reason, snap.now, snap.name(giver.peer.id))
-        self.taken = Taken(
+        self.taken = AcceptedHandover(
             giver.peer.id,
             until_ms=snap.now + 2 * patience_ms,
             add_by_ms=snap.now + patience_ms,
@@ -316,13 +316,13 @@ class GroupMachine:
         """Begin a planned move."""
         self._enter(State.ASKING, reason, snap.now, snap.name(target), move=handover.begin(snap, reason, target))
 
-    def give(self, snap: GroupSnapshot, move: handover.Move) -> None:
+    def give(self, snap: GroupSnapshot, move: handover.PlannedMove) -> None:
         """Prepare to give the group to a target that is ready: stop announcements and services, shorten lifetimes."""
         move.given_ms = snap.now
         self.announcements.cancel()
         self._enter(State.GIVING, Reason.READY, snap.now, snap.name(move.target), move=move)
 
-    def keep(self, snap: GroupSnapshot, move: handover.Move, reason: Reason) -> None:
+    def keep(self, snap: GroupSnapshot, move: handover.PlannedMove, reason: Reason) -> None:
         """End a move without changing the owner."""
         needed = self.move_policy.still(move, self.group, self.me, snap)
         self.move_policy.ended(move, snap.now, needed=needed)
@@ -377,7 +377,7 @@ class GroupMachine:
         now: int,
         peer: str | None = None,
         *,
-        move: handover.Move | None = None,
+        move: handover.PlannedMove | None = None,
         gave_before_sleep: bool = False,
     ) -> None:
         """Change the state, with the data that the new state owns, and record it."""

@@ -158,7 +158,7 @@ def _giving(m: GroupMachine, snap: GroupSnapshot) -> None:
         m.keep(snap, move, Reason.TAKEN_BACK)
 
 
-def _before_go(m: GroupMachine, move: handover.Move, target: Standing | None, snap: GroupSnapshot) -> None:
+def _before_go(m: GroupMachine, move: handover.PlannedMove, target: Standing | None, snap: GroupSnapshot) -> None:
     """Wait until services have stopped and the kernel has shortened the lifetimes. The move can still be cancelled."""
     assert move.given_ms is not None
     stuck = m.services.cannot_stop()

@@ -6,7 +6,7 @@
     GO   ->                            claims the next epoch, adds the addresses, reports them, announces them
     removes the addresses 20 ms after that report
 
-`Move` is the owner's side. The target keeps no state before its claim: it answers the owner's newest frame. The states
+`PlannedMove` is the owner's side. The target keeps no state before its claim: it answers the owner's newest frame. The states
 of the group are in `group`.
 """
 
@@ -88,7 +88,7 @@ SILENT = HandoverSignal()
 
 
 @dataclasses.dataclass(slots=True)
-class Move:
+class PlannedMove:
     """The owner's side of one planned move."""
 
     target: MemberId
@@ -176,13 +176,13 @@ class Move:
         return (self.asked_ms + self.answer_ms,)
 
 
-def begin(snap: GroupSnapshot, reason: Reason, target: MemberId) -> Move:
+def begin(snap: GroupSnapshot, reason: Reason, target: MemberId) -> PlannedMove:
     """Start a move by asking the target."""
     wait_ms = patience_ms(snap.node.config.keepalive_ms, snap.view.standings[target].peer.keepalive_ms)
     answer_ms = min(wait_ms, LEAVING_ANSWER_MS) if reason is Reason.LEAVING else wait_ms
     failed = Cause.MAINTENANCE if snap.healthy is False else Cause.MONITORS
     cause = failed if reason is Reason.CHECK_FAILED else CAUSES[reason]
-    return Move(target, reason, cause, wait_ms, answer_ms, snap.now, snap.node.sent.newest)
+    return PlannedMove(target, reason, cause, wait_ms, answer_ms, snap.now, snap.node.sent.newest)
 
 
 # -- the owner's choice of a target

@@ -11,7 +11,7 @@ BACKOFF_MAX_MS = 3_600_000
 """The longest backoff, and the time without a failure after which it starts at `BACKOFF_MS` again."""
 
 
-class Backoff:
+class FailureBackoff:
     """An exponential backoff: 30 s x 2^n, at most an hour."""
 
     def __init__(self) -> None:

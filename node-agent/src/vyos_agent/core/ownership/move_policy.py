@@ -11,10 +11,10 @@ from __future__ import annotations
 import dataclasses
 
 from vyos_agent.core import health_checks
-from vyos_agent.core.election import Candidate, Watch
+from vyos_agent.core.election import BetterMembers, Candidate
 from vyos_agent.core.model import Group, MemberId
 from vyos_agent.core.ownership import handover
-from vyos_agent.core.ownership.host_services import Backoff
+from vyos_agent.core.ownership.host_services import FailureBackoff
 from vyos_agent.core.snapshot import GroupSnapshot
 from vyos_api.states_and_reasons import Reason, State
 
@@ -47,15 +47,15 @@ class MovePolicy:
         """A user ordered this owner to stand by."""
         self.failed_here = False
         """A host service failed on this owner."""
-        self.damper = Backoff()
+        self.damper = FailureBackoff()
         """The backoff after a move that failed halfway. Only a user's request and hard reasons ignore it."""
         self._tried: set[MemberId] = set()
-        self._refused = Backoff()
+        self._refused = FailureBackoff()
         """The backoff before members that did not take the group after a service failure are asked again."""
         self._kept = False
         """Whether it was recorded that the group stays here despite a failed service."""
-        self._monitors = Watch()
-        self._ranks = Watch()
+        self._monitors = BetterMembers()
+        self._ranks = BetterMembers()
         self._due_ms: list[int] = []
         self._alone_ms: int | None = None
         """Since when the only possible target is still releasing the group."""
@@ -68,7 +68,7 @@ class MovePolicy:
         self._tried.clear()
         self._restart_watches()
 
-    def ended(self, move: handover.Move, now: int, *, needed: bool) -> None:
+    def ended(self, move: handover.PlannedMove, now: int, *, needed: bool) -> None:
         """Record that a move ended, and this member still owns the group. `needed`: its reason still holds."""
         if move.hard and not needed:
             self._tried.clear()  # the next reason begins with all targets
@@ -194,7 +194,7 @@ class MovePolicy:
                     self._due_ms.append(since_ms + wait_ms)
         return None
 
-    def still(self, move: handover.Move, group: Group, me: str, snap: GroupSnapshot) -> bool:
+    def still(self, move: handover.PlannedMove, group: Group, me: str, snap: GroupSnapshot) -> bool:
         """Whether the reason for a move that has begun still holds, and no hard reason has replaced it."""
         hard = self.hard(group, me, snap)
         if move.hard or hard is not None:

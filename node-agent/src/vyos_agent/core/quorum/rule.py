@@ -16,7 +16,7 @@ from vyos_agent.core.ownership.handover import RESEND_MS
 from vyos_agent.core.quorum.authority import GIVEN_MS
 from vyos_agent.core.quorum.ballot import RELEASED
 from vyos_agent.core.quorum.electorate import Electorate, electorate
-from vyos_agent.core.quorum.witness import Witness, grant_ms
+from vyos_agent.core.quorum.witness import WitnessVote, grant_ms
 from vyos_agent.core.snapshot import RELEASING_EPOCH
 from vyos_agent.core.wire import Handover
 from vyos_api.lease_timing import LIFETIME_MIN_MS, QUORUM_MARGIN_MS, WITNESS_MS
@@ -47,7 +47,7 @@ class QuorumRule:
     """The state of the votes that all groups share. Without a quorum rule, the methods have no effect."""
 
     def __init__(self, me: MemberId, incarnation: int, now: int) -> None:
-        self.witness = Witness(incarnation)
+        self.witness = WitnessVote(incarnation)
         self.in_force = False
         """Whether this member needs a quorum to own a group."""
         self.shown: QuorumReport | None = None

@@ -38,7 +38,7 @@ class Question:
     grant_ms: int
 
 
-class Witness:
+class WitnessVote:
     """This member's questions to the witness, and its grant."""
 
     def __init__(self, incarnation: int) -> None:

@@ -41,9 +41,9 @@ class Checks:
         self._thread = threading.Thread(target=self._work, name="checks", daemon=True)
         self._started: asyncio.Future[None] | None = None
 
-    def open(self, cluster: str, answer: Callable[[Results, Problems], None]) -> Watch:
+    def open(self, cluster: str, answer: Callable[[Results, Problems], None]) -> ClusterChecks:
         """Add a cluster. `answer` is called with all results when one changes."""
-        return Watch(self, cluster, answer)
+        return ClusterChecks(self, cluster, answer)
 
     def post(self, action: Callable[..., None], *arguments: Any) -> None:
         """Call a function in the thread of the checks. The first call starts the thread."""
@@ -71,7 +71,7 @@ class Checks:
             loop.close()
 
 
-class Watch:
+class ClusterChecks:
     """The checks of one cluster on this node."""
 
     def __init__(self, checks: Checks, cluster: str, answer: Callable[[Results, Problems], None]) -> None:

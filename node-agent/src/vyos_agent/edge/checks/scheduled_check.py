@@ -6,8 +6,8 @@ import asyncio
 import logging
 from collections.abc import Awaitable, Callable
 
-from vyos_agent.core.ownership.host_services import Backoff
-from vyos_agent.edge.checks.verdict import Verdict
+from vyos_agent.core.ownership.host_services import FailureBackoff
+from vyos_agent.edge.checks.verdict import CheckVerdict
 from vyos_agent.edge.process.clock import now
 from vyos_api.node_config import Check
 from vyos_api.runtime.log_format import About
@@ -31,9 +31,9 @@ class ScheduledCheck:
         """Why the check fails; "" if it does not."""
         self._name = name
         self._on_change = on_change
-        self._verdict = Verdict(spec.fall, spec.rise)
+        self._verdict = CheckVerdict(spec.fall, spec.rise)
         self._owned = asyncio.Event()
-        self._backoff = Backoff()
+        self._backoff = FailureBackoff()
         self._broken = False
         self._task: asyncio.Task[None] | None = None
 

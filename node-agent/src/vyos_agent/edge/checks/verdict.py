@@ -7,7 +7,7 @@ CALM_MS = 600_000
 DOUBLINGS_MAX = 5
 
 
-class Verdict:
+class CheckVerdict:
     """Whether a check passes. It has no verdict before its first success, or before `fall` failures in a row."""
 
     def __init__(self, fall: int, rise: int) -> None:

@@ -33,7 +33,7 @@ class Unchanged(msgspec.Struct, frozen=True):
     uid: str
 
 
-class Claim(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+class StatusClaim(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """A group's owner and epoch in the status."""
 
     epoch: Annotated[int, msgspec.Meta(ge=0, le=EPOCH_MAX)]
@@ -170,7 +170,7 @@ def _log_unknown(field: str) -> None:
 
 def _claims(raw: object) -> dict[str, Hint]:
     try:
-        claims = msgspec.convert({} if raw is None else raw, dict[str, Claim])
+        claims = msgspec.convert({} if raw is None else raw, dict[str, StatusClaim])
     except msgspec.ValidationError as error:
         raise ConfigError(f"claims: {control_protocol.problem(error)}") from None
     return {group: Hint(claim.epoch, claim.owner) for group, claim in claims.items()}

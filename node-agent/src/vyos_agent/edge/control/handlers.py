@@ -7,7 +7,7 @@ from collections.abc import Awaitable, Callable
 import msgspec
 
 from vyos_agent.edge.config import configure_request
-from vyos_agent.edge.control.server import ControlError, Handlers
+from vyos_agent.edge.control.server import Handlers, RequestError
 from vyos_agent.edge.daemon import Daemon
 from vyos_api import control_protocol as protocol
 from vyos_api.states_and_reasons import Force
@@ -19,11 +19,11 @@ def handlers(daemon: Daemon, *, file: str | None, restart: Callable[[], Awaitabl
 
     async def configure(request: protocol.ConfigureRequest) -> protocol.ConfigureAnswer:
         if file is not None:
-            raise ControlError(f"this daemon is configured by {file}; edit that and send SIGHUP")
+            raise RequestError(f"this daemon is configured by {file}; edit that and send SIGHUP")
         try:
             ordered = configure_request.read(request.clusters, daemon.node)
         except configure_request.OrderError as error:
-            raise ControlError(str(error)) from None
+            raise RequestError(str(error)) from None
         return protocol.ConfigureAnswer(tuple(refusal.report for refusal in await daemon.configure(ordered)))
 
     async def report(request: protocol.ReportRequest) -> protocol.ReportAnswer:
@@ -37,7 +37,7 @@ def handlers(daemon: Daemon, *, file: str | None, restart: Callable[[], Awaitabl
         found = tuple(_of_group(c, group) for c in daemon.history(cluster) if group in (None, *c.groups))
         if not found and (cluster, group) != (None, None):
             known = ", ".join(f"{c.cluster}/{g}" for c in daemon.history(None) for g in c.groups)
-            raise ControlError(f"{_nowhere(cluster, group)}; it is one of: {known or 'none'}")
+            raise RequestError(f"{_nowhere(cluster, group)}; it is one of: {known or 'none'}")
         return protocol.HistoryAnswer(daemon.node, found)
 
     async def metrics(request: protocol.MetricsRequest) -> protocol.MetricsAnswer:
@@ -46,10 +46,10 @@ def handlers(daemon: Daemon, *, file: str | None, restart: Callable[[], Awaitabl
     async def force(request: protocol.ForceRequest) -> protocol.ForceAnswer:
         commands = [command.value for command in Force]
         if request.to not in commands:
-            raise ControlError(f"to: must be {' or '.join(commands)}")
+            raise RequestError(f"to: must be {' or '.join(commands)}")
         concerned = daemon.force(Force(request.to), request.cluster, request.group)
         if not concerned:
-            raise ControlError(_nowhere(request.cluster, request.group))
+            raise RequestError(_nowhere(request.cluster, request.group))
         return protocol.ForceAnswer(tuple(concerned))
 
     async def witness(request: protocol.WitnessRequest) -> protocol.WitnessQuestions:

@@ -30,7 +30,7 @@ Handlers = Mapping[type[protocol.Request], Callable[[Any], Awaitable[protocol.An
 """Handler functions by the type of request that they answer."""
 
 
-class ControlError(Exception):
+class RequestError(Exception):
     """A request that failed. The client gets the message."""
 
 
@@ -113,7 +113,7 @@ async def answer(handlers: Handlers, line: bytes) -> protocol.Answer | protocol.
         return await handlers[known[op]](msgspec.convert(request, known[op]))
     except msgspec.ValidationError as error:
         return protocol.Failure(protocol.problem(error))
-    except ControlError as error:
+    except RequestError as error:
         return protocol.Failure(str(error))
     except Exception:
         logger.exception("control: %s failed", op)

@@ -46,7 +46,7 @@ QUEUE_MAX = 16
 PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 
 
-class Event(enum.StrEnum):
+class HookEvent(enum.StrEnum):
     """What happened to a group; also the executable's file name."""
 
     BEFORE_ACQUIRE = "before-acquire"
@@ -60,7 +60,7 @@ class Call:
     """One run of an executable."""
 
     event: str
-    """An `Event`, or "check" for a health check."""
+    """A `HookEvent`, or "check" for a health check."""
     cluster: str
     group: str
     facts: Mapping[str, str] = dataclasses.field(default_factory=dict)
@@ -108,10 +108,10 @@ class Hooks:
 
     async def scan(self) -> None:
         """Update `delays_addresses`."""
-        found = await self._find(Event.BEFORE_ACQUIRE) is not None
+        found = await self._find(HookEvent.BEFORE_ACQUIRE) is not None
         if found != self.delays_addresses:
             state = "found: new addresses wait for it" if found else "removed: new addresses wait for no hook"
-            logger.info("hook %s %s", Event.BEFORE_ACQUIRE, state)
+            logger.info("hook %s %s", HookEvent.BEFORE_ACQUIRE, state)
         self.delays_addresses = found
 
     def call(self, call: Call) -> asyncio.Future[None]:
@@ -181,7 +181,7 @@ class Hooks:
         if path is None:
             return
         began = asyncio.get_running_loop().time()
-        limit_s = BEFORE_S if call.event == Event.BEFORE_ACQUIRE else HOOK_S
+        limit_s = BEFORE_S if call.event == HookEvent.BEFORE_ACQUIRE else HOOK_S
         text = await self._executor.run(call.argv(path), call.environment(), limit_s)
         took_ms = int((asyncio.get_running_loop().time() - began) * 1000)
         level = logging.WARNING if text else logging.INFO
@@ -251,22 +251,22 @@ class GroupHooks:
             "ADDRESSES": " ".join(vip.text for vip in _vips(core, decision.group)),
         }
         if not after:
-            self._call(Event.RELEASE, decision.group, facts)
+            self._call(HookEvent.RELEASE, decision.group, facts)
             return
         if decision.reason is not Reason.ADOPTED and self._hooks.delays_addresses:
-            done = self._call(Event.BEFORE_ACQUIRE, decision.group, facts)
+            done = self._call(HookEvent.BEFORE_ACQUIRE, decision.group, facts)
             self._waiting[decision.group] = (frozenset(_vips(core, decision.group)), done)
             done.add_done_callback(lambda _: self._over(decision.group, done))
             # Even if the hook is still queued, or slow to be killed
             asyncio.get_running_loop().call_later(BEFORE_S, self._over, decision.group, done)
-        self._call(Event.ACQUIRE, decision.group, facts)
+        self._call(HookEvent.ACQUIRE, decision.group, facts)
 
     def conflict(self, core: Config, vip: Address, mac: bytes) -> None:
         """Handle an answer from another host for one of this node's addresses."""
         for group in core.groups:
             if vip in group.vips:
                 facts = {"NODE": core.me, "ADDRESS": vip.text, "MAC": mac.hex(":")}
-                self._call(Event.CONFLICT, group.name, facts)
+                self._call(HookEvent.CONFLICT, group.name, facts)
 
     def ready(self, lifetimes_ms: Mapping[Address, int]) -> Mapping[Address, int]:
         """Return the addresses that do not wait for a hook."""
@@ -275,7 +275,7 @@ class GroupHooks:
         wait = frozenset(vip for vips, _ in self._waiting.values() for vip in vips)
         return {vip: life_ms for vip, life_ms in lifetimes_ms.items() if vip not in wait}
 
-    def _call(self, event: Event, group: str, facts: Mapping[str, str]) -> asyncio.Future[None]:
+    def _call(self, event: HookEvent, group: str, facts: Mapping[str, str]) -> asyncio.Future[None]:
         return self._hooks.call(Call(event, self._cluster, group, facts))
 
     def _over(self, group: str, done: asyncio.Future[None]) -> None:

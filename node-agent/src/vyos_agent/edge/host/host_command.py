@@ -8,7 +8,7 @@ import secrets
 
 from dbus_fast import Variant
 
-from vyos_agent.edge.host.systemd import Properties, Refused, Systemd, Unreachable
+from vyos_agent.edge.host.systemd import Properties, Systemd, SystemdRefused, SystemdUnreachable
 
 LOOK_S = 0.02
 LOOK_MAX_S = 0.5
@@ -33,7 +33,7 @@ async def run(systemd: Systemd, argv: list[str], environment: dict[str, str], li
     """
     try:
         return await _run(systemd, "hook", argv, _properties(argv, environment, limit_s), limit_s)
-    except Unreachable as error:
+    except SystemdUnreachable as error:
         return f"systemd cannot be reached: {error}"
 
 
@@ -41,7 +41,7 @@ async def run_quietly(systemd: Systemd, argv: list[str], environment: dict[str, 
     """Run an executable without output or log lines. Returns None if systemd cannot be reached."""
     try:
         return await _run(systemd, "check", argv, _properties(argv, environment, limit_s) | QUIET, limit_s)
-    except Unreachable:
+    except SystemdUnreachable:
         return None
 
 
@@ -54,7 +54,7 @@ async def _run(systemd: Systemd, purpose: str, argv: list[str], properties: Prop
             return await _end(systemd, unit, limit_s)
     except TimeoutError:
         return f"{unit} does not end"
-    except Refused as error:
+    except SystemdRefused as error:
         return f"systemd refuses: {error}"
 
 

@@ -14,7 +14,14 @@ import logging
 
 from dbus_fast import Variant
 
-from vyos_agent.edge.host.systemd import NO_SUCH_UNIT, UNIT_EXISTS, Properties, Refused, Systemd, Unreachable
+from vyos_agent.edge.host.systemd import (
+    NO_SUCH_UNIT,
+    UNIT_EXISTS,
+    Properties,
+    Systemd,
+    SystemdRefused,
+    SystemdUnreachable,
+)
 from vyos_api.runtime.log_format import About
 
 logger = logging.getLogger(__name__)
@@ -54,7 +61,7 @@ class ServiceLease:
         self._told = False
 
     async def arm(self, units: tuple[str, ...], life: int, at_ms: int) -> None:
-        """Stop these units unless `renew` is called regularly. Raises Unreachable; a refusal by systemd is logged
+        """Stop these units unless `renew` is called regularly. Raises SystemdUnreachable; a refusal by systemd is logged
         once."""
         if (units, life) == (self._units, self._life_ms) and self._armed is not None:
             return
@@ -65,7 +72,7 @@ class ServiceLease:
             await self.sweep(but=lease)
             await self._make(lease, units, life)
             self._armed, self._armed_ms, self._told = lease, at_ms, False
-        except Refused as error:
+        except SystemdRefused as error:
             if not self._told:
                 self._told = True
                 text = "its host services will not be stopped if this process dies: systemd says: %s"
@@ -84,7 +91,7 @@ class ServiceLease:
         self._renewal = asyncio.get_running_loop().create_task(self._renew(self._armed, at_ms))
 
     async def disarm(self) -> None:
-        """End the lease without stopping the services. Raises Unreachable."""
+        """End the lease without stopping the services. Raises SystemdUnreachable."""
         if self._renewal is not None:
             await asyncio.gather(self._renewal, return_exceptions=True)
         lease, self._armed = self._armed, None
@@ -100,13 +107,13 @@ class ServiceLease:
                     lease, self._lease(stopper, life), [(stopper, self._stopper(units))]
                 )
                 return
-            except Refused as error:
+            except SystemdRefused as error:
                 if error.name != UNIT_EXISTS:
                     raise
             try:
                 await self._systemd.restart_unit(lease)
                 return
-            except Refused as error:
+            except SystemdRefused as error:
                 if error.name != NO_SUCH_UNIT or attempt + 1 == TRIES:
                     raise
 
@@ -114,19 +121,19 @@ class ServiceLease:
         try:
             await self._systemd.restart_unit(lease)
             self._armed_ms = at_ms
-        except Refused as error:
+        except SystemdRefused as error:
             if error.name == NO_SUCH_UNIT and self._armed == lease:
                 self._armed = None
                 About(logger, self._group).warning(
                     "its host services were stopped because the lease was renewed too late"
                 )
-        except Unreachable:
+        except SystemdUnreachable:
             pass  # `Systemd` reports the lost connection; the lease expires if it is not restored
         finally:
             self._renewal = None
 
     async def sweep(self, *, but: str = "") -> None:
-        """End leases from before a restart that were for other services. Raises Unreachable."""
+        """End leases from before a restart that were for other services. Raises SystemdUnreachable."""
         for lease in await self._systemd.names(f"vyos-cluster-lease-{self._name}-*.service"):
             if lease != but:
                 await self._end(lease)
@@ -134,7 +141,7 @@ class ServiceLease:
     async def _end(self, lease: str) -> None:
         try:
             await self._systemd.stop_unit(lease)
-        except Refused as error:
+        except SystemdRefused as error:
             if error.name != NO_SUCH_UNIT:
                 About(logger, self._group).warning("cannot end %s: %s", lease, error)
 

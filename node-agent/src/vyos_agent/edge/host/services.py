@@ -30,7 +30,7 @@ CLOSE_S = 4.0
 """How long a stopping cluster waits for its services. Their lease stops those that still run then."""
 
 
-class Slot:
+class ClusterServices:
     """The host services of one cluster."""
 
     def __init__(
@@ -163,7 +163,7 @@ class HostServices:
         self._address = address
         self._times = times
         self._systemd: Systemd | None = None
-        self._slots: list[Slot] = []
+        self._slots: list[ClusterServices] = []
         self._lost: str | None = None
 
     def open(
@@ -173,13 +173,13 @@ class HostServices:
         answer: Callable[[Served], None],
         on_crash: Callable[[Exception], None],
         on_change: Callable[[], None] = lambda: None,
-    ) -> Slot:
+    ) -> ClusterServices:
         """Add a cluster. `on_change` is called when the refused units change."""
-        slot = Slot(self, name, uid, answer, on_crash, on_change)
+        slot = ClusterServices(self, name, uid, answer, on_crash, on_change)
         self._slots.append(slot)
         return slot
 
-    def forget(self, slot: Slot) -> None:
+    def forget(self, slot: ClusterServices) -> None:
         """Remove a cluster."""
         self._slots.remove(slot)
 
@@ -208,7 +208,7 @@ class HostServices:
 
         return await host_command.run_quietly(self.connection(), argv, environment, limit_s)
 
-    def start_group(self, slot: Slot, group: str) -> UnitGroup:
+    def start_group(self, slot: ClusterServices, group: str) -> UnitGroup:
         """Start the task of a group."""
         from vyos_agent.edge.host import service_lease, units
 
@@ -250,7 +250,7 @@ class HostServices:
         self._lost = lost
 
 
-def _ended(slot: Slot, task: asyncio.Task[None]) -> None:
+def _ended(slot: ClusterServices, task: asyncio.Task[None]) -> None:
     error = None if task.cancelled() else task.exception()
     if isinstance(error, Exception) and not slot.closed:
         slot.on_crash(error)

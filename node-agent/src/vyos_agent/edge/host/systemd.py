@@ -71,11 +71,11 @@ def prepared_kills(units: tuple[str, ...]) -> tuple[bytes, ...]:
     return tuple(bytes(message._marshall(False)) for message in (hello, *kills))
 
 
-class Unreachable(Exception):
+class SystemdUnreachable(Exception):
     """systemd cannot be reached; the message says why."""
 
 
-class Refused(Exception):
+class SystemdRefused(Exception):
     """systemd refused a request. `name` is the name of the D-Bus error."""
 
     def __init__(self, name: str, text: str) -> None:
@@ -118,7 +118,10 @@ NOWHERE = Row("", "not-found", "inactive", "", 0)
 
 
 class Systemd:
-    """The connection to systemd. Call `start` and `close` once. Every request may raise Unreachable or Refused."""
+    """The connection to systemd. Call `start` and `close` once.
+
+    Requests raise SystemdUnreachable or SystemdRefused.
+    """
 
     def __init__(self, address: str, on_unit: Callable[[str], None], on_link: Callable[[str | None], None]) -> None:
         """`on_unit(id)` is called when a unit may have changed, `on_link(text)` when the connection is made (None) or
@@ -198,7 +201,7 @@ class Systemd:
 
     async def reset_failed(self, unit: str) -> None:
         """Reset a unit's failed state and its count of starts."""
-        with contextlib.suppress(Refused):
+        with contextlib.suppress(SystemdRefused):
             await self._call("ResetFailedUnit", "s", [unit])
 
     async def start_transient(
@@ -218,7 +221,7 @@ class Systemd:
         row = await self.look(unit)
         try:
             return str(await self._property(row.path, "Service", "Type")) == "oneshot"
-        except Refused:
+        except SystemdRefused:
             return False  # not a service: a mount or a target
 
     async def result(self, unit: str) -> tuple[str, int]:
@@ -252,7 +255,7 @@ class Systemd:
     async def _ask(self, message: Message) -> list[Any]:
         bus = self._bus
         if bus is None:
-            raise Unreachable(self._error)
+            raise SystemdUnreachable(self._error)
         return await _asked(bus, message)
 
     # -- connection
@@ -319,17 +322,17 @@ async def _asked(bus: MessageBus, message: Message) -> list[Any]:
             reply: Message | None = await bus.call(message)
     except TimeoutError:
         bus.disconnect()
-        raise Unreachable(f"no answer to {message.member} in {CALL_S:g} s") from None
+        raise SystemdUnreachable(f"no answer to {message.member} in {CALL_S:g} s") from None
     except Exception as error:  # dbus-fast raises whatever ended the connection
-        raise Unreachable(_text(error)) from None
+        raise SystemdUnreachable(_text(error)) from None
     if reply is None:
-        raise Unreachable("the connection was closed")
+        raise SystemdUnreachable("the connection was closed")
     if reply.message_type is MessageType.ERROR:
         text = str(reply.body[0]) if reply.body else reply.error_name or "no reason given"
         if reply.error_name in ABSENT:
             bus.disconnect()
-            raise Unreachable(text)
-        raise Refused(reply.error_name or "", text)
+            raise SystemdUnreachable(text)
+        raise SystemdRefused(reply.error_name or "", text)
     return list(reply.body)
 
 

@@ -17,7 +17,7 @@ import signal
 from collections.abc import Callable, Mapping
 
 from vyos_agent.edge.host.service_lease import ServiceLease
-from vyos_agent.edge.host.systemd import AFFECTED_MAX, AffectedUnits, Refused, Row, Systemd, Unreachable
+from vyos_agent.edge.host.systemd import AFFECTED_MAX, AffectedUnits, Row, Systemd, SystemdRefused, SystemdUnreachable
 from vyos_api import host_units
 from vyos_api.host_units import HostUnits
 from vyos_api.runtime.backoff import Backoff
@@ -157,9 +157,9 @@ class UnitGroup:
                 continue
             except Problem as problem:
                 await self._failed(problem.state, str(problem))
-            except Refused as refusal:
+            except SystemdRefused as refusal:
                 await self._failed(Serving.FAILED, f"systemd refuses: {refusal}")
-            except Unreachable as error:
+            except SystemdUnreachable as error:
                 await self._unreachable(str(error))
 
     async def _round(self) -> None:
@@ -342,7 +342,7 @@ class UnitGroup:
     async def _result(self, unit: str) -> str:
         try:
             result, status = await self._systemd.result(unit)
-        except Refused:
+        except SystemdRefused:
             return "see its journal"
         return f"{result}, status {status}" if status else result
 

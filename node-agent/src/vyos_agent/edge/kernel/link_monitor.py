@@ -27,7 +27,7 @@ from pyroute2.netlink.rtnl import (
     RTMGRP_LINK,
 )
 
-from vyos_agent.edge.kernel.netlink_socket import RECEIVE_BYTES, Message, split
+from vyos_agent.edge.kernel.netlink_socket import RECEIVE_BYTES, NetlinkMessage, split
 from vyos_agent.edge.kernel.rtnetlink import READY, Kernel, Link
 from vyos_agent.edge.process import realtime
 
@@ -165,7 +165,7 @@ class Links:
         self._on_address(None, 0, True)  # events in the meantime were missed
         self._look_soon()
 
-    def _event(self, message: Message) -> None:
+    def _event(self, message: NetlinkMessage) -> None:
         if message.kind in (RTM_NEWADDR, RTM_DELADDR):
             (index,) = ADDRESS.unpack_from(message.data)
             self._on_address(index, message.port, message.kind == RTM_DELADDR)

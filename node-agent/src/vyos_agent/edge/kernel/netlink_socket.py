@@ -28,7 +28,7 @@ HEADER = struct.Struct("=IHHII")
 """struct nlmsghdr: length, type, flags, sequence number, port ID."""
 
 
-class Message(NamedTuple):
+class NetlinkMessage(NamedTuple):
     """A received message. Only its header is decoded."""
 
     kind: int
@@ -40,7 +40,7 @@ class Message(NamedTuple):
     """The whole message with zeros as sequence number and port ID, so that equal answers have equal data."""
 
 
-def split(datagram: bytes) -> Iterator[Message]:
+def split(datagram: bytes) -> Iterator[NetlinkMessage]:
     """Split a datagram into its messages. Reads headers only, because decoding a message takes 0.1 ms."""
     offset = 0
     while offset + HEADER.size <= len(datagram):
@@ -48,7 +48,7 @@ def split(datagram: bytes) -> Iterator[Message]:
         if length < HEADER.size:
             return
         data = datagram[offset : offset + 8] + bytes(8) + datagram[offset + HEADER.size : offset + length]
-        yield Message(kind, flags, sequence, port, data)
+        yield NetlinkMessage(kind, flags, sequence, port, data)
         offset += length + (-length % 4)
 
 
@@ -159,7 +159,7 @@ class NetlinkSocket:
         self._sock.send(b"".join(_numbered(r, first + i) for i, r in enumerate(requests)))
         return first
 
-    def _answers(self, first: int, count: int = 1) -> Iterator[Message]:
+    def _answers(self, first: int, count: int = 1) -> Iterator[NetlinkMessage]:
         """Receive answers to the requests with these sequence numbers. Late answers to earlier requests are dropped."""
         while True:
             for message in split(self._receive()):
@@ -182,7 +182,7 @@ def _numbered(request: bytes, sequence: int) -> bytes:
     return request[:8] + sequence.to_bytes(4, sys.byteorder) + request[12:]
 
 
-def _refusal(answer: Message) -> OSError | None:
+def _refusal(answer: NetlinkMessage) -> OSError | None:
     """Return the error in an answer, with the kernel's own explanation if there is one."""
     if answer.kind not in (netlink.NLMSG_ERROR, netlink.NLMSG_DONE):
         return None
@@ -191,7 +191,7 @@ def _refusal(answer: Message) -> OSError | None:
     return OSError(number, text or os.strerror(number)) if number else None
 
 
-def _check(answer: Message) -> None:
+def _check(answer: NetlinkMessage) -> None:
     refusal = _refusal(answer)
     if refusal is not None:
         raise refusal

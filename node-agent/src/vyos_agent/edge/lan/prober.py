@@ -46,7 +46,7 @@ answer within a few milliseconds."""
 GRAIN_MS = 100
 
 
-class Answer(enum.StrEnum):
+class WrongAnswer(enum.StrEnum):
     """A wrong answer for an address on the LAN."""
 
     NO_ANSWER = "NoAnswer"
@@ -65,16 +65,16 @@ class Part:
     mine: bool
 
 
-class Probe:
+class AddressProbe:
     """The checks of one address of one cluster."""
 
-    def __init__(self, vip: Address, watch: Watch) -> None:
+    def __init__(self, vip: Address, watch: ClusterProbes) -> None:
         self.vip = vip
         self.ip: IpAddress = ipaddress.ip_address(vip.address)
         self.interface = vip.interface or ""  # only addresses with an interface are checked
         self.watch = watch
         self.part = Part(None, mine=False)
-        self.verdict: Answer | None = None
+        self.verdict: WrongAnswer | None = None
         self.since_ms = 0
         """When this member's role last changed."""
         self.next_ms = 0
@@ -92,22 +92,22 @@ class Probe:
         """Whether the owner answered and no other host did. False if the owner's MAC is unknown."""
         return not self.part.mine and len(self.heard) == 1 and self.heard <= self.owners
 
-    def judge(self) -> Answer | None:
+    def judge(self) -> WrongAnswer | None:
         """Return the result at the end of a check."""
         if self.part.mine:  # a conflict begins in Prober._rival
             self.misses = 0 if self.heard or self.verdict is None else self.misses + 1
             return None if self.misses >= MISSES else self.verdict
         if not self.heard:
             self.misses += 1
-            return Answer.NO_ANSWER if self.misses >= MISSES else self.verdict
+            return WrongAnswer.NO_ANSWER if self.misses >= MISSES else self.verdict
         self.misses = 0
         if len(self.heard) > 1:
-            return Answer.TWO_MACS
-        return Answer.WRONG_MAC if self.owners and not self.heard <= self.owners else None
+            return WrongAnswer.TWO_MACS
+        return WrongAnswer.WRONG_MAC if self.owners and not self.heard <= self.owners else None
 
 
 @dataclasses.dataclass(eq=False, slots=True)
-class Watch:
+class ClusterProbes:
     """The addresses of one cluster, and what to call about them."""
 
     prober: Prober
@@ -119,7 +119,7 @@ class Watch:
     """Called with the MAC of another host that answers for an address of this node."""
     on_verified: Callable[[Address, str], None]
     """Called with the owner of an address after each check in which only its MAC answered."""
-    probes: dict[Address, Probe] = dataclasses.field(default_factory=dict)
+    probes: dict[Address, AddressProbe] = dataclasses.field(default_factory=dict)
 
     def set(self, parts: Mapping[Address, Part]) -> None:
         """Set this member's role for each address. Cheap if nothing has changed."""
@@ -145,7 +145,7 @@ class Prober:
         self._clock = clock
         self._loop = asyncio.get_running_loop()
         self._query = NeighborQuery()
-        self._probes: list[Probe] = []
+        self._probes: list[AddressProbe] = []
         self._listeners: dict[str, NeighborListener] = {}
         self._logged: set[str] = set()
         self._timer: asyncio.TimerHandle | None = None
@@ -159,13 +159,13 @@ class Prober:
         self._probes.clear()
         self._query.close()
 
-    def set(self, watch: Watch, parts: Mapping[Address, Part]) -> None:
+    def set(self, watch: ClusterProbes, parts: Mapping[Address, Part]) -> None:
         """Set this member's roles for the addresses of one cluster."""
         at_ms = self._clock()
         for vip in watch.probes.keys() - parts.keys():
             del watch.probes[vip]
         for vip, part in parts.items():
-            probe = watch.probes.get(vip) or Probe(vip, watch)
+            probe = watch.probes.get(vip) or AddressProbe(vip, watch)
             if probe.part != part or vip not in watch.probes:
                 watch.probes[vip] = probe
                 probe.part, probe.since_ms, probe.begun_ms = part, at_ms, None
@@ -175,7 +175,7 @@ class Prober:
         self._listen()
         self._arm()
 
-    def report(self, watch: Watch, strangers: Mapping[Address, bytes]) -> None:
+    def report(self, watch: ClusterProbes, strangers: Mapping[Address, bytes]) -> None:
         """Report a conflict for each address that both this node and another host have."""
         for vip, mac in strangers.items():
             probe = watch.probes.get(vip)
@@ -183,7 +183,7 @@ class Prober:
                 self._rival(probe, mac, self._clock())
 
     async def strangers(
-        self, watch: Watch, vips: Collection[Address], living: Collection[str] = ()
+        self, watch: ClusterProbes, vips: Collection[Address], living: Collection[str] = ()
     ) -> dict[Address, bytes]:
         """Return those of the addresses that another host has, and its MAC.
 
@@ -229,7 +229,7 @@ class Prober:
     def _ring(self) -> None:
         self._timer = None
         at_ms = self._clock()
-        changed: dict[Watch, None] = {}
+        changed: dict[ClusterProbes, None] = {}
         for probe in self._probes:
             if probe.next_ms <= at_ms and self._due(probe, at_ms):
                 changed[probe.watch] = None
@@ -238,7 +238,7 @@ class Prober:
         for watch in changed:
             watch.on_change()
 
-    def _due(self, probe: Probe, at_ms: int) -> bool:
+    def _due(self, probe: AddressProbe, at_ms: int) -> bool:
         """Take the next step of a check. Returns whether the result changed."""
         link = self._look(probe.interface)
         if link is None or not link.up or probe.part.owner is None:
@@ -265,14 +265,14 @@ class Prober:
         probe.next_ms += random.randrange(probe.next_ms - at_ms) // 4
         return self._find(probe, verdict)
 
-    def _begin(self, probe: Probe, at_ms: int) -> None:
+    def _begin(self, probe: AddressProbe, at_ms: int) -> None:
         probe.begun_ms, probe.asked, probe.heard, probe.owners, probe.beacon = at_ms, 0, set(), set(), None
         if not probe.part.mine and probe.part.owner is not None:
             text = probe.watch.beacon(probe.part.owner, probe.interface)
             probe.beacon = ipaddress.ip_address(text) if text is not None else None
         self._listen()
 
-    def _find(self, probe: Probe, verdict: Answer | None) -> bool:
+    def _find(self, probe: AddressProbe, verdict: WrongAnswer | None) -> bool:
         if verdict is probe.verdict:
             return False
         probe.verdict = verdict
@@ -332,7 +332,9 @@ class Prober:
             for probe in [p for p in self._probes if p.vip.interface == name]:
                 self._take(probe, reply, listener.link, ours)
 
-    def _take(self, probe: Probe, reply: NeighborReply, link: Link, ours: Callable[[], Collection[bytes]]) -> None:
+    def _take(
+        self, probe: AddressProbe, reply: NeighborReply, link: Link, ours: Callable[[], Collection[bytes]]
+    ) -> None:
         if reply.ip == probe.beacon:
             _note(probe.owners, reply.mac)
         if reply.ip != probe.ip or reply.mac == link.mac or reply.mac in ours():
@@ -342,12 +344,12 @@ class Prober:
         if probe.part.mine and at_ms - probe.since_ms >= FIRST_MS:
             self._rival(probe, reply.mac, at_ms)
 
-    def _rival(self, probe: Probe, mac: bytes, at_ms: int) -> None:
+    def _rival(self, probe: AddressProbe, mac: bytes, at_ms: int) -> None:
         if probe.begun_ms is None and probe.next_ms > at_ms + AGAIN_MS:
             probe.next_ms = at_ms + AGAIN_MS  # the conflict may be over soon
             self._arm()
         probe.watch.on_rival(probe.vip, mac)
-        if self._find(probe, Answer.TWO_MACS):
+        if self._find(probe, WrongAnswer.TWO_MACS):
             probe.watch.on_change()
 
 

@@ -13,7 +13,7 @@ from collections.abc import Callable, Collection, Mapping
 from vyos_agent.core.model import Config
 from vyos_agent.core.node import Node
 from vyos_agent.edge.lan.announcer import Announcer
-from vyos_agent.edge.lan.prober import Part, Prober, Watch
+from vyos_agent.edge.lan.prober import ClusterProbes, Part, Prober
 from vyos_agent.edge.process.clock import now
 from vyos_api.node_config import Address
 from vyos_api.runtime.log_format import About
@@ -41,7 +41,7 @@ class Ownership:
         clock: Callable[[], int] = now,
     ) -> None:
         """`on_conflict(vip, mac)` is called when another node claims an address of this node, at most once per GAP_MS.
-        The other functions are those of `Watch`."""
+        The other functions are those of `ClusterProbes`."""
         self._name = name
         self._prober = prober
         self._on_conflict = on_conflict
@@ -51,7 +51,7 @@ class Ownership:
         self._clock = clock
         self._node: Node | None = None
         self._told_ms: dict[Address, int] = {}
-        self._watch = Watch(prober, name, beacon, on_change, self._rival, on_verified)
+        self._watch = ClusterProbes(prober, name, beacon, on_change, self._rival, on_verified)
 
     def see(self, core: Config, node: Node) -> None:
         """Update this member's role for each address, which determines the expected answers."""

@@ -33,7 +33,7 @@ NEVER_MS = 2**62
 class Target:
     """One monitored address of one cluster."""
 
-    def __init__(self, ip: IpAddress, number: int, watch: Watch) -> None:
+    def __init__(self, ip: IpAddress, number: int, watch: ClusterMonitors) -> None:
         self.ip = ip
         self.text = str(ip)
         self.number = number
@@ -87,7 +87,7 @@ class Target:
         return True
 
 
-class Watch:
+class ClusterMonitors:
     """The monitors of one cluster. `set` replaces them; targets that remain keep their verdict."""
 
     def __init__(self, monitors: Monitors, name: str, answer: Callable[[Mapping[str, bool]], None]) -> None:
@@ -134,9 +134,9 @@ class Monitors:
         self._readers: set[int] = set()
         self._told: set[str] = set()
 
-    def open(self, name: str, answer: Callable[[Mapping[str, bool]], None]) -> Watch:
+    def open(self, name: str, answer: Callable[[Mapping[str, bool]], None]) -> ClusterMonitors:
         """Add a cluster. `answer` is called with all verdicts when one changes."""
-        return Watch(self, name, answer)
+        return ClusterMonitors(self, name, answer)
 
     def close(self) -> None:
         """Stop all monitoring and close the sockets."""
@@ -147,7 +147,7 @@ class Monitors:
         self._readers.clear()
         self._pinger.close()
 
-    def set(self, watch: Watch, addresses: Mapping[str, None]) -> None:
+    def set(self, watch: ClusterMonitors, addresses: Mapping[str, None]) -> None:
         """Set the targets of one cluster."""
         for text in [t for t in watch.targets if t not in addresses]:
             del self._targets[watch.targets.pop(text).number]
@@ -234,8 +234,8 @@ class Monitors:
         for watch in self._read():
             watch.tell()
 
-    def _read(self) -> dict[Watch, None]:
-        changed: dict[Watch, None] = {}
+    def _read(self) -> dict[ClusterMonitors, None]:
+        changed: dict[ClusterMonitors, None] = {}
         for reply in self._pinger.drain():
             target = self._of(reply)
             if target is None:

@@ -7,12 +7,12 @@ import errno
 import socket
 
 
-class Taken(Exception):
+class ClusterLocked(Exception):
     """Another process in this network namespace serves the cluster."""
 
 
 def lock(uid: str) -> socket.socket:
-    """Lock a cluster until the socket is closed or the process ends. Raises Taken."""
+    """Lock a cluster until the socket is closed or the process ends. Raises ClusterLocked."""
     sock = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM | socket.SOCK_CLOEXEC)
     try:
         sock.bind(f"\0vyos-cluster/{uid}")
@@ -20,5 +20,5 @@ def lock(uid: str) -> socket.socket:
         with contextlib.closing(sock):
             if error.errno != errno.EADDRINUSE:
                 raise
-        raise Taken("another heartbeat daemon in this network namespace serves this cluster; stop it") from None
+        raise ClusterLocked("another heartbeat daemon in this network namespace serves this cluster; stop it") from None
     return sock

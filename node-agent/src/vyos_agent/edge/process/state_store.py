@@ -47,7 +47,7 @@ class Saved:
     keys: KeySet
 
 
-class State:
+class StateStore:
     """The state directory. Without one, nothing is stored or found."""
 
     def __init__(self, directory: Path | None) -> None:

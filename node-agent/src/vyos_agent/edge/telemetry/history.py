@@ -20,7 +20,7 @@ MOVES_MAX = 64
 """Two moves for each of a cluster's 32 groups (vyos_api.limits): enough for a router that fails and returns."""
 
 
-class Kind(enum.StrEnum):
+class MoveKind(enum.StrEnum):
     """What happened to the group on this node."""
 
     TAKEN = "Taken"
@@ -56,16 +56,16 @@ class Step(enum.StrEnum):
 
 
 _ORDER = {step: place for place, step in enumerate(Step)}
-_TAKES = frozenset({Kind.TAKEN, Kind.ADOPTED})
+_TAKES = frozenset({MoveKind.TAKEN, MoveKind.ADOPTED})
 _UNDER_WAY = frozenset({State.ASKING, State.GIVING})
 
 
 @dataclasses.dataclass(slots=True, eq=False)
-class Move:
+class MoveRecord:
     """One move. `at_ms` is the time of its decision; the steps are relative to it."""
 
     group: str
-    kind: Kind
+    kind: MoveKind
     reason: Reason
     peer: str | None
     epoch: int
@@ -111,8 +111,8 @@ class History:
     """The moves of one cluster since it was started here. The oldest is dropped when there are too many."""
 
     def __init__(self) -> None:
-        self._moves: collections.deque[Move] = collections.deque(maxlen=MOVES_MAX)
-        self._open: dict[str, Move] = {}
+        self._moves: collections.deque[MoveRecord] = collections.deque(maxlen=MOVES_MAX)
+        self._open: dict[str, MoveRecord] = {}
         """Moves that may still get steps, by group. A handover is added to `_moves` when its target is ready or the
         group is released."""
         self._since_ms: dict[Address, int] = {}
@@ -172,7 +172,7 @@ class History:
     # -- moves
 
     def _taken(self, decision: Decided, context: MoveContext) -> None:
-        kind = Kind.ADOPTED if decision.reason is Reason.ADOPTED else Kind.TAKEN
+        kind = MoveKind.ADOPTED if decision.reason is Reason.ADOPTED else MoveKind.TAKEN
         move = self._begin(kind, decision, context)
         if context.last_beat_ms is not None:
             move.note(Step.LAST_BEAT, context.last_beat_ms)
@@ -182,30 +182,32 @@ class History:
     def _handover(self, decision: Decided, context: MoveContext) -> None:
         move = self._open.get(decision.group)
         if decision.after is State.ASKING:
-            self._begin(Kind.GIVEN, decision, context)
+            self._begin(MoveKind.GIVEN, decision, context)
         elif decision.after is State.GIVING and move is not None:
             move.note(Step.READY, context.at_ms)
             self._moves.append(move)
         elif decision.before in _UNDER_WAY and move is not None:
             # A handover that was only requested has changed nothing, so it is not recorded as a move.
-            move.kind, move.outcome = Kind.KEPT, decision.reason
+            move.kind, move.outcome = MoveKind.KEPT, decision.reason
             self._close(decision.group, Step.KEPT, context.at_ms)
 
     def _let_go(self, decision: Decided, context: MoveContext) -> None:
         move = self._open.get(decision.group)
         if move is None or decision.before not in _UNDER_WAY:
-            self._moves.append(self._begin(Kind.RELEASED, decision, context))
+            self._moves.append(self._begin(MoveKind.RELEASED, decision, context))
             return
         if decision.before is State.ASKING:
             self._moves.append(move)
         move.outcome = decision.reason
         if decision.reason is not Reason.HANDED_OVER:
-            move.kind = Kind.RELEASED
+            move.kind = MoveKind.RELEASED
         move.note(Step.LET_GO, context.at_ms)
 
-    def _begin(self, kind: Kind, decision: Decided, context: MoveContext) -> Move:
+    def _begin(self, kind: MoveKind, decision: Decided, context: MoveContext) -> MoveRecord:
         d = decision
-        move = Move(d.group, kind, d.reason, d.peer, d.epoch, context.at_ms, context.wall_ms, frozenset(context.vips))
+        move = MoveRecord(
+            d.group, kind, d.reason, d.peer, d.epoch, context.at_ms, context.wall_ms, frozenset(context.vips)
+        )
         self._open[d.group] = move
         return move
 
@@ -214,7 +216,7 @@ class History:
         if move is not None:
             move.note(step, at_ms)
 
-    def _look(self, move: Move) -> None:
+    def _look(self, move: MoveRecord) -> None:
         """Complete the move if all addresses are in the kernel and announced."""
         if move.vips <= self._since_ms.keys() and move.vips:
             move.note(Step.ADDRESSES, max(self._since_ms[vip] for vip in move.vips))

@@ -15,7 +15,7 @@ from vyos_agent.core import wire
 from vyos_agent.core.effects import Decided
 from vyos_agent.core.events import Frame
 from vyos_agent.core.model import Drop, MemberId, wire_id
-from vyos_agent.core.report import Report
+from vyos_agent.core.report import NodeReport
 from vyos_agent.edge.telemetry.report import interfaces
 from vyos_api import control_protocol as protocol
 from vyos_api.node_config import NodeConfig
@@ -41,7 +41,7 @@ class _Silence:
     at_ms: int = 0
 
 
-class Gaps:
+class GapHistograms:
     """The histograms of one cluster since it was started here."""
 
     def __init__(self) -> None:
@@ -106,10 +106,10 @@ class TransitionCounter:
 
 def cluster(
     config: NodeConfig,
-    report: Report,
+    report: NodeReport,
     transitions: TransitionCounter,
     errors: Mapping[str, Mapping[str, int]],
-    gaps: Gaps,
+    gaps: GapHistograms,
 ) -> protocol.ClusterMetrics:
     """Return the metrics of one cluster. `errors` counts datagrams that could not be sent, by path and error."""
     members = {name for group in config.groups for name in group.members}

@@ -9,7 +9,7 @@ import dataclasses
 from collections.abc import Callable, Collection, Mapping
 
 from vyos_agent.core.model import UNICAST, Keyring
-from vyos_agent.core.report import GroupReport, PeerReport, Report
+from vyos_agent.core.report import GroupReport, NodeReport, PeerReport
 from vyos_agent.edge.process.clock import Calendar
 from vyos_agent.edge.transport.link_check import Trouble
 from vyos_api import control_protocol as protocol
@@ -52,7 +52,7 @@ class ClusterReporter:
         self._calendar = Calendar()
         self._used: set[object] = set()
 
-    def build(self, config: NodeConfig, keyring: Keyring, report: Report, facts: Facts) -> protocol.ClusterReport:
+    def build(self, config: NodeConfig, keyring: Keyring, report: NodeReport, facts: Facts) -> protocol.ClusterReport:
         """Return the report. It contains the numbers of the heartbeat keys, never the keys."""
         self._used = set()
         refused = facts.refused_units
@@ -87,7 +87,7 @@ class ClusterReporter:
             services=units if group.services is Serving.RUNNING else (),
         )
 
-    def _deviations(self, report: Report, links: Mapping[str, bool], facts: Facts) -> list[protocol.Deviation]:
+    def _deviations(self, report: NodeReport, links: Mapping[str, bool], facts: Facts) -> list[protocol.Deviation]:
         listening = any(g.state is State.LISTENING for g in report.groups)
         found = [self._peer(p) for p in report.peers if _deviates(p, listening=listening)]
         deaf = sorted(p.name for p in report.peers if p.state is Liveness.ALIVE and p.links == (UNICAST,))
@@ -129,18 +129,18 @@ class ClusterReporter:
         return self._calendar.wall_ms(key, self._clock() if at_ms is None else at_ms)
 
 
-def _checks(report: Report) -> protocol.Count | None:
+def _checks(report: NodeReport) -> protocol.Count | None:
     """Return how many checks pass, or None if there are none, which keeps them out of the status."""
     found = [passes for checks in report.checks.values() for passes in checks.values()]
     return protocol.Count(sum(passes is True for passes in found), len(found)) if found else None
 
 
-def _votes(report: Report) -> protocol.Votes | None:
+def _votes(report: NodeReport) -> protocol.Votes | None:
     quorum = report.quorum
     return protocol.Votes(quorum.votes, quorum.needed, quorum.witness) if quorum is not None else None
 
 
-def _missing_votes(report: Report) -> list[str]:
+def _missing_votes(report: NodeReport) -> list[str]:
     """Return how many votes this member has, if they are too few. While it is listening, no member can vote yet."""
     quorum = report.quorum
     if quorum is None or quorum.reached or any(g.state is State.LISTENING for g in report.groups):
@@ -148,12 +148,12 @@ def _missing_votes(report: Report) -> list[str]:
     return [f"{quorum.votes} of {quorum.needed} votes"]
 
 
-def interfaces(report: Report) -> dict[str, bool]:
+def interfaces(report: NodeReport) -> dict[str, bool]:
     """Return whether each interface is up. The core's other links are not interfaces."""
     return {name: up for name, up in report.links.items() if isinstance(name, str)}
 
 
-def _heartbeat(report: Report, troubles: Mapping[str, Trouble]) -> list[tuple[DeviationKind, str, str]]:
+def _heartbeat(report: NodeReport, troubles: Mapping[str, Trouble]) -> list[tuple[DeviationKind, str, str]]:
     """Return why no link carries heartbeats or, if one does, why other links that are up do not."""
     if report.mute and not troubles:
         cure = "no heartbeat is accepted for sending: look at the node's firewall and log"

@@ -12,7 +12,7 @@ from collections.abc import Mapping
 import msgspec
 
 from vyos_agent.core.model import LinkName
-from vyos_agent.core.report import GroupReport, Report
+from vyos_agent.core.report import GroupReport, NodeReport
 from vyos_agent.edge.telemetry.report import interfaces
 from vyos_agent.edge.transport.link_check import Trouble
 from vyos_api import control_protocol as protocol
@@ -22,7 +22,7 @@ from vyos_api.node_config import Group, NodeConfig
 def cluster(
     config: NodeConfig,
     reported: protocol.ClusterReport,
-    report: Report,
+    report: NodeReport,
     troubles: Mapping[str, Trouble],
     failed_checks: Mapping[str, Mapping[str, str]],
 ) -> protocol.ClusterStatus:
@@ -48,7 +48,7 @@ def _group(
     written: Group,
     reported: protocol.GroupReport,
     group: GroupReport,
-    report: Report,
+    report: NodeReport,
     troubles: Mapping[str, Trouble],
     problems: Mapping[str, str],
 ) -> protocol.GroupStatus:
@@ -66,12 +66,12 @@ def _group(
         },
         service_state=group.services,
         waits=tuple(_waits(group, report, troubles)),
-        handover=None if move is None else protocol.Handover(move.target, move.reason, move.given),
+        handover=None if move is None else protocol.HandoverReport(move.target, move.reason, move.given),
         candidates=tuple(protocol.Candidate(**dataclasses.asdict(row)) for row in group.candidates),
     )
 
 
-def _waits(group: GroupReport, report: Report, troubles: Mapping[str, Trouble]) -> list[str]:
+def _waits(group: GroupReport, report: NodeReport, troubles: Mapping[str, Trouble]) -> list[str]:
     """Return why this member does not claim a group without an owner."""
     if group.owner is not None:
         return []

@@ -19,7 +19,7 @@ NO_TYPE_MS = 10_000
 this briefly while the CustomResourceDefinition is replaced."""
 
 
-class Verdict(enum.Enum):
+class OrphanVerdict(enum.Enum):
     """What happens to a cluster that runs here without a ConfigMap."""
 
     GONE = "gone"
@@ -34,15 +34,15 @@ class Clusters:
         self._api = api
         self._node = node
         self._changed = changed
-        self._views: dict[str, tuple[status_entries.View, int]] = {}
+        self._views: dict[str, tuple[status_entries.NodeView, int]] = {}
         self._no_type_since_ms: int | None = None
 
-    def view(self, cluster: str, age_ms_max: int) -> status_entries.View | None:
+    def view(self, cluster: str, age_ms_max: int) -> status_entries.NodeView | None:
         """Return a cluster unless it was read longer ago than `age_ms_max`."""
         found = self._views.get(cluster)
         return found[0] if found is not None and now_ms() - found[1] <= age_ms_max else None
 
-    def last(self, cluster: str) -> status_entries.View | None:
+    def last(self, cluster: str) -> status_entries.NodeView | None:
         """Return a cluster as last read, regardless of its age."""
         found = self._views.get(cluster)
         return found[0] if found is not None else None
@@ -57,7 +57,7 @@ class Clusters:
             if cluster in self._views:
                 self._views[cluster] = (self._views[cluster][0], -(1 << 62))
 
-    async def read(self, cluster: str) -> status_entries.View | None:
+    async def read(self, cluster: str) -> status_entries.NodeView | None:
         """Read a cluster from the API; None if it does not exist. Raises ApiProblem."""
         try:
             return self._keep(cluster, await self._api.cluster(cluster))
@@ -65,7 +65,7 @@ class Clusters:
             self._views.pop(cluster, None)
             return None
 
-    async def apply(self, cluster: str, entry: status_entries.Entry) -> status_entries.View | None:
+    async def apply(self, cluster: str, entry: status_entries.StatusEntry) -> status_entries.NodeView | None:
         """Apply an entry to a cluster as last read, and return the result; None if the cluster does not exist.
 
         Raises ApiProblem, with status 409 if the cluster was changed or recreated in the meantime.
@@ -80,22 +80,22 @@ class Clusters:
             self._views.pop(cluster, None)
             return None
 
-    async def judge(self, cluster: str, uid: str) -> Verdict:
+    async def judge(self, cluster: str, uid: str) -> OrphanVerdict:
         """Check whether the cluster with this uid exists and has this node as a member. Raises ApiProblem."""
         try:
             view = self._keep(cluster, await self._api.cluster(cluster))
         except NoSuchCluster:
             self._no_type_since_ms = None
-            return Verdict.GONE
+            return OrphanVerdict.GONE
         except NoSuchType:
             if self._no_type_since_ms is None:
                 self._no_type_since_ms = now_ms()
-            return Verdict.GONE if now_ms() - self._no_type_since_ms >= NO_TYPE_MS else Verdict.UNSURE
+            return OrphanVerdict.GONE if now_ms() - self._no_type_since_ms >= NO_TYPE_MS else OrphanVerdict.UNSURE
         self._no_type_since_ms = None
         stays = view.uid == uid and not view.deleting and self._node in view.members
-        return Verdict.STAYS if stays else Verdict.GONE
+        return OrphanVerdict.STAYS if stays else OrphanVerdict.GONE
 
-    def _keep(self, cluster: str, found: Mapping[str, Any]) -> status_entries.View:
+    def _keep(self, cluster: str, found: Mapping[str, Any]) -> status_entries.NodeView:
         view = status_entries.view(found, self._node)
         before = self._views.get(cluster)
         self._views[cluster] = (view, now_ms())

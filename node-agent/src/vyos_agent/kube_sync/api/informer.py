@@ -12,7 +12,7 @@ import logging
 import random
 from collections.abc import Callable, Mapping
 
-from vyos_agent.kube_sync.api.kube_client import Api, ApiProblem, Kind, Object
+from vyos_agent.kube_sync.api.kube_client import Api, ApiProblem, WatchedKind, WatchedObject
 from vyos_agent.kube_sync.http_server import Beat
 from vyos_agent.kube_sync.state import Attempts
 from vyos_api.runtime.resource_version import is_newer
@@ -27,7 +27,12 @@ class Follower:
     """Follows one kind of object. `publish` receives all objects by name whenever they may have changed."""
 
     def __init__(
-        self, api: Api, kind: Kind, relist_s: int, publish: Callable[[Mapping[str, Object]], None], beat: Beat
+        self,
+        api: Api,
+        kind: WatchedKind,
+        relist_s: int,
+        publish: Callable[[Mapping[str, WatchedObject]], None],
+        beat: Beat,
     ) -> None:
         self._api = api
         self._kind = kind
@@ -54,7 +59,7 @@ class Follower:
                 wait_ms = self._attempts.failed(None if problem.status == EXPIRED else problem)
                 await asyncio.sleep(wait_ms / 1000)
 
-    async def _watch(self, version: str, objects: dict[str, Object]) -> None:
+    async def _watch(self, version: str, objects: dict[str, WatchedObject]) -> None:
         # Vary the interval, so that agents that started together do not always list together.
         time_s = self._relist_s * random.uniform(0.8, 1.0)
         with contextlib.suppress(TimeoutError):

@@ -47,7 +47,7 @@ _SOCKET_OPTIONS = (
 VyosCluster = create_global_resource(names.GROUP, names.VERSION, names.KIND, names.PLURAL)
 
 
-class Kind(enum.Enum):
+class WatchedKind(enum.Enum):
     """The kinds of objects watched in the agents' namespace."""
 
     CONFIG_MAP = "ConfigMap"
@@ -55,7 +55,7 @@ class Kind(enum.Enum):
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
-class Object:
+class WatchedObject:
     """A ConfigMap."""
 
     name: str
@@ -64,7 +64,7 @@ class Object:
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
-class Lease(Object):
+class Lease(WatchedObject):
     """One version of a Lease."""
 
     uid: str
@@ -152,13 +152,13 @@ class Api:
             trust_env=False,
             transport=_Transport(verify=self._tls, trust_env=False, socket_options=_SOCKET_OPTIONS),
         )
-        self._watched: dict[Kind, tuple[Any, Any]] = {
-            Kind.CONFIG_MAP: (ConfigMap, {names.LABEL_NODE: names.short(node)}),
-            Kind.LEASE: (coordination_v1.Lease, {names.LABEL_CLUSTER: operators.exists()}),
+        self._watched: dict[WatchedKind, tuple[Any, Any]] = {
+            WatchedKind.CONFIG_MAP: (ConfigMap, {names.LABEL_NODE: names.short(node)}),
+            WatchedKind.LEASE: (coordination_v1.Lease, {names.LABEL_CLUSTER: operators.exists()}),
         }
         """The resource and the label selector of each kind."""
 
-    async def list(self, kind: Kind) -> tuple[str, dict[str, Object]]:
+    async def list(self, kind: WatchedKind) -> tuple[str, dict[str, WatchedObject]]:
         """Return all objects by name, and the resource version to watch from."""
         with self._problems():
             resource, labels = self._watched[kind]
@@ -166,7 +166,7 @@ class Api:
             objects = [_object(found) async for found in listing]
             return listing.resourceVersion, {o.name: o for o in objects}
 
-    async def watch(self, kind: Kind, version: str, timeout_s: int) -> AsyncIterator[tuple[str, Object]]:
+    async def watch(self, kind: WatchedKind, version: str, timeout_s: int) -> AsyncIterator[tuple[str, WatchedObject]]:
         """Yield changes after `version` as ("ADDED" | "MODIFIED" | "DELETED", object), until the caller stops."""
         with self._problems():
             resource, labels = self._watched[kind]
@@ -245,10 +245,10 @@ class Api:
         return ApiProblem(message, status)
 
 
-def _object(found: Any) -> Object:
+def _object(found: Any) -> WatchedObject:
     if isinstance(found, coordination_v1.Lease):
         return _lease(found)
-    return Object(
+    return WatchedObject(
         name=found.metadata.name,
         labels=found.metadata.labels or {},
         data=found.data or {},

@@ -8,7 +8,7 @@ import logging
 
 from vyos_agent import control_client
 from vyos_agent.kube_sync.http_server import Beat
-from vyos_agent.kube_sync.state import Attempts, World
+from vyos_agent.kube_sync.state import Attempts, SharedState
 from vyos_api.control_protocol import Report, ReportAnswer, ReportRequest
 
 logger = logging.getLogger(__name__)
@@ -21,7 +21,7 @@ GRACE_S = 10.0
 class Listener:
     """Keeps the shared state's report up to date."""
 
-    def __init__(self, world: World, socket: str, beat: Beat) -> None:
+    def __init__(self, world: SharedState, socket: str, beat: Beat) -> None:
         self._world = world
         self._socket = socket
         self._beat = beat

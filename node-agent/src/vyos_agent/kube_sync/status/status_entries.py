@@ -29,7 +29,7 @@ class StatusClaim:
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
-class View:
+class NodeView:
     """The parts of a VyosCluster that matter to one node."""
 
     uid: str
@@ -45,7 +45,7 @@ class View:
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
-class Entry:
+class StatusEntry:
     """One status entry, and the field manager that owns all of it."""
 
     manager: str
@@ -66,16 +66,16 @@ class Entry:
             "status": {self.field: [self.value]},
         }
 
-    def shown(self, view: View) -> Mapping[str, Any] | None:
+    def shown(self, view: NodeView) -> Mapping[str, Any] | None:
         """Return the current entry in the API."""
         return view.node if self.field == "nodes" else view.groups.get(self.value["name"])
 
 
-def view(cluster: Mapping[str, Any], node: str) -> View:
+def view(cluster: Mapping[str, Any], node: str) -> NodeView:
     """Extract what matters to `node` from a VyosCluster."""
     status = cluster.get("status") or {}
     groups = (cluster.get("spec") or {}).get("groups") or []
-    return View(
+    return NodeView(
         uid=cluster["metadata"]["uid"],
         deleting="deletionTimestamp" in cluster["metadata"],
         members=frozenset(m for g in groups for m in (g["primary"], *g.get("secondaries", ()))),
@@ -85,13 +85,15 @@ def view(cluster: Mapping[str, Any], node: str) -> View:
     )
 
 
-def entries(node: str, public_key: str, whole: Report, cluster: ClusterReport, shown: View) -> tuple[Entry, ...]:
+def entries(
+    node: str, public_key: str, whole: Report, cluster: ClusterReport, shown: NodeView
+) -> tuple[StatusEntry, ...]:
     """Return the entries that this node writes: one for each group that it owns, and its own."""
     groups = (_group_entry(node, g, shown.groups.get(g.name)) for g in cluster.groups)
     return (*(g for g in groups if g is not None), _node_entry(node, public_key, whole, cluster))
 
 
-def unknown_claims(node: str, report: ClusterReport | None, shown: View) -> dict[str, StatusClaim]:
+def unknown_claims(node: str, report: ClusterReport | None, shown: NodeView) -> dict[str, StatusClaim]:
     """Return the claims in the status that the daemon does not know yet, by group."""
     known = {g.name: g for g in report.groups} if report is not None else {}
     claims: dict[str, StatusClaim] = {}
@@ -115,7 +117,7 @@ def _owns(node: str, group: GroupReport) -> bool:
     return group.owner == node and group.epoch is not None and group.state in OWNING
 
 
-def _group_entry(node: str, group: GroupReport, shown: Mapping[str, Any] | None) -> Entry | None:
+def _group_entry(node: str, group: GroupReport, shown: Mapping[str, Any] | None) -> StatusEntry | None:
     if not _owns(node, group) or group.epoch is None:
         return None
     epoch = group.epoch
@@ -129,10 +131,10 @@ def _group_entry(node: str, group: GroupReport, shown: Mapping[str, Any] | None)
         value["reason"] = group.reason[: limits.REASON_TEXT]
     value["addresses"] = list(group.addresses)
     value["services"] = list(group.services)
-    return Entry(names.group_manager(group.name), "groups", value)
+    return StatusEntry(names.group_manager(group.name), "groups", value)
 
 
-def _node_entry(node: str, public_key: str, whole: Report, cluster: ClusterReport) -> Entry:
+def _node_entry(node: str, public_key: str, whole: Report, cluster: ClusterReport) -> StatusEntry:
     refused = [_refusal(r) for r in whole.refused if r.cluster == cluster.cluster]
     deviations = [*refused, *(_deviation(d) for d in cluster.deviations)]
     value: dict[str, Any] = {
@@ -141,7 +143,7 @@ def _node_entry(node: str, public_key: str, whole: Report, cluster: ClusterRepor
         "publicKey": public_key,
     }
     if not cluster.generation and not refused:  # the operator does not count this as a report
-        return Entry(names.node_manager(node), "nodes", value)
+        return StatusEntry(names.node_manager(node), "nodes", value)
     value |= {
         "groups": [_membership(g) for g in cluster.groups],
         "peers": cluster.peers.text,
@@ -158,7 +160,7 @@ def _node_entry(node: str, public_key: str, whole: Report, cluster: ClusterRepor
     if cluster.keys is not None:
         value["sendKey"] = cluster.keys.send
         value["acceptKeys"] = list(cluster.keys.accept)
-    return Entry(names.node_manager(node), "nodes", value)
+    return StatusEntry(names.node_manager(node), "nodes", value)
 
 
 def _quorum(votes: Votes) -> dict[str, int | str]:

@@ -17,7 +17,7 @@ from vyos_agent.kube_sync.api.cluster_cache import Clusters
 from vyos_agent.kube_sync.api.kube_client import CONFLICT, ApiProblem
 from vyos_agent.kube_sync.desired import Config, Keys
 from vyos_agent.kube_sync.http_server import Beat
-from vyos_agent.kube_sync.state import Attempts, Signal, World, now_ms, retry_delays
+from vyos_agent.kube_sync.state import Attempts, SharedState, Signal, now_ms, retry_delays
 from vyos_agent.kube_sync.status import status_entries
 from vyos_api.control_protocol import ClusterReport, Report
 from vyos_api.runtime.backoff import Backoff
@@ -61,7 +61,9 @@ class _Refused:
 class Publisher:
     """Publishes the status, and remembers what was written and what was refused."""
 
-    def __init__(self, world: World, clusters: Clusters, node: str, public_key: str, review_s: int, beat: Beat) -> None:
+    def __init__(
+        self, world: SharedState, clusters: Clusters, node: str, public_key: str, review_s: int, beat: Beat
+    ) -> None:
         self._world = world
         self._clusters = clusters
         self._node = node
@@ -141,14 +143,14 @@ class Publisher:
                 soonest_ms = min(soonest_ms, await self._write(name, entry))
         return soonest_ms
 
-    def _differs(self, cluster: str, entry: status_entries.Entry, view: status_entries.View) -> bool:
+    def _differs(self, cluster: str, entry: status_entries.StatusEntry, view: status_entries.NodeView) -> bool:
         shown = entry.shown(view)
         if shown == entry.value:
             return False
         written = self._written.get((cluster, entry.manager))
         return written is None or written.wanted != entry.value or written.shown != shown
 
-    async def _write(self, cluster: str, entry: status_entries.Entry) -> int:
+    async def _write(self, cluster: str, entry: status_entries.StatusEntry) -> int:
         self._beat()
         key = (cluster, entry.manager)
         try:
@@ -162,7 +164,7 @@ class Publisher:
             self._written[key] = _Written(entry.value, entry.shown(view))
         return 0  # run again at once: an epoch that is far ahead is raised in steps
 
-    def _refuse(self, key: Key, entry: status_entries.Entry, problem: ApiProblem) -> int:
+    def _refuse(self, key: Key, entry: status_entries.StatusEntry, problem: ApiProblem) -> int:
         """Remember the refusal, and read the cluster again, as a higher epoch in it must be sent to the daemon."""
         self._clusters.outdate([key[0]])
         before = self._refused.get(key)
