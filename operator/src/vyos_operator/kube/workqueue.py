@@ -11,6 +11,7 @@ import logging
 import random
 from collections.abc import Awaitable, Callable
 
+from vyos_api.runtime.backoff import Backoff
 from vyos_api.runtime.log_format import About
 
 logger = logging.getLogger(__name__)
@@ -19,8 +20,8 @@ WORKERS = 8
 """Clusters that are reconciled in parallel: enough to hide latency, few enough not to be throttled."""
 SETTLE_S = 0.1
 """The delay after a change. A takeover causes several writes, which are handled together."""
-BACKOFF_FIRST_S = 0.5
-BACKOFF_MAX_S = 60.0
+BACKOFF_FIRST_MS = 500
+BACKOFF_MAX_MS = 60_000
 """The first and the longest wait before a retry. The wait doubles with each failure."""
 
 OUTAGE_FIRST_S = 1.0
@@ -54,7 +55,7 @@ class WorkQueue:
         self._ready: asyncio.Queue[str] = asyncio.Queue()
         """The names of `_due` that no worker has."""
         self._busy: set[str] = set()
-        self._failures: dict[str, int] = {}
+        self._backoffs: dict[str, Backoff] = {}
         self._not_before: dict[str, float] = {}
         self._outage: set[str] = set()
         """Names whose last attempt failed with an Outage."""
@@ -93,7 +94,7 @@ class WorkQueue:
             except Exception as error:  # retry this name, and continue with others
                 self._failed(name, error)
             else:
-                self._failures.pop(name, None)
+                self._backoffs.pop(name, None)
                 self._not_before.pop(name, None)
                 self._answered(name)
             finally:
@@ -110,8 +111,8 @@ class WorkQueue:
         self._in_a_row = 0
 
     def _failed(self, name: str, error: Exception) -> None:
-        count = self._failures[name] = self._failures.get(name, 0) + 1
-        wait_s = min(BACKOFF_MAX_S, BACKOFF_FIRST_S * 2 ** min(count - 1, 16))
+        backoff = self._backoffs.setdefault(name, Backoff(BACKOFF_FIRST_MS, BACKOFF_MAX_MS))
+        wait_s = backoff.failed() / 1000
         if isinstance(error, Outage):
             self._outage.add(name)
             self._in_a_row += 1
@@ -119,16 +120,16 @@ class WorkQueue:
         else:
             self._answered(name)
         now_s = asyncio.get_running_loop().time()
-        self._not_before[name] = now_s + BACKOFF_FIRST_S
+        self._not_before[name] = now_s + BACKOFF_FIRST_MS / 1000
         if name in self._due or name in self._timers:  # it has changed during the attempt
-            wait_s = BACKOFF_FIRST_S
+            wait_s = BACKOFF_FIRST_MS / 1000
             self._due.discard(name)
             if timer := self._timers.pop(name, None):
                 timer.cancel()
         self.mark(name, delay_s=wait_s)
         About(logger, name).warning(
             "try %d failed, next in %.1f s: %s: %s",
-            count,
+            backoff.failures,
             wait_s,
             type(error).__name__,
             error,
