@@ -116,6 +116,8 @@ def checksum(data: bytes) -> int:
 def _forwards(interface: str) -> bool:
     """Return whether the kernel advertises this node as a router. If announcements differed from that, hosts would
     remove their default routes."""
+    # This does not block the event loop. The value is in memory, and the kernel takes the RTNL lock only to write it
+    # (addrconf_sysctl_forward in net/ipv6/addrconf.c).
     try:
         with open(FORWARDING.format(interface)) as file:
             return file.read().strip() != "0"
