@@ -15,7 +15,7 @@ class Mutant:
     name: str
     defence: str
     scope: str
-    """The function, method or constant to change: `PlannedMove.not_taken`, or `not_taken` when no other has that name."""
+    """The function, method or constant to change: `PlannedMove.not_taken`, or `not_taken` if that name is unique."""
     old: str
     """The expression or statement to replace. It must occur exactly once in `scope`. `...` matches any expression."""
     new: str

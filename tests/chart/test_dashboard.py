@@ -6,22 +6,24 @@ is checked.
 
 from __future__ import annotations
 
+import asyncio
 import itertools
 import json
 import re
 from typing import Any
+from unittest import mock
 
 import msgspec
 import pytest
-from prometheus_client import exposition
 
 from chart import board
 from chart.helm import RELEASE_NAMESPACE, ROOT, one, render
 from sync.fakes import documented_metrics
+from vyos_agent.control_client import AsyncSession
 from vyos_agent.kube_sync import metrics
 from vyos_agent.kube_sync.api.kube_client import Counts
 from vyos_agent.kube_sync.state import SharedState
-from vyos_api.control_protocol import Metrics
+from vyos_api.control_protocol import Metrics, MetricsAnswer
 from vyos_operator import metrics as operators
 
 SHOWN = {
@@ -48,9 +50,12 @@ def exported() -> board.Exported:
     """Return the metrics of an agent with a documented daemon status, and of an operator."""
     counts = Counts(writes=1, success_s=1.0)
     counts.errors.update(["409"])
-    own = metrics.MetricsPage("", SharedState(), counts)._own()
-    families = [*metrics._families(msgspec.convert(documented_metrics()["metrics"], Metrics)), *own]
-    agent = exposition.generate_latest(metrics._Found(families)).decode()
+    answer = MetricsAnswer(metrics=msgspec.convert(documented_metrics()["metrics"], Metrics))
+    with (
+        mock.patch.object(AsyncSession, "ask", return_value=answer),
+        asyncio.Runner(loop_factory=asyncio.new_event_loop) as runner,
+    ):
+        agent = runner.run(metrics.MetricsPage("", SharedState(), counts).page()).decode()
     return board.exported(agent, operators.OperatorMetrics(lambda: ()).page().decode())
 
 

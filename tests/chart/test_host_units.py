@@ -6,7 +6,7 @@ import pytest
 
 from chart.helm import one, render, template
 from testbed.shell import GroundError
-from vyos_agent.edge import program
+from vyos_agent.edge.config import command_line
 
 pytestmark = pytest.mark.apiserver  # the fixture also installs helm
 
@@ -23,7 +23,7 @@ pytestmark = pytest.mark.apiserver  # the fixture also installs helm
 def test_list_of_units_is_passed_to_the_daemon(values: str, allowed: tuple[str, ...]) -> None:
     pod = one(render(f"--set-json={values}"), "DaemonSet")["spec"]["template"]["spec"]
     arguments = [a.replace("$(NODE_NAME)", "node1") for a in pod["containers"][0]["args"]]
-    assert program._parser().parse_args(arguments).host_services == allowed
+    assert command_line.parse(arguments).host_services == allowed
     assert "dbus" in {v["name"] for v in pod["volumes"]}
 
 

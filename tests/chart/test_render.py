@@ -12,7 +12,7 @@ from benchmarks.scale.__main__ import MALLOC
 from chart.helm import AGENT, AGENT_NAMESPACE, CHART, CRD, RELEASE_NAMESPACE, VALUES, helm, one, render, template
 from testbed.bins import KUBERNETES
 from testbed.shell import GroundError
-from vyos_agent.edge import program
+from vyos_agent.edge.config import command_line
 from vyos_agent.kube_sync import settings as sync_settings
 from vyos_agent.kube_sync.status import status_entries
 from vyos_operator.kube import election, resources
@@ -371,7 +371,7 @@ class TestEnvironment:
     def test_heartbeat(self, containers: dict[str, Any]) -> None:
         environ = self.environ(containers["heartbeat"])
         arguments = [a.replace("$(NODE_NAME)", environ["NODE_NAME"]) for a in containers["heartbeat"]["args"]]
-        found = program._parser().parse_args(arguments)
+        found = command_line.parse(arguments)
         assert (found.node, found.control_gid) == ("node1", 65532)
         assert environ.keys() == {"NODE_NAME", "LOG_LEVEL", "LOG_FORMAT"}
 

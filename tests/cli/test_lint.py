@@ -313,7 +313,7 @@ def test_tolerated_lost_heartbeats_match_the_simulator(keepalive_ms: int, more_m
     lost = lease_timing.lost_frames(dead_ms=dead_ms, keepalive_ms=keepalive_ms)
     assert lost == bounds.allowance(dead_ms, keepalive_ms), "the result must equal the simulator's independent formula"
     assert (lost >= 0) == (dead_ms >= lease_timing.min_dead_ms(keepalive_ms))
-    assert (lost >= 1) == (dead_ms >= advice._first_ms(keepalive_ms))
+    assert (lost >= 1) == (dead_ms >= advice._first_ms(keepalive_ms))  # noqa: SLF001 - the advice omits values above the limit
 
 
 def test_one_matching_secret_is_sufficient() -> None:

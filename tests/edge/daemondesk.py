@@ -17,6 +17,7 @@ from vyos_agent.edge.control import server
 from vyos_agent.edge.control.handlers import handlers
 from vyos_agent.edge.control.server import RequestError
 from vyos_agent.edge.daemon import Daemon
+from vyos_agent.edge.host.services import HostServices
 from vyos_agent.edge.process.state_store import StateStore
 
 SECOND_UID = "11111111-2222-3333-4444-555555555555"
@@ -37,9 +38,9 @@ def second(address: str = "192.168.0.200/24/eth0", **changes: Any) -> dict[str, 
 class Desk:
     """A daemon in this process, used through the handlers of its control socket."""
 
-    def __init__(self, directory: Path, hooks: Path | None = None) -> None:
+    def __init__(self, directory: Path, hooks: Path | None = None, services: HostServices | None = None) -> None:
         """Create a daemon. With `hooks`, it runs the hooks itself, as on a router without Kubernetes."""
-        self.daemon = Daemon("r1", StateStore(directory), keep_configs=hooks is None, hooks=hooks)
+        self.daemon = Daemon("r1", StateStore(directory), keep_configs=hooks is None, hooks=hooks, services=services)
         self.restarts: list[None] = []
         self.handlers = handlers(self.daemon, file=None, restart=self._restart)
 
@@ -64,6 +65,10 @@ class Desk:
 
     async def clusters(self) -> dict[str, Any]:
         return {c["cluster"]: c for c in (await self.report())["clusters"]}
+
+    def served(self) -> list[str]:
+        """Return the names of the daemon's clusters, including those that are starting or stopping."""
+        return [history.cluster for history in self.daemon.history(None)]
 
     async def reports(self, met: Callable[[dict[str, Any]], object]) -> dict[str, Any]:
         """Wait until the report meets a condition, and return it."""
@@ -92,8 +97,10 @@ class Desk:
 
 
 @contextlib.asynccontextmanager
-async def at_work(directory: Path, hooks: Path | None = None) -> AsyncIterator[Desk]:
-    desk = Desk(directory, hooks)
+async def at_work(
+    directory: Path, hooks: Path | None = None, services: HostServices | None = None
+) -> AsyncIterator[Desk]:
+    desk = Desk(directory, hooks, services)
     desk.daemon.start()
     try:
         yield desk

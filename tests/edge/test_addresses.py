@@ -67,7 +67,7 @@ class Desk:
         self.keeper.open(probe)
         self.keeper.hold(probe, {}, 0)
         await asyncio.wait_for(done.wait(), TIMEOUT_S)
-        self.keeper._slots.remove(probe)
+        self.keeper.close(probe)
         return self.answers[-1] if self.answers else None
 
     async def held(self, lifetimes: Mapping[Address, int]) -> Held | None:
@@ -169,7 +169,7 @@ async def test_late_call_uses_the_remaining_lifetime(desk: Desk, kernel: FakeKer
 
 async def test_newest_request_replaces_earlier_ones(desk: Desk, kernel: FakeKernel) -> None:
     await desk.held({VIP: 8000, OTHER: 8000})
-    with desk.keeper._ready:
+    with desk.keeper._ready:  # noqa: SLF001 - the worker must not run between the two requests
         desk.hold({VIP: 8000, OTHER: 8000})
         desk.hold({VIP: 0})
     assert await desk.idle() == Held(frozenset({VIP}), {})

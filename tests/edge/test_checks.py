@@ -12,11 +12,11 @@ import threading
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable
 from pathlib import Path
-from typing import Any
 
 import pytest
 
 from edge import values
+from edge.observing import calling_threads
 from edge.waiting import until
 from vyos_agent.core.health_checks import Results
 from vyos_agent.edge.checks import probes
@@ -208,6 +208,7 @@ class Desk:
     """The checks of one cluster, and what they report."""
 
     def __init__(self, hooks: Path | None = None) -> None:
+        self.directory = hooks
         self.hooks = Hooks(hooks, ChildProcesses())
         self.checks = Checks(self.hooks)
         self.results: Results = {}
@@ -355,8 +356,8 @@ needs_root = pytest.mark.skipif(os.geteuid() != 0, reason="hooks must belong to 
 
 
 def write(desk: Desk, text: str, name: str = "check-web") -> Path:
-    assert desk.hooks._directory is not None
-    path = desk.hooks._directory / name
+    assert desk.directory is not None
+    path = desk.directory / name
     path.write_text(f"#!/bin/sh\n{text}\n")
     path.chmod(0o755)
     return path
@@ -397,7 +398,7 @@ async def test_misbehaving_executable_fails_the_check(desk: Desk, text: str, tim
 async def test_executable_that_cannot_be_run(desk: Desk) -> None:
     desk.set(check(ExecProbe("check-web")))
     await until(lambda: desk.passes() is False)
-    assert desk.problem() == f"check-web: not in {desk.hooks._directory}, or not allowed to run (see the agent's log)"
+    assert desk.problem() == f"check-web: not in {desk.directory}, or not allowed to run (see the agent's log)"
     other = Desk()
     other.set(check(ExecProbe("check-web")))
     await until(lambda: other.passes() is False)
@@ -408,15 +409,7 @@ async def test_executable_that_cannot_be_run(desk: Desk) -> None:
 
 @needs_root
 async def test_slow_process_start_does_not_block_the_event_loop(desk: Desk, monkeypatch: pytest.MonkeyPatch) -> None:
-    from vyos_agent.edge.host import child_process
-
-    start, starters = child_process._start, set()
-
-    def noted(*arguments: Any) -> subprocess.Popen[bytes]:
-        starters.add(threading.current_thread())
-        return start(*arguments)
-
-    monkeypatch.setattr(child_process, "_start", noted)
+    starters = calling_threads(monkeypatch, subprocess, "Popen")
     write(desk, "exit 0")
     desk.set(check(ExecProbe("check-web"), timeout_ms=30_000))
     await until(desk.passes)

@@ -13,11 +13,13 @@ import pytest
 
 from edge import values, wire
 from edge.daemondesk import Desk, at_work
+from edge.observing import instances
 from edge.waiting import TIMEOUT_S, until
 from testbed import netns
 from testbed.netns import ip
 from vyos_agent.core.effects import Hold
 from vyos_agent.edge import fence
+from vyos_agent.edge.cluster import Cluster
 from vyos_agent.edge.host import hooks as hooks_module
 from vyos_agent.edge.host.hooks import HookEvent
 from vyos_agent.edge.kernel.rtnetlink import Kernel, Put
@@ -119,13 +121,14 @@ async def test_waiting_claim_does_not_affect_other_addresses(
 
 
 async def test_removal_of_another_group_keeps_the_lifetime_of_a_waiting_address(
-    desk: Desk, end: Callable[[], None]
+    desk: Desk, end: Callable[[], None], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Removing another group's address does not shorten the lifetime of an address that still waits for its hook."""
+    clusters = instances(monkeypatch, Cluster)
     await desk.configure(order("slow", "other"))
     await until(lambda: OTHER in shown())
-    (cluster,) = desk.daemon._clusters.values()
-    cluster.perform(Hold(dict.fromkeys(cluster._grants, 0)), now())
+    (cluster,) = clusters
+    cluster.perform(Hold({vip: 0 for group in cluster.item.core.groups for vip in group.vips}), now())
     assert SLOW not in shown(), "the address must wait for its hook"
     end()
     await until(lambda: SLOW in shown(), ADDED_S)

@@ -10,21 +10,27 @@ import threading
 from collections.abc import AsyncIterator
 from pathlib import Path
 from typing import Any
+from unittest import mock
 
 import pytest
 
 from edge import values
 from edge.daemondesk import ALONE, Desk, at_work, first, second
+from edge.observing import instances, udp_sockets
 from edge.waiting import until
 from testbed.netns import ip, veth
+from vyos_agent.core.membership.peers import Peers
 from vyos_agent.core.model import Ending
 from vyos_agent.core.node import Node
+from vyos_agent.core.ownership.group import GroupMachine
 from vyos_agent.edge import daemon
 from vyos_agent.edge.cluster import Cluster
-from vyos_agent.edge.config import configure_request
 from vyos_agent.edge.control.handlers import handlers
 from vyos_agent.edge.control.server import RequestError
 from vyos_agent.edge.host.hooks import GroupHooks
+from vyos_agent.edge.host.services import HostServices
+from vyos_agent.edge.kernel.address_worker import AddressKeeper
+from vyos_agent.edge.kernel.link_monitor import Links
 from vyos_agent.edge.process import cluster_lock
 from vyos_agent.edge.process.state_store import StateStore
 from vyos_agent.edge.telemetry.history import History
@@ -47,21 +53,41 @@ async def desk(tmp_path: Path, own_netns: None) -> AsyncIterator[Desk]:
     assert "192.168.0.123" not in shown(), "a cluster that is removed must remove its addresses"
 
 
+@pytest.fixture
+def started(monkeypatch: pytest.MonkeyPatch) -> list[Cluster]:
+    """Return every cluster that a daemon creates during the test."""
+    return instances(monkeypatch, Cluster)
+
+
+@pytest.fixture
+def nodes(monkeypatch: pytest.MonkeyPatch) -> list[Node]:
+    """Return the core of each of these clusters."""
+    return instances(monkeypatch, Node)
+
+
+@pytest.fixture
+def links(monkeypatch: pytest.MonkeyPatch) -> list[Links]:
+    """Return each daemon's table of interfaces. Request it before `desk`."""
+    return instances(monkeypatch, Links)
+
+
+def receives_heartbeats(interface: str) -> bool:
+    return values.config("r1").mcast_group in ip("maddr", "show", "dev", interface).split()
+
+
 def shown() -> str:
     return ip("-o", "addr", "show")
 
 
-async def test_configure_request_replaces_the_set_of_clusters(desk: Desk) -> None:
+async def test_configure_request_replaces_the_set_of_clusters(desk: Desk, started: list[Cluster]) -> None:
     assert await desk.configure(first(), second()) == []
     await desk.owns("edge", "second")
     assert "192.168.0.123/32" in shown()
     assert "192.168.0.200/32" in shown()
-    instance = desk.daemon._clusters
-    before = dict(instance)
     assert await desk.configure(second(), first()) == []
-    assert dict(instance) == before, "an unchanged cluster must keep its objects"
+    assert (desk.served(), len(started)) == (["edge", "second"], 2), "an unchanged cluster must keep its objects"
     assert await desk.configure(second()) == []
-    await until(lambda: len(instance) == 1)
+    await until(lambda: len(desk.served()) == 1)
     assert list(await desk.clusters()) == ["second"]
     assert "192.168.0.123" not in shown()
     assert "192.168.0.200/32" in shown()
@@ -112,7 +138,7 @@ async def test_cluster_without_keys_keeps_its_configuration(desk: Desk) -> None:
     await desk.owns("edge", "second")
     waiting = first(generation=2) | {"keys": None}
     assert await desk.configure(waiting) == []
-    await until(lambda: len(desk.daemon._clusters) == 1)
+    await until(lambda: len(desk.served()) == 1)
     assert "192.168.0.123/32" in shown()
     assert [(name, c["generation"]) for name, c in (await desk.clusters()).items()] == [("edge", 1)]
     (taken,) = await desk.configure(waiting, second("192.168.0.123/24/eth0"))
@@ -170,22 +196,22 @@ async def test_cluster_above_the_limit_does_not_affect_others(desk: Desk, monkey
     await desk.owns("edge")
 
 
-async def test_internal_error_restarts_the_cluster(desk: Desk, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_internal_error_restarts_the_cluster(
+    desk: Desk, monkeypatch: pytest.MonkeyPatch, nodes: list[Node]
+) -> None:
     await desk.configure(first(), second())
     await desk.owns("edge", "second")
-    cluster = desk.daemon._clusters[configure_request.read([first()], "r1").items[0].core.cluster_id]
 
     def broken(*_: object) -> tuple[()]:
         raise ZeroDivisionError
 
-    node = cluster._runner.node  # type: ignore[union-attr]
-    monkeypatch.setattr(node, "step", broken)
-    await until(lambda: desk.daemon._refused)
+    monkeypatch.setattr(nodes[0], "step", broken)
+    await until(lambda: desk.daemon.metrics().refused)
     assert "failed while serving it" in (await desk.report())["refused"][0]["message"]
     await desk.owns("edge")
     assert (await desk.report())["refused"] == []
-    assert next(iter(desk.daemon._clusters.values()))._runner is not None
-    assert isinstance(node, Node)
+    await desk.owns("second")
+    assert len(nodes) == 3, "only the failed cluster may have been restarted"
 
 
 async def test_cluster_that_fails_at_once_is_restarted_less_and_less_often(
@@ -223,16 +249,15 @@ async def test_accepted_configuration_is_used_after_a_restart(tmp_path: Path) ->
 
 
 @pytest.mark.rule("BELIEF-10")
-async def test_each_run_has_its_own_incarnation(tmp_path: Path) -> None:
+async def test_each_run_has_its_own_incarnation(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     ip("addr", "add", "192.168.0.11/24", "dev", "eth0")
+    tables = instances(monkeypatch, Peers)
     lives: list[tuple[int, int]] = []
     for _ in range(3):
         async with at_work(tmp_path) as desk:
             await desk.configure(first())
             await desk.owns("edge")
-            (cluster,) = desk.daemon._clusters.values()
-            assert cluster._runner is not None
-            peers = cluster._runner.node._peers
+            peers = tables[-1]
             lives.append((peers.incarnation, peers.sent.newest))
     incarnations = {incarnation for incarnation, _ in lives}
     assert len(incarnations) == 3
@@ -254,17 +279,16 @@ async def test_state_directory_of_another_node(tmp_path: Path, caplog: pytest.Lo
     assert "this is for 'r2', and this node is 'r1'" in caplog.text
 
 
-async def test_epochs_from_the_status_are_used(desk: Desk) -> None:
+async def test_epochs_from_the_status_are_used(desk: Desk, started: list[Cluster]) -> None:
     await desk.configure({**first(), "claims": {"cluster": {"epoch": 41, "owner": "r1"}}})
     await desk.owns("edge")
     assert (await desk.clusters())["edge"]["groups"][0]["epoch"] == 42
     await desk.configure({**first(), "claims": {"cluster": {"epoch": 99, "owner": "r1"}}})
-    await until(lambda: _epoch(desk) == 100)
+    await until(lambda: _epoch(started[0]) == 100)
     assert "192.168.0.123/32" in shown(), "an owner raises its epoch without moving the group"
 
 
-def _epoch(desk: Desk) -> int:
-    (cluster,) = desk.daemon._clusters.values()
+def _epoch(cluster: Cluster) -> int:
     report = cluster.report()
     return (report and report.groups[0].epoch) or 0
 
@@ -304,16 +328,16 @@ async def test_change_in_one_cluster_builds_no_other_report(desk: Desk, monkeypa
 
 async def test_interface_that_appears_later(desk: Desk) -> None:
     await desk.configure(first(interfaces=("eth0", "late0")))
-    cluster = next(iter(desk.daemon._clusters.values()))
-    assert cluster._heartbeats.current._multicast.interfaces == ("eth0",)
+    assert receives_heartbeats("eth0")
+    assert len(udp_sockets()) == 1
     assert {"kind": "Interface", "name": "late0", "state": "Missing"}.items() <= (await desk.clusters())["edge"][
         "deviations"
     ][0].items()
     for _ in range(2):
         veth("late0", "late1")
-        await until(lambda: "late0" in cluster._heartbeats.current._multicast.interfaces)
+        await until(lambda: receives_heartbeats("late0"))
         ip("link", "del", "late0")
-        await until(lambda: "late0" not in cluster._heartbeats.current._multicast.interfaces)
+        await until(lambda: len(udp_sockets()) == 1)
     await desk.owns("edge")
 
 
@@ -330,21 +354,21 @@ async def test_interface_of_an_address_that_appears_without_a_carrier(desk: Desk
     await desk.reports(lambda report: late(report) == "Down")
 
 
-async def test_interface_that_is_replaced_during_the_start(desk: Desk, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_interface_that_is_replaced_during_the_start(
+    links: list[Links], desk: Desk, monkeypatch: pytest.MonkeyPatch
+) -> None:
     async def begin(self: StagedHeartbeats, *args: Any) -> None:
         await opened(self, *args)
         ip("link", "del", "late0")
         veth("late0", "late1")
         index = socket.if_nametoindex("late0")
-        await until(lambda: (link := desk.daemon._links.get("late0")) is not None and link.index == index)
+        await until(lambda: (link := links[0].get("late0")) is not None and link.index == index)
 
     opened = StagedHeartbeats.begin
     monkeypatch.setattr(StagedHeartbeats, "begin", begin)
     veth("late0", "late1")
     await desk.configure(first(interfaces=("eth0", "late0")))
-    (cluster,) = desk.daemon._clusters.values()
-    multicast = cluster._heartbeats.current._multicast
-    await until(lambda: multicast.index("late0") == socket.if_nametoindex("late0"))
+    await until(lambda: receives_heartbeats("late0"))
 
 
 async def test_address_without_an_interface(desk: Desk) -> None:
@@ -385,11 +409,11 @@ async def test_interface_that_is_found_before_a_cluster_is_tried_again(desk: Des
 
 
 async def test_search_for_interfaces_does_not_affect_a_stopping_cluster(
-    desk: Desk, monkeypatch: pytest.MonkeyPatch
+    links: list[Links], desk: Desk, monkeypatch: pytest.MonkeyPatch, started: list[Cluster]
 ) -> None:
     veth("lan0", "lan1")
     await desk.configure(first(interfaces=("lan0",)))
-    (cluster,) = desk.daemon._clusters.values()
+    (cluster,) = started
     stopped, stop = asyncio.Event(), cluster.stop
 
     async def slow() -> None:
@@ -400,7 +424,7 @@ async def test_search_for_interfaces_does_not_affect_a_stopping_cluster(
     await desk.configure(second(groups=(values.group("g2", addresses=(Address("10.7.0.9", 24),)),)))
     ip("addr", "add", "10.7.0.1/24", "dev", "eth0")
     await desk.owns("second")
-    link = desk.daemon._links.get("lan0")
+    link = links[0].get("lan0")
     stopped.set()
     assert link is not None
 
@@ -458,23 +482,25 @@ async def test_restart_request_names_the_run_that_it_ends(desk: Desk) -> None:
 
 
 @pytest.mark.rule("SERVICE-3")
-async def test_services_do_not_count_as_stopped_when_this_member_joins_the_group(desk: Desk, tmp_path: Path) -> None:
+async def test_services_do_not_count_as_stopped_when_this_member_joins_the_group(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """They may run since boot, and systemd has not answered yet."""
-    desk.daemon._shared.services._address = f"unix:path={tmp_path}/nothing"
+    ip("addr", "add", "192.168.0.11/24", "dev", "eth0")
+    machines = instances(monkeypatch, GroupMachine)
 
     async def configure(generation: int, *members: str) -> None:
         group = values.group(members=members, units=("a.service",))
         await desk.configure(values.order(values.config("r1", group, generation=generation, **ALONE)))
 
     def state() -> Serving | None:
-        (cluster,) = desk.daemon._clusters.values()
-        machine = cluster._runner.node._groups.get("cluster")  # type: ignore[union-attr]
-        return machine.services.reported if machine is not None else None
+        return machines[-1].services.reported if machines else None
 
-    await configure(1, "r2", "r3")
-    await until(lambda: state() is Serving.STOPPED)
-    await configure(2, "r1", "r2")
-    assert state() is Serving.STOPPING
+    async with at_work(tmp_path, services=HostServices(address=f"unix:path={tmp_path}/nothing")) as desk:
+        await configure(1, "r2", "r3")
+        await until(lambda: state() is Serving.STOPPED)
+        await configure(2, "r1", "r2")
+        assert state() is Serving.STOPPING
 
 
 async def test_status_answer(desk: Desk) -> None:
@@ -539,12 +565,12 @@ async def test_force_affects_only_the_named_groups(desk: Desk) -> None:
     await desk.owns("edge", "second")  # no other member can take the groups
 
 
-async def test_rolled_back_node_restarts(desk: Desk) -> None:
+async def test_rolled_back_node_restarts(desk: Desk, started: list[Cluster]) -> None:
     await desk.configure(first())
     await desk.owns("edge")
-    before = next(iter(desk.daemon._clusters.values()))
+    before = started[0]
     before.stopped(Ending.ROLLED_BACK)
-    await until(lambda: before not in desk.daemon._clusters.values() and desk.daemon._refused)
+    await until(lambda: not desk.served() and desk.daemon.metrics().refused)
     assert [r["message"] for r in (await desk.report())["refused"]] == [
         "this node was rolled back or cloned; restarting"
     ]
@@ -552,21 +578,23 @@ async def test_rolled_back_node_restarts(desk: Desk) -> None:
     assert (await desk.report())["refused"] == []
 
 
-async def test_daemon_with_a_duplicate_name_is_not_restarted_automatically(desk: Desk) -> None:
+async def test_daemon_with_a_duplicate_name_is_not_restarted_automatically(desk: Desk, started: list[Cluster]) -> None:
     await desk.configure(first())
     await desk.owns("edge")
-    next(iter(desk.daemon._clusters.values())).stopped(Ending.TWIN)
-    await until(lambda: not desk.daemon._clusters)
+    started[0].stopped(Ending.TWIN)
+    await until(lambda: not desk.served())
     assert "192.168.0.123" not in shown()
     await asyncio.sleep(1.5)
-    assert desk.daemon._clusters == {}
+    assert desk.served() == []
     (refusal,) = (await desk.report())["refused"]
     assert refusal["message"] == "another node calls itself r1; one of the two must get another name"
     await desk.configure(first())
     await desk.owns("edge")
 
 
-async def test_failing_observers_do_not_stop_a_cluster(desk: Desk, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_failing_observers_do_not_stop_a_cluster(
+    desk: Desk, monkeypatch: pytest.MonkeyPatch, started: list[Cluster]
+) -> None:
     def fault(*_: object) -> None:
         raise KeyError("a histogram")
 
@@ -578,9 +606,9 @@ async def test_failing_observers_do_not_stop_a_cluster(desk: Desk, monkeypatch: 
     monkeypatch.setattr(GapHistograms, "heard", fault)
     await desk.configure(first())
     await desk.owns("edge")
-    (cluster,) = desk.daemon._clusters.values()
+    (cluster,) = started
     await asyncio.sleep(0.3)
-    assert list(desk.daemon._clusters.values()) == [cluster], "the cluster must not have been replaced"
+    assert (desk.served(), started) == (["edge"], [cluster]), "the cluster must not have been replaced"
     assert "192.168.0.123/32" in shown()
 
 
@@ -600,10 +628,12 @@ async def test_slow_disk_does_not_delay_other_clusters(desk: Desk, monkeypatch: 
     assert threading.current_thread() not in readers
 
 
-async def test_cluster_that_cannot_stop_does_not_affect_others(desk: Desk, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_cluster_that_cannot_stop_does_not_affect_others(
+    desk: Desk, monkeypatch: pytest.MonkeyPatch, started: list[Cluster]
+) -> None:
     await desk.configure(first(), second())
     await desk.owns("edge", "second")
-    cluster = desk.daemon._clusters[configure_request.read([first()], "r1").items[0].core.cluster_id]
+    cluster = started[0]
 
     async def broken() -> None:
         raise ZeroDivisionError
@@ -611,17 +641,17 @@ async def test_cluster_that_cannot_stop_does_not_affect_others(desk: Desk, monke
     monkeypatch.setattr(cluster, "stop", broken)
     assert await desk.configure() == []
     await until(lambda: "192.168.0.123" not in shown() and "192.168.0.200" not in shown())
-    await until(lambda: not desk.daemon._clusters)
+    await until(lambda: not desk.served())
     assert await desk.configure(first()) == [], "the cluster's lock must have been released"
     await desk.owns("edge")
 
 
 async def test_slowly_stopping_cluster_delays_only_clusters_that_share_its_resources(
-    desk: Desk, monkeypatch: pytest.MonkeyPatch
+    desk: Desk, monkeypatch: pytest.MonkeyPatch, started: list[Cluster]
 ) -> None:
     await desk.configure(first())
     await desk.owns("edge")
-    (cluster,) = desk.daemon._clusters.values()
+    (cluster,) = started
     stopped, stop = asyncio.Event(), cluster.stop
 
     async def slow() -> None:
@@ -640,12 +670,12 @@ async def test_slowly_stopping_cluster_delays_only_clusters_that_share_its_resou
 
 
 async def test_cancelled_request_does_not_interrupt_a_stopping_cluster(
-    desk: Desk, monkeypatch: pytest.MonkeyPatch
+    desk: Desk, monkeypatch: pytest.MonkeyPatch, started: list[Cluster]
 ) -> None:
     """At SIGTERM, the control server cancels its requests before the daemon leaves its clusters."""
     await desk.configure(first())
     await desk.owns("edge")
-    (cluster,) = desk.daemon._clusters.values()
+    (cluster,) = started
     stopped, stop = asyncio.Event(), cluster.stop
 
     async def slow() -> None:
@@ -654,24 +684,26 @@ async def test_cancelled_request_does_not_interrupt_a_stopping_cluster(
 
     monkeypatch.setattr(cluster, "stop", slow)
     await desk.configure()
-    (leaving,) = desk.daemon._leaving.values()
     again = asyncio.create_task(desk.configure(first(generation=2)))
     await asyncio.sleep(0.3)
     again.cancel()
     await asyncio.gather(again, return_exceptions=True)
     stopped.set()
-    await asyncio.wait([leaving])
-    assert not leaving.cancelled()
-    assert desk.daemon._clusters == {}
+    await until(lambda: not desk.served(), what="the end of the stop")
+    assert "192.168.0.123" not in shown()
 
 
 async def test_cluster_that_cannot_start_leaves_nothing_behind(desk: Desk, monkeypatch: pytest.MonkeyPatch) -> None:
     def broken(*_: object, **__: object) -> None:
         raise ZeroDivisionError
 
-    with monkeypatch.context() as patch:
+    with (
+        monkeypatch.context() as patch,
+        mock.patch.object(AddressKeeper, "open", autospec=True, side_effect=AddressKeeper.open) as opened,
+        mock.patch.object(AddressKeeper, "close", autospec=True, side_effect=AddressKeeper.close) as closed,
+    ):
         patch.setattr("vyos_agent.edge.cluster.Runner", broken)
         (refused,) = await desk.configure(first())
         assert "failed to start it" in refused
-        assert desk.daemon._keeper._slots == []
+        assert closed.call_args_list == opened.call_args_list
     await desk.owns("edge")

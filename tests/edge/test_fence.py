@@ -60,6 +60,11 @@ def far(own_netns: None) -> Iterator[str]:
         yield name
 
 
+def applied() -> bool:
+    """Return whether the fence has finished changing its table."""
+    return all(task.get_name() != "fence of edge" for task in asyncio.all_tasks())
+
+
 class Desk:
     def __init__(self, far: str) -> None:
         self.far = far
@@ -67,28 +72,30 @@ class Desk:
         kernel = Kernel()
         self.link: Link | None = kernel.link("eth0")
         kernel.close()
-        self.fence = Fence("uid-1", "edge", ChildProcesses(), self.look, self._changed)
+        self.other_links: dict[str, Link | None] = {}
+        self.executor = ChildProcesses()
+        self.fence = Fence("uid-1", "edge", self.executor, self.look, self._changed)
 
     def look(self, name: str) -> Link | None:
-        return self.link if name == "eth0" else None
+        return self.link if name == "eth0" else self.other_links.get(name)
 
     def _changed(self) -> None:
         self.changes += 1
 
     async def up(self, *vips: Address, **intervals: int) -> None:
         self.fence.configure(core(*vips, **intervals), wanted=True)
-        await until(lambda: self.fence._task is None)
+        await until(applied)
         assert self.fence.problem == ""
 
     async def silent(self, address: str, *, forget: bool = False) -> bool:
         """Return whether the address does not answer the neighbour. `forget` clears the neighbour's ARP entry first."""
-        return not await asyncio.to_thread(self._ping, address, "-W0.3", forget)
+        return not await asyncio.to_thread(self.ping, address, "-W0.3", forget)
 
     async def answers(self, address: str, *renewed: Address) -> bool:
         """Return whether the address answers the neighbour, which does not know its MAC, while some are renewed."""
-        return bool(await self.while_renewed(lambda: self._ping(address, "-w30", True), *renewed))
+        return bool(await self.while_renewed(lambda: self.ping(address, "-w30", True), *renewed))
 
-    def _ping(self, address: str, limit: str, forget: bool) -> bool:
+    def ping(self, address: str, limit: str, forget: bool) -> bool:
         """Return whether there is an answer. With a limit of -W there is one ping, with -w they are repeated."""
         if forget:
             ip("neigh", "flush", "all", netns=self.far)
@@ -143,7 +150,7 @@ async def test_link_local_address_is_fenced_on_one_interface_only(desk: Desk) ->
     ip("link", "add", "eth1", "type", "veth", "peer", "name", "peer1")
     links = {name: kernel.link(name) for name in ("eth0", "eth1")}
     kernel.close()
-    desk.fence._look = lambda name: links.get(name or "")
+    desk.other_links = links
     for name in links:
         ip("link", "set", name, "up")
         ip("addr", "add", "fe80::1/64", "dev", name, "nodad")
@@ -151,7 +158,7 @@ async def test_link_local_address_is_fenced_on_one_interface_only(desk: Desk) ->
     assert await desk.answers("fe80::1%eth0")
     await desk.up(near, far)
     assert await desk.silent("fe80::1%eth0")
-    assert not await desk.while_renewed(lambda: desk._ping("fe80::1%eth0", "-W0.3", False), far)
+    assert not await desk.while_renewed(lambda: desk.ping("fe80::1%eth0", "-W0.3", False), far)
     assert await desk.answers("fe80::1%eth0", near)
     await desk.up(VIP, far)
     assert await desk.answers("fe80::1%eth0"), "another cluster may have it on eth0"
@@ -212,7 +219,7 @@ async def test_configuration_change_does_not_interrupt_renewed_addresses(desk: D
 async def test_fence_is_removed_when_disabled(desk: Desk) -> None:
     await desk.up()
     desk.fence.configure(core(), wanted=False)
-    await until(lambda: desk.fence._task is None)
+    await until(applied)
     assert await desk.answers(VIP.address)
     assert "vyos-cluster" not in netns.run(module.NFT, "list", "tables")
 
@@ -222,7 +229,7 @@ async def test_renewal_packets_do_not_leave_the_node(desk: Desk) -> None:
     desk.fence.configure(core(dead_ms=LONG_MS), wanted=True)
     for _ in range(50):
         desk.fence.renew([VIP, VIP6])
-    await until(lambda: desk.fence._task is None)
+    await until(applied)
     assert await desk.answers(VIP.address), "the renewal preceded the creation of the table, and must still count"
     for _ in range(50):
         desk.fence.renew([VIP, VIP6])
@@ -237,8 +244,8 @@ async def test_renewal_during_the_creation_of_the_table_counts(desk: Desk, monke
         desk.fence.renew([VIP])
         return await load(*arguments)
 
-    load = desk.fence._executor.run
-    monkeypatch.setattr(desk.fence._executor, "run", run)
+    load = desk.executor.run
+    monkeypatch.setattr(desk.executor, "run", run)
     await desk.up(keepalive_ms=LONG_MS // 4, dead_ms=LONG_MS)
     assert await desk.answers(VIP.address)
 
@@ -259,7 +266,7 @@ async def test_renewal_is_not_repeated_after_the_address_is_released(monkeypatch
     fence = Fence("uid-1", "edge", Slow(), lambda name: None, lambda: None, lambda: now_ms[0])  # type: ignore[arg-type]
     monkeypatch.setattr(fence, "_send", sent.append)
     fence.configure(core(), wanted=True)
-    await until(lambda: fence._task is None)
+    await until(applied)
     assert sent == [VIP6]
     await fence.close()
 
@@ -309,7 +316,7 @@ async def test_fence_that_another_program_removed_is_loaded_again(
     netns.run(module.NFT, "flush", "ruleset")
     desk.fence.renew([VIP, VIP6])
     await until(lambda: "vyos-cluster" in netns.run(module.NFT, "list", "tables"))
-    await until(lambda: desk.fence._task is None)
+    await until(applied)
     desk.fence.renew([VIP, VIP6])
     assert caplog.text.count("fence is up") == 2
 

@@ -46,7 +46,7 @@ def living_peer(receiver: Receiver) -> ScriptedPeer:
     b.send_frame()
     receiver.run(K)
     b.send_frame()
-    assert receiver.node._peers.table[b.id].believed
+    assert receiver.peer("b") == "Alive"
     receiver.gaps = GapHistograms()
     receiver.gaps.configure(["b"])
     receiver.run(K)
@@ -134,7 +134,7 @@ def test_interruption_is_a_gap_but_a_restart_is_not() -> None:
     for _ in range(3):
         again.send_frame()
         receiver.run(K)
-    assert receiver.node._peers.table[again.id].incarnation == 0xB999
+    assert receiver.node.newest_frame(again.id) == (0xB999, again.sequence)
     assert receiver.counted() == {750: 2, None: 1}, "the time between two incarnations must not count as a gap"
 
 

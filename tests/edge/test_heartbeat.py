@@ -12,13 +12,14 @@ import subprocess
 import sys
 import threading
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
 from edge.waiting import until
 from vyos_agent.core.model import UNICAST
 from vyos_agent.edge import program
-from vyos_agent.edge.config import standalone_config
+from vyos_agent.edge.config import command_line, standalone_config
 from vyos_agent.edge.config.configure_request import Item, Orders
 from vyos_agent.edge.config.manifest_reader import FileError
 from vyos_agent.edge.daemon import Daemon
@@ -167,19 +168,21 @@ def test_invalid_list_of_host_units(text: str, capsys: pytest.CaptureFixture[str
 
 
 def test_host_units_on_the_command_line() -> None:
-    parse = program._parser().parse_args
-    assert parse(["--node=r1"]).host_services == ("*",)
-    assert parse(["--node=r1", "--host-services=ssh,openvpn@*"]).host_services == ("ssh", "openvpn@*")
-    assert parse(["--node=r1", "--host-services="]).host_services == ()
+    assert command_line.parse(["--node=r1", "--control=a"]).host_services == ("*",)
+    assert command_line.parse(["--node=r1", "--control=a", "--host-services=ssh,openvpn@*"]).host_services == (
+        "ssh",
+        "openvpn@*",
+    )
+    assert command_line.parse(["--node=r1", "--control=a", "--host-services="]).host_services == ()
 
 
 async def test_restart_reads_the_file_outside_the_event_loop(monkeypatch: pytest.MonkeyPatch) -> None:
     """Reading the file takes seconds on a busy router. It does not block the event loop, which sends heartbeats."""
     readers: list[threading.Thread] = []
     monkeypatch.setattr(program, "_load_as_member", lambda options: readers.append(threading.current_thread()))
-    leaving = program._Leaving()
-    await program._restart(argparse.Namespace(), leaving)
-    assert leaving.end is program.End.RESTART
+    leaving = Mock()
+    await program._restart(argparse.Namespace(), leaving)  # noqa: SLF001 - `main` would block this process's signals
+    leaving.ask.assert_called_once_with(program.End.RESTART, "restart")
     assert readers
     assert threading.current_thread() not in readers, "the event loop must not wait for the file"
 
@@ -190,7 +193,7 @@ async def test_stop_during_a_reload_starts_no_cluster(file: Path, monkeypatch: p
     """The file is still being read when SIGTERM arrives. Its cluster must not be started again during the stop."""
     configured: list[Orders] = []
     reading, read = threading.Event(), threading.Event()
-    options = program._parser().parse_args(["--node=r1", f"--config={file}"])
+    options = command_line.parse(["--node=r1", f"--config={file}"])
     item = standalone_config.load(file, "r1")
 
     async def configure(_: Daemon, orders: Orders) -> tuple[()]:
@@ -211,7 +214,7 @@ async def test_stop_during_a_reload_starts_no_cluster(file: Path, monkeypatch: p
     monkeypatch.setattr(Daemon, "configure", configure)
     monkeypatch.setattr(Daemon, "stop", stop)
     monkeypatch.setattr(program, "_load", load)
-    running = asyncio.create_task(program._run(options, item, None))
+    running = asyncio.create_task(program._run(options, item, None))  # noqa: SLF001 - `main` has its own event loop
     await until(lambda: configured)
     signal.raise_signal(signal.SIGHUP)
     await until(reading.is_set)

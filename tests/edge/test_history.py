@@ -251,6 +251,10 @@ def test_next_move_ends_the_steps_of_the_previous_one() -> None:
     ]
 
 
+def open_moves(tale: Timed) -> int:
+    return len(tale.history._open)  # noqa: SLF001 - no interface shows a memory leak
+
+
 def test_history_size_is_limited() -> None:
     tale = Timed()
     for epoch in range(1, 3 * MOVES_MAX, 2):
@@ -259,10 +263,10 @@ def test_history_size_is_limited() -> None:
     epochs = [m.epoch for m in tale.history.report()]
     assert epochs == list(range(epochs[0], epochs[0] - MOVES_MAX, -1))
     assert epochs[0] == 3 * MOVES_MAX
-    assert len(tale.history._open) <= 5
+    assert open_moves(tale) <= 5
     assert MOVES_MAX == 2 * limits.GROUPS, "the limit must be as its docstring says"
 
 
 def test_complete_move_has_no_pending_steps() -> None:
-    assert taken().history._open == {}, "a complete move must not stay open, or each later announcement would search it"
-    assert given().history._open == {}
+    assert open_moves(taken()) == 0, "a complete move must not stay open, or each later announcement would search it"
+    assert open_moves(given()) == 0

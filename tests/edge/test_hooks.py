@@ -10,15 +10,15 @@ import subprocess
 import threading
 from collections.abc import AsyncIterator, Iterator
 from pathlib import Path
-from typing import Any
 
 import pytest
+from dbus_fast.aio import MessageBus
 
 from edge import hosts, values
 from edge.hosts import Host
+from edge.observing import calling_threads, instances
 from edge.waiting import until
 from vyos_agent.core.effects import Decided
-from vyos_agent.edge.host import child_process
 from vyos_agent.edge.host import hooks as module
 from vyos_agent.edge.host.child_process import ChildProcesses
 from vyos_agent.edge.host.hooks import Call, GroupHooks, HookEvent, Hooks
@@ -197,16 +197,11 @@ async def test_hook_is_started_outside_the_event_loop(
     desk: Desk, hooks: Hooks, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Loading an executable from a slow disk takes seconds, and must not delay heartbeats."""
-    start, starters = child_process._start, set()
-
-    def noted(*arguments: Any) -> subprocess.Popen[bytes]:
-        starters.add(threading.current_thread())
-        return start(*arguments)
-
-    monkeypatch.setattr(child_process, "_start", noted)
+    starters = calling_threads(monkeypatch, subprocess, "Popen")
     desk.write(HookEvent.ACQUIRE)
     await hooks.call(call())
     assert desk.events() == ["acquire"]
+    assert starters
     assert threading.current_thread() not in starters
 
 
@@ -236,20 +231,14 @@ async def test_slow_disk_does_not_block_the_event_loop(
     """A slow disk does not block the event loop, which sends the heartbeats."""
     desk.write(HookEvent.BEFORE_ACQUIRE)
     await hooks.scan()
-    unsafe, readers = module._unsafe, set()
-
-    def noted(path: Path) -> str | None:
-        readers.add(threading.current_thread())
-        return unsafe(path)
-
-    monkeypatch.setattr(module, "_unsafe", noted)
+    readers = calling_threads(monkeypatch, Path, "stat")
     await hooks.scan()
     cluster = Cluster(hooks)
     cluster.decided(State.STANDBY, State.OWNER)
     await until(lambda: cluster.live)
-    assert desk.events() == ["before-acquire"]
     assert readers
     assert threading.current_thread() not in readers
+    assert desk.events() == ["before-acquire"]
 
 
 async def test_new_hook_is_found(desk: Desk, hooks: Hooks, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -390,7 +379,7 @@ async def by_host(desk: Desk, host: Host) -> AsyncIterator[Hooks]:
     services = HostServices(address=host.address)
     services.connection()
     made = Hooks(desk.directory, services)
-    await until(lambda: services.connection()._bus is not None)
+    await services.connection().tried()
     yield made
     await made.close()
     await services.close()
@@ -418,18 +407,21 @@ async def test_host_systemd_runs_the_hook(
 
 
 @pytest.mark.netns
-async def test_first_hook_waits_for_the_connection_to_systemd(desk: Desk, host: Host) -> None:
+async def test_first_hook_waits_for_the_connection_to_systemd(
+    desk: Desk, host: Host, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
     """The first hook waits for the connection to systemd, which a daemon without host services opens only then."""
+    buses = instances(monkeypatch, MessageBus)
     desk.write(HookEvent.ACQUIRE)
     services = HostServices(address=host.address)
     made = Hooks(desk.directory, services)
     try:
         await made.call(call())
         assert desk.events() == ["acquire"]
-        bus = services.connection()._bus
-        assert bus is not None
+        (bus,) = buses
         bus.disconnect()  # as after a restart of dbus
-        await until(lambda: services.connection()._bus is not bus)
+        await bus.wait_for_disconnect()
+        await until(lambda: "the bus closed the connection" in caplog.text)
         await made.call(call())
         assert desk.events() == ["acquire", "acquire"]
     finally:
@@ -446,7 +438,7 @@ async def test_systemd_passes_arguments_unchanged(desk: Desk, host: Host) -> Non
     path = desk.write(HookEvent.ACQUIRE)
     services = HostServices(address=host.address)
     services.connection()
-    await until(lambda: services.connection()._bus is not None)
+    await services.connection().tried()
     words = ["table netdev x { set a { type ipv4_addr; }; }", "$HOME ${PATH} %n %% \\x41 'a' \"b\"", "", "a\nb"]
     assert await services.run([str(path), *words], {"VYOS_A": "$HOME %n ; 'x' \"y\""}, 30) == ""
     ((argv, environment),) = desk.calls()

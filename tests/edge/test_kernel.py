@@ -12,6 +12,7 @@ from collections.abc import Iterator
 import pytest
 from pyroute2 import IPRoute
 
+from edge.observing import instances
 from edge.waiting import wait
 from testbed.netns import ip, run
 from vyos_agent.edge.kernel import netlink_socket, rtnetlink
@@ -128,9 +129,15 @@ def test_missing_capability(kernel: Kernel) -> None:
     assert kernel.put([Put(entry, 9, True)]) == [None]
 
 
-def test_lost_and_late_netlink_answers(kernel: Kernel) -> None:
+@pytest.fixture
+def sockets(own_netns: None, monkeypatch: pytest.MonkeyPatch) -> list[socket.socket]:
+    """Return the sockets that later fixtures and the test open."""
+    return instances(monkeypatch, socket.socket)
+
+
+def test_lost_and_late_netlink_answers(sockets: list[socket.socket], kernel: Kernel) -> None:
     gone = [Put(Entry(9999, f"10.0.0.{i + 1}", 32), 60, True) for i in range(60)]
-    sock = kernel._socket._sock
+    (sock,) = sockets
     room = sock.getsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF) // 2  # the kernel doubles the configured value
     sock.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 1)
     with pytest.raises(OSError, match="No buffer space available") as caught:
@@ -175,7 +182,7 @@ def test_netlink_messages_leave_no_reference_cycles(kernel: Kernel) -> None:
 def test_inconsistent_dump_is_requested_again(kernel: Kernel, monkeypatch: pytest.MonkeyPatch) -> None:
     """An inconsistent dump is requested again: an address that changes during a dump can hide another one."""
     found, tries = kernel.addresses(), []
-    once = netlink_socket.NetlinkSocket._dump
+    once = netlink_socket.NetlinkSocket._dump  # noqa: SLF001 - the kernel interrupts a dump only in a race
 
     def interrupted(sock: netlink_socket.NetlinkSocket, request: bytes) -> tuple[list[bytes], bool]:
         answers, consistent = once(sock, request)

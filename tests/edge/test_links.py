@@ -150,33 +150,22 @@ async def test_permanent_link_local_address_counts_on_its_interface_only(log: Lo
     assert addresses.for_good(Address("fd00::1", 64, "eth0")) == "peer0"
 
 
-class Broken:
-    """A netlink socket that fails once with an error of its own."""
-
-    def __init__(self, sock: socket.socket) -> None:
-        self._sock = sock
-        self.calls = 0
-
-    def recv(self, size: int) -> bytes:
-        self.calls += 1
-        raise OSError(errno.ENOMEM, "Cannot allocate memory")
-
-    def fileno(self) -> int:
-        return self._sock.fileno()
-
-    def close(self) -> None:
-        self._sock.close()
-
-
 async def test_failed_netlink_socket_is_reopened(log: Log, monkeypatch: pytest.MonkeyPatch) -> None:
+    def recv(sock: socket.socket, *arguments: int) -> bytes:
+        """Fail on the first socket that receives the kernel's events."""
+        if sock.family == socket.AF_NETLINK and sock.getsockname()[1] and (not failed or sock in failed):
+            failed.append(sock)
+            raise OSError(errno.ENOMEM, "Cannot allocate memory")
+        return receive(sock, *arguments)
+
+    failed: list[socket.socket] = []
+    receive = socket.socket.recv
     monkeypatch.setattr(link_monitor, "RETRY_S", 0.05)
     await log.table.want({"eth0"})
-    assert log.table._sock is not None
-    broken = Broken(log.table._sock)
-    log.table._sock = broken  # type: ignore[assignment]
+    monkeypatch.setattr(socket.socket, "recv", recv)
     ip("addr", "add", "192.0.2.9/24", "dev", "eth0")
     await until(lambda: None in log.removed)
-    assert broken.calls == 1, "a failed socket must not be read again in each iteration of the loop"
+    assert len(failed) == 1, "a failed socket must not be read again in each iteration of the loop"
     log.added.clear()
     ip("addr", "add", "192.0.2.10/24", "dev", "eth0")
     await until(lambda: log.added)

@@ -7,20 +7,26 @@ import time
 from collections.abc import AsyncIterator, Mapping
 from pathlib import Path
 from typing import Any
+from unittest import mock
 
 import pytest
 
 from edge import values, wire
 from edge.daemondesk import Desk, at_work, first
 from edge.lan import Router, lan
+from edge.observing import instances
 from edge.test_claiming import is_heartbeat
 from edge.waiting import until, wait
 from testbed.netns import ip
+from vyos_agent.control_client import AsyncSession
 from vyos_agent.core.effects import Decided
 from vyos_agent.core.model import Drop
 from vyos_agent.edge.telemetry.metrics import TransitionCounter
+from vyos_agent.edge.transport.staged_heartbeats import StagedHeartbeats
 from vyos_agent.kube_sync import metrics
-from vyos_api.control_protocol import Transitions
+from vyos_agent.kube_sync.api.kube_client import Counts
+from vyos_agent.kube_sync.state import SharedState
+from vyos_api.control_protocol import MetricsAnswer, Transitions
 from vyos_api.states_and_reasons import Reason, State
 
 
@@ -64,7 +70,11 @@ async def test_owner_reports_its_state_and_reason(desk: Desk) -> None:
     assert {**group, "epoch": 1} == {"name": "cluster", "state": "Owner", "owning": True, "epoch": 1, "addresses": 1}
     assert {"group": "cluster", "state": "Owner", "reason": "FirstClaim", "count": 1} in edge["transitions"]
     assert edge["interfaces"] == {"eth0": True}
-    assert len(metrics._families(desk.daemon.metrics())) == 21, (
+    page = metrics.MetricsPage("", SharedState(), Counts())
+    without_daemon = await page.page()
+    with mock.patch.object(AsyncSession, "ask", return_value=MetricsAnswer(metrics=desk.daemon.metrics())):
+        with_daemon = await page.page()
+    assert with_daemon.count(b"# TYPE") - without_daemon.count(b"# TYPE") == 21, (
         "kube-sync must convert a real daemon's answer into all its metrics"
     )
     assert edge["peers"] == {"r2": "Unheard"}
@@ -75,26 +85,25 @@ async def test_owner_reports_its_state_and_reason(desk: Desk) -> None:
 
 @pytest.mark.netns
 @pytest.mark.usefixtures("own_netns")
-async def test_foreign_frames_are_counted_by_known_reasons(desk: Desk) -> None:
+async def test_foreign_frames_are_counted_by_known_reasons(desk: Desk, monkeypatch: pytest.MonkeyPatch) -> None:
     await desk.configure(first())
     await desk.owns("edge")
-    cluster = next(iter(desk.daemon._clusters.values()))
     sent: list[bytes] = []
-    send = cluster._heartbeats.send
+    send = StagedHeartbeats.send
 
-    def copy(datagrams: Mapping[str, tuple[bytes, ...]]) -> bool:
+    def copy(self: StagedHeartbeats, datagrams: Mapping[str, tuple[bytes, ...]]) -> bool:
         sent.extend(part for parts in datagrams.values() for part in parts)
-        return send(datagrams)
+        return send(self, datagrams)
 
-    cluster._heartbeats.send = copy  # type: ignore[method-assign]
+    monkeypatch.setattr(StagedHeartbeats, "send", copy)
     await until(lambda: sent)
     forged = sent[0][:-1] + bytes([sent[0][-1] ^ 1])
-    config = cluster.item.config
+    config = values.config("r1")
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as stranger:
         stranger.setsockopt(socket.IPPROTO_IP, socket.IP_MULTICAST_IF, socket.inet_aton("192.168.0.11"))
         for _ in range(3):
             stranger.sendto(forged, (config.mcast_group, config.port))
-    await until(lambda: cluster._runner is not None and cluster._runner.node.drops[Drop.BAD_TAG] >= 3)
+    await until(lambda: desk.daemon.metrics().clusters[0].drops["BadTag"] >= 3)
     (edge,) = (await ask(desk))["clusters"]
     assert edge["drops"]["BadTag"] == 3
     assert {drop for drop, count in edge["drops"].items() if count} == {"BadTag"}
@@ -104,11 +113,13 @@ async def test_foreign_frames_are_counted_by_known_reasons(desk: Desk) -> None:
 
 @pytest.mark.netns
 @pytest.mark.usefixtures("own_netns")
-async def test_send_errors_are_counted_across_endpoint_changes(desk: Desk) -> None:
+async def test_send_errors_are_counted_across_endpoint_changes(desk: Desk, monkeypatch: pytest.MonkeyPatch) -> None:
+    opened = instances(monkeypatch, StagedHeartbeats)
     await desk.configure(first())
     await desk.owns("edge")
-    cluster = next(iter(desk.daemon._clusters.values()))
-    cluster._heartbeats.current._multicast._failed("eth0", OSError(101, "Network is unreachable"))
+    (heartbeats,) = opened
+    with mock.patch.object(socket.socket, "sendto", side_effect=OSError(101, "Network is unreachable")):
+        heartbeats.send({"eth0": (b"frame",)})
 
     async def errors() -> dict[str, int]:
         (edge,) = (await ask(desk))["clusters"]
@@ -117,7 +128,7 @@ async def test_send_errors_are_counted_across_endpoint_changes(desk: Desk) -> No
 
     assert (await errors())["ENETUNREACH"] == 1
     assert await desk.configure(first(generation=2, mcast_group="239.1.1.1")) == []
-    await until(lambda: cluster._heartbeats.current.endpoints.group == "239.1.1.1")
+    await until(lambda: heartbeats.current.endpoints.group == "239.1.1.1")
     assert (await errors())["ENETUNREACH"] == 1, "a counter must not decrease"
 
 

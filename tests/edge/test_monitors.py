@@ -6,7 +6,8 @@ import ipaddress
 import socket
 import struct
 import time
-from collections.abc import AsyncIterator, Iterator, Mapping
+from collections.abc import AsyncIterator, Callable, Iterator, Mapping
+from unittest import mock
 
 import pytest
 
@@ -33,7 +34,7 @@ class FakePinger(Pinger):
         self.replies: list[Reply] = []
 
     def open(self, version: int) -> int | None:
-        return None
+        return version  # any number serves as a descriptor
 
     def send(self, ip: IpAddress, text: str, number: int, sequence: int, scope: int) -> None:
         self.requests.append((text, number, sequence, scope))
@@ -49,13 +50,43 @@ class FakePinger(Pinger):
         self.replies.append(Reply(number, sequence or newest, socket.inet_pton(family, source or text)))
 
 
+class FakeLoop:
+    """An event loop with one timer and one reader, which the test calls."""
+
+    def __init__(self) -> None:
+        self.due_ms: int | None = None
+        self.on_timer: Callable[[], None]
+        self.on_readable: Callable[[], None]
+
+    def call_at(self, when_s: float, callback: Callable[[], None]) -> FakeLoop:
+        self.due_ms, self.on_timer = round(when_s * 1000), callback
+        return self
+
+    def cancel(self) -> None:
+        self.due_ms = None
+
+    def add_reader(self, fd: int, callback: Callable[[], None]) -> None:
+        self.on_readable = callback
+
+    def remove_reader(self, fd: int) -> None:
+        pass
+
+    def run_timer(self, at_ms: int) -> None:
+        """Call the timer if it is due."""
+        if self.due_ms is not None and self.due_ms <= at_ms:
+            self.due_ms = None
+            self.on_timer()
+
+
 class Desk:
     """Monitors whose timer the test triggers."""
 
     def __init__(self) -> None:
         self.clock = Clock()
         self.pinger = FakePinger()
-        self.monitors = Monitors(self.pinger, self.clock)
+        self.loop = FakeLoop()
+        with mock.patch("asyncio.get_running_loop", return_value=self.loop):
+            self.monitors = Monitors(self.pinger, self.clock)
         self.verdicts_seen: list[dict[str, bool]] = []
         self.watch = self.monitors.open("edge", self._note)
 
@@ -72,8 +103,7 @@ class Desk:
         end = self.clock.ms + ms
         while self.clock.ms < end:
             self.clock.ms += step
-            if self.monitors._armed_ms <= self.clock.ms:
-                self.monitors._ring()
+            self.loop.run_timer(self.clock.ms)
 
 
 @pytest.fixture
@@ -90,7 +120,7 @@ async def test_monitor_is_undecided_until_its_first_result(desk: Desk) -> None:
     assert desk.verdicts_seen == []
     assert desk.watch.verdicts == {}
     desk.pinger.answer(A)
-    desk.monitors._readable()
+    desk.loop.on_readable()
     assert desk.verdicts_seen == [{A: True}], "only the monitor that answered may have a verdict yet"
     desk.run(300)
     assert desk.watch.verdicts == {A: True, B: False}
@@ -119,7 +149,7 @@ async def test_monitor_is_unreachable_a_dead_interval_after_the_first_unanswered
     desk.run(1000)
     assert len(desk.verdicts_seen) == 2, "an unchanged verdict must be reported only once"
     desk.pinger.answer(A)
-    desk.monitors._readable()
+    desk.loop.on_readable()
     assert desk.verdicts_seen[-1] == {A: True}
 
 
@@ -138,7 +168,7 @@ async def test_foreign_replies_are_ignored(desk: Desk) -> None:
     desk.pinger.answer(A6, source="2001:db8::2")
     desk.pinger.answer(A, sequence=40)
     desk.pinger.replies.append(Reply(999, 1, socket.inet_aton(A)))
-    desk.monitors._readable()
+    desk.loop.on_readable()
     assert desk.verdicts_seen == []
 
 
@@ -158,7 +188,7 @@ async def test_late_reply_counts(desk: Desk) -> None:
     desk.set(A, interval_ms=100, dead_ms=500)
     desk.run(350)
     desk.pinger.answer(A, sequence=1)
-    desk.monitors._readable()
+    desk.loop.on_readable()
     assert desk.verdicts_seen == [{A: True}]
 
 
@@ -169,7 +199,7 @@ async def test_sequence_numbers_wrap_around(desk: Desk) -> None:
     for _ in range(3):
         desk.run(100)
         desk.pinger.answer(A, sequence=desk.pinger.requests[-1][2] & 0xFFFF)
-    desk.monitors._readable()
+    desk.loop.on_readable()
     assert desk.verdicts_seen == [{A: True}]
     assert target.answered == target.sequence > 0xFFFF
 
@@ -180,7 +210,7 @@ async def test_paused_process_does_not_report_monitors_as_unreachable(desk: Desk
     desk.pinger.answer(A)
     desk.run(150)
     desk.clock.ms += LATE_MS + 500
-    desk.monitors._ring()
+    desk.loop.on_timer()
     assert desk.watch.verdicts == {A: True}
     desk.run(D + 30)
     assert desk.watch.verdicts == {A: False}, "after the pause, the dead interval must count again"
@@ -193,7 +223,7 @@ async def test_replies_are_read_before_a_monitor_is_considered_unreachable(desk:
     desk.run(110)
     desk.pinger.answer(A)
     desk.clock.ms += LATE_MS - 100
-    desk.monitors._ring()
+    desk.loop.on_timer()
     assert desk.verdicts_seen == [{A: True}]
 
 
@@ -265,16 +295,21 @@ async def test_echo_requests_over_both_address_families(far: str) -> None:
 
 async def test_forged_replies_are_refused(far: str) -> None:
     """Forged replies are refused: the socket filter accepts only our identifier, and each reply needs our secret."""
-    pinger = Pinger()
+    our_identifier, our_secret = 0x1234, b"8 random"
+    with (
+        mock.patch("secrets.randbelow", return_value=our_identifier - 1),
+        mock.patch("secrets.token_bytes", return_value=our_secret),
+    ):
+        pinger = Pinger()
     try:
         pinger.open(4)
         pinger.send(ipaddress.ip_address(A), A, 5, 1, 0)
         found: list[Reply] = []
         await until(lambda: found.extend(pinger.drain()) or found)
         assert found == [Reply(5, 1, socket.inet_aton(A))]
-        for identifier, secret in ((pinger._identifier ^ 1, pinger._secret), (pinger._identifier, bytes(8))):
+        for identifier, secret in ((our_identifier ^ 1, our_secret), (our_identifier, bytes(8))):
             netns.within(far, lambda i=identifier, s=secret: _forge(i, s))
-        netns.within(far, lambda: _forge(pinger._identifier, pinger._secret, 77))
+        netns.within(far, lambda: _forge(our_identifier, our_secret, 77))
         found.clear()
         await until(lambda: found.extend(pinger.drain()) or found)
         assert [r.number for r in found] == [77], (

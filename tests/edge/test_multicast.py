@@ -162,12 +162,12 @@ class TestDates:
         assert before - 2 <= found.at_ms <= after + 2
 
     @pytest.mark.rule("SLEEP-2")
-    def test_frame_is_not_dated_before_the_previous_read(self, pair: Pair, monkeypatch: pytest.MonkeyPatch) -> None:
+    def test_frame_is_not_dated_before_the_previous_read(self, pair: Pair) -> None:
+        floor = now() + 60_000  # later than the kernel's timestamp of the frame
+        pair.far[A].drain(floor)
         pair.near[A].send({"eth0": [frame()]})
         arrived(pair)
-        floor = now()
-        monkeypatch.setattr(pair.far[A]._dates, "_drained_ms", floor)
-        (found,) = pair.far[A].drain(now() + 5)
+        (found,) = pair.far[A].drain(floor + 5)
         assert found.at_ms >= floor
 
     @pytest.mark.rule("SLEEP-2")

@@ -12,6 +12,7 @@ from collections.abc import AsyncIterator, Iterator
 import pytest
 
 from edge import wire
+from edge.observing import packet_sockets
 from edge.waiting import until
 from testbed import netns
 from testbed.netns import ip
@@ -88,7 +89,8 @@ class Desk:
         self.rivals: list[Address] = []
         self.verified: set[tuple[Address, str]] = set()
         self.beacons: dict[str, str] = {"r2": OWNER}
-        self.prober = Prober(lambda name: lan.link if name == "eth0" else None)
+        self.other_links: dict[str | None, Link | None] = {}
+        self.prober = Prober(lambda name: lan.link if name == "eth0" else self.other_links.get(name))
         self.watch = ClusterProbes(
             self.prober,
             "edge",
@@ -252,7 +254,7 @@ async def test_no_result_without_a_link(desk: Desk, lan: Lan) -> None:
     await desk.says({VIP.address: "NoAnswer"})
     lan.link = None
     await desk.says({})
-    assert desk.prober._listeners == {}
+    await until(lambda: not packet_sockets())
 
 
 async def test_carrier_loss_does_not_reopen_sockets(desk: Desk, lan: Lan) -> None:
@@ -261,14 +263,15 @@ async def test_carrier_loss_does_not_reopen_sockets(desk: Desk, lan: Lan) -> Non
     Closing one blocks for a grace period of the kernel, at the moment when a claim may be due.
     """
     desk.follows(VIP)
-    (before,) = desk.prober._listeners.values()
+    before = packet_sockets()
+    assert before
     assert lan.link is not None
     lan.link = dataclasses.replace(lan.link, up=False)
     desk.follows(VIP, owner="r3")
-    assert list(desk.prober._listeners.values()) == [before]
+    assert packet_sockets() == before
     lan.link = dataclasses.replace(lan.link, index=lan.link.index + 1)
     desk.follows(VIP, owner="r2")
-    assert before not in desk.prober._listeners.values()
+    await until(lambda: before.isdisjoint(packet_sockets()))
 
 
 async def test_probe_does_not_change_neighbour_tables(desk: Desk, lan: Lan) -> None:
@@ -323,7 +326,7 @@ async def test_link_local_address_in_use_on_one_of_two_interfaces(desk: Desk, la
     kernel = Kernel()
     links = {name: kernel.link(name) for name in ("eth0", "eth1")}
     kernel.close()
-    desk.prober._look = lambda name: links.get(name or "")
+    desk.other_links.update(links)
     one, two = (Address("fe80::99", 64, name) for name in links)
     lan.has(lan.rival, one)
     found = await desk.prober.strangers(desk.watch, [one, two])

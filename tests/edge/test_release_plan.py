@@ -40,13 +40,14 @@ def test_newest_plan_is_used() -> None:
 @pytest.mark.parametrize("written", [0, 3, 15, 17, 30])
 def test_incomplete_plan_is_ignored(written: int) -> None:
     plans = ReleasePlans()
+    memory = memoryview(plans.run_by_ms.obj)  # all of the shared memory
     used = 2 * (release_plan.TABLE_BYTES + release_plan.COPY_BYTES)
     for word in (b"former", b"present", b"unfinished"):
-        before = plans._memory[:used]
+        before = bytes(memory[:used])
         plans.write(0, plan(word))
-    changed = [i for i, (old, new) in enumerate(zip(before, plans._memory[:used], strict=True)) if old != new]
+    changed = [i for i, (old, new) in enumerate(zip(before, memory[:used], strict=True)) if old != new]
     for at in changed[written:]:  # as if the daemon had died after so many bytes
-        plans._memory[at] = before[at]
+        memory[at] = before[at]
     assert plans.read(0) == plan(b"present")
 
 

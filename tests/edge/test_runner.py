@@ -8,6 +8,7 @@ from collections.abc import Mapping
 import pytest
 
 from edge import values
+from edge.observing import instances
 from edge.waiting import until
 from vyos_agent.core import wire
 from vyos_agent.core.effects import Announce, Decided, Hold
@@ -134,19 +135,22 @@ async def test_received_frames_are_reported_after_all_actions(monkeypatch: pytes
     r.end()
 
 
-async def test_heartbeats_are_sent_at_the_keepalive_interval() -> None:
+async def test_heartbeats_are_sent_at_the_keepalive_interval(monkeypatch: pytest.MonkeyPatch) -> None:
     ports = Ports()
     r = runner(ports, keepalive_ms=10, dead_ms=100, init_dead_ms=60_000)
+    timers = instances(monkeypatch, asyncio.TimerHandle)
     r.turn()
-    assert r._timer is not None
-    assert r._timer.when() * 1000 <= now() + 10, "the next frame must be due in 10 ms"
+    assert timers[-1].when() * 1000 <= now() + 10, "the next frame must be due in 10 ms"
     before = now()
     count = len(ports.sent)
     await until(lambda: len(ports.sent) >= count + 10)
     assert now() - before >= 80, "ten intervals of 10 ms must take about 100 ms"
+    pending = [timer for timer in timers if not timer.cancelled()]
     r.end()
+    assert any(timer.cancelled() for timer in pending)
+    timers.clear()
     await asyncio.sleep(0.03)
-    assert r._timer is None
+    assert len(timers) == 1, "only the sleep may have set a timer"
 
 
 async def test_single_member_claims_after_the_initial_dead_interval_and_leaves_immediately() -> None:

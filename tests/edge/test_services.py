@@ -298,7 +298,7 @@ async def test_services_of_a_group_without_this_member_are_reported_as_stopped(d
     desk.serve(group="of-other-members")
     await desk.until(Serving.STOPPED)
     assert desk.reports[-1].group == "of-other-members"
-    assert desk.slot._groups == {}
+    assert not keeps_groups(desk)
 
 
 @pytest.mark.rule("SERVICE-2")
@@ -325,7 +325,11 @@ async def test_removed_group_is_not_reported(desk: Desk, host: Host) -> None:
     desk.serve()
     await desk.until(Serving.STOPPED)
     assert host.active("sleeper") == "inactive"
-    assert desk.slot._groups == {}
+    assert not keeps_groups(desk)
+
+
+def keeps_groups(desk: Desk) -> bool:
+    return bool(desk.slot._groups)  # noqa: SLF001 - no interface shows a memory leak
 
 
 @pytest.mark.parametrize("desk", [["sleeper.service"]], indirect=True)

@@ -16,6 +16,7 @@ from dbus_fast import Message, MessageType
 from dbus_fast.aio import MessageBus
 
 from edge import hosts
+from edge.observing import instances
 from edge.waiting import until, wait
 from vyos_agent import guardian
 from vyos_agent.edge.host import systemd
@@ -145,12 +146,18 @@ async def test_pending_call_is_not_refused_by_a_systemd_restart(desk: Desk) -> N
     await until(lambda: desk.links[1:] and desk.links[-1] is None)
 
 
-async def test_pending_call_ends_with_the_connection(desk: Desk) -> None:
+@pytest.fixture
+def buses(monkeypatch: pytest.MonkeyPatch) -> list[MessageBus]:
+    """Return the connections to the bus, in the order of their creation."""
+    return instances(monkeypatch, MessageBus)
+
+
+async def test_pending_call_ends_with_the_connection(buses: list[MessageBus], desk: Desk) -> None:
     desk.fake.hangs.add("ListUnitsByNames")
     call = asyncio.create_task(desk.systemd.look("a.service"))
     await until(lambda: "ListUnitsByNames" in desk.fake.calls)
-    assert desk.systemd._bus is not None
-    desk.systemd._bus.disconnect()
+    _, client = buses
+    client.disconnect()
     with pytest.raises(SystemdUnreachable):
         await asyncio.wait_for(call, 30)
 

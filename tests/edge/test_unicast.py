@@ -7,6 +7,7 @@ from collections.abc import AsyncIterator, Iterator
 
 import pytest
 
+from edge.observing import udp_sockets
 from edge.test_multicast import V4, A, B, frame
 from edge.waiting import until
 from testbed import netns
@@ -150,13 +151,13 @@ async def test_missing_member(sides: tuple[Side, Side], caplog: pytest.LogCaptur
 
 async def test_sockets_are_opened_and_closed_as_needed(sides: tuple[Side, Side]) -> None:
     near, _ = sides
-    assert {w for w in near.hub._sockets} == {(4, 694), (6, 694)}
+    assert set(udp_sockets()) == {(4, 694), (6, 694)}
     near[A].configure(700, {"other": (FAR4,)})
-    assert {w for w in near.hub._sockets} == {(4, 694), (6, 694), (4, 700)}
+    assert set(udp_sockets()) == {(4, 694), (6, 694), (4, 700)}
     near[B].close()
-    assert {w for w in near.hub._sockets} == {(4, 700)}
+    assert set(udp_sockets()) == {(4, 700)}
     near[A].configure(700, {})
-    assert near.hub._sockets == {}
+    assert udp_sockets() == []
     assert near[A].drain(now()) == ()
 
 
@@ -165,9 +166,9 @@ async def test_port_in_use_is_retried(own_netns: None, caplog: pytest.LogCapture
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as taken:
         taken.bind(("0.0.0.0", 694))
         near.configure("127.0.0.2")
-        assert near.hub._sockets == {}
+        assert udp_sockets() == [(4, 694)], "only the socket of this test may exist"
         assert not near[A].send([frame()])
-    await until(lambda: near.hub._sockets)
+    await until(udp_sockets)
     assert caplog.text.count("no unicast heartbeats on IPv4 port 694: Address already in use") == 1
     near.hub.close()
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import datetime
 from pathlib import Path
+from typing import Any
 
 import pytest
 from kubernetes.aio import client, config
@@ -39,15 +40,17 @@ async def test_children_of_a_deleted_cluster_are_not_restored(api: Api, account:
 
     try:
         await reconcile()
-        assert api.config_map("edge", "node1") is not None
+        known = api.config_map("edge", "node1")
+        assert known is not None
         # deleted manually: the cluster still exists, so the object is written again
-        _drop(store, api, "node1")
+        _drop(store, api, "node1", known)
         await reconcile()
-        assert api.config_map("edge", "node1") is not None
+        known = api.config_map("edge", "node1")
+        assert known is not None
         # deleted with the cluster: not written again
         api.request("DELETE", f"{harness.CLUSTERS}/edge")
         api.collect("edge")
-        _drop(store, api, "node1")
+        _drop(store, api, "node1", known)
         await reconcile()
         assert api.config_map("edge", "node1") is None
         assert list(store.clusters()) == []
@@ -55,12 +58,10 @@ async def test_children_of_a_deleted_cluster_are_not_restored(api: Api, account:
         await operator.close()
 
 
-def _drop(store: Store, api: Api, node: str) -> None:
+def _drop(store: Store, api: Api, node: str, known: dict[str, Any]) -> None:
     """Report the deletion of a node's ConfigMap, as the watch does."""
     body = api.config_map("edge", node)
     path = f"/api/v1/namespaces/{harness.AGENT_NS}/configmaps/edge.{node}"
     if body is not None:
         api.request("DELETE", path)
-    for (where, name), known in list(store._objects[resources.CONFIG_MAPS].items()):
-        if name == f"edge.{node}":
-            store.drop(resources.CONFIG_MAPS, where, name, known["metadata"]["uid"])
+    store.drop(resources.CONFIG_MAPS, harness.AGENT_NS, f"edge.{node}", known["metadata"]["uid"])

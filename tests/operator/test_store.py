@@ -98,7 +98,7 @@ def test_managed_fields_and_node_bodies_are_not_stored(store: Store) -> None:
     assert world is not None
     assert "managedFields" not in world.cluster["metadata"]
     store.put(resources.NODES, {"metadata": {"name": "node1", "uid": "n"}, "status": {"images": ["much"]}})
-    assert "much" not in repr(store._objects[resources.NODES])
+    assert "much" not in repr(store._objects[resources.NODES])  # noqa: SLF001 - no interface shows wasted memory
 
 
 def test_secret_change_reconciles_the_clusters_that_use_it(store: Store, marked: list[str]) -> None:

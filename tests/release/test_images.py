@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import json
 import re
 import subprocess
@@ -68,14 +69,16 @@ def test_revision_label_is_set_only_for_unmodified_sources(tmp_path: Path) -> No
     assert images.labels(tmp_path) == []
 
 
-def test_build_sets_the_revision_label(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_build_sets_the_revision_label(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     calls: list[tuple[str, ...]] = []
     monkeypatch.setattr(images, "_ensure_base", lambda *_: None)
     monkeypatch.setattr(images, "_buildah", lambda *arguments: calls.append(arguments))
     monkeypatch.setattr(images, "labels", lambda *_: [f"{REVISION}=abc"])
-    images._build("localhost/x:dev", "operator/Dockerfile")
-    (call,) = calls
-    assert call[call.index("--label") + 1] == f"{REVISION}=abc"
+    monkeypatch.setattr(images, "cache", lambda: tmp_path)
+    monkeypatch.setattr(images, "locked", contextlib.nullcontext)
+    monkeypatch.setattr(images, "_save", lambda *_: None)
+    images.images_of(tmp_path, "dev")
+    assert [call[call.index("--label") + 1] for call in calls if "--label" in call] == [f"{REVISION}=abc"] * 2
 
 
 @pytest.mark.e2e

@@ -13,6 +13,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any
 
 from vyos_agent.core import effects, events, wire
+from vyos_agent.core.membership.peers import Peers
 from vyos_agent.core.model import Config, Group, GroupId, Keyring, MemberId, wire_id
 from vyos_agent.core.node import Node
 from vyos_api.node_config import Address
@@ -332,6 +333,10 @@ class Lab:
 
     def peer(self, name: str) -> str:
         return next(p.state for p in self.node.report().peers if p.name == name)
+
+    def peer_table(self) -> Peers:
+        """Return the node's internal table of peers. Prefer `peer` and `listed`."""
+        return self.node._peers  # noqa: SLF001 - for memory limits, and for states such as that after 2^32 frames
 
     def drops(self) -> dict[str, int]:
         return dict(self.node.report().drops)

@@ -113,7 +113,7 @@ def test_node_invariants_hold_with_random_frames_and_faults(seed: int) -> None:
 
 def _announces(lab: Lab) -> None:
     """Check that an owner that holds its addresses announces them in the end."""
-    (machine,) = lab.node._groups.all
+    (machine,) = lab.node._groups.all  # noqa: SLF001 - no finite run shows that it never announces
     if _is_silent(lab, machine):
         lab.run(30)  # the node may not know yet what the kernel holds
         missing = _is_silent(lab, machine)

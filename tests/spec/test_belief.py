@@ -42,7 +42,7 @@ def test_peer_list_acknowledges_received_frames() -> None:
 
 def test_age_is_rounded_up_and_has_a_maximum() -> None:
     lab, _ = owner()
-    table = lab.node._peers
+    table = lab.peer_table()
     (heard,) = [p for p in table.entries(lab.now, D) if p.member == member("b")]
     at_ms = next(p.last_ms for p in table.table.values())
     assert heard.age_ms == lab.now - at_ms + 1
@@ -293,7 +293,7 @@ def test_node_with_a_duplicate_name_releases_everything_and_stops(units: tuple[s
 def test_node_restarts_before_its_sequence_numbers_overflow() -> None:
     """Peer lists have only the low half of a sequence number. After an overflow, recordings could prove themselves."""
     lab = Lab()
-    lab.node._peers.sent.newest = SEQUENCE_MAX - 1
+    lab.peer_table().sent.newest = SEQUENCE_MAX - 1
     lab.run(K)
     assert lab.over is None
     lab.run(2 * K)
@@ -303,7 +303,7 @@ def test_node_restarts_before_its_sequence_numbers_overflow() -> None:
 def test_report_of_an_ended_node_after_a_new_group() -> None:
     """The last sequence number is used, and the next event is a configuration with one more group."""
     lab = Lab()
-    lab.node._peers.sent.newest = SEQUENCE_MAX
+    lab.peer_table().sent.newest = SEQUENCE_MAX
     while not lab.sent_beats or lab.sent_beats[-1][1].sequence <= SEQUENCE_MAX:
         lab.run(1)
     lab.feed(Configured(config(groups=[group(), group("new", vips=[])], generation=2)))

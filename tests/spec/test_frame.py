@@ -9,6 +9,7 @@ from typing import Any
 
 import pytest
 
+from edge import values
 from spec import document, frames
 from spec.frames import a_beat, a_group, a_peer, patched, sealed
 from spec.lab import CLUSTER_ID, KEY, K, Lab, config, group, member
@@ -216,7 +217,7 @@ def test_member_ids_are_hashes_and_must_differ() -> None:
     else:
         pytest.fail("no two names with one identity")
     with pytest.raises(ConfigError, match="same identity"):
-        configs._names("groups[0].members", "member", [other, "x", name])
+        configs.resolve(values.config("x", values.group(members=(other, "x", name))), values.item("r1").keys)
 
 
 @pytest.mark.rule("WIRE-7")

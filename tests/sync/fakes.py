@@ -406,6 +406,9 @@ class FakeApi:
             self._seal(name)
         return copy.deepcopy(self.clusters[name])
 
+    def is_watched(self, kind: WatchedKind) -> bool:
+        return bool(self._events[kind])
+
     def _tell(self, kind: WatchedKind, event: str, found: WatchedObject) -> None:
         for queue in self._events[kind]:
             queue.put_nowait((event, found))

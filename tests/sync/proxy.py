@@ -34,6 +34,10 @@ class Proxy:
         """Accept connections and answer nothing, like a server behind a broken network path."""
         self._passing.clear()
 
+    def forward_new_connections(self) -> None:
+        """End `freeze` without closing the open connections."""
+        self._passing.set()
+
     async def thaw(self) -> None:
         """Forward again. The open connections are closed, and what was sent on them in the meantime is lost."""
         await self.stop()

@@ -13,10 +13,12 @@ from typing import Any, cast
 import pytest
 
 from edge.fakes import Clock
+from edge.observing import instances
 from edge.waiting import until
 from sync.fakes import Daemon, FakeApi, config, config_map, keys, vyos_cluster
 from vyos_agent.kube_sync import configurer, http_server
 from vyos_agent.kube_sync.api import cluster_cache
+from vyos_agent.kube_sync.api.cluster_cache import Clusters
 from vyos_agent.kube_sync.api.kube_client import Api, ApiProblem
 from vyos_agent.kube_sync.app import KubeSync
 from vyos_agent.kube_sync.settings import Settings
@@ -66,6 +68,7 @@ class TestConfigure:
         self, api: FakeApi, daemon: Daemon, monkeypatch: pytest.MonkeyPatch
     ) -> None:
         monkeypatch.setattr(configurer, "ASK_AGAIN_MS", 1_000_000)  # the first question must be enough
+        caches = instances(monkeypatch, Clusters)
         async with daemon.life(), running(api, daemon) as agent:
             await until(lambda: daemon.requests, what="the empty set, as the daemon runs nothing")
             assert daemon.generations == {}
@@ -75,8 +78,8 @@ class TestConfigure:
             await until(lambda: daemon.generations == {"edge": 2})
             api.remove(config())
             await until(lambda: daemon.generations == {})
-            await until(lambda: not agent._configurer._gone, what="the deleted cluster to be forgotten")
-            assert agent._clusters.last("edge") is None
+            await until(lambda: not agent._configurer._gone, what="the deleted cluster to be forgotten")  # noqa: SLF001 - a memory leak
+            assert caches[0].last("edge") is None
 
     async def test_rotated_key_is_sent_to_the_daemon(self, api: FakeApi, daemon: Daemon) -> None:
         api.add(config())
@@ -261,16 +264,17 @@ class TestPublish:
         self, api: FakeApi, daemon: Daemon, monkeypatch: pytest.MonkeyPatch
     ) -> None:
         """A restart would not help, and would cause more writes."""
+        beats = instances(monkeypatch, http_server.Beats)
         clock, apply, health = Clock(), api.apply_status, list[bytes]()
         members = ("node1", "node2")
         found = config(groups={"g1": members, "g2": members, "g3": members})
         api.add(found)
-        async with daemon.life(), running(api, daemon) as agent:
+        async with daemon.life(), running(api, daemon):
             await until(lambda: daemon.requests)
 
             async def slow(*what: Any) -> Any:
                 clock.ms += 60_000
-                health.append((await agent._health._pages[b"/healthz"]())[1])
+                health.append((await http_server.probes(beats[0], lambda: True)[b"/healthz"]())[1])
                 return await apply(*what)
 
             clock.ms = now_ms()

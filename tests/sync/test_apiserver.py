@@ -339,7 +339,7 @@ async def test_next_list_finds_changes_missed_by_a_silent_watch(operator: Operat
         agent.proxy.freeze()
         await asyncio.to_thread(operator.create)
         await asyncio.sleep(1)
-        agent.proxy._passing.set()  # new connections work; the old ones stay open and silent
+        agent.proxy.forward_new_connections()  # the old ones stay open and silent
         await until(lambda: agent.daemon.generations == {"edge": 1})
 
 

@@ -7,7 +7,6 @@ import subprocess
 import sys
 from collections.abc import AsyncIterator, Awaitable, Callable
 from pathlib import Path
-from unittest.mock import AsyncMock, Mock
 
 import pytest
 from lightkube import KubeConfig
@@ -275,13 +274,16 @@ class TestHealth:
             server.cancel()
             await asyncio.gather(server, return_exceptions=True)
 
-    async def test_head_request_is_answered_without_a_body(self) -> None:
-        reader, writer = asyncio.StreamReader(), Mock(drain=AsyncMock())
-        reader.feed_data(b"HEAD /metrics HTTP/1.1\r\nHost: x\r\n\r\n")
-        await Server({})._answer(reader, writer)
-        sent = b"".join(call.args[0] for call in writer.write.call_args_list)
-        assert sent.startswith(b"HTTP/1.1 404 ")
-        assert sent.endswith(b"\r\n\r\n")
+    async def test_head_request_is_answered_without_a_body(self, unused_tcp_port: int) -> None:
+        server = asyncio.create_task(Server({}).serve(unused_tcp_port))
+        try:
+            await listens(unused_tcp_port)
+            sent = await ask(unused_tcp_port, b"HEAD /metrics HTTP/1.1\r\nHost: x\r\n\r\n")
+        finally:
+            server.cancel()
+            await asyncio.gather(server, return_exceptions=True)
+        assert sent.startswith("HTTP/1.1 404 ")
+        assert sent.endswith("\r\n\r\n")
 
 
 @contextlib.asynccontextmanager

@@ -8,7 +8,7 @@ import dataclasses
 import datetime
 import logging
 import types
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Mapping
 from pathlib import Path
 from typing import Any, cast
 
@@ -24,7 +24,7 @@ from vyos_agent.edge.control.server import ControlServer
 from vyos_agent.edge.daemon import Daemon
 from vyos_agent.kube_sync import desired
 from vyos_agent.kube_sync import witness as carrier
-from vyos_agent.kube_sync.api.kube_client import Api, ApiProblem, Lease, WatchedKind
+from vyos_agent.kube_sync.api.kube_client import Api, ApiProblem, Lease, WatchedKind, WatchedObject
 from vyos_agent.kube_sync.state import SharedState
 from vyos_agent.kube_sync.witness import SeenLease, WitnessClient
 from vyos_api.control_protocol import WitnessQuestion
@@ -56,6 +56,16 @@ def question(request: str = "q1", **more: Any) -> WitnessQuestion:
 
 def lease(**more: Any) -> Lease:
     return dataclasses.replace(LEASE, **more)
+
+
+class ObservedClient(WitnessClient):
+    """A client that records what its watch has shown."""
+
+    shown: Mapping[str, WatchedObject] = {}
+
+    def see(self, objects: Mapping[str, WatchedObject]) -> None:
+        super().see(objects)
+        self.shown = dict(objects)
 
 
 class LeaseApi(FakeApi):
@@ -96,12 +106,12 @@ class LeaseApi(FakeApi):
 @contextlib.asynccontextmanager
 async def carrying(
     api: LeaseApi, socket: Path, node: str = "node1", quorum: str = "Witness"
-) -> AsyncIterator[WitnessClient]:
+) -> AsyncIterator[ObservedClient]:
     """Run the part of kube-sync that carries questions."""
     world = SharedState()
     written = config_map(msgspec.structs.replace(config(node=node), quorum=quorum))
     world.configs = {"edge": desired.config_of(written["metadata"]["labels"], written["data"], node)}
-    found = WitnessClient(world, cast(Api, api), node, str(socket), 60, lambda name: lambda: None)
+    found = ObservedClient(world, cast(Api, api), node, str(socket), 60, lambda name: lambda: None)
     task = asyncio.create_task(found.run())
     try:
         yield found
@@ -196,9 +206,9 @@ async def ask(daemon: desk.WitnessQueue, asked: WitnessQuestion) -> WitnessAnswe
         return await answers.get()
 
 
-async def wait_expired(clock: Clock, *carriers: WitnessClient) -> None:
+async def wait_expired(clock: Clock, *carriers: ObservedClient) -> None:
     """Let each of them see the Lease without a renewal for long enough."""
-    await until(lambda: all(found._seen for found in carriers))
+    await until(lambda: all(found.shown for found in carriers))
     clock.ms += GRANT_MS
 
 
@@ -210,7 +220,7 @@ async def test_vote_is_granted_renewed_and_refused_to_others(
         assert [await ask(daemon, question(f"q{number}")) for number in range(3)] == [GRANTED] * 3
     assert (api.lease.holder, api.lease.duration_ms, api.holders) == ("node1", GRANT_MS, ["node1"] * 3)
     async with carrying(api, tmp_path / "control.sock", "node2") as found:
-        await until(lambda: found._seen)
+        await until(lambda: found.shown)
         assert await ask(daemon, question("q4")) is REFUSED, "a new process has not seen the holder silent"
         clock.ms += GRANT_MS
         assert await ask(daemon, question("q5")) is GRANTED
@@ -267,7 +277,7 @@ async def test_answer_to_a_write_does_not_replace_a_newer_version(
             written = await write(*what)
             newer = dataclasses.replace(written, version=f"{written.version}0")
             api.show(newer)
-            await until(lambda: found._seen["edge"].lease == newer)
+            await until(lambda: found.shown["edge"] == newer)
             return written
 
         with monkeypatch.context() as patch:
@@ -289,9 +299,9 @@ async def test_vote_is_granted_after_the_api_server_was_restored_from_a_backup(
         api.down = True
         api.version = "50"
         api.show(lease(version="40"))
-        await until(lambda: not api._events[WatchedKind.LEASE], what="the end of the watch")
+        await until(lambda: not api.is_watched(WatchedKind.LEASE), what="the end of the watch")
         api.down = False
-        await until(lambda: found._seen["edge"].lease == api.lease, timeout_s=5)
+        await until(lambda: found.shown["edge"] == api.lease, timeout_s=5)
         assert (await found.answer(question("q2"))).answer is REFUSED, "another node may have the vote"
         clock.ms += GRANT_MS
         assert (await found.answer(question("q3"))).answer is GRANTED

@@ -6,8 +6,8 @@
     GO   ->                            claims the next epoch, adds the addresses, reports them, announces them
     removes the addresses 20 ms after that report
 
-`PlannedMove` is the owner's side. The target keeps no state before its claim: it answers the owner's newest frame. The states
-of the group are in `group`.
+`PlannedMove` is the owner's side. The target keeps no state before its claim: it answers the owner's newest frame. The
+states of the group are in `group`.
 """
 
 from __future__ import annotations

@@ -61,7 +61,7 @@ class ServiceLease:
         self._told = False
 
     async def arm(self, units: tuple[str, ...], life: int, at_ms: int) -> None:
-        """Stop these units unless `renew` is called regularly. Raises SystemdUnreachable; a refusal by systemd is logged
+        """Stop these units unless `renew` is called regularly. Raises SystemdUnreachable; a refusal is logged
         once."""
         if (units, life) == (self._units, self._life_ms) and self._armed is not None:
             return

@@ -68,7 +68,7 @@ def prepared_kills(units: tuple[str, ...]) -> tuple[bytes, ...]:
         Message(SYSTEMD, PATH, MANAGER, "KillUnit", signature="ssi", body=[unit, "all", signal.SIGKILL], serial=serial)
         for serial, unit in enumerate(units, 2)
     ]
-    return tuple(bytes(message._marshall(False)) for message in (hello, *kills))
+    return tuple(bytes(message._marshall(False)) for message in (hello, *kills))  # noqa: SLF001 - dbus-fast has no public encoder
 
 
 class SystemdUnreachable(Exception):
