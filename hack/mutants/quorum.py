@@ -243,7 +243,7 @@ QUORUM = (
     Mutant(
         "takes-a-valid-grant",
         "a member takes the grant only after it has seen no renewal for its duration",
-        "Seen.refuses",
+        "SeenLease.refuses",
         "max(lease.duration_ms, question.grant_ms)",
         "0",
         "sync/test_witness.py::test_conditions_for_becoming_the_holder",
@@ -251,7 +251,7 @@ QUORUM = (
     Mutant(
         "grants-to-an-old-list",
         "the witness votes only for members with the newest configuration",
-        "Seen.refuses",
+        "SeenLease.refuses",
         "lease.generation > question.generation",
         "False",
         "sync/test_witness.py::test_conditions_for_becoming_the_holder",

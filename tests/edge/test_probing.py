@@ -250,11 +250,12 @@ async def test_new_owner_is_probed_again(desk: Desk, lan: Lan) -> None:
 
 
 async def test_no_result_without_a_link(desk: Desk, lan: Lan) -> None:
+    for_sending = packet_sockets()
     desk.follows(VIP)
     await desk.says({VIP.address: "NoAnswer"})
     lan.link = None
     await desk.says({})
-    await until(lambda: not packet_sockets())
+    await until(lambda: packet_sockets() == for_sending)
 
 
 async def test_carrier_loss_does_not_reopen_sockets(desk: Desk, lan: Lan) -> None:
@@ -262,13 +263,14 @@ async def test_carrier_loss_does_not_reopen_sockets(desk: Desk, lan: Lan) -> Non
 
     Closing one blocks for a grace period of the kernel, at the moment when a claim may be due.
     """
+    for_sending = packet_sockets()
     desk.follows(VIP)
-    before = packet_sockets()
+    before = packet_sockets() - for_sending
     assert before
     assert lan.link is not None
     lan.link = dataclasses.replace(lan.link, up=False)
     desk.follows(VIP, owner="r3")
-    assert packet_sockets() == before
+    assert packet_sockets() - for_sending == before
     lan.link = dataclasses.replace(lan.link, index=lan.link.index + 1)
     desk.follows(VIP, owner="r2")
     await until(lambda: before.isdisjoint(packet_sockets()))
