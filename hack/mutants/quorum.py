@@ -99,7 +99,7 @@ QUORUM = (
     Mutant(
         "granted-from-the-answer",
         "a grant counts from when the request was sent",
-        "Witness.answered",
+        "WitnessVote.answered",
         "question.asked_ms + question.grant_ms - question.grant_ms // VOTE_DRIFT",
         "now + question.grant_ms",
         _SIM + "test_late_grant_counts_from_the_time_of_its_request",
@@ -107,7 +107,7 @@ QUORUM = (
     Mutant(
         "believes-an-old-answer",
         "the answer to an earlier request is ignored",
-        "Witness.answered",
+        "WitnessVote.answered",
         "event.request != question.request",
         "False",
         _SPEC + "test_only_the_answer_to_the_newest_witness_request_counts",
@@ -203,7 +203,7 @@ QUORUM = (
     Mutant(
         "grant-ignores-drift",
         "a holder counts the grant for 99 % of its duration",
-        "Witness.answered",
+        "WitnessVote.answered",
         "question.grant_ms // VOTE_DRIFT",
         "0",
         _SPEC + "test_grant_counts_for_less_than_its_duration",
@@ -243,7 +243,7 @@ QUORUM = (
     Mutant(
         "takes-a-valid-grant",
         "a member takes the grant only after it has seen no renewal for its duration",
-        "Seen.refuses",
+        "SeenLease.refuses",
         "max(lease.duration_ms, question.grant_ms)",
         "0",
         "sync/test_witness.py::test_conditions_for_becoming_the_holder",
@@ -251,7 +251,7 @@ QUORUM = (
     Mutant(
         "grants-to-an-old-list",
         "the witness votes only for members with the newest configuration",
-        "Seen.refuses",
+        "SeenLease.refuses",
         "lease.generation > question.generation",
         "False",
         "sync/test_witness.py::test_conditions_for_becoming_the_holder",

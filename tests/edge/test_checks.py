@@ -12,17 +12,17 @@ import threading
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable
 from pathlib import Path
-from typing import Any
 
 import pytest
 
 from edge import values
+from edge.observing import calling_threads
 from edge.waiting import until
 from vyos_agent.core.health_checks import Results
 from vyos_agent.edge.checks import probes
 from vyos_agent.edge.checks import scheduled_check as scheduled_module
-from vyos_agent.edge.checks.checks import Checks, Problems, Watch
-from vyos_agent.edge.checks.verdict import CALM_MS, DOUBLINGS_MAX, Verdict
+from vyos_agent.edge.checks.checks import Checks, ClusterChecks, Problems
+from vyos_agent.edge.checks.verdict import CALM_MS, DOUBLINGS_MAX, CheckVerdict
 from vyos_agent.edge.host.child_process import ChildProcesses
 from vyos_agent.edge.host.hooks import Hooks
 from vyos_api.node_config import Check, ExecProbe, HttpProbe, TcpProbe
@@ -33,7 +33,7 @@ LOCAL = "127.0.0.1"
 # -- verdicts
 
 
-def feed(verdict: Verdict, results: str, at_ms: int = 0) -> str:
+def feed(verdict: CheckVerdict, results: str, at_ms: int = 0) -> str:
     """Feed results ("+" for success), and return the verdict after each."""
     found = ""
     for each in results:
@@ -53,11 +53,11 @@ def feed(verdict: Verdict, results: str, at_ms: int = 0) -> str:
     ],
 )
 def test_consecutive_results_change_the_verdict(results: str, verdicts: str) -> None:
-    assert feed(Verdict(fall=3, rise=2), results) == verdicts
+    assert feed(CheckVerdict(fall=3, rise=2), results) == verdicts
 
 
 def test_flapping_check_needs_more_successes_each_time() -> None:
-    verdict, needed = Verdict(fall=1, rise=2), []
+    verdict, needed = CheckVerdict(fall=1, rise=2), []
     feed(verdict, "+-")
     for _ in range(DOUBLINGS_MAX + 3):
         count = 0
@@ -208,12 +208,13 @@ class Desk:
     """The checks of one cluster, and what they report."""
 
     def __init__(self, hooks: Path | None = None) -> None:
+        self.directory = hooks
         self.hooks = Hooks(hooks, ChildProcesses())
         self.checks = Checks(self.hooks)
         self.results: Results = {}
         self.problems: Problems = {}
         self.answers = 0
-        self.watch: Watch = self.checks.open("edge", self._note)
+        self.watch: ClusterChecks = self.checks.open("edge", self._note)
 
     def _note(self, results: Results, problems: Problems) -> None:
         self.results, self.problems = results, problems
@@ -355,8 +356,8 @@ needs_root = pytest.mark.skipif(os.geteuid() != 0, reason="hooks must belong to 
 
 
 def write(desk: Desk, text: str, name: str = "check-web") -> Path:
-    assert desk.hooks._directory is not None
-    path = desk.hooks._directory / name
+    assert desk.directory is not None
+    path = desk.directory / name
     path.write_text(f"#!/bin/sh\n{text}\n")
     path.chmod(0o755)
     return path
@@ -397,7 +398,7 @@ async def test_misbehaving_executable_fails_the_check(desk: Desk, text: str, tim
 async def test_executable_that_cannot_be_run(desk: Desk) -> None:
     desk.set(check(ExecProbe("check-web")))
     await until(lambda: desk.passes() is False)
-    assert desk.problem() == f"check-web: not in {desk.hooks._directory}, or not allowed to run (see the agent's log)"
+    assert desk.problem() == f"check-web: not in {desk.directory}, or not allowed to run (see the agent's log)"
     other = Desk()
     other.set(check(ExecProbe("check-web")))
     await until(lambda: other.passes() is False)
@@ -408,15 +409,7 @@ async def test_executable_that_cannot_be_run(desk: Desk) -> None:
 
 @needs_root
 async def test_slow_process_start_does_not_block_the_event_loop(desk: Desk, monkeypatch: pytest.MonkeyPatch) -> None:
-    from vyos_agent.edge.host import child_process
-
-    start, starters = child_process._start, set()
-
-    def noted(*arguments: Any) -> subprocess.Popen[bytes]:
-        starters.add(threading.current_thread())
-        return start(*arguments)
-
-    monkeypatch.setattr(child_process, "_start", noted)
+    starters = calling_threads(monkeypatch, subprocess, "Popen")
     write(desk, "exit 0")
     desk.set(check(ExecProbe("check-web"), timeout_ms=30_000))
     await until(desk.passes)

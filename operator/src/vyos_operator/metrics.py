@@ -31,7 +31,7 @@ Condition = tuple[str, str]
 """(type, status)"""
 
 
-class Metrics:
+class OperatorMetrics:
     """The metrics of this process."""
 
     def __init__(
