@@ -59,7 +59,11 @@ class Excuses:
     def holders(self, vip: Address, x: str, y: str, since: int) -> Excuse:
         """Return until when both hosts may hold the address."""
         limits = bounds.of(self._world)
-        name = self._world.was_of(vip)
+        # One of the two may have a configuration in which the address belongs to another group.
+        names = {self._world.was_of(vip), *(self._world.hosts[h].group_of(vip) for h in (x, y))}
+        return max(self._holders(vip, name, x, y, since, limits) for name in names)
+
+    def _holders(self, vip: Address, name: str | None, x: str, y: str, since: int, limits: bounds.Bounds) -> Excuse:
         if self._world.voting:
             until, why = self._handed(name, x, y, since, limits)
             return max(

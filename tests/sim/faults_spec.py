@@ -114,7 +114,7 @@ def remove_member(driver: Driver, group: str, name: str, for_ms: str) -> bool:
     found = next((g for g in driver.spec.present if g.name == group), None)
     if found is None or name not in found.members or len(found.members) < 3:
         return False
-    voters = {m for g in driver.spec.present if g is not found for m in g.members}
+    voters = {m for g in driver.spec.present if g.name not in (group, "extra") for m in g.members}
     if driver.spec.quorum is not Quorum.NONE and name not in voters:
         return False  # test_schedules_quorum.py has the changes of the voters
 
@@ -256,7 +256,7 @@ def remove_address(driver: Driver, group: str, for_ms: str) -> bool:
 @kind("remove-group", _on_addresses, weight=8)
 def remove_group(driver: Driver, group: str, for_ms: str) -> bool:
     """Remove a group, and add it again later."""
-    others = {m for g in driver.spec.present if g.name != group for m in g.members}
+    others = {m for g in driver.spec.present if g.name not in (group, "extra") for m in g.members}
     if group in driver.spec.removed or not others.issuperset(driver.world.hosts):
         return False
     _publish(driver, lambda s: dataclasses.replace(s, removed=s.removed | {group}), [group])

@@ -25,6 +25,7 @@ from sim.witness import KubeSync
 from vyos_agent.core import effects, events
 from vyos_agent.core.model import Config, Ending
 from vyos_agent.core.node import Node
+from vyos_agent.edge.kernel.address_diff import SLIP_MS
 from vyos_api.node_config import Address
 from vyos_api.states_and_reasons import Reason
 
@@ -126,6 +127,16 @@ class Host:
     def runs(self) -> bool:
         """Whether the daemon runs and is not frozen or paused."""
         return self.node is not None and not self.frozen and not self.clock.paused
+
+    @property
+    def writes_late(self) -> bool:
+        """Whether a lifetime may be a second shorter, and end before its renewal (docs/protocol.md, section 24)."""
+        return max(self.netlink_bounds_ms, default=0) > SLIP_MS
+
+    def group_of(self, vip: Address) -> str | None:
+        """Return the group that has an address in the configuration that the daemon uses."""
+        config = self.node.config if self.node is not None else self.config
+        return next((g.name for g in config.groups if vip in g.vips), None)
 
     # -- start and stop
 

@@ -14,13 +14,13 @@ from sim import bounds, expected
 from sim.excuses import Excuses, gives_up, was_unnamed
 from sim.frame_checks import Broken, FrameChecks
 from sim.host import ASK_MS
+from sim.quiet_times import NEVER
 from sim.quorum_checks import QuorumChecks
 from sim.tables import TableBounds
 from vyos_agent.core import wire
 from vyos_agent.core.addresses.first_use import ASK_AGAIN_MAX_MS
 from vyos_agent.core.effects import Decided
 from vyos_agent.core.model import LinkName
-from vyos_agent.edge.kernel.address_diff import SLIP_MS
 from vyos_api.node_config import Address
 from vyos_api.states_and_reasons import OWNING, Reason, State
 
@@ -244,7 +244,7 @@ class Invariants:
                 f"{host.name} {d.group}: {d.before.name} -> {d.after.name} ({d.reason}); nothing has happened since "
                 f"{self._world.quiet.quiet_since(d.group)}",
             )
-        if d.after in OWNING and d.before not in OWNING:
+        if d.after in OWNING and d.before not in OWNING and not host.kernel.refuses:  # else it retries: [ELECT-10]
             self._ends_in_time(host, d)
         if d.after is State.OWNER and d.reason is Reason.PEER_DEAD and d.peer is not None:
             self._is_really_silent(host, d)
@@ -283,7 +283,7 @@ class Invariants:
         for vip in vips:
             self._announced_ms[vip, host.name] = self._world.now
             # By the configuration that the daemon uses: a newer one can name another group.
-            name = next((g.name for g in host.node.config.groups if vip in g.vips), self._world.group_of(vip))
+            name = host.group_of(vip) or self._world.group_of(vip)
             state = self._world.history.states.get(name or "", {}).get(host.name)
             if state not in (State.OWNER, State.ASKING) and name is not None:
                 self._fail(
@@ -320,15 +320,25 @@ class Invariants:
                 continue
             if vip in host.kernel.refuses:
                 continue  # for example, an address that moves to another group: its reason is that of the former group
+            if not quiet and self._is_edited_during_a_move(vip, host):
+                continue
             given = reason is Reason.HANDED_OVER and self._taker_runs(name, last)
-            if not yields and max(host.netlink_bounds_ms, default=0) > SLIP_MS:
-                continue  # with so late a write, the lifetime is a second shorter, and may end before the next renewal
+            if not yields and host.writes_late:
+                continue
             if host.runs and (quiet or (yields and (given or reason in SOFT))):
                 self._fail(
                     "never dark on purpose",
                     "in a voluntary move, some member holds the address at every moment",
                     f"nobody holds {vip.address}: {last} removed it ({reason})",
                 )
+
+    def _is_edited_during_a_move(self, vip: Address, giver: Host) -> bool:
+        """Return whether a recently edited address was handed to a member with another configuration (section 24)."""
+        world = self._world
+        givings = (g for each in world.history.givings.values() for g in each if g.giver == giver.name)
+        recent = [g for g in givings if world.now - g.at_ms <= bounds.of(world).validity_ms]
+        edited = world.now - world.edited_ms.get(vip, -NEVER) <= giver.config.init_dead_ms + bounds.of(world).placed_ms
+        return edited and any(world.quiet.same_ms >= g.at_ms - bounds.of(world).keepalive_ms for g in recent)
 
     def _is_not_taken_from_another_host(self, vip: Address, holders: set[str]) -> None:
         """An address that no member has held stays with the host that has it."""

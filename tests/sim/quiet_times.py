@@ -7,6 +7,8 @@ from __future__ import annotations
 
 import typing
 
+from vyos_api.states_and_reasons import Quorum
+
 if typing.TYPE_CHECKING:
     from sim.world import World
 
@@ -38,7 +40,7 @@ class QuietTimes:
         self.calm = not network.weather.loss
         running = [h.name for h in world.hosts.values() if h.runs]
         self.reach = self.calm and network.joined(running)
-        if not self.reach:
+        if not self.reach or (world.voting and not all(map(self._has_quorum, running))):
             self.may_move(None)
         joined = self.reach and len(running) == len(world.hosts)
         cut = bool(network.cut or network.cut_on or network.deaf or network.mute)
@@ -46,6 +48,23 @@ class QuietTimes:
         self.joined_ms = min(self.joined_ms, now) if joined else NEVER
         self.same_ms = min(self.same_ms, now) if len(same) == 1 else NEVER
         self.whole_ms = min(self.whole_ms, now) if joined and not cut and len(same) == 1 else NEVER
+
+    def _has_quorum(self, name: str) -> bool:
+        """Return whether a host can rely on enough votes. Unlike reports about members, votes are not passed on."""
+        world, host = self._world, self._world.hosts[name]
+        hears, config = world.network.hears, host.config
+        votes = 1 + sum(
+            other.runs
+            and other.up_ms <= world.now - config.init_dead_ms - config.dead_ms  # [QUORUM-6]
+            and hears(name, other.name)
+            and hears(other.name, name)
+            for other in world.hosts.values()
+            if other is not host
+        )
+        in_contact = all(h.runs and hears(name, h.name) and hears(h.name, name) for h in world.hosts.values())
+        if in_contact or 2 * votes > len(world.hosts):
+            return True
+        return 2 * votes == len(world.hosts) and config.quorum is Quorum.WITNESS and world.witness.would_grant(host)
 
     def may_move(self, groups: typing.Iterable[str] | None) -> None:
         """Note that these groups may move now, until the cluster has settled again.

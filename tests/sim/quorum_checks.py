@@ -101,6 +101,8 @@ class QuorumChecks:
         fit = [expected.fitness(world, h, group) for h in side]
         if Fitness.FIT not in fit or Fitness.UNSURE in fit or any(expected.occupies(h, group) for h in side):
             return
+        if any(world.hosts[name].writes_late for name in world.history.claiming_hosts(group.name)):
+            return
         able = set(world.hosts) if asks else set(_names(side))  # the other half may have the vote of the witness
         for vip in group.vips:
             if not world.holders(vip) & able:

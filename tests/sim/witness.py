@@ -77,6 +77,19 @@ class Witness:
         """Whether a machine can ask now, and get an answer in time."""
         return not (self.away or self.hangs_ms or name in self.deaf | self.dumb)
 
+    def would_grant(self, host: Host) -> bool:
+        """Whether a machine is sure to get the vote: it has watched the Lease for long enough, and nobody competes."""
+        world = self._world
+        since_ms = world.now - max(Lease().duration_ms, host.config.dead_ms + 1_000)
+        others_ms = next((at_ms for at_ms, name in reversed(self.writes) if name != host.name), 0)
+        watched = host.kube_sync.runs and max(self.trouble_ms, others_ms) < since_ms
+        cut = world.network.cut or world.network.cut_on
+        return watched and self.reaches(host.name) and not cut and host.config.generation == self._generation
+
+    @property
+    def _generation(self) -> int:
+        return max(h.config.generation for h in self._world.hosts.values())
+
     def count(self, what: str) -> None:
         assert what in COUNTED, what
         self._world.history.facts[f"witness {what}"] += 1
@@ -90,8 +103,7 @@ class Witness:
 
         None: it is not, or the machine does not have the newest configuration.
         """
-        newest = max(h.config.generation for h in self._world.hosts.values())
-        if self.lease.version != based_on.version or question.generation < newest:
+        if self.lease.version != based_on.version or question.generation < self._generation:
             return None
         self._store(host, Lease(based_on.version + 1, host.name, question.grant_ms))
         return self.lease

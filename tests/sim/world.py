@@ -47,6 +47,8 @@ class World:
         """Addresses that a host outside the cluster has."""
         self.refused_ms: dict[Address, int] = {}
         """When a member last found out that another host has an address."""
+        self.edited_ms: dict[Address, int] = {}
+        """When a configuration last added an address to a group."""
         self.interfaces: tuple[str, ...] = ()
         self.network = Network(self, seed, delay_ms)
         self.history = History(self)
@@ -227,6 +229,9 @@ class World:
         """Every group in the newest configuration of any host."""
         newest = max((h.config for h in self.hosts.values()), key=lambda c: c.generation)
         if newest is not self._newest:
+            if self._newest is not None:
+                before = {(g.name, vip) for g in self._newest.groups for vip in g.vips}
+                self.edited_ms |= {v: self.now for g in newest.groups for v in g.vips if (g.name, v) not in before}
             self._newest, self._groups = newest, {g.name: g for g in newest.groups}
             self._brought |= {vip: g.name for g in newest.groups for vip in g.vips}
         return self._groups
