@@ -215,4 +215,20 @@ MOVES = (
         "False",
         "sim/test_schedules_election.py::test_failback_with_different_monitor_lists_does_not_repeat",
     ),
+    Mutant(
+        "retries-at-once",
+        "members that all fail do not pass a group around without a pause",
+        "_standby",
+        "snap.now < m.backoff.retry_ms",
+        "False",
+        "sim/test_schedules_failures.py::test_members_retry_less_and_less_often",
+    ),
+    Mutant(
+        "retries-after-an-hour",
+        "a group without an owner is tried again after 30 s",
+        "_standby",
+        "m.backoff.reclaim_ms",
+        "m.backoff.until_ms",
+        "sim/test_schedules_failures.py::test_members_retry_less_and_less_often",
+    ),
 )

@@ -266,4 +266,20 @@ SKEW = (
         "v not in known",
         _A + "test_changed_form_of_an_address_is_not_a_new_address",
     ),
+    Mutant(
+        "proves-in-step",
+        "proving frames do not keep step with the frames of other members",
+        "Staging.sent",
+        "max(now, self._proof_ms + self._keepalive_ms) + PROOF_GAP_MS",
+        "max(now + PROOF_GAP_MS, self._proof_ms + self._keepalive_ms)",
+        _STAGING + "test_answers_do_not_hide_every_proving_frame",
+    ),
+    Mutant(
+        "waits-for-a-held-address",
+        "a member does not wait for a new address that the owner holds",
+        "GroupMachine.learn_added",
+        "self.pending_config.vips.clear()",
+        "None",
+        "sim/test_schedules_handover.py::test_target_adds_a_new_address_that_the_old_owner_has",
+    ),
 )

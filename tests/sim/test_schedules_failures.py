@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from sim.build import VIP
 from sim.cluster import UNITS, D, K, cluster, moves, reconfigure, transcript
 from vyos_agent.core.events import Stopping
 from vyos_api.states_and_reasons import State
@@ -98,3 +99,17 @@ def test_takeover_waits_for_a_releasing_owner_known_only_from_reports(cut_ms: in
     assert world.overlap_ms(since) == 0, transcript(world)
     assert world.holders() == {"b"}
     assert world.without_holder_ms(since) < 2 * K
+
+
+@pytest.mark.rule("ELECT-10")
+@pytest.mark.parametrize("members", ["ab", "abc"])
+def test_members_retry_less_and_less_often_if_all_kernels_refuse_an_address(members: str) -> None:
+    world = cluster(members, check=False)
+    since = world.now
+    for host in world.hosts.values():
+        host.kernel.refuses.add(VIP)
+    world.run(60_000)
+    assert len(moves(world, since)) <= 8 * len(members), transcript(world)
+    world.hosts["b"].kernel.refuses.clear()
+    world.run(30_000 + D)
+    assert world.holders() == {"b"}, transcript(world)

@@ -65,6 +65,20 @@ def test_old_owner_does_not_wait_for_an_address_that_the_target_must_not_add_yet
     assert world.overlap_ms(since) <= 2 + 5 + 20 + 6 + 5
 
 
+@pytest.mark.rule("SKEW-2")
+def test_target_adds_a_new_address_that_the_old_owner_has() -> None:
+    """Member c does not get the configuration. a has waited long enough for it, but b gets it much later than a."""
+    world = cluster("abc")
+    more = (dataclasses.replace(group(members="abc"), vips=(VIP, SECOND)),)
+    world.run(reconfigure(world, "a", groups=more).init_dead_ms + K)
+    reconfigure(world, "b", groups=more)
+    world.run(K + 20)
+    since = world.now
+    hand_over(world, "force standby")
+    world.run(D)
+    assert (world.holders(SECOND), world.without_holder_ms(since, SECOND)) == ({"b"}, 0), transcript(world)
+
+
 def test_outdated_go_is_ignored() -> None:
     """GO counts only if it acknowledges a recent frame of the target: docs/protocol.md [HAND-6]."""
     world = cluster("ab", interfaces=("eth0", "eth1"), dead_ms=20_000, delay_ms=(5, 5))

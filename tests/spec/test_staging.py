@@ -119,6 +119,21 @@ def test_some_frames_are_sent_only_to_the_new_port() -> None:
 
 
 @pytest.mark.rule("SKEW-9")
+def test_answers_do_not_hide_every_proving_frame() -> None:
+    """The peer's frames cross the proving ones, and ask for an answer, as those of an owner that needs votes do."""
+    lab, peer = late()
+    lab.run(2 * K)
+    learns(peer)
+    peer.stop_sending()
+    lab.run(one_way(lab, 0)[-1] + K - 1 - lab.now)
+    for _ in range(2 * D // K):
+        data = peer.sealed(answer_please=True)
+        lab.run(2).hear(data)
+        lab.run(K - 2)
+    assert not lab.node.staging.speaks
+
+
+@pytest.mark.rule("SKEW-9")
 def test_former_port_is_closed_after_every_member_has_changed() -> None:
     lab, peer = late()
     learns(peer)

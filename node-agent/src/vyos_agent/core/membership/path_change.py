@@ -91,7 +91,9 @@ class Staging:
             self._proofs.append((first, last))
             self._proof_ms, self.due_ms = now, NEVER_MS
         elif self._asks and self.due_ms == NEVER_MS:
-            self.due_ms = max(now + PROOF_GAP_MS, self._proof_ms + self._keepalive_ms)
+            # Longer than a keepalive interval. In step with the members' frames, each proof could be followed at once by
+            # an answer to one of them, and only the newest frame is acknowledged.
+            self.due_ms = max(now, self._proof_ms + self._keepalive_ms) + PROOF_GAP_MS
 
     def _heard(self, peer: Peer) -> bool:
         """Whether a frame of this peer has arrived over a new link since the change."""

@@ -252,6 +252,7 @@ class GroupMachine:
     def deadline_ms(self, snap: GroupSnapshot) -> int:
         """When the next decision is due if no event comes before."""
         due = [*self.pending_config.due_ms(snap.node.config.init_dead_ms), self.backoff.until_ms]
+        due += self.backoff.retry_ms, self.backoff.reclaim_ms
         optional = (snap.view.releasing_until_ms, snap.view.unknown_until_ms, self.force_active_until_ms)
         due += [ms for ms in optional if ms is not None]
         if self.unowned_ms is not None:
@@ -461,6 +462,16 @@ class GroupMachine:
                 self.first_use.held({v.scoped for v in self.group.vips} - withheld)
         elif bits is not None or self.owner_tracker.last is None:
             self.first_use.learn(withheld)
+
+    def learn_added(self, snap: GroupSnapshot) -> None:
+        """Stop waiting for new addresses that the owner, which has the same configuration, holds already ([SKEW-2])."""
+        claim = strongest(snap.view.claims) if self.pending_config.vips and self.state not in OWNING else None
+        owner = snap.view.direct(claim.owner) if claim is not None else None
+        if owner is None or owner.entry.state not in OWNING or not owner.entry.ready:
+            return
+        # In a frame of several parts, the generation arrives before the entry.
+        if owner.peer.generation == snap.node.config.generation and owner.peer.whole == owner.peer.newest:
+            self.pending_config.vips.clear()
 
     def ask_lan(self, now: int) -> tuple[Address, ...]:
         """Return the addresses that the LAN must be asked for now."""

@@ -24,6 +24,7 @@ def decide(m: GroupMachine, snap: GroupSnapshot) -> None:
     """Make every change of state that this snapshot requires."""
     node = snap.node
     m.pending_config.ripen(snap.now, node.config.init_dead_ms, same_generation=node.same_generation)
+    m.learn_added(snap)
     m.note_links(snap)
     _forget_giver(m, snap)
     steps = 0
@@ -77,7 +78,8 @@ def _standby(m: GroupMachine, snap: GroupSnapshot) -> None:
     if giver is not None and _may_take(m, giver, snap):
         m.take(snap, giver)
         return
-    damped = m.backoff.active(snap.now) and m.owner_tracker.was_mine(snap)
+    damped = snap.now < m.backoff.reclaim_ms and m.owner_tracker.was_mine(snap)
+    damped |= snap.now < m.backoff.retry_ms and m.owner_tracker.reason(snap) is Reason.PEER_RELEASED
     open_to_claims = not snap.view.claims and snap.view.blocked_until_ms is None and m.pending_config.since_ms is None
     open_to_claims &= m.owner_tracker.last is not None or snap.may_claim_first
     m.await_quorum(lacks=False)
