@@ -62,3 +62,18 @@ def test_members_with_synchronized_frames_can_prove_new_endpoints(news_ms: int, 
     reconfigure(world, "a", port=PORT + 1, groups=(group(maintenance="b"),))
     world.run(3 * D)
     assert not any(host.transport.changing for host in world.hosts.values()), transcript(world)
+
+
+@pytest.mark.parametrize("change", [{"port": PORT + 1}, {"interfaces": ("eth1",)}])
+@pytest.mark.parametrize("first", ["a", "b"])
+def test_endpoints_can_change_during_a_rotation_of_the_key(first: str, change: dict[str, Any]) -> None:
+    """Both members accept both keys. Only one of them sends with the new key when b learns of the new endpoints."""
+    keys = {1: KEY, 2: KEY[::-1]}
+    world = cluster("ab", keyring=Keyring(1, keys))
+    since = world.now
+    reconfigure(world, first, keyring=Keyring(2, keys))
+    for name in "ba":
+        reconfigure(world, name, keyring=Keyring(2, keys), generation=3, **change)
+        world.run(3 * D)
+    assert moves(world, since) == [], transcript(world)
+    assert not any(host.transport.changing for host in world.hosts.values())

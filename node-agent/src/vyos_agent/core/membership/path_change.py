@@ -91,8 +91,8 @@ class Staging:
             self._proofs.append((first, last))
             self._proof_ms, self.due_ms = now, NEVER_MS
         elif self._asks and self.due_ms == NEVER_MS:
-            # Longer than a keepalive interval. In step with the members' frames, each proof could be followed at once by
-            # an answer to one of them, and only the newest frame is acknowledged.
+            # Longer than a keepalive interval. In step with the members' frames, each proof could be followed at once
+            # by an answer to one of them, and only the newest frame is acknowledged.
             self.due_ms = max(now, self._proof_ms + self._keepalive_ms) + PROOF_GAP_MS
 
     def _heard(self, peer: Peer) -> bool:

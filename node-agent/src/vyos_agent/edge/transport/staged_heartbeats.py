@@ -16,7 +16,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 
 from vyos_agent.core import wire
 from vyos_agent.core.events import Frame
-from vyos_agent.core.model import Config, LinkName, VirtualLink
+from vyos_agent.core.model import Config, Keyring, LinkName, VirtualLink
 from vyos_agent.edge.config.configure_request import Item
 from vyos_agent.edge.kernel.link_monitor import Links
 from vyos_agent.edge.kernel.rtnetlink import Link
@@ -61,11 +61,11 @@ class Former:
     def taken(self, frame: Frame, core: Config) -> Frame | None:
         """Convert a received frame for the core.
 
-        Returns None if it is not sealed with this key, or if the configured endpoints have the same link and also
-        receive it.
+        Returns None if it is not sealed with a key of these endpoints, or if the configured endpoints have the same
+        link and also receive it.
         """
         label = self.label(frame.interface)
-        if label not in core.interfaces or not self.sealed(frame.data):
+        if label not in core.interfaces or not (self.sealed(frame.data) or self._rotated(frame.data, core.keyring)):
             return None
         link, key_id = frame.data[LINK], core.keyring.send_id
         here = self.endpoints.links.index(frame.interface) if frame.interface in self.endpoints.links else NO_LINK
@@ -76,6 +76,11 @@ class Former:
     def sealed(self, data: bytes) -> bool:
         """Return whether a frame is sealed with this key."""
         return len(data) >= wire.FRAME_MIN and wire.opens(data, self.endpoints.key_id, self.endpoints.key)
+
+    def _rotated(self, data: bytes, ring: Keyring) -> bool:
+        """Return whether a frame is sealed with the other key of a rotation that this key is part of."""
+        same_secret = ring.keys.get(self.endpoints.key_id) == self.endpoints.key
+        return same_secret and _opens(data, ring)
 
 
 class StagedHeartbeats:
@@ -246,11 +251,7 @@ class StagedHeartbeats:
 
     def _is_former(self, data: bytes) -> bool:
         """Return whether a frame that arrived at the current endpoints is sealed with a former key."""
-        if len(data) < wire.FRAME_MIN:
-            return False
-        key = self.core.keyring.keys.get(data[5])
-        mine = key is not None and wire.opens(data, data[5], key)
-        return not mine and any(each.sealed(data) for each in self._former)
+        return not _opens(data, self.core.keyring) and any(each.sealed(data) for each in self._former)
 
     def _end(self, former: Sequence[Former]) -> None:
         for each in former:
@@ -259,6 +260,11 @@ class StagedHeartbeats:
             task = self._loop.create_task(each.heartbeats.close())
             self._closing.add(task)
             task.add_done_callback(self._closing.discard)
+
+
+def _opens(data: bytes, ring: Keyring) -> bool:
+    """Return whether a frame is sealed with one of these keys."""
+    return len(data) >= wire.FRAME_MIN and any(wire.opens(data, key_id, key) for key_id, key in ring.keys.items())
 
 
 def _sum(counts: Iterable[Mapping[str, int]]) -> dict[str, int]:
