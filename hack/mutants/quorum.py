@@ -272,4 +272,12 @@ QUORUM = (
         "0",
         _SPEC + "test_former_voters_are_needed_until_an_earlier_grant_has_ended",
     ),
+    Mutant(
+        "votes-for-an-outdated-claim",
+        "a member does not vote for a claimant that only other members still hear",
+        "Ballot.cast",
+        "snap.now < self._end_ms(standing.peer)",
+        "True",
+        _SIM + "test_majority_gets_an_owner_if_one_of_its_members_still_hears_the_former_owner",
+    ),
 )

@@ -114,6 +114,8 @@ class Excuses:
             return NEVER_MS, "no handover"
         lost_ms = max(since, self._world.network.lost_ms(x, y) + bounds.RESEND_MS)
         end_ms = lost_ms + limits.handover_ms
+        if any(since - at_ms < limits.settled_ms for at_ms in self._world.edited_ms.values()):
+            end_ms += bounds.RESEND_MS  # the target adds a new address with its next frame, and is ready only then
         for host in (self._world.hosts[x], self._world.hosts[y]):
             down = self._world.history.downs.get(host.name)
             if down is not None and down.at_ms >= giving.at_ms:

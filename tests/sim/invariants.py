@@ -13,6 +13,7 @@ from collections.abc import Iterable, Mapping
 from sim import bounds, expected
 from sim.excuses import Excuses, gives_up, was_unnamed
 from sim.frame_checks import Broken, FrameChecks
+from sim.history import BACKOFF_MS
 from sim.host import ASK_MS
 from sim.quiet_times import NEVER
 from sim.quorum_checks import QuorumChecks
@@ -33,6 +34,8 @@ ANNOUNCED_MS = 500
 CLAIMS_MAX = 64
 MOVES_EACH, MOVES_MORE = 2, 4
 """Limit for changes of a group's owner after the last fault: this many for each member, and this many in addition."""
+RETRIES = 5
+"""How often a member whose kernel refuses an address claims the group before it waits for 30 s ([ELECT-10])."""
 SOFT = frozenset({Reason.HANDOVER_REQUESTED, Reason.MONITORS_LOST, Reason.FAILBACK, Reason.CORDONED})
 """Reasons of voluntary moves."""
 
@@ -244,7 +247,7 @@ class Invariants:
                 f"{host.name} {d.group}: {d.before.name} -> {d.after.name} ({d.reason}); nothing has happened since "
                 f"{self._world.quiet.quiet_since(d.group)}",
             )
-        if d.after in OWNING and d.before not in OWNING and not host.kernel.refuses:  # else it retries: [ELECT-10]
+        if d.after in OWNING and d.before not in OWNING:
             self._ends_in_time(host, d)
         if d.after is State.OWNER and d.reason is Reason.PEER_DEAD and d.peer is not None:
             self._is_really_silent(host, d)
@@ -255,6 +258,8 @@ class Invariants:
         claims = self._claims.setdefault(d.group, collections.deque(maxlen=CLAIMS_MAX))
         claims.append(world.now)
         limit = MOVES_EACH * len(world.hosts) + MOVES_MORE
+        if any(h.group_of(vip) == d.group for h in world.hosts.values() for vip in h.kernel.refuses):
+            limit += len(world.hosts) * (RETRIES + max(0, world.now - since) // BACKOFF_MS)
         if sum(at > since for at in claims) > limit:
             self._fail(
                 "moves come to an end",

@@ -30,6 +30,7 @@ class QuietTimes:
         """When something last happened that may move the group, by group."""
         self.replayed_ms = -NEVER
         """When a recorded frame was last replayed."""
+        self._lacks_votes = False
         self.calm = self.reach = True
         """`calm`: no random frame loss. `reach`: in addition, all running hosts reach each other."""
 
@@ -40,7 +41,8 @@ class QuietTimes:
         self.calm = not network.weather.loss
         running = [h.name for h in world.hosts.values() if h.runs]
         self.reach = self.calm and network.joined(running)
-        if not self.reach or (world.voting and not all(map(self._has_quorum, running))):
+        lacked, self._lacks_votes = self._lacks_votes, world.voting and not all(map(self._has_quorum, running))
+        if not self.reach or lacked or self._lacks_votes:
             self.may_move(None)
         joined = self.reach and len(running) == len(world.hosts)
         cut = bool(network.cut or network.cut_on or network.deaf or network.mute)

@@ -420,3 +420,12 @@ def test_next_owner_gets_the_vote_of_a_leaving_holder() -> None:
     assert world.without_holder_ms(since) == 0, transcript(world)
     assert world.overlap_ms(since) <= 100
     assert world.witness.lease.holder == "b"
+
+
+@pytest.mark.parametrize("members", ["abcd", "abcde"])
+def test_majority_gets_an_owner_if_one_of_its_members_still_hears_the_former_owner(members: str) -> None:
+    """b reports that a is alive. The last frame that the others have of a says that it owns the group."""
+    world = voting(members, Quorum.MAJORITY)
+    cut(world, "a", members[2:])
+    world.run(SETTLED)
+    assert world.holders() == {"b"}, transcript(world)

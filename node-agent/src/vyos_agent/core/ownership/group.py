@@ -534,7 +534,7 @@ class GroupMachine:
     def failed(self, now: int) -> None:
         """Release the group because the kernel refused an address, and back off for a growing time."""
         if self.renewed:
-            self.backoff.fail(now)
+            self.backoff.fail(now, addresses=True)
             self.declined = self.taken.giver if self.taken is not None else None
             self.release(Reason.ADD_FAILED, now)
 

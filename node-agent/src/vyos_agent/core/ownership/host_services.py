@@ -29,12 +29,13 @@ class FailureBackoff:
         """Whether the backoff is running."""
         return now < self.until_ms
 
-    def fail(self, now: int) -> None:
-        """Record a failure, and start a longer backoff."""
+    def fail(self, now: int, *, addresses: bool = False) -> None:
+        """Record a failure, and start a longer backoff. `addresses`: the member could not hold them."""
         if now - self.until_ms >= BACKOFF_MAX_MS:
             self._failures = 0
         self.until_ms = now + min(BACKOFF_MAX_MS, BACKOFF_MS << self._failures)
-        self.retry_ms = now + min(BACKOFF_MS, (RETRY_MS << self._failures) - RETRY_MS)
+        if addresses:
+            self.retry_ms = now + min(BACKOFF_MS, (RETRY_MS << self._failures) - RETRY_MS)
         self.reclaim_ms = now + BACKOFF_MS
         self._failures = min(self._failures + 1, BACKOFF_MAX_MS.bit_length())
 

@@ -53,6 +53,7 @@ class Ballot:
             member: Claim(member, standing.entry.epoch, standing.entry.rank)
             for member, standing in snap.view.standings.items()
             if standing.entry.state in OWNING and member in snap.node.names and heir in (None, member)
+            if snap.now < self._end_ms(standing.peer)  # else only others hear it, and its entry is out of date
         }
         bound = self._peer if self.binds(snap.now) else None
         if bound is not None:
