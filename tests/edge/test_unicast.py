@@ -80,6 +80,7 @@ async def test_frame_reaches_only_its_own_cluster_over_each_address(sides: tuple
     far[B].send([frame(B)])
     await until(lambda: B in near.woken)
     await take(near[B])
+    assert A not in near.woken
 
 
 async def test_reading_for_one_cluster_loses_no_frame_of_another(sides: tuple[Side, Side]) -> None:
@@ -87,6 +88,7 @@ async def test_reading_for_one_cluster_loses_no_frame_of_another(sides: tuple[Si
     near[B].send([frame(B)])
     near[A].send([frame(A)])
     await take(far[A], 2)
+    await until(lambda: B in far.woken)
     assert len(await take(far[B], 2)) == 2
 
 

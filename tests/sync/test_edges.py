@@ -177,8 +177,8 @@ class TestControl:
         daemon = Daemon(tmp_path / "s")
         async with daemon.life():
             session = AsyncSession(daemon.path)
-            with pytest.raises(ControlError, match="the daemon takes 1048576"):
-                await session.ask(ConfigureRequest(["x" * (1 << 20)]), ConfigureAnswer)
+            with pytest.raises(ControlError, match="the daemon takes 4194304"):
+                await session.ask(ConfigureRequest(["x" * (4 << 20)]), ConfigureAnswer)
         assert daemon.requests == []
 
     async def test_after_a_timeout_the_next_request_has_its_own_connection(self, tmp_path: Path) -> None:

@@ -31,7 +31,7 @@ A = typing.TypeVar("A", bound="Answer")
 
 TIMEOUT_S = 90.0
 """Longer than the longest poll (edge/control/handlers.py)."""
-REQUEST_MAX = 1 << 20
+REQUEST_MAX = 4 << 20
 """Limit of a request in bytes, including the newline (docs/control-socket.md)."""
 ANSWER_MAX = 8 << 20
 """Limit of an answer in bytes. A report of 32 clusters with 32 groups of 32 addresses is smaller than 4 MiB."""

@@ -21,7 +21,7 @@ from vyos_api import control_protocol as protocol
 
 logger = logging.getLogger(__name__)
 
-LINE_MAX = 1 << 20
+LINE_MAX = 4 << 20
 CONNECTIONS_MAX = 16
 """Documented in docs/control-socket.md."""
 PRIVATE, GROUP = 0o600, 0o660

@@ -19,6 +19,7 @@ from vyos_agent.core import wire
 from vyos_agent.core.events import Frame
 from vyos_agent.core.model import UNICAST
 from vyos_agent.edge import socket_filter
+from vyos_agent.edge.process import clock
 from vyos_agent.edge.transport import datagrams
 from vyos_agent.release_plan import Datagram
 from vyos_api.runtime.log_format import About
@@ -47,6 +48,7 @@ class UnicastPort:
         self.errors: collections.Counter[str] = collections.Counter()
         """Datagrams that the kernel refused, by the error's name."""
         self._hub = hub
+        self._waking = False
         self._failing: dict[str, str] = {}
 
     @property
@@ -86,8 +88,16 @@ class UnicastPort:
 
     def take(self, frame: Frame) -> None:
         """Queue a received frame, or drop it if the queue is full."""
+        if not self._waking:  # later, because a cluster's turn may be reading the socket
+            self._waking = True
+            asyncio.get_running_loop().call_soon(self._wake_if_queued)
         if len(self.queue) < QUEUE_MAX:
             self.queue.append(frame)
+
+    def _wake_if_queued(self) -> None:
+        self._waking = False
+        if self.queue:
+            self.wake()
 
     def close(self) -> None:
         """Stop sending and receiving."""
@@ -120,6 +130,8 @@ class Unicast:
     def __init__(self) -> None:
         self._loop = asyncio.get_running_loop()
         self._ports: list[UnicastPort] = []
+        self._receivers: dict[tuple[int, bytes], list[UnicastPort]] = {}
+        """The clusters that use unicast, by UDP port and cluster ID."""
         self._sockets: dict[Where, tuple[socket.socket, datagrams.Dates]] = {}
         self._logged: dict[Where, str] = {}
         self._retry: asyncio.TimerHandle | None = None
@@ -151,6 +163,10 @@ class Unicast:
     def changed(self) -> None:
         """Open the sockets that the clusters need, close the others, and update the filters."""
         self._cancel_retry()
+        self._receivers = {}
+        for unicast_port in self._ports:
+            if unicast_port.used:
+                self._receivers.setdefault((unicast_port.port, unicast_port.cluster_id), []).append(unicast_port)
         wanted = {(_version(a), d.port) for d in self._ports for found in d.members.values() for a in found}
         for where in self._sockets.keys() - wanted:
             self._drop(where)
@@ -173,19 +189,13 @@ class Unicast:
 
     def sort(self, now: int) -> None:
         """Read the sockets and sort the frames by cluster."""
-        ports: dict[tuple[int, bytes], list[UnicastPort]] = {}
-        for unicast_port in self._ports:
-            if unicast_port.used:
-                ports.setdefault((unicast_port.port, unicast_port.cluster_id), []).append(unicast_port)
         for (_, port), (sock, dates) in self._sockets.items():
             for frame in dates.frames([datagrams.received(UNICAST, sock)], now):
-                for unicast_port in ports.get((port, frame.data[wire.CLUSTER_ID]), ()):
+                for unicast_port in self._receivers.get((port, frame.data[wire.CLUSTER_ID]), ()):
                     unicast_port.take(frame)
 
     def _readable(self) -> None:
-        """Wake the clusters; the turn of the first one reads the socket."""
-        for unicast_port in [d for d in self._ports if d.used]:
-            unicast_port.wake()
+        self.sort(clock.now())
 
     def _have(self, where: Where) -> None:
         program = datagrams.of_clusters(d.cluster_id for d in self._ports if d.used and d.port == where[1])
