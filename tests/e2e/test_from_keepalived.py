@@ -40,6 +40,7 @@ VRRP_DEAD_MS = 3_600
 def converted(product: Product, tmp_path: Path) -> Iterator[Manifest]:
     """Run keepalived on two routers, and return what `vyos-cluster convert` makes of their configurations."""
     ground = product.ground
+    ground.wait(lambda: not ground.holders(VIP), 30, "the cluster of the previous test to release the address")
     for node, priority in PRIORITIES.items():
         text = CONF.format(priority=priority, address=VIP)
         (tmp_path / node).write_text(text)

@@ -355,10 +355,13 @@ class Invariants:
             )
 
     def _is_kept_no_longer(self, vip: Address, name: str, keeper: Host) -> bool:
-        """Return whether [SKEW-10] ended because the keeper did not hear the owner of the address's new group."""
+        """Return whether [SKEW-10] ended because the keeper lost the former group, or did not hear the new owner."""
         network, kept_ms = self._world.network, self._world.history.kept_ms(vip, keeper.name)
         if kept_ms is None or not gives_up(self._world, keeper, vip):
             return False
+        lost = (d for at_ms, d in keeper.decisions if at_ms == kept_ms and d.after in (State.YIELDING, State.SUSPENDED))
+        if any(d.reason is not Reason.REMOVED for d in lost):
+            return True
         owners = [o for o in self._world.history.claiming_hosts(name) if o != keeper.name]
         return any(
             not network.hears(keeper.name, o) or network.pairs[o, keeper.name].was_cut_ms >= kept_ms for o in owners
