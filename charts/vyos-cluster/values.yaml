@@ -50,10 +50,9 @@ metrics:
     from: []
 
 operator:
-  # Number of operator pods. One of them is the leader and does the work. If it fails, a standby continues within 20 s.
-  # They run on different nodes if possible. In a cluster with a single node, set this to 1: a second pod is of little use
-  # there, and its PodDisruptionBudget blocks `kubectl drain`.
-  replicas: 2
+  # The number of pods. One is the leader, and the others are standbys. auto: 1 if Helm finds exactly one node, where a
+  # PodDisruptionBudget would block `kubectl drain`, and otherwise 2.
+  replicas: auto
   image:
     # The default is the name that the project's build uses. Push the image to a registry that your nodes can reach.
     repository: localhost/vyos-cluster-operator

@@ -62,6 +62,19 @@ def test_commands_in_the_release_notes_work(api: ApiServer, notes: str) -> None:
 
 
 @pytest.mark.usefixtures("notes")
+def test_operator_has_a_standby_only_with_two_nodes(api: ApiServer) -> None:
+    try:
+        for count in (1, 2):
+            node = {"apiVersion": "v1", "kind": "Node", "metadata": {"name": f"node{count}"}}
+            api.kubectl("create", "-f", "-", stdin=json.dumps(node))
+            rendered = release(api, "template", "--dry-run=server")
+            assert f"replicas: {count}\n" in rendered
+            assert ("kind: PodDisruptionBudget" in rendered) == (count == 2)
+    finally:
+        api.kubectl("delete", "nodes", "--all")
+
+
+@pytest.mark.usefixtures("notes")
 class TestPodSecurity:
     def test_operator_meets_the_restricted_pod_security_standard(self, api: ApiServer) -> None:
         api.kubectl("label", "namespace", RELEASE_NAMESPACE, "--overwrite", LABEL)

@@ -83,3 +83,12 @@ app.kubernetes.io/part-of: vyos-cluster
 {{- $image := index . 1 -}}
 {{ printf "%s:%s" $image.repository (default (index . 0).Chart.AppVersion $image.tag) | quote }}
 {{- end }}
+
+{{/* The number of operator pods. Without access to the cluster, as in `helm template`, lookup finds no Node. */}}
+{{- define "vyos-cluster.operatorReplicas" -}}
+{{- if eq (toString .Values.operator.replicas) "auto" -}}
+{{- (lookup "v1" "Node" "" "").items | default list | len | eq 1 | ternary 1 2 -}}
+{{- else -}}
+{{- .Values.operator.replicas -}}
+{{- end -}}
+{{- end -}}

@@ -7,7 +7,7 @@ metadata:
     {{- include "vyos-cluster.labels" (list . "operator") | nindent 4 }}
 spec:
   # Only the holder of a Lease writes. The others are standbys.
-  replicas: {{ .Values.operator.replicas }}
+  replicas: {{ include "vyos-cluster.operatorReplicas" . }}
   # Stop one pod before its replacement starts, so that the replacement finds a node without an operator.
   strategy:
     type: RollingUpdate
@@ -46,7 +46,7 @@ spec:
       affinity:
         {{- toYaml . | nindent 8 }}
       {{- end }}
-      {{- if gt (int .Values.operator.replicas) 1 }}
+      {{- if gt (include "vyos-cluster.operatorReplicas" . | int) 1 }}
       # If there is only one suitable node, all pods run there.
       topologySpreadConstraints:
         - maxSkew: 1

@@ -1,4 +1,4 @@
-{{- if gt (int .Values.operator.replicas) 1 }}
+{{- if gt (include "vyos-cluster.operatorReplicas" . | int) 1 }}
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
