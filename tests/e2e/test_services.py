@@ -108,6 +108,30 @@ def web(product: Product) -> Iterator[None]:
     product.upgrade("--set=operator.services.enabled=false")
 
 
+def set_proxy_mode(ground: Ground, mode: str) -> None:
+    """Restart kube-proxy on all nodes in another mode. It removes the rules of the former one."""
+    for node in ground.nodes:
+        ground.exec(node, "sed", "-i", f"s/^mode: .*/mode: {mode}/", "/etc/kubernetes/kube-proxy.yaml")
+        ground.exec(node, "systemctl", "restart", "kube-proxy")
+
+    def switched(node: str) -> bool:
+        return ("table ip kube-proxy" in ground.exec(node, "nft", "list", "tables")) == (mode == "nftables")
+
+    ground.wait(lambda: all(map(switched, ground.nodes)), PATIENCE_S, f"kube-proxy to use {mode}")
+
+
+@pytest.fixture(params=["nftables", pytest.param("iptables", marks=pytest.mark.e2e_long)])
+def proxy_mode(product: Product, request: pytest.FixtureRequest) -> Iterator[None]:
+    """Run kube-proxy in each mode. The testbed normally uses nftables."""
+    if request.param == "nftables":
+        yield
+        return
+    set_proxy_mode(product.ground, request.param)
+    yield
+    set_proxy_mode(product.ground, "nftables")
+
+
+@pytest.mark.usefixtures("proxy_mode")
 @pytest.mark.timeout(300, func_only=True)
 def test_service_answers_on_the_shared_address_before_and_after_failover(
     product: Product, web: None, tmp_path: Path

@@ -61,6 +61,20 @@ def test_invariants_hold_in_schedules_that_failed_before(transcript: str) -> Non
         raise outcome.broken
 
 
+@pytest.mark.parametrize(
+    ("seed", "until_ms"),
+    [
+        pytest.param("1/33/quorum/any", 820_000, id="a pause and a cut take the quorum away"),
+        pytest.param("1/71/quorum/fast", 61_000, id="kube-sync restarts when the witness is needed"),
+        pytest.param("1/325/fast", 467_000, id="an owner loses the former group of an address"),
+    ],
+)
+def test_invariants_allow_what_the_protocol_allows(seed: str, until_ms: int) -> None:
+    outcome = episode.play(Scenario.drawn(seed), until_ms=until_ms)
+    if outcome.broken is not None:
+        raise outcome.broken
+
+
 def test_transcript_reproduces_its_run() -> None:
     scenario = Scenario.drawn(SMALL[0])
     first = episode.play(scenario, until_ms=3 * bounds.of(scenario.driver().world).placed_ms)
