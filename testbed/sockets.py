@@ -16,6 +16,7 @@ _SO_TIMESTAMPNS = 35  # asm-generic/socket.h
 _TIMESPEC = struct.Struct("@ll")
 NLMSG_DONE, RTM_NEWADDR, RTM_DELADDR, RTM_GETADDR = 3, 20, 21, 22
 _IFA_ADDRESS, _IFA_LOCAL = 1, 2
+_IFA_LABEL = 3
 _NLM_F_REQUEST_DUMP = 0x301
 _NETLINK_HEADER = struct.Struct("=IHHII")  # struct nlmsghdr
 _ADDRESS_HEADER = struct.Struct("=BBBBI")  # struct ifaddrmsg
@@ -64,6 +65,8 @@ def _address(body: bytes) -> bytes | None:
         length, kind = _ATTRIBUTE.unpack_from(body, offset)
         found[kind] = body[offset + _ATTRIBUTE.size : offset + length]
         offset += max(4, (length + 3) & ~3)
+    if found.get(_IFA_LABEL) == b"kube-ipvs0\0":  # kube-proxy's copy of a Service's address, which every node has
+        return None
     return found.get(_IFA_LOCAL) or found.get(_IFA_ADDRESS)
 
 

@@ -19,6 +19,7 @@ from e2e.test_documents import CLUSTER, SERVICES, begin, end, follow
 from testbed.api import Ground
 from testbed.images import VERSION
 from testbed.product import Manifest, Product
+from testbed.shell import scaled
 
 pytestmark = pytest.mark.e2e
 VIP = "192.168.0.123"
@@ -68,7 +69,8 @@ def place(product: Product, node: str, name: str = "web") -> None:
     kubectl = product.ground.kubectl
     kubectl("delete", "pod", name, "--namespace=default", "--ignore-not-found")
     product.apply(pod(name, node))
-    kubectl("wait", f"pod/{name}", "--namespace=default", "--for=condition=Ready", "--timeout=60s", timeout_s=70)
+    ready = ("--for=condition=Ready", f"--timeout={scaled(60)}s")
+    kubectl("wait", f"pod/{name}", "--namespace=default", *ready, timeout_s=70)
 
 
 def ask(ground: Ground, port: int) -> str:
@@ -115,33 +117,35 @@ def set_proxy_mode(ground: Ground, mode: str) -> None:
         ground.exec(node, "systemctl", "restart", "kube-proxy")
 
     def switched(node: str) -> bool:
-        return ("table ip kube-proxy" in ground.exec(node, "nft", "list", "tables")) == (mode == "nftables")
+        tables, links = ground.exec(node, "nft", "list", "tables"), ground.exec(node, "ip", "link")
+        return ("table ip kube-proxy" in tables, "kube-ipvs0" in links) == (mode == "nftables", mode == "ipvs")
 
     ground.wait(lambda: all(map(switched, ground.nodes)), PATIENCE_S, f"kube-proxy to use {mode}")
 
 
-@pytest.fixture(params=["nftables", pytest.param("iptables", marks=pytest.mark.e2e_long)])
+@pytest.fixture(params=["nftables", *(pytest.param(m, marks=pytest.mark.e2e_long) for m in ("iptables", "ipvs"))])
 def proxy_mode(product: Product, request: pytest.FixtureRequest) -> Iterator[None]:
     """Run kube-proxy in each mode. The testbed normally uses nftables."""
     if request.param == "nftables":
         yield
         return
+    if request.param == "ipvs" and not Path("/proc/net/ip_vs").exists():
+        pytest.skip("the kernel module ip_vs is not loaded: load it, or run `make e2e-vm-ipvs`")
     set_proxy_mode(product.ground, request.param)
     yield
     set_proxy_mode(product.ground, "nftables")
 
 
 @pytest.mark.usefixtures("proxy_mode")
-@pytest.mark.timeout(300, func_only=True)
+@pytest.mark.timeout(scaled(300), func_only=True)
 def test_service_answers_on_the_shared_address_before_and_after_failover(
     product: Product, web: None, tmp_path: Path
 ) -> None:
     ground = product.ground
     try:
         follow(SERVICES, product, tmp_path / "page")
-        ground.client_forgets(
-            VIP
-        )  # kube-proxy answers on any node that an earlier test left in the client's neighbour table
+        # kube-proxy answers on any node that an earlier test left in the client's neighbour table
+        ground.client_forgets(VIP)
         assert [ask(ground, port) for port in PORTS.values()] == ["", ""]  # no node has the address yet
         begin(product, tmp_path / "start")
         assert ground.holders(VIP) == {"node1"}

@@ -195,6 +195,38 @@ def test_address_configured_permanently_at_runtime(tmp_path: Path, prefix: int, 
         found.held_by("r2")
 
 
+def imitate_ipvs(router: Router, address: str, *, strict_arp: bool) -> None:
+    """Do what kube-proxy does for a Service in IPVS mode. Not every kernel has dummy interfaces, so use a bridge."""
+    router.exec("sysctl", f"net.ipv4.conf.all.arp_ignore={int(strict_arp)}")
+    router.ip("link", "add", "kube-ipvs0", "type", "bridge")
+    router.ip("addr", "add", address, "dev", "kube-ipvs0")
+
+
+@pytest.mark.parametrize(("address", "prefix", "strict_arp"), [(VIP, 24, True), (VIP6, 64, False)])
+def test_address_that_kube_proxy_has_added_to_every_node_is_claimed_and_moves(
+    tmp_path: Path, address: str, prefix: int, strict_arp: bool
+) -> None:
+    with routers(tmp_path) as found:
+        for router in found.routers.values():
+            imitate_ipvs(router, address, strict_arp=strict_arp)
+        configure(found, addresses=(f"{address}/{prefix}/eth0",), conflict_policy="Refuse")
+        found.held_by("r1", address=address)
+        found.all_hear_all()
+        found["r1"].end()
+        found.held_by("r2", address=address)
+        assert occupied(found["r2"]) == []
+        assert address in found["r1"].ip("addr", "show", "dev", "kube-ipvs0"), "kube-proxy's copy must stay"
+
+
+def test_no_first_claim_in_ipvs_mode_without_strict_arp(tmp_path: Path) -> None:
+    with routers(tmp_path) as found:
+        imitate_ipvs(found["r2"], VIP, strict_arp=False)
+        configure(found)
+        stays_unclaimed(found)
+        (message,) = occupied(found["r2"])
+        assert "set strictARP in kube-proxy" in message
+
+
 # -- an address of another host
 
 

@@ -39,7 +39,7 @@ from vyos_agent.edge.config.configure_request import Item
 from vyos_agent.edge.fence import Fence
 from vyos_agent.edge.host.hooks import Executor, GroupHooks, Hooks
 from vyos_agent.edge.host.services import HostServices
-from vyos_agent.edge.kernel import rtnetlink
+from vyos_agent.edge.kernel import kube_proxy, rtnetlink
 from vyos_agent.edge.kernel.address_diff import Grant, granted, renewal_gap_ms
 from vyos_agent.edge.kernel.address_worker import AddressKeeper, Slot
 from vyos_agent.edge.kernel.link_monitor import Links
@@ -271,10 +271,7 @@ class Cluster:
             fence=self._fence.problem,
             answers=self._ownership.answers,
             troubles=self._link_states.troubles(),
-            occupied=[
-                f"{vip.text}: {name} has it permanently: remove it there, or take it out of the cluster"
-                for vip, name in self._occupied.items()
-            ],
+            occupied=[_occupied_message(vip, name) for vip, name in self._occupied.items()],
             in_use=[
                 f"{vip.text}: {self._in_use[vip].hex(':')} has it: remove it there, or take it out of the cluster"
                 for group in report.groups
@@ -543,3 +540,9 @@ class Cluster:
 
 def _places(core: Config) -> frozenset[Address]:
     return frozenset(vip for group in core.groups for vip in group.vips)
+
+
+def _occupied_message(vip: Address, interface: str) -> str:
+    if interface == kube_proxy.INTERFACE:
+        return f"{vip.text}: {interface} has it permanently: set strictARP in kube-proxy, then restart this agent"
+    return f"{vip.text}: {interface} has it permanently: remove it there, or take it out of the cluster"

@@ -1,6 +1,7 @@
 apiVersion: kubeproxy.config.k8s.io/v1alpha1
 kind: KubeProxyConfiguration
 mode: nftables
+ipvs: {strictARP: true}  # for the test that changes the mode
 clusterCIDR: @ALL_PODS@
 hostnameOverride: @NODE@
 oomScoreAdj: 0  # without CAP_SYS_RESOURCE, OOM scores cannot be lowered

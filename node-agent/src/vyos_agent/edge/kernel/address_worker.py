@@ -18,6 +18,7 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from vyos_agent.core.events import Held
 from vyos_agent.edge.kernel import address_diff
 from vyos_agent.edge.kernel.address_diff import SLIP_MS, Grant, Placing, Seen, granted
+from vyos_agent.edge.kernel.kube_proxy import without_harmless_copies
 from vyos_agent.edge.kernel.rtnetlink import Entry, Kernel, Put
 from vyos_agent.edge.process import realtime
 from vyos_agent.edge.process.clock import now
@@ -234,7 +235,7 @@ class AddressKeeper(threading.Thread):
         found = address_diff.place(wanted, scope, slot.own, Seen(links, {i: kernel.addresses(i) for i in indexes}))
         for vip in [v for v in found.absent if v.scoped == v.address and kernel.is_local(v.address)]:
             ours = {*found.surplus, *found.replaced.get(vip, ())}
-            if any(e.address == vip.address and e not in ours for e in kernel.addresses()):
+            if any(e.address == vip.address and e not in ours for e in without_harmless_copies(kernel.addresses())):
                 found.failed[vip] = f"this node has {vip.address} already, on another interface: remove it there"
                 del found.absent[vip]
         return found

@@ -13,6 +13,7 @@ import socket
 from collections.abc import Callable
 
 from vyos_agent.edge.kernel.interface_lookup import Subnet
+from vyos_agent.edge.kernel.kube_proxy import without_harmless_copies
 from vyos_agent.edge.kernel.link_monitor import Links
 from vyos_agent.edge.kernel.rtnetlink import Entry, Kernel, place
 from vyos_api.node_config import Address
@@ -100,7 +101,7 @@ class NodeAddresses:
     @staticmethod
     def _ask() -> frozenset[Entry]:
         with contextlib.closing(Kernel()) as kernel:
-            return frozenset(e for e in kernel.addresses() if not e.marked)
+            return frozenset(e for e in without_harmless_copies(kernel.addresses()) if not e.marked)
 
 
 def _interface(entry: Entry) -> str | None:
