@@ -8,6 +8,7 @@ from pathlib import Path
 
 from hack.release import checks, provenance
 from hack.release.archives import checksums, repack
+from hack.release.chart import write_artifact
 from hack.release.images import Builder
 from testbed.images import DOCKERFILES, VERSION
 from testbed.paths import REPO
@@ -44,6 +45,8 @@ def _build(arguments: argparse.Namespace) -> None:
     with tempfile.TemporaryDirectory(dir=dist, prefix=".release-") as folder:
         work = Path(folder)
         repack(chart, work / "chart", epoch)
+        files.append(dist / f"vyos-cluster-chart-{version}.oci.tar")
+        write_artifact(chart, work / "chart-layout", files[-1], epoch)
         builder = Builder(work, epoch, commit, arguments.base_image)
         for name in DOCKERFILES:
             files.append(dist / f"vyos-cluster-{name}-{version}.oci.tar")

@@ -17,11 +17,14 @@ from typing import Any
 import pytest
 import yaml
 
+from e2e.conftest import product, release  # noqa: F401 (fixtures)
 from hack.release import archives, checks, environment, provenance
 from hack.release.images import MACHINES, Builder, last_stage
 from release.test_images import git, written
 from release.test_version import ROOT
-from testbed.images import DOCKERFILES, buildah
+from testbed import nodes
+from testbed.images import DOCKERFILES, IMAGES, buildah, images
+from testbed.product import Product, group, manifest
 from testbed.shell import CAGE, GroundError, run
 from vyos_api import __version__
 
@@ -115,8 +118,8 @@ def test_workflows_run_the_documented_commands() -> None:
         for path in WORKFLOWS.glob("*.yaml")
     }
     assert {".ci/run", "make check"} <= set(commands["test.yaml"])
-    (release,) = [command for command in commands["release.yaml"] if "make release" in command]
-    assert set(re.findall(r"([A-Z_]+)=", release)) == {"VERSION", "BASE_IMAGE", "BUILDER"}
+    (build,) = [command for command in commands["release.yaml"] if "make release" in command]
+    assert set(re.findall(r"([A-Z_]+)=", build)) == {"VERSION", "BASE_IMAGE", "BUILDER"}
     assert os.access(ROOT / ".ci/run", os.X_OK)
 
 
@@ -130,15 +133,15 @@ def bases(tmp_path: Path) -> Path:
     tree = tmp_path / "base"
     (tree / "usr/bin").mkdir(parents=True)
     (tree / "usr/bin/python3").symlink_to(environment.VERSION)
-    images = []
+    built = []
     for architecture in MACHINES:
         container = call("from", f"--arch={architecture}", "scratch")
         call("add", "-q", container, str(tree), "/")
         call("config", f"--arch={architecture}", container)
-        images.append(call("commit", "-q", "--rm", container))
-    call("manifest", "create", "localhost/base:1", *images)
+        built.append(call("commit", "-q", "--rm", container))
+    call("manifest", "create", "localhost/base:1", *built)
     call("manifest", "push", "-q", "--all", "localhost/base:1", f"oci-archive:{tmp_path / 'both.tar'}:1")
-    call("push", "-q", images[-1], f"oci-archive:{tmp_path / 'arm64.tar'}:1")
+    call("push", "-q", built[-1], f"oci-archive:{tmp_path / 'arm64.tar'}:1")
     return tmp_path
 
 
@@ -209,6 +212,36 @@ class TestRelease:
         shown = run(f"{path}/helm", "show", "chart", str(releases[0] / f"vyos-cluster-{__version__}.tgz"))
         assert yaml.safe_load(shown)["version"] == __version__
 
+    @pytest.mark.timeout(600, func_only=True)
+    def test_released_chart_and_images_fail_over(self, releases: list[Path], product: Product) -> None:  # noqa: F811
+        ground, address = product.ground, "192.168.0.123"
+        product.uninstall()
+        for node in ground.nodes:
+            for name in DOCKERFILES:
+                import_as_released(node, name, releases[0] / f"vyos-cluster-{name}-{__version__}.oci.tar")
+        ground.wait(lambda: "vyos-cluster" not in ground.kubectl("get", "namespaces"), 90, "the release to go")
+        try:
+            product.install(chart=releases[0] / f"vyos-cluster-{__version__}.tgz", tag="released")
+            with product.cluster(manifest("released", group("a", ("node1", "node2"), f"{address}/24/eth0"))) as name:
+                assert ground.wait_holder(address) == "node1"
+                ground.fault.power_off("node1")
+                assert ground.wait_holder(address, other_than="node1") == "node2"
+                product.wait_owner(name, "a", "node2")
+        finally:
+            ground.mend()
+            product.upgrade()
+
+
+def import_as_released(node: str, name: str, archive: Path) -> None:
+    """Import an image with the tag `released`. Its own tag is that of the testbed's image, which is restored."""
+    ctr = ("ctr", "-n", "k8s.io", "images")
+    nodes.execute(node, *ctr, "remove", IMAGES[name])
+    try:
+        nodes.import_image(node, archive)
+        nodes.execute(node, *ctr, "tag", "--force", IMAGES[name], f"{IMAGES[name].rpartition(':')[0]}:released")
+    finally:
+        nodes.import_image(node, images() / f"{name}.tar")
+
 
 def names(layer: Path) -> list[str]:
     with tarfile.open(layer) as opened:
@@ -225,8 +258,8 @@ def content(archive: Path, work: Path) -> Iterator[tuple[dict[str, Any], set[str
 
     (index,) = json.loads((work / "index.json").read_text())["manifests"]
     for entry in json.loads(blob(index["digest"]).read_text())["manifests"]:
-        manifest = json.loads(blob(entry["digest"]).read_text())
-        dependencies, project = (names(blob(layer["digest"])) for layer in manifest["layers"][-2:])
+        image = json.loads(blob(entry["digest"]).read_text())
+        dependencies, project = (names(blob(layer["digest"])) for layer in image["layers"][-2:])
         assert any(name.endswith("site-packages/vyos_operator") for name in project)
         machines = {match[1] for name in dependencies if (match := re.search(r"-311-(\w+)-linux-gnu\.so$", name))}
-        yield json.loads(blob(manifest["config"]["digest"]).read_text()), machines
+        yield json.loads(blob(image["config"]["digest"]).read_text()), machines
