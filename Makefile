@@ -25,7 +25,7 @@ help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / {printf "make %-14s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
 .PHONY: demo
-demo: deps setup ## show a failover: three routers, the chart and a VyosCluster; removes everything at the end
+demo: setup ## show a failover: three routers, the chart and a VyosCluster; removes everything at the end
 	@PYTHONPATH=tests $(BIN)/python -m hack.demo
 
 .PHONY: test
@@ -86,6 +86,14 @@ e2e-kind: setup ## test installation, failover and uninstallation on kind
 .PHONY: e2e-vm
 e2e-vm: setup ## test failover on each kind of interface, in virtual machines with Debian's stock kernel
 	$(PYTEST) -m e2e_vm tests/vm
+
+.PHONY: e2e-vm-demo
+e2e-vm-demo: setup ## run `make demo` in a virtual machine with a stock Debian: its own kernel, cgroup v2, no Go
+	@$(BIN)/python -m testbed.vm.stock demo "make demo"
+
+.PHONY: e2e-vm-ipvs
+e2e-vm-ipvs: setup ## test Services with kube-proxy's IPVS mode in the same machine, if this one's kernel lacks IPVS
+	@$(BIN)/python -m testbed.vm.stock ipvs "modprobe -a ip_vs_rr dummy; $(PYTEST) -v tests/e2e/test_services.py -k ipvs"
 
 # Variables that limit a run, as in make bench SYSTEMS="vyoscluster keepalived-v3" SETTINGS=B FAULTS=power-off N=3
 option = $(if $($(1)),--$(2) $($(1)))

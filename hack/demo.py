@@ -1,21 +1,26 @@
 """`make demo`: shows a failover. It cuts the power of the owner, one of three routers, and the address moves.
 
 The routers are network namespaces of this machine (testbed/README.md); everything else is real. All of it is removed at
-the end.
+the end. If this machine cannot run the testbed but has Docker, the demo uses kind instead.
 """
 
 from __future__ import annotations
 
+import os
+import platform
+import shutil
 import sys
 import time
 
 import yaml
 
-from testbed import layout
+from testbed import layout, packages
 from testbed.api import Ground, running
 from testbed.cli import INSTALL
+from testbed.kind import __main__ as kind_demo
+from testbed.kind.cluster import has_docker
 from testbed.product import AGENTS_NAMESPACE, NAMESPACE, ROOT, Product
-from testbed.shell import exit_code, say
+from testbed.shell import GroundError, exit_code, say
 
 EXAMPLE = "examples/demo.yaml"
 ADDRESS = "192.168.0.123"
@@ -29,11 +34,26 @@ def main() -> int:
     return exit_code("demo", _tour, "interrupted; everything was removed")
 
 
-def _tour() -> None:
+def _unmet_requirement() -> str | None:
+    """Return what the testbed needs and this machine lacks, if anything."""
+    if shutil.which("apt-get") is None or platform.machine() != "x86_64":
+        return "Debian or Ubuntu on x86-64"
+    return None if os.geteuid() == 0 else "root access"
+
+
+def _tour() -> int:
+    if missing := _unmet_requirement():
+        if not has_docker():
+            raise GroundError(f"this needs either {missing}, or Docker and kind (docs/start.md#on-kind)")
+        say(f"using kind, because Docker responds, and routers in network namespaces would need {missing}")
+        return kind_demo.main([])
+    say("using routers in network namespaces, because they need no Docker; to use kind, run `make kind-demo`")
+    packages.install()
     with running() as ground:
         show(ground)
     say("everything was removed. To try it yourself, run `testbed/ground up`, and then install the chart:")
     say(f"  {INSTALL}")
+    return 0
 
 
 def show(ground: Ground) -> None:

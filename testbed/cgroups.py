@@ -103,6 +103,9 @@ def end(name: str) -> None:
     """Kill all processes of a cgroup, wait until they have ended, and remove the cgroup."""
     deadline = time.monotonic() + END_S
     while pids := members(name):
+        if IS_V2:  # all at once, so that none of them reacts to the end of another
+            with contextlib.suppress(OSError):  # before Linux 5.14
+                (ROOT / GROUP / name / "cgroup.kill").write_text("1")
         for pid in pids:
             with contextlib.suppress(ProcessLookupError):
                 os.kill(pid, signal.SIGKILL)

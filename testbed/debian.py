@@ -1,39 +1,29 @@
-"""Creates root file systems from Debian packages with mmdebstrap, from the package sources of this machine."""
+"""Creates root file systems from Debian packages with mmdebstrap."""
 
 import os
 import re
 from pathlib import Path
 
-from testbed.shell import CAGE, GroundError, run
+from testbed.shell import CAGE, run
 
+SUITE = "bookworm"
+"""The Debian release of the nodes and images. It does not depend on this machine's distribution."""
 # Not needed in tests: a third of the size
 _WITHOUT = ("/usr/share/doc/*", "/usr/share/locale/*", "/usr/share/man/*")
 
 
-def suite() -> str:
-    """Return the code name of this machine's Debian release, which the testbed uses too."""
-    release = dict(line.split("=", 1) for line in Path("/etc/os-release").read_text().splitlines() if "=" in line)
-    if release.get("ID") != "debian":
-        raise GroundError(f"this is {release.get('ID')}, not Debian; the testbed's nodes need Debian packages")
-    return release["VERSION_CODENAME"]
-
-
 def sources() -> list[str]:
-    """Return the files with package sources for this release. Files of other vendors are left out, as they need other
-    keys.
+    """Return this machine's files with package sources for SUITE. Without any, mmdebstrap uses Debian's default mirror.
+
+    The variable VYOS_CLUSTER_APT_SOURCES names other files or mirrors.
     """
     if chosen := os.environ.get("VYOS_CLUSTER_APT_SOURCES"):
         return chosen.split()
     folder = Path("/etc/apt")
     files = [folder / "sources.list", *sorted((folder / "sources.list.d").glob("*.sources"))]
     files += sorted((folder / "sources.list.d").glob("*.list"))
-    word = re.compile(rf"^[^#]*\s{re.escape(suite())}(\s|$)", re.MULTILINE)
-    found = [str(file) for file in files if file.exists() and word.search(file.read_text())]
-    if not found:
-        raise GroundError(
-            "no file in /etc/apt has sources for this Debian release; set VYOS_CLUSTER_APT_SOURCES to a file that has"
-        )
-    return found
+    word = re.compile(rf"^[^#]*\s{re.escape(SUITE)}(\s|$)", re.MULTILINE)
+    return [str(file) for file in files if file.exists() and word.search(file.read_text())]
 
 
 def bootstrap(target: Path, packages: list[str]) -> None:
@@ -42,7 +32,7 @@ def bootstrap(target: Path, packages: list[str]) -> None:
     include = f"--include={','.join(packages)}"
     env = {**os.environ, "TMPDIR": str(target.parent)}  # the caller removes this directory in any case
     options = ["--quiet", "--variant=minbase", include, *without]
-    run(*CAGE, "mmdebstrap", *options, suite(), str(target), *sources(), env=env)
+    run(*CAGE, "mmdebstrap", *options, SUITE, str(target), *sources(), env=env)
 
 
 def extract(target: Path, packages: list[str], architecture: str) -> None:
@@ -60,4 +50,4 @@ def extract(target: Path, packages: list[str], architecture: str) -> None:
     env = {**os.environ, "TMPDIR": str(target.parent)}
     options = ["--quiet", "--variant=extract", f"--architectures={architecture}", f"--include={','.join(packages)}"]
     hooks = [f"--setup-hook={before}", *(f"--extract-hook={command}" for command in after)]
-    run(*CAGE, "mmdebstrap", *options, *hooks, suite(), str(target), *sources(), env=env)
+    run(*CAGE, "mmdebstrap", *options, *hooks, SUITE, str(target), *sources(), env=env)

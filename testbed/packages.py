@@ -13,6 +13,7 @@ from testbed.shell import GroundError, run, step
 PACKAGES = {
     "buildah": "build images",
     "ca-certificates": "TLS connections to package indexes",
+    "debian-archive-keyring": "check Debian's packages on Ubuntu",
     "gcc": "compile the pause program",
     "iproute2": "network namespaces, bridges and veth pairs",
     "iputils-ping": "manual checks",
@@ -43,7 +44,7 @@ def missing(wanted: Iterable[str] = tuple(PACKAGES)) -> list[str]:
             ["dpkg-query", "-W", "-f", "${Package} ${db:Status-Status}\n", *names], capture_output=True, text=True
         )
     except FileNotFoundError:
-        raise GroundError("dpkg-query not found: this is not Debian, and Debian packages are needed") from None
+        raise GroundError("dpkg-query not found: the testbed needs Debian or Ubuntu; elsewhere, use kind") from None
     installed = {line.split()[0] for line in shown.stdout.splitlines() if line.endswith(" installed")}
     return [package for package in names if package not in installed]
 

@@ -13,7 +13,7 @@ from testbed.shell import step
 # No libpam-systemd: each ssh login would start a user manager. This takes 120 s to stop, and delays every reboot.
 _PACKAGES = [
     *("systemd", "systemd-sysv", "dbus", "openssh-server", "openssh-client"),
-    *("containerd", "runc", "containernetworking-plugins", "iptables", "nftables", "conntrack"),
+    *("containerd", "runc", "containernetworking-plugins", "iptables", "nftables", "conntrack", "ipset"),
     *("iproute2", "iputils-ping", "iputils-arping", "procps", "kmod", "ethtool", "tcpdump"),
     "keepalived",  # for the test of a migration; it does not start without a configuration
 ]
@@ -43,7 +43,7 @@ _NOT_OURS = ["etc/resolv.conf", "etc/hostname", "etc/machine-id", "var/lib/dbus/
 
 def node_tree() -> Path:
     """Return the directory with the root file system. Build it if it is not in the cache."""
-    out = cache() / "tree" / f"{debian.suite()}-{digest(HERE / 'tree.py', HERE / 'debian.py')}"
+    out = cache() / "tree" / f"{debian.SUITE}-{digest(HERE / 'tree.py', HERE / 'debian.py')}"
     if out.exists():
         return out
     with locked("tree"):

@@ -62,7 +62,7 @@ def ramdisk() -> Path:
 
 def _debian() -> Path:
     """Return the directory with the kernel and the unpacked packages."""
-    key = digest(debian.suite(), *_PACKAGES, *_UNUSED, *_MODULES)
+    key = digest(debian.SUITE, *_PACKAGES, *_UNUSED, *_MODULES)
     return _built("debian", key, "Debian system of the virtual machines", _build_debian)
 
 
