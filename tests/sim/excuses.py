@@ -38,6 +38,13 @@ def was_unnamed(world: World, host: Host, vip: Address) -> bool:
     return _is_recent(world, host, world.history.unnamed_ms.get((vip, host.name)))
 
 
+def missed_move(world: World, vip: Address, x: str, y: str) -> bool:
+    """Return whether a host was down when the address moved to another group, and lacks that change (section 24)."""
+    old, new = sorted((world.hosts[x], world.hosts[y]), key=lambda host: host.config.generation)
+    groups = old.group_of(vip), new.group_of(vip)
+    return None not in groups and groups[0] != groups[1] and old.up_ms > world.edited_ms.get(vip, NEVER)
+
+
 def _is_recent(world: World, host: Host, kept_ms: int | None) -> bool:
     """Return whether the kernel may still have an address that the daemon gave up at that time."""
     if kept_ms is None:

@@ -11,7 +11,7 @@ import typing
 from collections.abc import Iterable, Mapping
 
 from sim import bounds, expected
-from sim.excuses import Excuses, gives_up, was_unnamed
+from sim.excuses import Excuses, gives_up, missed_move, was_unnamed
 from sim.frame_checks import Broken, FrameChecks
 from sim.history import BACKOFF_MS
 from sim.host import ASK_MS
@@ -87,10 +87,12 @@ class Invariants:
             self._settled()
 
     def _since(self, what: str, x: str, y: str) -> int:
-        return self._together.get((what, x, y), self._world.now)
+        return min(self._world.now, self._together.get((what, x, y), NEVER))
 
     def _one_holder(self, vip: Address, x: str, y: str) -> int:
         """An address has one holder, except as [LEASE-7], a handover or a partition allow."""
+        if missed_move(self._world, vip, x, y):
+            return NEVER  # the time limit begins when the configuration arrives
         since = self._since(f"address {vip.address}", x, y)
         until, why = self._excuses.holders(vip, x, y, since)
         if self._world.now > until:

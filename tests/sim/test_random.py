@@ -67,6 +67,8 @@ def test_invariants_hold_in_schedules_that_failed_before(transcript: str) -> Non
         pytest.param("1/33/quorum/any", 820_000, id="a pause and a cut take the quorum away"),
         pytest.param("1/71/quorum/fast", 61_000, id="kube-sync restarts when the witness is needed"),
         pytest.param("1/325/fast", 467_000, id="an owner loses the former group of an address"),
+        pytest.param("1/551/quorum/fast", 490_000, id="kube-sync has an old Lease when the witness is needed"),
+        pytest.param("1/586/fast", 595_000, id="a member returns without the configuration that moved an address"),
     ],
 )
 def test_invariants_allow_what_the_protocol_allows(seed: str, until_ms: int) -> None:

@@ -82,7 +82,7 @@ class Witness:
         world = self._world
         since_ms = world.now - max(Lease().duration_ms, host.config.dead_ms + 1_000)
         others_ms = next((at_ms for at_ms, name in reversed(self.writes) if name != host.name), 0)
-        watched = host.kube_sync.runs and max(self.trouble_ms, others_ms) < since_ms
+        watched = host.kube_sync.is_current and max(self.trouble_ms, others_ms) < since_ms
         cut = world.network.cut or world.network.cut_on
         return watched and self.reaches(host.name) and not cut and host.config.generation == self._generation
 
@@ -129,6 +129,11 @@ class KubeSync:
         self._seen_ms = host.now
         """When this process first saw that version, by the machine's clock."""
         self.runs = True
+
+    @property
+    def is_current(self) -> bool:
+        """Whether it runs, and has the newest version of the Lease."""
+        return self.runs and self._lease == self._host.world.witness.lease
 
     def restart(self, *, after_ms: int, old: bool) -> None:
         """Restart the process. With `old` it reads a version of the Lease that is not the newest one."""
