@@ -56,6 +56,7 @@ def test_metrics_pages_have_all_documented_and_used_metrics(running: Stack) -> N
     documented = {name: set(re.findall(r"`(\w+)`", labels)) for name, labels in rows}
     # no monitors, no checks, no quorum rule, no failures
     unused = {s.name for s in (metrics.MONITOR, metrics.CHECK, metrics.QUORUM, metrics.UNSENT, metrics.API_ERRORS)}
+    unused |= {metrics.VOTES.name, metrics.NEEDED.name}
     for name, labels in documented.items():
         sample = next((s for s in (name, f"{name}_count") if s in exported), None)
         assert name in unused or sample is not None, name
