@@ -87,4 +87,20 @@ FIRST_USE = (
         "True",
         _SPEC + "test_address_in_use_is_not_added_after_moving_to_another_group",
     ),
+    Mutant(
+        "adds-an-address-in-use-after-a-restart",
+        "a restarted owner relies on its kernel if another owner does not state its addresses",
+        "GroupMachine.adopt",
+        "v not in snap.node.held",
+        "False",
+        "sim/test_random.py::test_invariants_hold_in_scenarios_that_failed_before",
+    ),
+    Mutant(
+        "owner-never-reported",
+        "a first owner is reported when both the kernel and the LAN have answered, in any order",
+        "Node._take_in",
+        "each.addresses_answered(self._address_plan.held or frozenset())",
+        "pass",
+        "sim/test_schedules_first_claim.py::test_owner_is_reported_if_the_kernel_answers_before_the_lan",
+    ),
 )

@@ -39,10 +39,11 @@ def was_unnamed(world: World, host: Host, vip: Address) -> bool:
 
 
 def missed_move(world: World, vip: Address, x: str, y: str) -> bool:
-    """Return whether a host was down when the address moved to another group, and lacks that change (section 24)."""
+    """Return whether one host lacks a move of the address to another group, and one was down since (section 24)."""
     old, new = sorted((world.hosts[x], world.hosts[y]), key=lambda host: host.config.generation)
     groups = old.group_of(vip), new.group_of(vip)
-    return None not in groups and groups[0] != groups[1] and old.up_ms > world.edited_ms.get(vip, NEVER)
+    was_down = max(old.up_ms, new.up_ms) > world.edited_ms.get(vip, NEVER)
+    return None not in groups and groups[0] != groups[1] and was_down
 
 
 def _is_recent(world: World, host: Host, kept_ms: int | None) -> bool:

@@ -357,10 +357,13 @@ class Invariants:
             )
 
     def _is_kept_no_longer(self, vip: Address, name: str, keeper: Host) -> bool:
-        """Return whether [SKEW-10] ended because the keeper lost the former group, or did not hear the new owner."""
+        """Return whether [SKEW-10] ended: its time is over, or the keeper lost its group or the new owner."""
         network, kept_ms = self._world.network, self._world.history.kept_ms(vip, keeper.name)
         if kept_ms is None or not gives_up(self._world, keeper, vip):
             return False
+        limit_ms = keeper.config.init_dead_ms + keeper.config.dead_ms
+        if kept_ms - self._world.edited_ms.get(vip, NEVER) >= limit_ms - bounds.of(self._world).drift(limit_ms):
+            return True
         lost = (d for at_ms, d in keeper.decisions if at_ms == kept_ms and d.after in (State.YIELDING, State.SUSPENDED))
         if any(d.reason is not Reason.REMOVED for d in lost):
             return True

@@ -69,9 +69,11 @@ def test_invariants_hold_in_schedules_that_failed_before(transcript: str) -> Non
         pytest.param("1/325/fast", 467_000, id="an owner loses the former group of an address"),
         pytest.param("1/551/quorum/fast", 490_000, id="kube-sync has an old Lease when the witness is needed"),
         pytest.param("1/586/fast", 595_000, id="a member returns without the configuration that moved an address"),
+        pytest.param("1/767/fast", 773_000, id="the new owner of an address gets the configuration too late"),
+        pytest.param("1/893/lan/any", 61_000, id="a restarted owner does not add the address of another host"),
     ],
 )
-def test_invariants_allow_what_the_protocol_allows(seed: str, until_ms: int) -> None:
+def test_invariants_hold_in_scenarios_that_failed_before(seed: str, until_ms: int) -> None:
     outcome = episode.play(Scenario.drawn(seed), until_ms=until_ms)
     if outcome.broken is not None:
         raise outcome.broken

@@ -202,6 +202,7 @@ class Node:
             case LanAnswered(asked, taken):
                 for each in self._groups.all:
                     each.lan_answered(asked, taken)
+                    each.addresses_answered(self._address_plan.held or frozenset())
             case Monitored(reachable):
                 self._health.monitors = dict(reachable)
             case Checked(results):

@@ -71,7 +71,7 @@ class FirstUse:
             self._unheld = self._unheld.difference(addresses)
 
     def learn(self, withheld: frozenset[str]) -> None:
-        """Record which addresses another member, the owner, must not add yet."""
+        """Record which addresses the owner must not add yet, according to its frames or its kernel."""
         self._unheld = withheld
 
     def due_ms(self) -> int:

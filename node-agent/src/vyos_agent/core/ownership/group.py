@@ -287,6 +287,7 @@ class GroupMachine:
         self._ask_for_votes(snap)
         if self.adoption is not None and self.adoption.owned:
             self.authority.vote(snap.node.me)
+        self.first_use.learn(frozenset(v.scoped for v in self.group.vips if v not in snap.node.held))  # [ELECT-18]
         self.first_use.begin(snap.now, first=False)
         self.announcements.burst(snap.now, snap.node.config.announce_count)
         self._enter(State.OWNER, Reason.ADOPTED, snap.now)
