@@ -79,7 +79,7 @@ def _boot(folder: Path, log_file: Path) -> int:
     # With --pdeathsig, the machine ends with this process, also after kill -9
     command = ["setpriv", "--pdeathsig=KILL", "--", *_qemu(folder)]
     with (
-        step("run the virtual machine, 20 to 60 minutes"),
+        step("run the virtual machine, 10 to 30 minutes"),
         log_file.open("w") as log,
         subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, text=True) as machine,
     ):
