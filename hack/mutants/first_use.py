@@ -69,7 +69,7 @@ FIRST_USE = (
         "Node._note_held",
         "machine.first_use.held(addresses)",
         "pass",
-        _SPEC + "test_addresses_of_an_earlier_incarnation_are_not_probed",
+        _SPEC + "test_address_that_was_too_old_to_be_adopted_is_not_probed",
     ),
     Mutant(
         "probes-a-moved-address",

@@ -205,7 +205,7 @@ MOVES = (
         "FailureBackoff.fail",
         "min(BACKOFF_MAX_MS, ...)",
         "0",
-        "sim/test_stories.py::test_address_refused_by_the_kernel_moves_to_the_other_member",
+        "sim/test_stories.py::test_no_failback_to_a_member_whose_kernel_has_just_refused_the_address",
     ),
     Mutant(
         "fails-back-in-a-circle",

@@ -17,6 +17,14 @@ def test_address_refused_by_the_kernel_moves_to_the_other_member() -> None:
     assert any(d.reason is Reason.ADD_FAILED for _, d in world.hosts["a"].decisions)
 
 
+def test_no_failback_to_a_member_whose_kernel_has_just_refused_the_address() -> None:
+    world = cluster("ab", groups=[group(auto_failback=True)], settle=False)
+    world.hosts["a"].kernel.refuses.add(VIP)
+    world.run(25_000)
+    assert world.holders() == {"b"}
+    assert sum(d.reason in (Reason.FIRST_CLAIM, Reason.FAILBACK) for _, d in world.hosts["a"].decisions) == 1
+
+
 def test_replayed_frames_do_not_revive_a_dead_owner() -> None:
     world = cluster("ab", settle=False)
     world.tape = []

@@ -157,6 +157,15 @@ def test_addresses_of_an_earlier_incarnation_are_not_probed() -> None:
 
 
 @pytest.mark.rule("ELECT-18")
+def test_address_that_was_too_old_to_be_adopted_is_not_probed() -> None:
+    lab = Lab(refuse(), left_ms={VIP: 0})
+    lab.kernel[VIP] = lab.now + 500  # the kernel reports whole seconds
+    lab.meet(lab.scripted_peer("b").set_state(State.STANDBY)).run(10)
+    assert lab.state() is State.OWNER
+    assert {text for _, text in lab.events if text.startswith("ask")} == {f"ask {OTHER.address}"}
+
+
+@pytest.mark.rule("ELECT-18")
 def test_claim_of_another_owner_shows_that_the_address_was_held() -> None:
     """Two members claim the group, for example after all were restarted. The one that stays adds the address."""
     lab = alone(VIP)
