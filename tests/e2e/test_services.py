@@ -111,14 +111,14 @@ def web(product: Product) -> Iterator[None]:
 
 
 def set_proxy_mode(ground: Ground, mode: str) -> None:
-    """Restart kube-proxy on all nodes in another mode. It removes the rules of the former one."""
+    """Restart kube-proxy on all nodes in iptables or ipvs mode. It removes its nftables rules."""
     for node in ground.nodes:
         ground.exec(node, "sed", "-i", f"s/^mode: .*/mode: {mode}/", "/etc/kubernetes/kube-proxy.yaml")
         ground.exec(node, "systemctl", "restart", "kube-proxy")
 
     def switched(node: str) -> bool:
         tables, links = ground.exec(node, "nft", "list", "tables"), ground.exec(node, "ip", "link")
-        return ("table ip kube-proxy" in tables, "kube-ipvs0" in links) == (mode == "nftables", mode == "ipvs")
+        return "table ip kube-proxy" not in tables and ("kube-ipvs0" in links) == (mode == "ipvs")
 
     ground.wait(lambda: all(map(switched, ground.nodes)), PATIENCE_S, f"kube-proxy to use {mode}")
 
@@ -133,7 +133,10 @@ def proxy_mode(product: Product, request: pytest.FixtureRequest) -> Iterator[Non
         pytest.skip("the kernel module ip_vs is not loaded: load it, or run `make e2e-vm-ipvs`")
     set_proxy_mode(product.ground, request.param)
     yield
-    set_proxy_mode(product.ground, "nftables")
+    # kube-proxy does not remove all rules and interfaces of these modes. A boot does, and also restores its settings.
+    for node in product.ground.nodes:
+        product.ground.fault.power_off(node)
+    product.ground.mend()
 
 
 @pytest.mark.usefixtures("proxy_mode")
