@@ -19,6 +19,7 @@ PACKAGES = {
     "iputils-ping": "manual checks",
     "libc6-dev": "compile the pause program",
     "mmdebstrap": "root file systems of nodes and images",
+    "netavark": "newer versions of buildah do not start without it",
     "nftables": "drop frames for faults",
     "openssh-client": "keys of the nodes, and logins in tests",
     "openssl": "certificates",
