@@ -8,6 +8,7 @@ image becomes an archive. The archives are imported once, into a containerd stor
 
 import os
 import re
+import resource
 import tempfile
 from pathlib import Path
 
@@ -156,6 +157,9 @@ def _build(image: str, dockerfile: str, sources: Path = REPO) -> None:
     arguments += [word for label in labels(sources) for word in ("--label", label)]
     # chroot isolation needs neither runc nor a bridge. pip uses the machine's network and name servers.
     how = ["--isolation=chroot", "--network=host", "--pull-never", "--layers"]
+    # Keep the present limits. Newer versions of buildah raise them, which fails without CAP_SYS_RESOURCE.
+    for name, limit in (("nofile", resource.RLIMIT_NOFILE), ("nproc", resource.RLIMIT_NPROC)):
+        how.append(f"--ulimit={name}={resource.getrlimit(limit)[1]}")
     _buildah("build", *how, *arguments, "-t", image, "-f", str(sources / dockerfile), str(sources))
 
 
