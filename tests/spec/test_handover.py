@@ -405,3 +405,17 @@ def test_target_that_failed_refuses_the_same_handover() -> None:
     giver.set_state(State.ASKING, epoch=7, handover=Handover.ASK, cause=Cause.LEAVING, target=lab.me).send_frame()
     lab.run(20)
     assert lab.entry().handover is Handover.READY, "a new handover is accepted"
+
+
+def test_second_stop_does_not_delay_the_end() -> None:
+    ends_ms = []
+    for again in (False, True):
+        lab, _ = owning()
+        lab.feed(Stopping())
+        lab.run(100)
+        if again:
+            lab.feed(Stopping())
+        lab.run(20_000)
+        assert lab.over is not None
+        ends_ms.append(lab.sent_beats[-1][0])
+    assert ends_ms[0] == ends_ms[1]

@@ -313,3 +313,35 @@ def test_former_voters_are_needed_until_an_earlier_grant_has_ended() -> None:
     assert before is not None
     assert after is not None
     assert (before.votes & JOINT, after.votes & JOINT) == (JOINT, 0)
+
+
+def has_quorum(lab: Lab) -> bool:
+    report = lab.node.report().quorum
+    return report is not None and report.reached
+
+
+@pytest.mark.rule("QUORUM-4")
+def test_frames_without_a_promise_are_no_votes() -> None:
+    lab, b, c = elected()
+    assert has_quorum(lab)
+    b.votes = c.votes = FREE
+    assert lab.run(D).holds() == frozenset()
+
+
+@pytest.mark.rule("QUORUM-4")
+def test_vote_ends_when_the_voter_no_longer_names_the_group() -> None:
+    lab, b, _ = elected()
+    b.groups.clear()
+    assert lab.run(D).holds() == frozenset()
+
+
+@pytest.mark.rule("QUORUM-3")
+def test_vote_binds_after_the_owner_has_restarted_without_the_group() -> None:
+    """The addresses of its previous incarnation may still exist."""
+    lab = Lab(voting("bac"))
+    b, c = voter(lab, "b", elects=False).set_state(State.OWNER, epoch=1), voter(lab, "c")
+    lab.meet(b, c).run(2 * K)
+    b.stop_sending()
+    lab.meet(lab.scripted_peer("b", b.incarnation + 1))
+    assert lab.run(D - 2 * K).holds() == frozenset()
+    assert lab.run(D).holds() == {VIP}
