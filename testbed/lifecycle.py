@@ -5,15 +5,18 @@ import os
 import shutil
 import signal
 import time
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from testbed import cgroups, controlplane, daemons, layout, network, nodes, packages, seed, store
 from testbed.apiserver import ApiServer, controllers_work
 from testbed.bins import bins
+from testbed.images import images as project_images
 from testbed.layout import NODES, netns
 from testbed.paths import STATE, cache
 from testbed.pki import Pki, control_plane_pki
 from testbed.shell import GroundError, say, wait
+from testbed.tree import node_tree
 
 KUBECONFIG = STATE / "pki" / "root.conf"
 NODE_GRACE_S = 20  # Kubernetes' default is 50 s; a shorter time makes tests faster
@@ -59,7 +62,9 @@ def check() -> None:
 def build() -> Path:
     """Build everything that `up` needs, unless it is in the cache. Return the containerd store with the images."""
     check()
-    bins()
+    with ThreadPoolExecutor() as pool:  # in parallel, because each often waits for downloads or uses only one CPU
+        for job in [pool.submit(part) for part in (bins, project_images, node_tree)]:
+            job.result()
     return store.store()
 
 
