@@ -233,9 +233,11 @@ class AddressKeeper(threading.Thread):
         links = {name: kernel.link(name) for name in names}
         indexes = {link.index for link in links.values() if link is not None} | {e.index for e in slot.own}
         found = address_diff.place(wanted, scope, slot.own, Seen(links, {i: kernel.addresses(i) for i in indexes}))
-        for vip in [v for v in found.absent if v.scoped == v.address and kernel.is_local(v.address)]:
+        local = [v for v in found.absent if v.scoped == v.address and kernel.is_local(v.address)]
+        existing = without_harmless_copies(kernel.addresses()) if local else []
+        for vip in local:
             ours = {*found.surplus, *found.replaced.get(vip, ())}
-            if any(e.address == vip.address and e not in ours for e in without_harmless_copies(kernel.addresses())):
+            if any(e.address == vip.address and e not in ours for e in existing):
                 found.failed[vip] = f"this node has {vip.address} already, on another interface: remove it there"
                 del found.absent[vip]
         return found
