@@ -18,7 +18,8 @@ from typing import Any
 import pytest
 
 from vyos_agent import control_client as client
-from vyos_agent.edge.control.server import CONNECTIONS_MAX, LINE_MAX, ControlServer, Handlers, InUse, RequestError
+from vyos_agent.control_client import REQUEST_MAX
+from vyos_agent.edge.control.server import CONNECTIONS_MAX, ControlServer, Handlers, InUse, RequestError
 from vyos_api.control_protocol import Answer, Request
 
 
@@ -150,16 +151,16 @@ async def test_random_lines_never_end_the_server(server: ControlServer, path: Pa
 
 async def test_line_length_is_limited(server: ControlServer, path: Path) -> None:
     frame = len(b'{"op":"echo","say":""}')
-    longest = json.dumps({"op": "echo", "say": "x" * (LINE_MAX - frame - 1)}, separators=(",", ":"))
+    longest = json.dumps({"op": "echo", "say": "x" * (REQUEST_MAX - frame - 1)}, separators=(",", ":"))
     async with connect(path) as c:
         await c.send(longest.encode() + b"\n")
         async with asyncio.timeout(30):
             assert b'{"echo":"xxx' in await c.reader.read(100)
     async with connect(path) as c:
         with contextlib.suppress(ConnectionError):
-            await c.send(b"x" * (LINE_MAX + 2))
+            await c.send(b"x" * (REQUEST_MAX + 2))
         answer = await c.answer()
-        assert answer == {"ok": False, "error": f"a request has at most {LINE_MAX} bytes; closing"}
+        assert answer == {"ok": False, "error": f"a request has at most {REQUEST_MAX} bytes; closing"}
         assert await c.answer() is None
 
 

@@ -17,11 +17,11 @@ from typing import Any
 
 import msgspec
 
+from vyos_agent.control_client import REQUEST_MAX
 from vyos_api import control_protocol as protocol
 
 logger = logging.getLogger(__name__)
 
-LINE_MAX = 4 << 20
 CONNECTIONS_MAX = 16
 """Documented in docs/control-socket.md."""
 PRIVATE, GROUP = 0o600, 0o660
@@ -62,7 +62,7 @@ class ControlServer:
             if self._gid is not None:
                 os.chown(self._path, -1, self._gid)
                 self._path.chmod(GROUP)
-            self._server = await asyncio.start_unix_server(self._connected, sock=sock, limit=LINE_MAX)
+            self._server = await asyncio.start_unix_server(self._connected, sock=sock, limit=REQUEST_MAX)
         except OSError:
             sock.close()
             raise
@@ -91,7 +91,7 @@ class ControlServer:
             pass  # the client has disconnected, or the daemon is stopping
         except asyncio.LimitOverrunError:
             with contextlib.suppress(ConnectionError):
-                await _write(writer, protocol.Failure(f"a request has at most {LINE_MAX} bytes; closing"))
+                await _write(writer, protocol.Failure(f"a request has at most {REQUEST_MAX} bytes; closing"))
         finally:
             self._clients.discard(task)
             writer.close()
