@@ -7,7 +7,8 @@ metadata:
     {{- include "vyos-cluster.labels" (list . "operator") | nindent 4 }}
 spec:
   # Only the holder of a Lease writes. The others are standbys.
-  replicas: {{ include "vyos-cluster.operatorReplicas" . }}
+  {{- $replicas := include "vyos-cluster.operatorReplicas" . | int }}
+  replicas: {{ $replicas }}
   # Stop one pod before its replacement starts, so that the replacement finds a node without an operator.
   strategy:
     type: RollingUpdate
@@ -46,7 +47,7 @@ spec:
       affinity:
         {{- toYaml . | nindent 8 }}
       {{- end }}
-      {{- if gt (include "vyos-cluster.operatorReplicas" . | int) 1 }}
+      {{- if gt $replicas 1 }}
       # If there is only one suitable node, all pods run there.
       topologySpreadConstraints:
         - maxSkew: 1
