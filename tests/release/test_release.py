@@ -213,7 +213,11 @@ class TestRelease:
         assert yaml.safe_load(shown)["version"] == __version__
 
     @pytest.mark.timeout(600, func_only=True)
-    def test_released_chart_and_images_fail_over(self, releases: list[Path], product: Product) -> None:  # noqa: F811
+    def test_released_chart_and_images_fail_over(
+        self,
+        releases: list[Path],
+        product: Product,  # noqa: F811 (requests the imported fixture)
+    ) -> None:
         ground, address = product.ground, "192.168.0.123"
         product.uninstall()
         for node in ground.nodes:
