@@ -38,7 +38,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     """Add --keep-ground, for work on end-to-end tests, and --rewrite-transcripts, for changes of the core."""
     text = "use the ground that is up (or bring it up), with images as they are now, and leave it up"
     parser.addoption("--keep-ground", action="store_true", help=text)
-    parser.addoption("--rewrite-transcripts", action="store_true", help="write the simulator's golden transcripts anew")
+    parser.addoption("--rewrite-transcripts", action="store_true", help="rewrite the simulator's golden transcripts")
 
 
 @pytest.hookimpl(wrapper=True)

@@ -43,7 +43,8 @@ def missed_move(world: World, vip: Address, x: str, y: str) -> bool:
     old, new = sorted((world.hosts[x], world.hosts[y]), key=lambda host: host.config.generation)
     groups = old.group_of(vip), new.group_of(vip)
     was_down = max(old.up_ms, new.up_ms) > world.edited_ms.get(vip, NEVER)
-    return None not in groups and groups[0] != groups[1] and was_down
+    states = [world.history.states.get(host.group_of(vip) or "", {}).get(host.name) for host in (old, new)]
+    return None not in groups and groups[0] != groups[1] and was_down and State.STANDBY not in states
 
 
 def _is_recent(world: World, host: Host, kept_ms: int | None) -> bool:
@@ -122,9 +123,11 @@ class Excuses:
             return NEVER_MS, "no handover"
         lost_ms = max(since, self._world.network.lost_ms(x, y) + bounds.RESEND_MS)
         end_ms = lost_ms + limits.handover_ms
-        if any(since - at_ms < limits.settled_ms for at_ms in self._world.edited_ms.values()):
+        hosts = self._world.hosts[x], self._world.hosts[y]
+        edited = [vip for vip, at_ms in self._world.edited_ms.items() if since - at_ms < limits.settled_ms]
+        if any(host.group_of(vip) == name for host in hosts for vip in edited):
             end_ms += bounds.RESEND_MS  # the target adds a new address with its next frame, and is ready only then
-        for host in (self._world.hosts[x], self._world.hosts[y]):
+        for host in hosts:
             down = self._world.history.downs.get(host.name)
             if down is not None and down.at_ms >= giving.at_ms:
                 given_ms = down.at_ms + bounds.GIVEN_LIFE_MS + LATE_MS

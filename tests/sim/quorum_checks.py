@@ -9,6 +9,7 @@ from sim import bounds, expected
 from sim.expected import Fitness
 from sim.kernel import LATE_MS
 from vyos_agent.core.model import Group
+from vyos_api.node_config import Address
 from vyos_api.states_and_reasons import Quorum
 
 if typing.TYPE_CHECKING:
@@ -19,6 +20,8 @@ GRANT_MS = 10_000
 """The shortest time for which the witness grants its vote."""
 GIVEN_MS = 2_000
 """How long an owner that has given the group away may still renew its addresses."""
+RENEWAL_GAP_MS = 600
+"""How long an address with a shortened lifetime may wait for its next renewal (docs/protocol.md, section 24)."""
 
 
 def handed_ms(since: int) -> int:
@@ -101,17 +104,26 @@ class QuorumChecks:
         fit = [expected.fitness(world, h, group) for h in side]
         if Fitness.FIT not in fit or Fitness.UNSURE in fit or any(expected.occupies(h, group) for h in side):
             return
-        if any(world.hosts[name].writes_late for name in world.history.claiming_hosts(group.name)):
-            return
         able = set(world.hosts) if asks else set(_names(side))  # the other half may have the vote of the witness
         for vip in group.vips:
-            if not world.holders(vip) & able:
+            if not world.holders(vip) & able and not self._awaits_renewal(vip):
                 self._fail(
                     "a quorum has an owner",
                     "a side with a quorum has an owner after the dead interval, the grant of the witness and 1 s",
                     f"nobody holds {vip.address}; {_names(side)} hear each other since "
                     f"{world.quiet.disturbed_ms.get(group.name, 0)}",
                 )
+
+    def _awaits_renewal(self, vip: Address) -> bool:
+        """Return whether the address has just expired on a host whose kernel processes renewals late."""
+        spans = self._world.history.spans.get(vip)
+        if spans is None:
+            return False
+        (_, before), (expired_ms, _) = spans[-2], spans[-1]
+        return any(
+            host.writes_late and self._world.now - expired_ms <= RENEWAL_GAP_MS + max(host.netlink_bounds_ms)
+            for host in (self._world.hosts[name] for name in before)
+        )
 
 
 def _names(hosts: list[Host]) -> list[str]:
