@@ -63,10 +63,16 @@ class Release:
         images = [f"--set={part}.image.tag={'' if tag == VERSION else tag}" for part in ("operator", "agents")]
         return self._kubernetes.helm(action, NAME, str(chart), f"--namespace={NAMESPACE}", *images, place, *more)
 
-    def uninstall(self) -> None:
-        """Uninstall the release, and delete the namespace with the secrets."""
+    def uninstall(self, *, wait: bool = True) -> None:
+        """Uninstall the release, delete the namespace with the secrets, and wait until the agents' namespace is gone.
+
+        Use `wait=False` while a node is off, because its agent's pod keeps that namespace.
+        """
         self._kubernetes.helm("uninstall", NAME, f"--namespace={NAMESPACE}")
         self._kubernetes.kubectl("delete", "namespace", NAMESPACE, "--ignore-not-found", timeout_s=90)
+        if wait:
+            get = ("get", "namespace", AGENTS_NAMESPACE, "--ignore-not-found", "-oname")
+            self._kubernetes.wait(lambda: not self._kubernetes.kubectl(*get), 90, "the release to go")
 
     def wait_rollout(self) -> None:
         """Wait until the operator and the agents run with the chart's current settings."""

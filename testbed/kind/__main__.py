@@ -45,7 +45,7 @@ def show(kind: Kind) -> None:
     print(kind.kubectl("get", "vyosclusters"), flush=True)
     say("deleting the VyosCluster and uninstalling the chart")
     product.delete("edge")
-    product.uninstall()
+    product.uninstall(wait=False)  # the former owner is still off
 
 
 if __name__ == "__main__":

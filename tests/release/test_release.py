@@ -223,7 +223,6 @@ class TestRelease:
         for node in ground.nodes:
             for name in DOCKERFILES:
                 import_as_released(node, name, releases[0] / f"vyos-cluster-{name}-{__version__}.oci.tar")
-        ground.wait(lambda: "vyos-cluster" not in ground.kubectl("get", "namespaces"), 90, "the release to go")
         try:
             product.install(chart=releases[0] / f"vyos-cluster-{__version__}.tgz", tag="released")
             with product.cluster(manifest("released", group("a", ("node1", "node2"), f"{address}/24/eth0"))) as name:
