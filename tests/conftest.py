@@ -1,4 +1,4 @@
-"""Fixtures that several test folders share: an API server without nodes, and the complete test bed.
+"""Fixtures that several test folders share: an API server without nodes, the complete test bed, and a release on it.
 
 A test whose requirements are missing fails with the reason; it is not skipped. Without root, exclude the tests that
 need it by their marker (`-m "not e2e"`).
@@ -18,7 +18,8 @@ from testbed import lifecycle, nodes
 from testbed.api import Ground, running
 from testbed.apiserver import ApiServer
 from testbed.apiserver import apiserver as run_apiserver
-from testbed.shell import GroundError
+from testbed.product import AGENTS_NAMESPACE, NAMESPACE, OPERATORS, Product
+from testbed.shell import GroundError, say
 
 # `make test` uses fixed seeds, so that its results are reproducible. `make
 # explore` (hack/explore.py) uses new seeds.
@@ -90,6 +91,74 @@ def ground(request: pytest.FixtureRequest) -> Iterator[Ground]:
         yield Ground()
     if not keep:
         assert not lifecycle.traces()
+
+
+@pytest.fixture(scope="session")
+def release(ground: Ground, request: pytest.FixtureRequest) -> Product:
+    """Install the chart and wait until it runs.
+
+    It is removed with the testbed; tests/e2e/test_uninstall.py tests its uninstallation.
+    """
+    product = Product(ground)
+    with _on_terminal(request):
+        _install_if_missing(product)
+    return product
+
+
+def _install_if_missing(product: Product) -> None:
+    if NAMESPACE not in product.ground.kubectl("get", "namespaces", "-oname"):
+        say("helm install")
+        product.install()
+
+
+@pytest.fixture
+def product(release: Product, request: pytest.FixtureRequest) -> Iterator[Product]:
+    """Return the release after all routers have recovered, and wait for that after the test, too.
+
+    A test may have uninstalled the release.
+    """
+    _install_if_missing(release)
+    yield release
+    failed = getattr(request.node, "failed", False)
+    if failed:
+        _print_diagnostics(release)
+    release.ground.mend()
+    if NAMESPACE in release.ground.kubectl("get", "namespaces", "-oname"):
+        release.wait_rollout()
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, pytest.TestReport, pytest.TestReport]:
+    """Record on a test that it failed, so that its fixtures can read it."""
+    report = yield
+    if report.when == "call" and report.failed:
+        item.failed = True  # type: ignore[attr-defined]
+    return report
+
+
+def _print_diagnostics(product: Product) -> None:
+    """Print the state that helps to find the cause. Pytest shows it with the failure."""
+    kubectl = product.ground.kubectl
+    looks = [
+        ("get", "vyosclusters", "-oyaml"),
+        ("get", "pods", "-A", "-owide"),
+        ("get", "events", "-A", "--sort-by=.lastTimestamp"),
+        ("logs", f"-n{NAMESPACE}", OPERATORS, "--prefix", "--tail=60"),
+    ]
+    pods = ("get", "pods", f"-n{AGENTS_NAMESPACE}", "-oname")
+    try:
+        looks += [
+            ("logs", f"-n{AGENTS_NAMESPACE}", pod, "--all-containers", "--prefix", "--tail=60")
+            for pod in kubectl(*pods).split()
+        ]
+    except GroundError as error:
+        print(error)
+    for look in looks:
+        print(f"--- kubectl {' '.join(look)}")
+        try:
+            print(kubectl(*look))
+        except GroundError as error:
+            print(error)
 
 
 @contextmanager

@@ -17,7 +17,6 @@ from typing import Any
 import pytest
 import yaml
 
-from e2e.conftest import product, release  # noqa: F401 (fixtures)
 from hack.release import archives, checks, environment, provenance
 from hack.release.images import MACHINES, Builder, last_stage
 from release.test_images import git, written
@@ -213,11 +212,7 @@ class TestRelease:
         assert yaml.safe_load(shown)["version"] == __version__
 
     @pytest.mark.timeout(600, func_only=True)
-    def test_released_chart_and_images_fail_over(
-        self,
-        releases: list[Path],
-        product: Product,  # noqa: F811 (requests the imported fixture)
-    ) -> None:
+    def test_released_chart_and_images_fail_over(self, releases: list[Path], product: Product) -> None:
         ground, address = product.ground, "192.168.0.123"
         product.uninstall()
         for node in ground.nodes:
