@@ -5,7 +5,6 @@ import os
 import shutil
 import signal
 import time
-from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from testbed import cgroups, controlplane, daemons, layout, network, nodes, packages, seed, store
@@ -15,7 +14,7 @@ from testbed.images import images as project_images
 from testbed.layout import NODES, netns
 from testbed.paths import STATE, cache
 from testbed.pki import Pki, control_plane_pki
-from testbed.shell import GroundError, say, wait
+from testbed.shell import GroundError, in_parallel, say, wait
 from testbed.tree import node_tree
 
 KUBECONFIG = STATE / "pki" / "root.conf"
@@ -62,9 +61,7 @@ def check() -> None:
 def build() -> Path:
     """Build everything that `up` needs, unless it is in the cache. Return the containerd store with the images."""
     check()
-    with ThreadPoolExecutor() as pool:  # in parallel, because each often waits for downloads or uses only one CPU
-        for job in [pool.submit(part) for part in (bins, project_images, node_tree)]:
-            job.result()
+    in_parallel(bins, project_images, node_tree)  # each often waits for downloads or uses only one CPU
     return store.store()
 
 

@@ -6,8 +6,10 @@ import re
 import signal
 import subprocess
 import sys
+import threading
 import time
 from collections.abc import Callable, Iterator, Mapping
+from concurrent import futures
 from contextlib import contextmanager
 from pathlib import Path
 from types import FrameType
@@ -88,6 +90,33 @@ def children(pid: int) -> list[int]:
         for task in Path(f"/proc/{pid}/task").iterdir():
             found += map(int, (task / "children").read_text().split())
     return found
+
+
+def in_parallel(*functions: Callable[[], object]) -> None:
+    """Call functions in threads. After the first error or an interrupt, kill the commands that the others run.
+
+    The others then fail and clean up as usual. A function that waits for something else, such as a lock, continues.
+    """
+    threads: list[int] = []
+    with futures.ThreadPoolExecutor(initializer=lambda: threads.append(threading.get_native_id())) as pool:
+        jobs = [pool.submit(function) for function in functions]
+        try:
+            for job in futures.as_completed(jobs):
+                job.result()
+        finally:
+            while futures.wait(jobs, POLL_S).not_done:  # repeat, because a function may start another command
+                for thread in threads:
+                    for child in Path(f"/proc/self/task/{thread}/children").read_text().split():
+                        _kill_tree(int(child))
+
+
+def _kill_tree(pid: int) -> None:
+    """Kill a process and its descendants, which would otherwise keep its output open."""
+    with contextlib.suppress(ProcessLookupError):
+        os.kill(pid, signal.SIGSTOP)  # it must not start more children
+        for child in children(pid):
+            _kill_tree(child)
+        os.kill(pid, signal.SIGKILL)
 
 
 def wait(condition: Callable[[], T | None], timeout_s: float, what: str, every_s: float = POLL_S) -> T:
