@@ -408,19 +408,25 @@ async def test_interface_that_is_found_before_a_cluster_is_tried_again(desk: Des
     await desk.owns("edge")
 
 
+def delay_stop(cluster: Cluster, monkeypatch: pytest.MonkeyPatch) -> asyncio.Event:
+    """Make the stop of a cluster wait until the returned event is set."""
+    allowed, stop = asyncio.Event(), cluster.stop
+
+    async def slow() -> None:
+        await allowed.wait()
+        await stop()
+
+    monkeypatch.setattr(cluster, "stop", slow)
+    return allowed
+
+
 async def test_search_for_interfaces_does_not_affect_a_stopping_cluster(
     links: list[Links], desk: Desk, monkeypatch: pytest.MonkeyPatch, started: list[Cluster]
 ) -> None:
     veth("lan0", "lan1")
     await desk.configure(first(interfaces=("lan0",)))
     (cluster,) = started
-    stopped, stop = asyncio.Event(), cluster.stop
-
-    async def slow() -> None:
-        await stopped.wait()
-        await stop()
-
-    monkeypatch.setattr(cluster, "stop", slow)
+    stopped = delay_stop(cluster, monkeypatch)
     await desk.configure(second(groups=(values.group("g2", addresses=(Address("10.7.0.9", 24),)),)))
     ip("addr", "add", "10.7.0.1/24", "dev", "eth0")
     await desk.owns("second")
@@ -652,13 +658,7 @@ async def test_slowly_stopping_cluster_delays_only_clusters_that_share_its_resou
     await desk.configure(first())
     await desk.owns("edge")
     (cluster,) = started
-    stopped, stop = asyncio.Event(), cluster.stop
-
-    async def slow() -> None:
-        await stopped.wait()
-        await stop()
-
-    monkeypatch.setattr(cluster, "stop", slow)
+    stopped = delay_stop(cluster, monkeypatch)
     await desk.configure(second())
     await desk.owns("second")
     again = asyncio.create_task(desk.configure(first(generation=2), second()))
@@ -676,13 +676,7 @@ async def test_cancelled_request_does_not_interrupt_a_stopping_cluster(
     await desk.configure(first())
     await desk.owns("edge")
     (cluster,) = started
-    stopped, stop = asyncio.Event(), cluster.stop
-
-    async def slow() -> None:
-        await stopped.wait()
-        await stop()
-
-    monkeypatch.setattr(cluster, "stop", slow)
+    stopped = delay_stop(cluster, monkeypatch)
     await desk.configure()
     again = asyncio.create_task(desk.configure(first(generation=2)))
     await asyncio.sleep(0.3)
