@@ -28,7 +28,7 @@ from sim import episode
 from sim.episode import Outcome
 from sim.faults import KINDS
 from sim.memo import shared_decoding
-from sim.scenario import HOUR_MS, LAN, QUORUM, Scenario
+from sim.scenario import ALIGNED, HOUR_MS, LAN, QUORUM, Scenario
 from sim.witness import COUNTED
 from vyos_api.runtime import env_settings
 
@@ -96,7 +96,7 @@ def seeds(seed: str) -> Iterator[str]:
     """Yield seeds. Two of three scenarios, and half of the simulated time, have keepalive intervals of 1 s or less.
 
     After every second scenario, there is an additional one whose members vote, and after every sixth, one with
-    strangers on the LAN. The seeds of the other scenarios do not depend on these.
+    strangers on the LAN and one with aligned frames. The seeds of the other scenarios do not depend on these.
     """
     for index in itertools.count():
         yield f"{seed}/{index}/{'any' if index % 3 == 0 else 'fast'}"
@@ -104,6 +104,7 @@ def seeds(seed: str) -> Iterator[str]:
             yield f"{seed}/{index}{QUORUM}{'any' if index % 3 == 0 else 'fast'}"
         if index % 6 == 5:
             yield f"{seed}/{index}{LAN}{'any' if index % 12 == 5 else 'fast'}"
+            yield f"{seed}/{index}{ALIGNED}{'any' if index % 12 == 5 else 'fast'}"
 
 
 def run(seed: str) -> Outcome:

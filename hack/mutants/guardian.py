@@ -11,7 +11,7 @@ GUARDIAN = (
     Mutant(
         "leave-frame-claims",
         "the leave frame claims none of the released groups",
-        "_left",
+        "_released",
         "_STANDBY",
         "body[at + 11]",
         _G + "test_takeover_from_a_killed_daemon_takes_milliseconds",
@@ -27,7 +27,7 @@ GUARDIAN = (
     Mutant(
         "releases-without-heir",
         "addresses stay if no other member can take their group",
-        "leave",
+        "releasable",
         "snap.view.candidates",
         "True",
         _G + "test_addresses_stay_if_no_other_member_can_take_over",

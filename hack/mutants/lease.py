@@ -35,8 +35,8 @@ LEASE = (
     Mutant(
         "no-top-up",
         "addresses are also renewed between frames if the keepalive interval is long and the lifetime is short",
-        "AddressLease.top_up_due",
-        "0 < self.top_up_ms() <= now",
+        "Node._act",
+        "0 < lease.top_up_ms() <= now",
         "False",
         _L + "test_healthy_owner_keeps_its_address_despite_dead_standbys_and_lost_frames",
     ),

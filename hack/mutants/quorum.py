@@ -19,7 +19,7 @@ QUORUM = (
     Mutant(
         "lifetime-exceeds-the-votes",
         "an address's lifetime ends before the votes for its owner do",
-        "AddressPlan.renewal",
+        "AddressPlan._renewal",
         "m.authority.life_ms(now)",
         "life_ms",
         _SPEC + "test_address_lifetimes_end_before_the_votes",

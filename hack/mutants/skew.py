@@ -142,8 +142,8 @@ SKEW = (
         "proof-requests-no-answer",
         "a frame that is sent only to the new endpoints requests an answer, which acknowledges it",
         "Node._speak",
-        "self.staging.proving or not self._stall_guard.awake or any(m.wants_answer for m in self._groups.all)",
-        "not self._stall_guard.awake or any(m.wants_answer for m in self._groups.all)",
+        "self.staging.proving or not self._stall_guard.awake or self._groups.summary.wants_answer",
+        "not self._stall_guard.awake or self._groups.summary.wants_answer",
         "sim/test_schedules_transport.py::test_members_with_synchronized_frames_can_prove_new_endpoints",
     ),
     Mutant(

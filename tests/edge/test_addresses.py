@@ -155,6 +155,48 @@ async def test_authority_is_checked_again_after_a_slow_call(desk: Desk, kernel: 
     assert await desk.held({VIP: 8000, OTHER: 8000}) == Held(frozenset({VIP, OTHER}), {})
 
 
+@pytest.mark.rule("LEASE-6")
+async def test_authority_is_checked_again_after_a_slow_renewal(desk: Desk, kernel: FakeKernel) -> None:
+    def stall() -> None:
+        desk.clock.ms += 150  # type: ignore[attr-defined]
+        desk.open_gate = False
+
+    await desk.held({VIP: 8000})
+    kernel.before_put = stall
+    await desk.held({VIP: 8000})
+    assert await desk.idle() == Held(frozenset(), {})
+    assert not kernel.held
+
+
+async def test_clusters_at_rest_share_one_batch(desk: Desk, kernel: FakeKernel) -> None:
+    second = desk.open("second", OTHER)
+    for _ in range(2):
+        with desk.keeper._lock:  # noqa: SLF001 - the worker must not run between the two requests
+            desk.hold({VIP: 8000})
+            desk.hold({OTHER: 3000}, second)
+        await desk.idle()
+    assert [[put.life_s for put in batch] for batch in kernel.puts] == [[8], [3], [8, 3]]
+
+
+async def test_late_renewal_uses_the_remaining_lifetime(desk: Desk, kernel: FakeKernel) -> None:
+    await desk.held({VIP: 8000})
+    desk.clock.ms += 5000  # type: ignore[attr-defined]
+    desk.keeper.hold(desk.slot, {VIP: 8000}, desk.clock() - 1500)
+    await desk.idle()
+    await desk.idle()
+    assert kernel.puts[-1][0].life_s == 6
+
+
+async def test_repair_uses_the_lifetime_of_the_last_renewal(desk: Desk, kernel: FakeKernel) -> None:
+    for _ in range(3):
+        await desk.held({VIP: 8000})
+        desk.clock.ms += 2000  # type: ignore[attr-defined]
+    kernel.held.clear()
+    desk.keeper.check(None)
+    await desk.idle()
+    assert kernel.held == {ENTRY: 6}
+
+
 async def test_address_added_by_a_slow_call_stays_with_authority(desk: Desk, kernel: FakeKernel) -> None:
     kernel.before_put = lambda: setattr(desk.clock, "ms", desk.clock() + 150)
     assert await desk.held({VIP: 8000}) == Held(frozenset({VIP}), {})
@@ -169,7 +211,7 @@ async def test_late_call_uses_the_remaining_lifetime(desk: Desk, kernel: FakeKer
 
 async def test_newest_request_replaces_earlier_ones(desk: Desk, kernel: FakeKernel) -> None:
     await desk.held({VIP: 8000, OTHER: 8000})
-    with desk.keeper._ready:  # noqa: SLF001 - the worker must not run between the two requests
+    with desk.keeper._lock:  # noqa: SLF001 - the worker must not run between the two requests
         desk.hold({VIP: 8000, OTHER: 8000})
         desk.hold({VIP: 0})
     assert await desk.idle() == Held(frozenset({VIP}), {})

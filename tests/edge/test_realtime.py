@@ -27,7 +27,6 @@ MODEST = (
 def tuning(monkeypatch: pytest.MonkeyPatch) -> Iterator[ProcessTuning]:
     monkeypatch.setattr(module, "_lock_memory", lambda *_: False)
     monkeypatch.setattr(module, "_set_priority", lambda *_: False)
-    monkeypatch.setattr(module, "LOOK_S", 0.02)
     monkeypatch.setattr(module, "YOUNG_S", 0.05)
     made = ProcessTuning()
     yield made

@@ -17,6 +17,7 @@ from vyos_agent.core.leave import Leave
 from vyos_agent.core.model import Ending
 from vyos_agent.core.node import Node
 from vyos_agent.edge.process.clock import now
+from vyos_agent.edge.process.timer_wheel import TimerWheel
 from vyos_agent.edge.runner import Runner, Task
 from vyos_api.node_config import Address
 from vyos_api.states_and_reasons import State
@@ -77,7 +78,7 @@ class Ports:
 
 def runner(ports: Ports, **changes: int) -> Runner:
     core = values.item("r1", **changes).core
-    return Runner(Node(core, incarnation=7, epochs={}, now=now()), ports)
+    return Runner(Node(core, incarnation=7, epochs={}, now=now()), ports, TimerWheel(lambda lag_ms: None))
 
 
 async def test_first_frame_acknowledges_no_peer() -> None:
@@ -110,7 +111,7 @@ async def test_guardian_releases_the_addresses_just_before_the_sockets_are_read(
     r.turn()
     keyring = r.node.config.keyring
     ((link, datagrams),) = ports.sent[-1].items()
-    (leave,) = wire.leave_frames([datagrams], {}, keyring.keys[keyring.send_id])
+    leave = [wire.leave_frame(data, frozenset(), keyring.keys[keyring.send_id]) for data in datagrams]
 
     def drain(at_ms: int) -> tuple[Frame, ...]:
         ports.released = lambda: True  # type: ignore[method-assign]

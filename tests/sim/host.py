@@ -64,6 +64,8 @@ class Host:
         self.node: Node | None = None
         self.keeper, self.services = Keeper(self), Services(self)
         self.kube_sync = KubeSync(self)
+        self.phase_ms: int | None = None
+        """The phase of its frames, as on a node with several clusters."""
         self.guarded = False
         """Whether a guardian is started with the daemon."""
         self.guardian_steps: int | None = None
@@ -154,6 +156,8 @@ class Host:
         self.world.started(self)
         hints = [events.Hinted(dict(self.world.status))] if self.world.status else []
         self.turn(*hints, *self.around.initial_events())
+        if self.phase_ms is not None:
+            self.turn(events.Aligned(self.phase_ms))
         if self.config.monitors:
             self.later(self.monitored_after_ms, self.tell_monitors)
         self.later(self.monitored_after_ms, self.tell_checks)

@@ -28,6 +28,8 @@ LAN = "/lan/"
 """Hosts outside the cluster may have its addresses if its seed contains this."""
 STRANGER_MS = 600_000
 """The longest time for which such a host keeps an address."""
+ALIGNED = "/aligned/"
+"""Most members send their frames in a fixed phase if the seed contains this."""
 QUORUM = "/quorum/"
 """The members of a cluster vote if its seed contains this."""
 MONITORS = ("192.0.2.1", "192.0.2.2", "192.0.2.3")
@@ -148,6 +150,8 @@ class Scenario:
             machine.kube_sync = KubeSync(machine)
             machine.guarded = guardians.random() < 0.5
             machine.guardian_steps = guardians.choice((None, None, 0, 1, 2, 3))
+            if ALIGNED in self.seed and rng.random() < 0.8:
+                machine.phase_ms = rng.randrange(HOUR_MS)
         if self.spec.asks_first:
             self._add_other_hosts(driver.world)
         driver.may_move()

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-import dataclasses
 import hashlib
 import hmac
 from typing import Any
+
+from msgspec import structs
 
 from vyos_agent.core import election, wire
 from vyos_agent.core.model import Cause, GroupId, Keyring, MemberId, wire_id
@@ -20,14 +21,14 @@ U32, U64 = 2**32 - 1, 2**64 - 1
 
 def a_peer(name: str, **changed: Any) -> wire.PeerEntry:
     base = wire.PeerEntry(MemberId(wire_id(name)), 0x1122334455667788, 4711, 250, wire.PeerState.ALIVE)
-    return dataclasses.replace(base, **changed)
+    return structs.replace(base, **changed)
 
 
 def a_group(name: str, **changed: Any) -> wire.GroupEntry:
     base = wire.GroupEntry(
         GroupId(wire_id(name)), 7, State.STANDBY, 1, candidate=True, ready=True, services_stopped=True
     )
-    return dataclasses.replace(base, **changed)
+    return structs.replace(base, **changed)
 
 
 def a_beat(**changed: Any) -> wire.Beat:
@@ -44,7 +45,7 @@ def a_beat(**changed: Any) -> wire.Beat:
         peers=(a_peer("node2"),),
         groups=(a_group("cluster", state=State.OWNER, rank=0, ready=False, services_stopped=False),),
     )
-    return dataclasses.replace(base, **changed)
+    return structs.replace(base, **changed)
 
 
 def largest(members: int, groups: int) -> wire.Beat:

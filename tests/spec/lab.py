@@ -12,6 +12,8 @@ import itertools
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any
 
+from msgspec import structs
+
 from vyos_agent.core import effects, events, wire
 from vyos_agent.core.membership.peers import Peers
 from vyos_agent.core.model import Config, Group, GroupId, Keyring, MemberId, wire_id
@@ -122,7 +124,7 @@ class ScriptedPeer:
             peers=tuple(sorted(lists.values(), key=lambda p: p.member)),
             groups=tuple(self.groups.values()),
         )
-        return dataclasses.replace(made, **fields)
+        return structs.replace(made, **fields)
 
     def sealed(self, **fields: Any) -> bytes:
         """Return its next frame as a datagram, for the test to deliver."""

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-import dataclasses
 import hmac
 import itertools
 from typing import Any
 
 import pytest
+from msgspec import structs
 
 from edge import values
 from spec import document, frames
@@ -236,13 +236,13 @@ def test_votes_byte_has_no_effect_without_a_quorum_rule() -> None:
         found = wire.unseal(sealed(moved, KEY), CLUSTER_ID, RING)
         assert isinstance(found, wire.Beat)
         assert found.peers[0].votes == value
-        without = dataclasses.replace(found, peers=(dataclasses.replace(found.peers[0], votes=0), *found.peers[1:]))
+        without = structs.replace(found, peers=(structs.replace(found.peers[0], votes=0), *found.peers[1:]))
         assert without == wire.unseal(data, CLUSTER_ID, RING)
 
 
 @pytest.mark.rule("WIRE-9")
 def test_large_frame_is_split_into_parts() -> None:
-    whole = dataclasses.replace(frames.largest(64, 32), sequence=100)
+    whole = structs.replace(frames.largest(64, 32), sequence=100)
     parts = wire.split(whole)
     assert [(p.part, p.parts, p.sequence) for p in parts] == [(0, 2, 100), (1, 2, 101)]
     assert tuple(e for p in parts for e in p.peers) == whole.peers
@@ -315,13 +315,13 @@ def test_supported_versions() -> None:
 def test_leave_frame_only_releases_the_groups() -> None:
     owned, other = a_group("mine", state=State.OWNER, services_stopped=False, claim_epoch=3), a_group("theirs")
     beat = a_beat(peers=(a_peer("node2", votes=0x80), a_peer("node3")), groups=(owned, other), answer_please=True)
-    sent = [[wire.seal(dataclasses.replace(beat, link=link), CLUSTER_ID, RING)] for link in (0, 1)]
-    (data,), (second,) = wire.leave_frames(sent, {owned.group}, KEY)
-    released = dataclasses.replace(
+    sent = [wire.seal(structs.replace(beat, link=link), CLUSTER_ID, RING) for link in (0, 1)]
+    data, second = (wire.leave_frame(each, frozenset({owned.group}), KEY) for each in sent)
+    released = structs.replace(
         owned, state=State.STANDBY, candidate=False, ready=False, claim_epoch=0, services_stopped=False
     )
-    silent = tuple(dataclasses.replace(p, state=wire.PeerState.UNPROVED, votes=0) for p in beat.peers)
-    assert wire.unseal(data, CLUSTER_ID, RING) == dataclasses.replace(
+    silent = tuple(structs.replace(p, state=wire.PeerState.UNPROVED, votes=0) for p in beat.peers)
+    assert wire.unseal(data, CLUSTER_ID, RING) == structs.replace(
         beat,
         sequence=beat.sequence + wire.LEAVE_AHEAD,
         leaving=True,

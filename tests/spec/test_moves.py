@@ -5,6 +5,7 @@ from __future__ import annotations
 import dataclasses
 
 import pytest
+from msgspec import structs
 
 from api import objects
 from spec.lab import VIP, D, K, Lab, config, group, owner, owning
@@ -44,7 +45,7 @@ def test_interruption_restarts_the_wait_before_a_move(how: str) -> None:
     for _ in range(10):
         lab.run(WAIT[how] - 200)
         entry = next(iter(peer.groups.values()))
-        peer.groups[entry.group] = dataclasses.replace(entry, ready=False)
+        peer.groups[entry.group] = structs.replace(entry, ready=False)
         peer.send_frame()
         peer.groups[entry.group] = entry
         lab.run(10)

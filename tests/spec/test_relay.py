@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
-import dataclasses
-
 import pytest
+from msgspec import structs
 
 from spec.lab import KEY, D, K, Lab, ScriptedPeer, config, group, member, owner, owning
 from vyos_agent.core import wire
@@ -52,8 +51,8 @@ def test_withheld_frame_is_answered_and_listed() -> None:
     assert lab.peer("b") == "Alive", "another member hears it"
     beat = len(lab.sent_beats)
     held = peer.beat()
-    entry_ = dataclasses.replace(held.peers[0], sequence=witness, age_ms=1)
-    lab.hear(wire.seal(dataclasses.replace(held, peers=(entry_,)), lab.node.config.cluster_id, RING))
+    entry_ = structs.replace(held.peers[0], sequence=witness, age_ms=1)
+    lab.hear(wire.seal(structs.replace(held, peers=(entry_,)), lab.node.config.cluster_id, RING))
     assert len(lab.sent_beats) > beat, "the frame was answered"
     listed = lab.listed("b")
     assert listed is not None
@@ -143,7 +142,7 @@ def test_report_about_another_incarnation_is_no_sign_of_life() -> None:
     lab.meet(silent, witness)
     silent.stop_sending().send_frame()
     lab.run(1_000)
-    witness.lists[silent.id] = dataclasses.replace(silent.entry(), incarnation=77)
+    witness.lists[silent.id] = structs.replace(silent.entry(), incarnation=77)
     witness.send_frame()
     lab.run(D - 1_000)
     assert lab.peer("b") == "Dead"
@@ -153,11 +152,11 @@ def test_report_about_another_incarnation_is_no_sign_of_life() -> None:
 @pytest.mark.parametrize(("ahead", "counts"), [(0, False), (1, True)])
 def test_reports_count_only_while_they_are_newer(ahead: int, counts: bool) -> None:
     lab, (b, c) = owning(names="bc")
-    c.lists[b.id] = dataclasses.replace(b.entry(), sequence=b.sequence + ahead)
+    c.lists[b.id] = structs.replace(b.entry(), sequence=b.sequence + ahead)
     c.set_state(State.STANDBY, claim_owner=b.id, claim_epoch=50, claim_rank=1).send_frame()
     assert (lab.state() is not State.OWNER) is counts
     other, (b, c) = owning(names="bc")
-    c.lists[b.id] = dataclasses.replace(b.entry(), sequence=b.sequence + 1)
+    c.lists[b.id] = structs.replace(b.entry(), sequence=b.sequence + 1)
     b.send_frame()  # now this node has an equally new frame, in which b itself says that it owns nothing
     c.set_state(State.STANDBY, claim_owner=b.id, claim_epoch=50, claim_rank=1).send_frame()
     assert other.state() is State.OWNER
@@ -166,7 +165,7 @@ def test_reports_count_only_while_they_are_newer(ahead: int, counts: bool) -> No
 @pytest.mark.rule("LIFE-3")
 def test_claim_reported_for_another_incarnation_counts() -> None:
     lab, (b, c) = owning(names="bc")
-    c.lists[b.id] = dataclasses.replace(b.entry(), incarnation=0x77, sequence=1)
+    c.lists[b.id] = structs.replace(b.entry(), incarnation=0x77, sequence=1)
     c.set_state(State.STANDBY, claim_owner=b.id, claim_epoch=50, claim_rank=1).send_frame()
     assert lab.state() is not State.OWNER
     assert b.incarnation != 0x77
@@ -196,7 +195,7 @@ def test_reports_of_members_without_the_group_do_not_count() -> None:
     lab.meet(a, b).run(K)
     a.stop_sending()
     b.stop_sending()
-    b.lists[a.id] = dataclasses.replace(a.entry(), sequence=a.sequence + 3)
+    b.lists[a.id] = structs.replace(a.entry(), sequence=a.sequence + 3)
     b.generation = 2
     b.send_frame()
     assert lab.node.report().groups[0].owner == "a"
@@ -230,14 +229,14 @@ def test_report_about_a_frame_in_two_parts_must_be_two_frames_ahead() -> None:
     lab, a, b = reported(parts=2)
     for ahead in range(1, 5):
         assert _owner(lab) == "a", ahead
-        b.lists[a.id] = dataclasses.replace(a.entry(), sequence=a.sequence + ahead)
+        b.lists[a.id] = structs.replace(a.entry(), sequence=a.sequence + ahead)
         b.send_frame()
     assert _owner(lab) is None
 
 
 def test_report_in_two_parts_counts_when_both_have_arrived() -> None:
     lab, a, b = reported()
-    b.lists[a.id] = dataclasses.replace(a.entry(), sequence=a.sequence + 4)
+    b.lists[a.id] = structs.replace(a.entry(), sequence=a.sequence + 4)
     b.send_frame(part=0, parts=2)
     assert _owner(lab) == "a"
     b.send_frame(part=1, parts=2)
@@ -253,18 +252,18 @@ def test_newer_of_two_reports_about_a_member_counts(reporters: str) -> None:
     lab.meet(a.set_state(State.STANDBY), newer, older).run(K)
     for peer in (a, newer, older):
         peer.stop_sending()
-    newer.lists[a.id] = dataclasses.replace(a.entry(), sequence=a.sequence + 3)
+    newer.lists[a.id] = structs.replace(a.entry(), sequence=a.sequence + 3)
     newer.set_state(State.STANDBY, claim_owner=a.id, claim_epoch=50, claim_rank=0).send_frame()
     assert _owner(lab) == "a"
-    older.lists[a.id] = dataclasses.replace(a.entry(), sequence=a.sequence + 2)
+    older.lists[a.id] = structs.replace(a.entry(), sequence=a.sequence + 2)
     older.send_frame()
     assert _owner(lab) == "a"
 
 
 def test_report_with_two_incarnations_uses_the_living_one() -> None:
     lab, a, b = reported()
-    alive = dataclasses.replace(a.entry(), sequence=a.sequence + 1)
-    recorded = dataclasses.replace(alive, incarnation=1, state=wire.PeerState.UNPROVED)
+    alive = structs.replace(a.entry(), sequence=a.sequence + 1)
+    recorded = structs.replace(alive, incarnation=1, state=wire.PeerState.UNPROVED)
     for order in ((alive, recorded), (recorded, alive)):
         b.send_frame(peers=(*b.beat().peers, *order))
         assert _owner(lab) is None
@@ -282,7 +281,7 @@ def test_report_ends_when_its_member_is_no_longer_listed() -> None:
 
 def test_report_of_a_member_about_itself_is_ignored() -> None:
     lab, _, b = reported()
-    b.lists[b.id] = dataclasses.replace(b.entry(), incarnation=99)
+    b.lists[b.id] = structs.replace(b.entry(), incarnation=99)
     b.send_frame()
     assert lab.peer("b") == "Alive"
 
@@ -315,7 +314,7 @@ def test_report_about_another_incarnation_does_not_override_direct_frames() -> N
     lab, (b, c) = owning(names="bc")
     lab.run(1_000)
     c.stop_sending()
-    c.lists[b.id] = dataclasses.replace(old, incarnation=b.incarnation + 1)
+    c.lists[b.id] = structs.replace(old, incarnation=b.incarnation + 1)
     c.set_state(State.STANDBY, claim_owner=b.id, claim_epoch=7, claim_rank=1).send_frame()
     assert lab.state() is State.YIELDING, "a higher claim counts"
 
@@ -345,11 +344,11 @@ def test_takeover_waits_for_a_relayed_releasing_owner() -> None:
     lab.meet(a, c).run(K)
     a.stop_sending()
     c.stop_sending()
-    c.lists[a.id] = dataclasses.replace(a.entry(), sequence=a.sequence + 1)
+    c.lists[a.id] = structs.replace(a.entry(), sequence=a.sequence + 1)
     c.set_state(State.STANDBY, claim_owner=a.id, claim_epoch=0, claim_rank=0).send_frame()
     lab.run(10)
     assert lab.state() is State.STANDBY
-    c.lists[a.id] = dataclasses.replace(a.entry(), sequence=a.sequence + 2)
+    c.lists[a.id] = structs.replace(a.entry(), sequence=a.sequence + 2)
     c.set_state(State.STANDBY).send_frame()
     lab.run(10)
     assert lab.state() is State.OWNER
@@ -416,11 +415,11 @@ def test_peer_table_size_is_limited() -> None:
     peers.sent.sent(1, 0)
     beat = Lab().scripted_peer("b").beat(peers=(wire.PeerEntry(member("a"), 1, 1, 1, wire.PeerState.ALIVE),))
     for i in range(100):
-        stranger = dataclasses.replace(beat, sender=MemberId(1000 + i))
-        drop = peers.take(dataclasses.replace(stranger, peers=()), 1, 0, dead_ms=D)
+        stranger = structs.replace(beat, sender=MemberId(1000 + i))
+        drop = peers.take(structs.replace(stranger, peers=()), 1, 0, dead_ms=D)
         assert drop is Drop.UNPROVED, "an unproved member is replaced by another one"
         assert len(peers.table) <= 17
-    drops = [peers.take(dataclasses.replace(beat, sender=MemberId(2000 + i)), 1, 0, dead_ms=D) for i in range(20)]
+    drops = [peers.take(structs.replace(beat, sender=MemberId(2000 + i)), 1, 0, dead_ms=D) for i in range(20)]
     assert drops == [None] * 16 + [Drop.TABLE_FULL] * 4
     assert len(peers.table) == 17
 
@@ -432,7 +431,7 @@ def test_number_of_incarnations_per_peer_is_limited() -> None:
     peers.sent.sent(1, 0)
     beat = Lab().scripted_peer("b").beat()
     for i in range(50):
-        peers.take(dataclasses.replace(beat, incarnation=i), 10 + i, 0, dead_ms=D)
+        peers.take(structs.replace(beat, incarnation=i), 10 + i, 0, dead_ms=D)
     lives = [p.incarnation for p in peers.entries(100, D) if p.member == member("b")]
     assert len(lives) == 8
     assert lives == list(range(42, 50)), "the members heard last, if no other acknowledges more"
@@ -453,7 +452,7 @@ def test_deadline_is_in_the_future_after_every_step() -> None:
 @pytest.mark.rule("BOUND-5")
 def test_number_of_unknown_groups_per_peer_is_limited() -> None:
     lab, (peer,) = owning()
-    strange = [dataclasses.replace(lab.entry(), group=GroupId(10_000 + i), state=State.OWNER) for i in range(200)]
+    strange = [structs.replace(lab.entry(), group=GroupId(10_000 + i), state=State.OWNER) for i in range(200)]
     for i in range(0, 200, 20):
         peer.send_frame(groups=tuple(strange[i : i + 20]))
     known = lab.peer_table().table[peer.id].groups

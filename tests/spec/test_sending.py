@@ -9,7 +9,7 @@ import pytest
 
 from spec.lab import KEY, D, K, Lab, config, group, owner, owning
 from vyos_agent.core.effects import Stopped
-from vyos_agent.core.events import Configured, Stopping
+from vyos_agent.core.events import Aligned, Configured, Stopping
 from vyos_agent.core.model import Drop, Ending, Keyring
 from vyos_api.states_and_reasons import State
 
@@ -126,3 +126,13 @@ def test_receivers_use_the_intervals_of_the_sender() -> None:
     assert lab.peer("a") == "Dead"
     entry = lab.entry()
     assert (entry.state, entry.rank) == (State.OWNER, 1)
+
+
+@pytest.mark.rule("SEND-1")
+@pytest.mark.parametrize("phase_ms", [0, 1, K - 1, 10**9 + 7])
+def test_alignment_never_delays_a_frame(phase_ms: int) -> None:
+    lab, _ = owning()
+    lab.feed(Aligned(phase_ms))
+    sent_ms = lab.run(6 * K).when("Send")
+    assert max(after - before for before, after in itertools.pairwise(sent_ms)) <= K
+    assert [(at_ms - phase_ms) % K for at_ms in sent_ms[-4:]] == [0] * 4

@@ -13,6 +13,7 @@ from __future__ import annotations
 import contextlib
 import errno
 import fcntl
+import itertools
 import os
 import signal
 import socket
@@ -115,7 +116,9 @@ class Guardian:
 
     def _due(self, at_ms: int) -> list[int]:
         """Return the plans that are due at this time and have not been carried out yet."""
-        return [n for n, by_ms in enumerate(self._plans.run_by_ms) if 0 < by_ms <= at_ms and self._done.get(n) != by_ms]
+        by_ms = self._plans.run_by_ms.tolist()
+        planned = itertools.compress(itertools.count(), by_ms)
+        return [n for n in planned if by_ms[n] <= at_ms and self._done.get(n) != by_ms[n]]
 
     def _wait_s(self) -> float:
         pending = self._due(sys.maxsize)

@@ -22,7 +22,9 @@ HEADER = struct.Struct("=QII")
 """The number of the copy, the length of its plan, and the CRC-32 of the number and the plan."""
 TABLE_BYTES = 8 * PLANS_MAX
 
-Datagram = tuple[int, int, tuple[str | int, ...], tuple[tuple[int, int, bytes], ...], bytes]
+Destination = tuple[str | int, ...]
+Ancillary = tuple[tuple[int, int, bytes], ...]
+Datagram = tuple[int, int, Destination, Ancillary, bytes]
 """Address family, local port, destination, ancillary data (interface and TTL), content."""
 Calls = tuple[str, tuple[bytes, ...]]
 """The path of a D-Bus socket, and the messages to send there."""

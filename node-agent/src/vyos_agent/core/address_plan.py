@@ -7,14 +7,26 @@ shortest lifetime in the batch. Each group decides by itself which addresses it 
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
+from typing import NamedTuple
 
 from vyos_agent.core.addresses.lease import AddressLease
 from vyos_agent.core.effects import Announce, Hold
 from vyos_agent.core.events import Held
 from vyos_agent.core.model import Config
 from vyos_agent.core.ownership.group import GroupMachine
+from vyos_agent.core.ownership.summary import Summary
 from vyos_api.lease_timing import LIFETIME_MIN_MS
 from vyos_api.node_config import Address
+
+
+class _Renewal(NamedTuple):
+    """A renewal, and what it was computed from."""
+
+    summary: Summary
+    life_ms: int
+    hold: Hold
+    shortest_ms: int
+    write_by_ms: int
 
 
 class AddressPlan:
@@ -28,6 +40,7 @@ class AddressPlan:
         self._asked: frozenset[Address] | None = None
         self._possible: frozenset[Address] = frozenset()
         """Addresses that were requested since the kernel's last answer. They may exist already."""
+        self._last: _Renewal | None = None
 
     def answer(self, held: Held) -> None:
         """Record the kernel's answer."""
@@ -60,26 +73,29 @@ class AddressPlan:
         self._asked = wanted
         return Hold(dict.fromkeys(wanted, 0))
 
-    def renewal(self, machines: Iterable[GroupMachine], config: Config, now: int) -> Hold | None:
+    def renewal(self, machines: Iterable[GroupMachine], summary: Summary, config: Config, now: int) -> Hold | None:
         """Return a request that renews every address that this node may renew; None: there are none."""
-        owned = [m for m in machines if m.renewed]
-        if not owned:
+        if not summary.renews:
             return None
         life_ms = self.lease.life_ms(dead_ms=config.dead_ms, keepalive_ms=config.keepalive_ms)
+        last = self._last
+        if last is None or last.summary is not summary or last.life_ms != life_ms:
+            last = self._last = self._renewal(machines, summary, life_ms, now)
+        self.lease.renew(now, last.shortest_ms, last.write_by_ms)
+        return last.hold
+
+    def _renewal(self, machines: Iterable[GroupMachine], summary: Summary, life_ms: int, now: int) -> _Renewal:
+        owned = [m for m in machines if m.renewed]
         lives_ms = {
             v: min(LIFETIME_MIN_MS if m.short_lease or v in m.relocated else life_ms, m.authority.life_ms(now))
             for m in owned
             for v in m.renewed
         }
         write_by_ms = min(m.authority.until_ms for m in owned) - LIFETIME_MIN_MS
-        self.lease.renew(now, min(lives_ms.values()), write_by_ms)
         self._possible |= lives_ms.keys() - (self.held or frozenset())
         self._asked = _wanted(machines)
-        return Hold({v: lives_ms.get(v, 0) for v in self._asked})
-
-    def top_up_due(self, machines: Iterable[GroupMachine], config: Config, now: int, *, alone: bool) -> bool:
-        """Whether the addresses must be renewed between two frames ([LEASE-4])."""
-        return self.lease.top_up_due(now, config.keepalive_ms, alone) and any(m.renewed for m in machines)
+        hold = Hold({v: lives_ms.get(v, 0) for v in self._asked})
+        return _Renewal(summary, life_ms, hold, min(lives_ms.values()), write_by_ms)
 
     def announcement(self, machines: Iterable[GroupMachine], config: Config, now: int) -> Announce | None:
         """Return the announcement that is due now. Addresses that are not ready yet stay due."""

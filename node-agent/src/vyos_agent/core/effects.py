@@ -8,13 +8,14 @@ from __future__ import annotations
 import dataclasses
 from collections.abc import Mapping
 
+import msgspec
+
 from vyos_agent.core.model import Ending, LinkName
 from vyos_api.node_config import Address
 from vyos_api.states_and_reasons import Reason, State
 
 
-@dataclasses.dataclass(frozen=True, slots=True)
-class Send:
+class Send(msgspec.Struct, frozen=True):
     """Multicast a frame now: the datagrams of each heartbeat interface. Answered by `Sent` at once."""
 
     datagrams: Mapping[LinkName, tuple[bytes, ...]]

@@ -5,14 +5,15 @@ from __future__ import annotations
 import dataclasses
 from collections.abc import Mapping
 
+import msgspec
+
 from vyos_agent.core.health_checks import Results
 from vyos_agent.core.model import Config, LinkName
 from vyos_api.node_config import Address
 from vyos_api.states_and_reasons import Force, Serving, WitnessAnswer
 
 
-@dataclasses.dataclass(frozen=True, slots=True)
-class Frame:
+class Frame(msgspec.Struct, frozen=True):
     """One received datagram. It is not decoded yet, so that the simulator covers decoding too."""
 
     data: bytes
@@ -21,8 +22,7 @@ class Frame:
     """When the kernel received it, on the core's clock; never later than the `now` of the step."""
 
 
-@dataclasses.dataclass(frozen=True, slots=True)
-class Woke:
+class Woke(msgspec.Struct, frozen=True):
     """A deadline has passed, or frames have arrived."""
 
     frames: tuple[Frame, ...] = ()
@@ -33,8 +33,7 @@ class Woke:
     """Whether the guardian has released this node's addresses since the last step, because the process did not run."""
 
 
-@dataclasses.dataclass(frozen=True, slots=True)
-class Sent:
+class Sent(msgspec.Struct, frozen=True):
     """The immediate answer to `Send`: whether at least one interface accepted every part of the frame."""
 
     accepted: bool
@@ -151,6 +150,14 @@ class WitnessAnswered:
     answer: WitnessAnswer
 
 
+@dataclasses.dataclass(frozen=True, slots=True)
+class Aligned:
+    """The daemon wants periodic frames to be due together with those of other clusters ([SEND-1])."""
+
+    phase_ms: int | None
+    """Frames are due at this time plus multiples of the keepalive interval; None: one interval after the last frame."""
+
+
 Notification = (
     Woke
     | Held
@@ -165,5 +172,6 @@ Notification = (
     | Hinted
     | Stopping
     | WitnessAnswered
+    | Aligned
 )
 Event = Notification | Sent

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-import dataclasses
 from collections.abc import Iterable
+
+import msgspec
 
 from vyos_agent.core import wire
 from vyos_agent.core.effects import Send
@@ -44,7 +45,7 @@ def frame(
         groups=tuple(entries),
     )
     parts = wire.split(beat)
-    sealed = tuple(wire.seal(part, config.cluster_id, config.keyring) for part in parts)
+    sealed = tuple([wire.seal(part, config.cluster_id, config.keyring) for part in parts])
     key_id, keys = config.keyring.send_id, config.keyring.keys
     datagrams = {
         interface: tuple(wire.reseal(data, link, key_id, keys[key_id]) for data in sealed) if link else sealed
@@ -94,7 +95,7 @@ def is_news(old: wire.GroupEntry | None, new: wire.GroupEntry) -> bool:
         return True
     if old == new:
         return False
-    said = dataclasses.replace(
+    said = msgspec.structs.replace(
         old,
         epoch=old.epoch if new.state in OWNING else new.epoch,
         claim_owner=new.claim_owner,

@@ -14,6 +14,7 @@ from vyos_agent.core.model import NEVER_MS, Config, MemberId, wire_id
 from vyos_agent.core.ownership import guards
 from vyos_agent.core.ownership.group import GroupMachine
 from vyos_agent.core.ownership.relocation import Relocated, relocated
+from vyos_agent.core.ownership.summary import Summary
 from vyos_agent.core.snapshot import GroupSnapshot, LocalHealth, NodeSnapshot, view
 from vyos_api.node_config import Address
 from vyos_api.states_and_reasons import OWNING, Reason
@@ -40,6 +41,7 @@ class Groups:
         """The entry of each group in this node's frame."""
         self.awaits_ack = False
         """Whether an acknowledgement alone can change a decision."""
+        self.summary = Summary(())
         self._health = health
         self._machines: dict[str, GroupMachine] = {}
         self._snapshots: dict[str, GroupSnapshot] = {}
@@ -111,6 +113,7 @@ class Groups:
         for machine in self.all:
             if machine.state in OWNING and not self._health.linked(machine.group):
                 machine.sleep(now)
+        self.summarize()
 
     def hint(self, hints: Mapping[str, Hint], me: str, now: int) -> None:
         """Apply epochs that are known from the status or the disk, by group."""
@@ -153,7 +156,12 @@ class Groups:
         for machine in self.all:
             self._give_up_relocated(machine, node)
         self.awaits_ack = any(m.awaits_ack for m in self.all)
+        self.summarize()
         return Outcome(tuple(decided), news, relayed, moved)
+
+    def summarize(self) -> None:
+        """Replace `summary`. Call it after each change of a group that no decision follows."""
+        self.summary = Summary(self.pairs())
 
     def _await_former_owners(self, machine: GroupMachine, node: NodeSnapshot) -> None:
         """Restart the wait for addresses whose former group has an owner without this configuration."""

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-import dataclasses
 from collections.abc import Iterable, Mapping
+
+import msgspec
 
 from vyos_agent.core import wire
 from vyos_agent.core.effects import Send
@@ -19,8 +20,15 @@ EARLY_MS = 5
 """If the dead interval is short, the guardian acts this long before the peers may judge this member dead."""
 
 
-@dataclasses.dataclass(frozen=True, slots=True)
-class Leave:
+class Releasable(msgspec.Struct, frozen=True):
+    """The groups that another member can take, and the addresses of the other groups."""
+
+    ids: frozenset[GroupId]
+    names: frozenset[str]
+    kept: frozenset[Address]
+
+
+class Leave(msgspec.Struct, frozen=True):
     """The guardian's task: remove all addresses of the cluster except `kept`, and then send the datagrams."""
 
     datagrams: Mapping[LinkName, tuple[bytes, ...]]
@@ -35,8 +43,8 @@ def stall_limit_ms(dead_ms: int) -> int:
     return min(dead_ms // 2 + MOVE_MS, dead_ms - EARLY_MS)
 
 
-def leave(groups: Iterable[tuple[GroupMachine, GroupSnapshot]], send: Send, keyring: Keyring) -> Leave | None:
-    """Return what the guardian must do instead of sending this frame; None: no group can be released."""
+def releasable(groups: Iterable[tuple[GroupMachine, GroupSnapshot]]) -> Releasable:
+    """Return what the guardian may release ([GUARD-4])."""
     released: dict[GroupId, str] = {}
     kept: set[Address] = set()
     for machine, snap in groups:
@@ -44,8 +52,16 @@ def leave(groups: Iterable[tuple[GroupMachine, GroupSnapshot]], send: Send, keyr
             released[machine.group.id] = machine.group.name
         else:
             kept.update(machine.wanted)
-    if not released:
+    return Releasable(frozenset(released), frozenset(released.values()), frozenset(kept))
+
+
+def leave(groups: Releasable, send: Send, keyring: Keyring) -> Leave | None:
+    """Return what the guardian must do instead of sending this frame; None: no group can be released."""
+    if not groups.ids:
         return None
-    frames = wire.leave_frames(list(send.datagrams.values()), released, keyring.keys[keyring.send_id])
-    datagrams = {link: tuple(parts) for link, parts in zip(send.datagrams, frames, strict=True)}
-    return Leave(datagrams, frozenset(released.values()), frozenset(kept))
+    key = keyring.keys[keyring.send_id]
+    datagrams = {
+        link: tuple([wire.leave_frame(part, groups.ids, key) for part in parts])
+        for link, parts in send.datagrams.items()
+    }
+    return Leave(datagrams, groups.names, groups.kept)

@@ -16,8 +16,9 @@ from vyos_agent.core import frame_builder, wire
 from vyos_agent.core import leave as leaving
 from vyos_agent.core import report as reports
 from vyos_agent.core.address_plan import AddressPlan
-from vyos_agent.core.effects import AskLan, Effect, Hold, Persist, Send, Serve, Stopped
+from vyos_agent.core.effects import Announce, AskLan, Effect, Hold, Persist, Send, Serve, Stopped
 from vyos_agent.core.events import (
+    Aligned,
     Checked,
     Configured,
     Event,
@@ -84,6 +85,7 @@ class Node:
         self._serving: dict[str, tuple[str, ...]] = {}
         self._epochs = dict(epochs)
         self._next_beat_ms = self._beat_ms = now
+        self._phase_ms: int | None = None
         self._answers = Answers(now)
         self._decide_ms = now
         self._groups = Groups(self._health)
@@ -103,8 +105,10 @@ class Node:
         if self._ending is not None:
             self.deadline = NEVER_MS
             return self._end(self._ending)
+        if not changed and self._is_idle(now):
+            return ()
         changed |= self._judge(now) or late
-        confirmed = self._count_votes(event, now)
+        confirmed = (changed or self._quorum.votes) and self._count_votes(event, now)
         self.staging.look(self._peers, now)
         out: list[Effect] = [self._address_plan.first(self.config)] if self._first else []
         changed |= self._first or not self._stall_guard.awake or self._peers.changed
@@ -113,8 +117,8 @@ class Node:
         news = self._decide(now, out) if looked else False
         self._speak(now, out, news=news or confirmed)
         self._act(now, out, looked=looked)
-        question = self._quorum.ask(self._groups.all, self._peers, self.config, now)
-        out.extend([] if question is None else [question])
+        if self._quorum.votes and (question := self._quorum.ask(self._groups.all, self._peers, self.config, now)):
+            out.append(question)
         self.deadline = self._next_deadline(now)
         return tuple(out)
 
@@ -127,9 +131,9 @@ class Node:
 
         None: nothing, because no other member could take any of this node's groups ([GUARD-4]).
         """
-        if not self._quorum.spares_me(self._peers):
+        if self._quorum.votes and not self._quorum.spares_me(self._peers):
             return None
-        return leaving.leave(self._groups.pairs(), send, self.config.keyring)
+        return leaving.leave(self._groups.summary.releasable, send, self.config.keyring)
 
     @property
     def run_by_ms(self) -> int:
@@ -186,11 +190,14 @@ class Node:
     def _take_in(self, event: Notification, now: int) -> bool:
         """Process one event. Returns whether a decision may depend on it; for frames, see `Peers.changed`."""
         match event:
-            case Woke(frames, _, released):
-                if released:
+            case Woke():
+                if event.released:
                     self._peers.sent.skip(2 * wire.LEAVE_AHEAD)
-                for frame in frames:
+                for frame in event.frames:
                     self._hear(frame)
+                return False
+            case Aligned(phase_ms):
+                self._phase_ms = phase_ms
                 return False
             case Held():
                 self._note_held(event, now)
@@ -300,6 +307,14 @@ class Node:
         slipped = self._stall_guard.is_late(now - self.deadline, slept_ms, self.config.dead_ms)
         return slipped or self._address_plan.lapsed(self._groups.all, now + slept_ms)
 
+    def _is_idle(self, now: int) -> bool:
+        """Whether nothing is due, and the received frames only repeat earlier ones. Then the step has no effect."""
+        peers = self._peers
+        awaits_ack = self._groups.awaits_ack or self._quorum.votes or bool(self.config.former)
+        if peers.changed or peers.revised or awaits_ack or not self._stall_guard.awake:
+            return False
+        return now < self.deadline <= min(self._answers.due_ms, peers.judge_ms, self._decide_ms)
+
     def _fall_asleep(self, now: int, *, spare_linked: bool) -> None:
         """Listen before any further claim. `spare_linked`: only the heartbeat links were down."""
         self._stall_guard.fall_asleep(self._peers, self.config.dead_ms, now)
@@ -332,7 +347,14 @@ class Node:
         if self._quorum.look(self._peers, self.config, now, slept=slept, machines=self._groups.all):
             self._answers.ask(now)
         self.revision += self._quorum.revised(self._peers, now)
-        return self._quorum.count(self._groups.all, self._peers, now)
+        return self._recount(now)
+
+    def _recount(self, now: int) -> bool:
+        if not self._quorum.in_force:
+            return False
+        confirmed = self._quorum.count(self._groups.all, self._peers, now)
+        self._groups.summarize()
+        return confirmed
 
     # -- decisions
 
@@ -399,7 +421,7 @@ class Node:
             self.staging.proving = True
         # An answer does not request another one. Otherwise, two nodes would answer each other endlessly. A frame that
         # only the new links carry requests one, because it would not be acknowledged after the next frame.
-        waits = self.staging.proving or not self._stall_guard.awake or any(m.wants_answer for m in self._groups.all)
+        waits = self.staging.proving or not self._stall_guard.awake or self._groups.summary.wants_answer
         wants_answer = (waits and not answer) or self._quorum.wants_answer(
             self._groups.all, self._peers, self.config, now
         )
@@ -421,10 +443,12 @@ class Node:
         if self.staging.proving:
             return
         self._beat_ms = now
-        fast_frames = any(m.fast_frames for m in self._groups.all)
-        self._next_beat_ms = now + (
-            min(RESEND_MS, self.config.keepalive_ms) if fast_frames else self.config.keepalive_ms
-        )
+        gap_ms = self.config.keepalive_ms
+        if self._groups.summary.fast_frames:
+            gap_ms = min(RESEND_MS, gap_ms)
+        elif self._phase_ms is not None and not self._quorum.votes:  # voters follow the owner's frames instead
+            gap_ms -= (now - self._phase_ms) % gap_ms
+        self._next_beat_ms = now + gap_ms
 
     def _sent(self, accepted: bool, now: int) -> tuple[Effect, ...]:
         """Renew the addresses after a frame. If no interface accepted it, this requires that no peer is living."""
@@ -437,24 +461,33 @@ class Node:
             self._address_plan.lease.frame_sent(now, self.config.dead_ms)
         elif self._peers.living():
             return ()
-        self._quorum.count(self._groups.all, self._peers, now)
-        hold = self._address_plan.renewal(self._groups.all, self.config, now)
+        self._recount(now)
+        out: list[Effect] = [*self._renewal(now)]
         # Announcements that waited for this renewal, after a stall or a restart, are due now.
-        announcement = self._address_plan.announcement(self._groups.all, self.config, now) if hold is not None else None
+        out += self._announcement(now) if out else ()
         self.deadline = self._next_deadline(now)
-        return tuple(effect for effect in (hold, announcement) if effect is not None)
+        return tuple(out)
+
+    def _renewal(self, now: int) -> tuple[Hold, ...]:
+        hold = self._address_plan.renewal(self._groups.all, self._groups.summary, self.config, now)
+        return () if hold is None else (hold,)
+
+    def _announcement(self, now: int) -> tuple[Announce, ...]:
+        if now < min(self._groups.summary.announce_ms):
+            return ()
+        announcement = self._address_plan.announcement(self._groups.all, self.config, now)
+        self._groups.summarize()
+        return () if announcement is None else (announcement,)
 
     def _act(self, now: int, out: list[Effect], *, looked: bool) -> None:
         """Add the effects on addresses, announcements and services. `looked`: the groups have made decisions."""
-        machines = self._groups.all
-        removal = self._address_plan.removal(machines) if looked else None
+        lease = self._address_plan.lease
+        removal = self._address_plan.removal(self._groups.all) if looked else None
         if removal is not None:
             out.insert(0, removal)  # before the frame that reports the release
-        elif self._address_plan.top_up_due(machines, self.config, now, alone=not self._peers.living()):
-            hold = self._address_plan.renewal(machines, self.config, now)
-            out.extend([] if hold is None else [hold])
-        announcement = self._address_plan.announcement(machines, self.config, now)
-        out.extend([] if announcement is None else [announcement])
+        elif 0 < lease.top_up_ms() <= now and lease.may_top_up(now, self.config.keepalive_ms, not self._peers.living()):
+            out += self._renewal(now)
+        out += self._announcement(now)
         serving = self._groups.serving() if looked else self._serving
         if serving != self._serving:
             self._serving = serving
@@ -487,12 +520,13 @@ class Node:
         due += self._quorum.due_ms(self.config)
         if self._stall_guard.awake:
             due.append(self._peers.judge_ms)
-        if self._address_plan.lease.end_ms and any(m.renewed for m in self._groups.all):
+        if self._address_plan.lease.end_ms and self._groups.summary.renews:
             due.append(self._address_plan.lease.top_up_ms())
         if not self._listened:
             due.append(self._started_ms + self.config.init_dead_ms)
-        due += [m.announcements.due_ms for m in self._groups.all]
-        return min([d for d in due if d > now], default=NEVER_MS)
+        due += self._groups.summary.announce_ms
+        first_ms = min(due)
+        return first_ms if first_ms > now else min(d for d in due if d > now)
 
     def _link_of(self, interface: LinkName) -> int:
         return self.config.interfaces.index(interface) if interface in self.config.interfaces else -1

@@ -11,13 +11,14 @@ All numbers are big-endian. An invalid datagram results in a `Drop`, never in an
 
 from __future__ import annotations
 
-import dataclasses
 import enum
 import functools
 import hashlib
 import hmac
 import struct
-from collections.abc import Collection, Sequence
+from collections.abc import Sequence
+
+import msgspec
 
 from vyos_agent.core.model import NOBODY, Cause, Drop, GroupId, Keyring, MemberId
 from vyos_api.limits import DEAD_MS_MAX, EPOCH_MAX
@@ -41,6 +42,8 @@ FRAME_MIN = _HEADER.size + TAG_BYTES
 CACHED_ENTRIES = 4096
 """How many encoded and decoded group entries are cached, because members repeat them in every frame. The largest
 cluster has 2,048. Only authentic frames reach the cache."""
+CACHED_FRAMES = 512
+"""How many complete lists of group entries, and how many keys, are cached: two for each of 256 clusters."""
 
 LEAVE_AHEAD = 128
 """How far the sequence of a prepared leave frame is ahead of the frame that it is made of. If the sender is still
@@ -78,8 +81,7 @@ _NO_CLAIM = bytes(17)
 """The end of a group entry without a handover and without another member's claim."""
 
 
-@dataclasses.dataclass(frozen=True, slots=True)
-class PeerEntry:
+class PeerEntry(msgspec.Struct, frozen=True):
     """The newest frame received from one incarnation of a peer, believed or not. It serves as an acknowledgement."""
 
     member: MemberId
@@ -93,8 +95,7 @@ class PeerEntry:
     """What the sender promises to this peer about its votes (`membership.promises`); 0 without a quorum."""
 
 
-@dataclasses.dataclass(frozen=True, slots=True)
-class GroupEntry:
+class GroupEntry(msgspec.Struct, frozen=True):
     """The sender's state in one group, and the strongest claim that it heard from another member."""
 
     group: GroupId
@@ -130,8 +131,7 @@ class GroupEntry:
         return self.claim_epoch if self.state in OWNING and not self.claim_owner else None
 
 
-@dataclasses.dataclass(frozen=True, slots=True)
-class Beat:
+class Beat(msgspec.Struct, frozen=True):
     """One frame, or one part of a frame."""
 
     sender: MemberId
@@ -168,7 +168,7 @@ def split(beat: Beat) -> tuple[Beat, ...]:
         else:
             slices[-1][1].append(entry)
     return tuple(
-        dataclasses.replace(
+        msgspec.structs.replace(
             beat, sequence=beat.sequence + i, part=i, parts=len(slices), peers=tuple(peers), groups=tuple(groups)
         )
         for i, (peers, groups) in enumerate(slices)
@@ -195,51 +195,60 @@ def seal(beat: Beat, cluster_id: bytes, keyring: Keyring) -> bytes:
         beat.keepalive_ms,
         beat.generation,
     )
-    peers = (_PEER.pack(p.member, p.incarnation, p.sequence & LOW_32, p.age_ms, p.state, p.votes) for p in beat.peers)
-    body = b"".join((header, *peers, *map(_pack_group, beat.groups)))
-    return body + hmac.digest(keyring.keys[keyring.send_id], body, hashlib.sha256)
+    peers = [_PEER.pack(p.member, p.incarnation, p.sequence & LOW_32, p.age_ms, p.state, p.votes) for p in beat.peers]
+    body = b"".join((header, *peers, _pack_groups(beat.groups)))
+    return body + _tag(keyring.keys[keyring.send_id], body)
+
+
+def _tag(key: bytes, body: bytes | bytearray) -> bytes:
+    state = _keyed(key).copy()
+    state.update(body)
+    return state.digest()
+
+
+@functools.lru_cache(CACHED_FRAMES)
+def _keyed(key: bytes) -> hmac.HMAC:
+    """Return the state of HMAC after the key. Copying it is faster than setting up OpenSSL for each frame."""
+    return hmac.new(key, digestmod=hashlib.sha256)
 
 
 def opens(data: bytes, key_id: int, key: bytes) -> bool:
     """Whether a datagram of valid length was sealed with this key under this id."""
     body, tag = data[:-TAG_BYTES], data[-TAG_BYTES:]
-    return data[5] == key_id and hmac.compare_digest(hmac.digest(key, body, hashlib.sha256), tag)
+    return data[5] == key_id and hmac.compare_digest(_tag(key, body), tag)
 
 
 def reseal(data: bytes, link: int, key_id: int, key: bytes) -> bytes:
     """Return the same part for another link, sealed with another key."""
     body = b"".join((data[:5], bytes((key_id, data[6], link)), data[8:-TAG_BYTES]))
-    return body + hmac.digest(key, body, hashlib.sha256)
+    return body + _tag(key, body)
 
 
-def leave_frames(frames: Sequence[Sequence[bytes]], released: Collection[GroupId], key: bytes) -> list[list[bytes]]:
-    """Return what the guardian sends instead of one frame to say that its sender has left ([GUARD-2]).
+def leave_frame(data: bytes, released: frozenset[GroupId], key: bytes) -> bytes:
+    """Return what the guardian sends instead of one part of a frame to say that its sender has left ([GUARD-2]).
 
-    `frames`: the parts of the frame for each link. The new frame acknowledges the same frames, claims none of the
-    `released` groups, and reports nothing about other members.
+    The new frame acknowledges the same frames, claims none of the `released` groups, and reports nothing about other
+    members.
     """
-    bodies = [_left(part, released) for part in frames[0]]
-    found: list[list[bytes]] = [[] for _ in frames]
-    for body, *copies in zip(bodies, *frames, strict=True):
-        for sent, copy in zip(found, copies, strict=True):
-            body[7] = copy[7]  # the copies differ only in the link number
-            sent.append(bytes(body) + hmac.digest(key, body, hashlib.sha256))
-    return found
-
-
-def _left(data: bytes, released: Collection[GroupId]) -> bytearray:
-    body = bytearray(data[:-TAG_BYTES])
+    groups_at = _HEADER.size + data[10] * _PEER.size
+    body = bytearray(data[:groups_at])
     body[6] = _LEAVING
     body[40:48] = (int.from_bytes(body[40:48], "big") + LEAVE_AHEAD).to_bytes(8, "big")
-    groups_at = _HEADER.size + body[10] * _PEER.size
     for at in range(_HEADER.size, groups_at, _PEER.size):
         body[at + 18 : at + 20] = _SILENT
-    for at in range(groups_at, len(body), _GROUP.size):
+    body += _released(data[groups_at:-TAG_BYTES], released)
+    return bytes(body) + _tag(key, body)
+
+
+@functools.lru_cache(CACHED_FRAMES)
+def _released(entries: bytes, released: frozenset[GroupId]) -> bytes:
+    body = bytearray(entries)
+    for at in range(0, len(body), _GROUP.size):
         if int.from_bytes(body[at : at + 4], "big") in released:
             body[at + 11] = _STANDBY
             body[at + 13] &= _STOPPED
             body[at + 17 : at + 34] = _NO_CLAIM
-    return body
+    return bytes(body)
 
 
 def unseal(data: bytes, cluster_id: bytes, keyring: Keyring) -> Beat | Drop:
@@ -258,13 +267,12 @@ def unseal(data: bytes, cluster_id: bytes, keyring: Keyring) -> Beat | Drop:
     if key is None:
         return Drop.UNKNOWN_KEY
     body = data[:-TAG_BYTES]
-    if not hmac.compare_digest(hmac.digest(key, body, hashlib.sha256), data[-TAG_BYTES:]):
+    if not hmac.compare_digest(_tag(key, body), data[-TAG_BYTES:]):
         return Drop.BAD_TAG
     return _decode(body)
 
 
-@dataclasses.dataclass(frozen=True, slots=True)
-class Label:
+class Label(msgspec.Struct, frozen=True):
     """The sender, incarnation and sequence that a frame states."""
 
     sender: MemberId
@@ -295,13 +303,8 @@ def _decode(body: bytes) -> Beat | Drop:
         if not member or state > PeerState.ALIVE:
             return Drop.MALFORMED
         peers.append(PeerEntry(member, life, low, age_ms, _PEER_STATES[state], votes))
-    groups: list[GroupEntry] = []
-    for at in range(groups_at, len(body), _GROUP.size):
-        entry = _unpack_group(body[at : at + _GROUP.size])
-        if entry is None:
-            return Drop.MALFORMED
-        groups.append(entry)
-    if _repeats([(p.member, p.incarnation) for p in peers]) or _repeats([g.group for g in groups]):
+    groups = _unpack_groups(body[groups_at:])
+    if groups is None or (peer_count > 1 and _repeats([(p.member, p.incarnation) for p in peers])):
         return Drop.MALFORMED
     return Beat(
         sender=sender,
@@ -314,10 +317,26 @@ def _decode(body: bytes) -> Beat | Drop:
         answer_please=bool(flags & _ANSWER),
         link=link,
         peers=tuple(peers),
-        groups=tuple(groups),
+        groups=groups,
         part=part,
         parts=parts,
     )
+
+
+@functools.lru_cache(CACHED_FRAMES)
+def _pack_groups(groups: tuple[GroupEntry, ...]) -> bytes:
+    return b"".join(map(_pack_group, groups))
+
+
+@functools.lru_cache(CACHED_FRAMES)
+def _unpack_groups(data: bytes) -> tuple[GroupEntry, ...] | None:
+    groups: list[GroupEntry] = []
+    for at in range(0, len(data), _GROUP.size):
+        entry = _unpack_group(data[at : at + _GROUP.size])
+        if entry is None:
+            return None
+        groups.append(entry)
+    return None if _repeats([g.group for g in groups]) else tuple(groups)
 
 
 @functools.lru_cache(CACHED_ENTRIES)

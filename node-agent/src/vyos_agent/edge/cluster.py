@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, assert_never
 
 from vyos_agent.core.effects import Announce, AskLan, AskWitness, Decided, Hold, Persist, Serve
 from vyos_agent.core.events import (
+    Aligned,
     Checked,
     Configured,
     Event,
@@ -40,7 +41,7 @@ from vyos_agent.edge.fence import Fence
 from vyos_agent.edge.host.hooks import Executor, GroupHooks, Hooks
 from vyos_agent.edge.host.services import HostServices
 from vyos_agent.edge.kernel import kube_proxy, rtnetlink
-from vyos_agent.edge.kernel.address_diff import Grant, granted, renewal_gap_ms
+from vyos_agent.edge.kernel.address_diff import Grants, renewal_gap_ms
 from vyos_agent.edge.kernel.address_worker import AddressKeeper, Slot
 from vyos_agent.edge.kernel.link_monitor import Links
 from vyos_agent.edge.kernel.node_addresses import NodeAddresses
@@ -53,6 +54,7 @@ from vyos_agent.edge.process import cluster_lock
 from vyos_agent.edge.process.clock import now, wall_ms
 from vyos_agent.edge.process.prepared_release import PreparedRelease
 from vyos_agent.edge.process.state_store import StateStore
+from vyos_agent.edge.process.timer_wheel import TimerWheel
 from vyos_agent.edge.runner import Runner, Task
 from vyos_agent.edge.telemetry import metrics, status
 from vyos_agent.edge.telemetry.history import History, MoveContext
@@ -82,6 +84,7 @@ class SharedResources:
     """The daemon's shared resources; there is one of each."""
 
     plans: ReleasePlans
+    timers: TimerWheel
     keeper: AddressKeeper
     links: Links
     addresses: NodeAddresses
@@ -144,8 +147,7 @@ class Cluster:
         )
         self._hooks = GroupHooks(shared.hooks, item.config.cluster, self._hold_again)
         self._fence = Fence(item.uid, item.config.cluster, shared.executor, shared.links.get, self._report_changed)
-        self._grants: dict[Address, Grant] = {}
-        """The addresses of the latest Hold, with the lifetime granted to each."""
+        self._grants = Grants()
         self._services = shared.services.open(
             item.config.cluster, item.uid, self._turn, self.crashed, self._report_changed
         )
@@ -156,6 +158,7 @@ class Cluster:
         self._history = History()
         self._since_wall_ms = wall_ms()
         self._release = PreparedRelease(shared.plans, item.config.cluster)
+        self._phase_ms: int | None = None
         self._gone = asyncio.Event()
         self._slot: Slot | None = None
         self._runner: Runner | None = None
@@ -180,7 +183,7 @@ class Cluster:
         )
         self._shared.keeper.open(self._slot)
         self._configure_parts()
-        self._runner = Runner(node, self)
+        self._runner = Runner(node, self, self._shared.timers)
         self._heartbeats.listen()
         self._runner.turn(Hinted(item.claims), *self._link_states.events(item), self._look_at_addresses())
         self._watch_surroundings()
@@ -317,6 +320,12 @@ class Cluster:
         self._turn(Forced(command, group))
         return True
 
+    def align(self, phase_ms: int | None) -> None:
+        """Set when periodic frames are due (`TimerWheel.phases`)."""
+        if phase_ms != self._phase_ms:
+            self._phase_ms = phase_ms
+            self._turn(Aligned(phase_ms))
+
     def link_changed(self, name: str, link: Link | None) -> None:
         """Handle an interface that appeared, disappeared or changed."""
         if self._runner is None:
@@ -379,10 +388,11 @@ class Cluster:
         """
         if self._runner is None or self._runner.over or self._slot is None:
             return
-        waited = {vip: self._grants[vip] for vip in vips & self._grants.keys()}
+        grants = self._grants.by_address()
+        waited = {vip: grants[vip] for vip in vips & grants.keys()}
         for at_ms in sorted({grant.issued_ms for grant in waited.values()}):
             due = {vip: grant.life_ms for vip, grant in waited.items() if grant.issued_ms == at_ms}
-            level = dict.fromkeys(self._grants, 0) | due
+            level = dict.fromkeys(grants, 0) | due
             self._shared.keeper.hold(self._slot, self._hooks.ready(level), at_ms)
 
     def _conflict(self, vip: Address, mac: bytes) -> None:
@@ -441,7 +451,7 @@ class Cluster:
     def send(self, datagrams: Mapping[LinkName, tuple[bytes, ...]]) -> bool:
         """Send datagrams. Returns whether the kernel accepted any."""
         accepted = self._heartbeats.send(datagrams)
-        self._link_states.review()
+        self._link_states.sent()
         if accepted or (self._runner is not None and self._runner.node.alone):
             self._services.renew()
         return accepted
@@ -449,8 +459,8 @@ class Cluster:
     def perform(self, effect: Task, at_ms: int) -> None:
         """Begin to carry out an effect. Its result follows as an event."""
         match effect:
-            case Hold(lifetimes_ms):
-                self._hold(lifetimes_ms, at_ms)
+            case Hold():
+                self._hold(effect.lifetimes_ms, at_ms)
             case Serve(running):
                 self._services.serve(running)
             case Announce(vips):
@@ -468,7 +478,7 @@ class Cluster:
 
     def _hold(self, lifetimes_ms: Mapping[Address, int], at_ms: int) -> None:
         assert self._slot is not None
-        self._grants = {vip: granted(self._grants.get(vip), life_ms, at_ms) for vip, life_ms in lifetimes_ms.items()}
+        self._grants.hold(lifetimes_ms, at_ms)
         # Include the addresses that wait for a hook, because they are added soon.
         self._fence.renew(vip for vip, life_ms in lifetimes_ms.items() if life_ms)
         gap_ms = renewal_gap_ms(self.item.core.dead_ms)

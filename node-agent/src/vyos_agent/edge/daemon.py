@@ -36,6 +36,7 @@ from vyos_agent.edge.process.clock import now
 from vyos_agent.edge.process.cluster_lock import ClusterLocked
 from vyos_agent.edge.process.realtime import ProcessTuning
 from vyos_agent.edge.process.state_store import StateStore
+from vyos_agent.edge.process.timer_wheel import TimerWheel
 from vyos_agent.edge.telemetry.revision import ReportRevision
 from vyos_agent.edge.transport.link_state import interfaces
 from vyos_agent.edge.transport.unicast import Unicast
@@ -112,6 +113,7 @@ class Daemon:
         executor = services if keep_configs else ChildProcesses()
         self._shared = SharedResources(
             plans=plans or ReleasePlans(),
+            timers=TimerWheel(self.tuning.note_lag),
             keeper=self._keeper,
             links=self._links,
             addresses=NodeAddresses(self._links),
@@ -210,11 +212,19 @@ class Daemon:
                 message = await self._bring(cluster_id, item, others, fresh=fresh)
                 if message is not None:
                     refused.append(configure_request.refusal(item, message))
+            self._align()
             self._refused = tuple(refused)
             for refusal in refused:
                 About(logger, refusal.cluster or "?").error("refused: %s", refusal.message)
             self._report_revision.look_soon()
             return self._refused
+
+    def _align(self) -> None:
+        """Let clusters with the same keepalive interval send their frames together."""
+        clusters = list(self._clusters.values())
+        phases_ms = self._shared.timers.phases([cluster.item.core.keepalive_ms for cluster in clusters])
+        for cluster, phase_ms in zip(clusters, phases_ms, strict=True):
+            cluster.align(phase_ms)
 
     async def _bring(self, cluster_id: bytes, item: Item, spared: Iterable[Item], *, fresh: bool) -> str | None:
         """Start or update one cluster. Returns why that is not possible now, or None if it succeeded."""
@@ -260,6 +270,7 @@ class Daemon:
             await cluster.close()
             return "the agent failed to start it and tries again; see the agent's log"
         About(logger, item.config.cluster).info("serving generation %d as %s", item.config.generation, self.node)
+        self._align()
         return None
 
     async def _leave(self, cluster_id: bytes) -> None:

@@ -6,7 +6,6 @@ their frames. Turns are synchronous and never wait: slow work is done elsewhere 
 
 from __future__ import annotations
 
-import asyncio
 import logging
 from collections.abc import Callable, Mapping
 from typing import Protocol
@@ -17,6 +16,7 @@ from vyos_agent.core.leave import Leave
 from vyos_agent.core.model import Ending, LinkName
 from vyos_agent.core.node import Node
 from vyos_agent.edge.process.clock import now
+from vyos_agent.edge.process.timer_wheel import TimerWheel
 
 logger = logging.getLogger(__name__)
 
@@ -68,14 +68,13 @@ class Ports(Protocol):
 class Runner:
     """Drives one core node with its timer and ports."""
 
-    def __init__(self, node: Node, ports: Ports, clock: Callable[[], int] = now) -> None:
+    def __init__(self, node: Node, ports: Ports, timers: TimerWheel, clock: Callable[[], int] = now) -> None:
         self.node = node
         self.over = False
         """Whether the node has ended."""
         self._ports = ports
         self._clock = clock
-        self._loop = asyncio.get_running_loop()
-        self._timer: asyncio.TimerHandle | None = None
+        self._timers = timers
         self._armed_ms: int | None = None
         self._revision = node.revision - 1
         self._complain_ms = 0
@@ -100,7 +99,8 @@ class Runner:
             if self.node.revision != self._revision:
                 self._revision = self.node.revision
                 self.observe(self._ports.changed)
-            self._rearm()
+            if self._armed_ms != self.node.deadline:
+                self._arm(self.node.deadline)
             self._ports.ran(self.node.run_by_ms)
             self.observe(self._ports.heard, frames)
         except Exception as error:  # an error in one cluster must not end the others
@@ -110,9 +110,7 @@ class Runner:
     def end(self) -> None:
         """Take no further turns."""
         self.over = True
-        if self._timer is not None:
-            self._timer.cancel()
-            self._timer = None
+        self._arm(None)
 
     def observe(self, tell: Callable[..., None], *what: object) -> None:
         """Call an observer (hook, log, history, metrics or report). If it fails, the cluster is not affected."""
@@ -132,10 +130,10 @@ class Runner:
 
     def _perform(self, effect: Effect, at_ms: int) -> None:
         match effect:
-            case Send(datagrams):
+            case Send():
                 if not self.node.staging.proving:  # such a frame is sent only to some of the members
                     self._ports.prepare(self.node.leave(effect))
-                self._step(Sent(self._ports.send(datagrams)), at_ms)
+                self._step(Sent(self._ports.send(effect.datagrams)), at_ms)
             case Decided():
                 self.observe(self._ports.decided, effect)
             case Stopped(ending):
@@ -146,15 +144,13 @@ class Runner:
             case _:
                 self._ports.perform(effect, at_ms)
 
-    def _rearm(self) -> None:
-        if self._armed_ms == self.node.deadline and self._timer is not None:
-            return
-        if self._timer is not None:
-            self._timer.cancel()
-        self._armed_ms = self.node.deadline
-        # The event loop uses the same clock and rounds up, so the timer is never early.
-        self._timer = self._loop.call_at(self._armed_ms / 1000, self._ring)
+    def _arm(self, at_ms: int | None) -> None:
+        if self._armed_ms is not None:
+            self._timers.remove(self._armed_ms, self._ring)
+        self._armed_ms = at_ms
+        if at_ms is not None:
+            self._timers.add(at_ms, self._ring)
 
     def _ring(self) -> None:
-        self._timer = None
+        self._armed_ms = None
         self.turn()

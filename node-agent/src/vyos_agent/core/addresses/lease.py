@@ -51,13 +51,13 @@ class AddressLease:
         """Return when the addresses must be renewed if no frame is sent before."""
         return self.end_ms - TOP_UP_MS
 
-    def top_up_due(self, now: int, keepalive_ms: int, alone: bool) -> bool:
-        """Whether addresses must be renewed between frames ([LEASE-4]).
+    def may_top_up(self, now: int, keepalive_ms: int, alone: bool) -> bool:
+        """Whether addresses may be renewed between frames ([LEASE-4]).
 
         This is allowed only within one keepalive after an accepted frame. If no peer is living (`alone`), it is always
         allowed, because no other member can take over.
         """
-        return 0 < self.top_up_ms() <= now and (alone or now - self._frame_ms <= keepalive_ms)
+        return alone or now - self._frame_ms <= keepalive_ms
 
 
 class Adoption:

@@ -8,7 +8,9 @@ a replay cannot revive it (docs/protocol.md, sections 6 and 7).
 
 from __future__ import annotations
 
-import dataclasses
+import operator
+
+import msgspec
 
 from vyos_agent.core import wire
 from vyos_agent.core.membership.peer import (
@@ -39,6 +41,7 @@ two lost frames are normal."""
 UNPROVED_MAX = 32
 """How many unproved incarnations one frame lists. The frame counts its peer entries in one byte, including up to 64
 members and 16 strangers."""
+_ORDER = operator.attrgetter("member", "incarnation")
 
 
 class Peers:
@@ -81,7 +84,7 @@ class Peers:
         """Process one authentic frame that arrived at `at_ms` on link `link`. Returns why it is dropped, or None."""
         if beat.sender == self.me and beat.incarnation == self.incarnation:
             return Drop.OWN if beat.sequence <= self.sent.newest else Drop.NEVER_SENT
-        entry = next((p for p in beat.peers if p.member == self.me and p.incarnation == self.incarnation), None)
+        entry = self._entry_of_me(beat)
         acked = 0
         if entry is not None:
             whole = self.sent.whole(entry.sequence)
@@ -113,6 +116,12 @@ class Peers:
         if acked or beat.parts == 1:  # a part that does not name this node cannot be dated
             peer.last_ms = at_ms
         self._note_link(peer, beat, at_ms, link)
+        return None
+
+    def _entry_of_me(self, beat: wire.Beat) -> wire.PeerEntry | None:
+        for entry in beat.peers:
+            if entry.member == self.me and entry.incarnation == self.incarnation:
+                return entry
         return None
 
     def _note_duplicate(self, beat: wire.Beat, at_ms: int, acked: int, dead_ms: int) -> None:
@@ -184,7 +193,7 @@ class Peers:
             self._note_evidence(listed, at_ms)
             if listed.member not in best or listed.state is wire.PeerState.ALIVE:
                 best[listed.member] = listed
-        if beat.parts == 1:
+        if beat.parts == 1 and peer.newer_frames:
             peer.newer_frames = {m: relay for m, relay in peer.newer_frames.items() if m in best}
         for listed in best.values():
             self._relay(peer, listed, at_ms, beat.sequence)
@@ -348,9 +357,10 @@ class Peers:
         others = [(p.id, h) for p in self.table.values() for h in p.unproved.values()]
         if self._other_life is not None:
             others.append((self.me, self._other_life))
-        late = sorted((o for o in others if now - o[1].at_ms <= dead_ms), key=lambda o: -o[1].at_ms)
-        unproved = [_entry(member, heard, now, alive=False) for member, heard in late[:UNPROVED_MAX]]
-        return tuple(sorted(listed + unproved, key=lambda e: (e.member, e.incarnation)))
+        if others:
+            late = sorted((o for o in others if now - o[1].at_ms <= dead_ms), key=lambda o: -o[1].at_ms)
+            listed += [_entry(member, heard, now, alive=False) for member, heard in late[:UNPROVED_MAX]]
+        return tuple(sorted(listed, key=_ORDER))
 
     def _promise(self, entry: wire.PeerEntry, votes: int) -> wire.PeerEntry:
         """Promise a living member not to vote against it for its dead interval after its newest frame.
@@ -363,7 +373,7 @@ class Peers:
             return entry
         assert peer.listed is not None
         peer.promises.kept_until_ms = max(peer.promises.kept_until_ms, peer.listed.at_ms + peer.dead_ms)
-        return dataclasses.replace(entry, votes=votes)
+        return msgspec.structs.replace(entry, votes=votes)
 
 
 def _entry(member: MemberId, heard: LastFrame, now: int, *, alive: bool) -> wire.PeerEntry:

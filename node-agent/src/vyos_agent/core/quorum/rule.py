@@ -48,6 +48,8 @@ class QuorumRule:
 
     def __init__(self, me: MemberId, incarnation: int, now: int) -> None:
         self.witness = WitnessVote(incarnation)
+        self.votes = False
+        """Whether the members vote."""
         self.in_force = False
         """Whether this member needs a quorum to own a group."""
         self.shown: QuorumReport | None = None
@@ -75,6 +77,7 @@ class QuorumRule:
     ) -> None:
         """Apply a configuration. `first`: this incarnation had none before."""
         before, self._voters = self._voters, electorate(config)
+        self.votes = self._voters is not None
         if self._voters is None:
             self.in_force, self._former = False, None
             for machine in machines:
@@ -92,11 +95,6 @@ class QuorumRule:
         peers.voters_since = min(peers.voters_since, config.generation)
 
     # -- the state of the rule
-
-    @property
-    def votes(self) -> bool:
-        """Whether the members vote."""
-        return self._voters is not None
 
     def look(self, peers: Peers, config: Config, now: int, *, slept: bool, machines: Collection[GroupMachine]) -> bool:
         """Update the state from the time and the peers. Returns whether the other members must be notified.
@@ -140,9 +138,10 @@ class QuorumRule:
     # -- votes for this member
 
     def count(self, machines: Collection[GroupMachine], peers: Peers, now: int) -> bool:
-        """Count the votes for all of this member's claims. Returns whether one of them has just reached a quorum."""
-        if not self.in_force:
-            return False
+        """Count the votes for all of this member's claims. Returns whether one of them has just reached a quorum.
+
+        Call it only while the rule is in force.
+        """
         owned = [m for m in machines if m.state in OWNING]
         return any([m.authority.count(self._until_ms(m, peers, now), now) for m in owned])
 

@@ -59,6 +59,25 @@ def granted(old: Grant | None, life_ms: int, at_ms: int) -> Grant:
     return Grant(life_ms, at_ms, due=life_ms > 0)
 
 
+class Grants:
+    """The addresses of the latest Hold, with the lifetime granted to each. A repeated Hold changes only the time."""
+
+    def __init__(self) -> None:
+        self._before: Mapping[Address, Grant] = {}
+        self._lifetimes_ms: Mapping[Address, int] = {}
+        self._at_ms = 0
+
+    def hold(self, lifetimes_ms: Mapping[Address, int], at_ms: int) -> None:
+        """Record a Hold."""
+        if lifetimes_ms is not self._lifetimes_ms:
+            self._before = self.by_address()
+        self._lifetimes_ms, self._at_ms = lifetimes_ms, at_ms
+
+    def by_address(self) -> dict[Address, Grant]:
+        """Return the grants."""
+        return {v: granted(self._before.get(v), life_ms, self._at_ms) for v, life_ms in self._lifetimes_ms.items()}
+
+
 # Two rules limit every change. First, only addresses with our mark, or added by this run of the daemon, are changed.
 # Second, removing one of them must not remove another program's address. When the primary address of a subnet is
 # removed, the kernel also removes the secondary ones, unless the interface has promote_secondaries. A shared address

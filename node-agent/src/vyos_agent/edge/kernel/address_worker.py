@@ -4,6 +4,9 @@ Netlink calls may wait for locks that other processes hold, so they must not run
 cluster replaces the previous one, and includes renewals that were not yet written. The core's gate must permit each
 addition and renewal before the call, and again after a slow call. `check` restores addresses that the kernel or another
 program removed, with no more than the rest of their lifetime.
+
+At rest, each Hold repeats the previous one. The requests that were written for it are then sent again, in one batch for
+all clusters.
 """
 
 from __future__ import annotations
@@ -12,8 +15,9 @@ import asyncio
 import contextlib
 import dataclasses
 import logging
+import queue
 import threading
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 
 from vyos_agent.core.events import Held
 from vyos_agent.edge.kernel import address_diff
@@ -56,16 +60,17 @@ class Slot:
         """Increases when the set of wanted addresses changes. Answers for an older level are not delivered."""
         self.verify = True
         """Read the kernel's addresses before the next change, because the known ones may be out of date."""
-        self.renewed = False
-        """Whether all lifetimes of the last Hold were written."""
+        self.lifetimes_ms: Mapping[Address, int] = {}
+        self.hold_ms = 0
+        """The lifetimes and the time of the last Hold that was passed to the worker."""
+        self.renewals: Sequence[Put] = ()
+        """At rest: the requests that repeat that Hold. The times in `wanted` are then not updated."""
         self.closed = False
         self.indexes: frozenset[int] = frozenset()
         """Interfaces that have the cluster's addresses."""
         # Used by the event loop only:
         self.reported: Held | None = None
         self.first = True
-        self.last_hold: tuple[Mapping[Address, int], int] | None = None
-        """The lifetimes and the time of the last Hold that was passed to the worker."""
         # Used by the worker thread only:
         self.placed: dict[Address, Entry] = {}
         self.own: set[Entry] = set()
@@ -91,9 +96,12 @@ class AddressKeeper(threading.Thread):
         self._on_crash = on_crash
         self._make = make
         self._clock = clock
-        self._ready = threading.Condition()
+        self._lock = threading.RLock()
+        self._wakeups: queue.SimpleQueue[None] = queue.SimpleQueue()
         self._slots: list[Slot] = []
         self._dirty: dict[Slot, None] = {}
+        self._repeated: dict[Slot, None] = {}
+        """Clusters at rest whose `renewals` are due."""
         self._stopping = False
         self.port = 0
         """The port ID in netlink events that this thread caused."""
@@ -102,12 +110,13 @@ class AddressKeeper(threading.Thread):
 
     def open(self, slot: Slot) -> None:
         """Register a cluster. Its first `hold` removes unwanted addresses that a previous run of the daemon left."""
-        with self._ready:
+        with self._lock:
             self._slots.append(slot)
 
     def rescope(self, slot: Slot, scope: frozenset[Address]) -> None:
         """Set the addresses that the cluster's configuration names."""
-        with self._ready:
+        with self._lock:
+            self._end_rest(slot)
             slot.scope, slot.verify = scope, True
 
     def hold(self, slot: Slot, lifetimes_ms: Mapping[Address, int], at_ms: int, *, gap_ms: int = 0) -> None:
@@ -115,12 +124,15 @@ class AddressKeeper(threading.Thread):
 
         A Hold that only repeats the last one within `gap_ms` is skipped (`address_diff.renewal_gap_ms`).
         """
-        with self._ready:
-            if slot.last_hold is not None and slot.renewed and not slot.verify:
-                last_ms, last_at_ms = slot.last_hold
-                if at_ms - last_at_ms < gap_ms and lifetimes_ms == last_ms:
-                    return
-            slot.last_hold, slot.renewed = (lifetimes_ms, at_ms), False
+        with self._lock:
+            if slot.renewals and lifetimes_ms == slot.lifetimes_ms:
+                if at_ms - slot.hold_ms >= gap_ms:
+                    if not self._repeated:  # later, so that the other clusters that are due now join the batch
+                        self._loop.call_soon(self._wakeups.put, None)
+                    slot.hold_ms, self._repeated[slot] = at_ms, None
+                return
+            self._end_rest(slot)
+            slot.lifetimes_ms, slot.hold_ms = lifetimes_ms, at_ms
             old = slot.wanted or {}
             same = old.keys() == lifetimes_ms.keys()
             forms = {} if same else {vip.scoped: grant for vip, grant in old.items()}
@@ -136,31 +148,45 @@ class AddressKeeper(threading.Thread):
 
     def check(self, index: int | None) -> None:
         """Restore missing addresses, after one was removed from this interface (None: from any)."""
-        with self._ready:
+        with self._lock:
             for slot in self._slots:
                 # An address that could not be removed is not wanted, but the core waits for its end.
                 if (slot.wanted or slot.indexes) and (index is None or index in slot.indexes):
+                    self._end_rest(slot)
                     slot.verify = True
                     self._wake(slot)
 
     def close(self, slot: Slot) -> None:
         """Remove the cluster and all its addresses. `answer` is no longer called."""
-        with self._ready:
+        with self._lock:
             self._slots.remove(slot)
+            self._end_rest(slot)
             slot.closed = slot.verify = True
             slot.wanted = {}
             self._wake(slot)
 
     def stop(self) -> None:
         """End the thread after its pending work, and wait at most STOP_S for that."""
-        with self._ready:
+        with self._lock:
             self._stopping = True
-            self._ready.notify()
+        self._wakeups.put(None)
         self.join(STOP_S)
 
     def _wake(self, slot: Slot) -> None:
+        if not self._dirty:
+            self._wakeups.put(None)
         self._dirty[slot] = None
-        self._ready.notify()
+
+    def _end_rest(self, slot: Slot, *, due: bool = False) -> None:
+        """Update `wanted` to the last repeated Hold. `due`: it must be written again. The caller has the lock."""
+        if not slot.renewals:
+            return
+        due |= slot in self._repeated
+        self._repeated.pop(slot, None)
+        slot.renewals = ()
+        slot.wanted = {vip: Grant(life_ms, slot.hold_ms, due) for vip, life_ms in slot.lifetimes_ms.items()}
+        if due:
+            self._wake(slot)
 
     # -- in the worker thread
 
@@ -171,26 +197,63 @@ class AddressKeeper(threading.Thread):
             kernel = self._make()
             self.port = kernel.port
             with contextlib.closing(kernel):
-                while (slot := self._next()) is not None:
-                    self._serve(kernel, slot)
+                while self._dirty or not self._stopping:
+                    changed = bool(self._dirty)
+                    if not changed or not self._wakeups.empty():
+                        self._wakeups.get()
+                    self._repeat(kernel)
+                    if changed:
+                        self._serve(kernel)
         except Exception as error:
             # Without this thread no address is renewed or removed, while the event loop would continue to claim groups.
             self._call_in_loop(self._on_crash, error)
 
-    def _next(self) -> Slot | None:
-        with self._ready:
-            while not self._dirty:
-                if self._stopping:
-                    return None
-                self._ready.wait()
+    def _repeat(self, kernel: Kernel) -> None:
+        """Renew the addresses of all clusters at rest that are due. `_serve` handles every exception to this."""
+        batch: list[tuple[Slot, Sequence[Put], int]] = []
+        with self._lock:
+            at_ms = self._clock()
+            for slot in list(self._repeated):
+                releases = slot.release.count
+                if at_ms - slot.hold_ms <= SLIP_MS and slot.gate(at_ms):
+                    batch.append((slot, slot.renewals, releases))
+                else:
+                    self._end_rest(slot)
+            self._repeated.clear()
+        if not batch:
+            return
+        try:
+            refused = any(kernel.put([put for _, puts, _ in batch for put in puts]))
+        except OSError:
+            refused = True
+        for slot, puts, releases in batch:
+            try:
+                undone = self._undo_if_late(kernel, slot, puts, at_ms, releases)
+            except OSError:
+                undone = True
+            if undone or refused:
+                with self._lock:
+                    self._end_rest(slot, due=not undone)
+                    slot.verify = True
+                    self._wake(slot)
+
+    def _undo_if_late(self, kernel: Kernel, slot: Slot, puts: Iterable[Put], at_ms: int, releases: int) -> bool:
+        """Remove the addresses of a call if the gate has closed during it. Returns whether it has."""
+        after_ms = self._clock()
+        late = after_ms - at_ms > SLIP_MS or slot.release.count != releases
+        if not late or slot.gate(after_ms):
+            return False
+        text = "netlink took %d ms, and this node may no longer hold the addresses"
+        About(logger, slot.name).warning(text, after_ms - at_ms)
+        kernel.remove([put.entry for put in puts])
+        return True
+
+    def _serve(self, kernel: Kernel) -> None:
+        with self._lock:
             slot = next(iter(self._dirty))
             del self._dirty[slot]
-            return slot
-
-    def _serve(self, kernel: Kernel, slot: Slot) -> None:
-        with self._ready:
             wanted, scope, level, verify = slot.wanted, slot.scope, slot.level, slot.verify
-            slot.verify = slot.renewed = False
+            slot.verify = False
         if wanted is None:
             return
         renews = slot.answered == level and not verify
@@ -207,7 +270,7 @@ class AddressKeeper(threading.Thread):
         failed = {vip: text for vip, text in failed.items() if wanted[vip].life_ms}  # the others were only looked up
         slot.own = {dataclasses.replace(e, marked=True) for e in (*slot.placed.values(), *slot.waiting)}
         slot.release.cover(slot.own)
-        with self._ready:
+        with self._lock:
             slot.indexes = frozenset(e.index for e in slot.placed.values())
         left_ms = {vip: entry.left_s * 1000 for vip, entry in slot.placed.items() if entry.marked and entry.left_s}
         self._call_in_loop(self._deliver, slot, level, Held(frozenset(slot.placed), failed, left_ms))
@@ -294,13 +357,7 @@ class AddressKeeper(threading.Thread):
         if former:
             self._remove(kernel, slot, [*(former - blocking), *stand_ins])
             slot.waiting -= former
-        after_ms = self._clock()
-        late = after_ms - at_ms > SLIP_MS or slot.release.count != releases
-        if late and not slot.gate(after_ms):
-            About(logger, slot.name).warning(
-                "netlink took %d ms, and this node may no longer hold the addresses", after_ms - at_ms
-            )
-            kernel.remove([put.entry for put in todo.values()])
+        if self._undo_if_late(kernel, slot, todo.values(), at_ms, releases):
             slot.placed = {v: e for v, e in slot.placed.items() if v not in todo}
         if failed or len(slot.placed) < len(wanted):
             self._doubt(slot)
@@ -328,12 +385,14 @@ class AddressKeeper(threading.Thread):
 
     def _doubt(self, slot: Slot) -> None:
         """Let the next change begin by reading the kernel's addresses."""
-        with self._ready:
+        with self._lock:
             slot.verify = True
 
     def _written(self, slot: Slot, wanted: Mapping[Address, Grant], todo: Mapping[Address, Put]) -> None:
-        with self._ready:
-            slot.renewed = slot.wanted is wanted and len(todo) == len(wanted)
+        with self._lock:
+            renewals = [p for v, p in todo.items() if p.life_s * 1000 == slot.lifetimes_ms.get(v)]
+            if slot.wanted is wanted and len(renewals) == len(wanted) and not slot.verify and slot not in self._dirty:
+                slot.renewals = [dataclasses.replace(put, new=False) for put in renewals]
             if slot.wanted is not None:
                 slot.wanted = {
                     v: g.written() if v in todo and g is wanted.get(v) else g for v, g in slot.wanted.items()

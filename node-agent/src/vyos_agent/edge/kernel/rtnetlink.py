@@ -86,7 +86,7 @@ def place(vip: Address, link: Link | None) -> tuple[str, int]:
     return vip.address, link.index if link is not None and is_link_local(vip.address) else 0
 
 
-@dataclasses.dataclass(frozen=True, slots=True)
+@dataclasses.dataclass(frozen=True)
 class Put:
     """A request to add or renew one address. With `new`, the kernel refuses if the address exists already."""
 
@@ -94,6 +94,11 @@ class Put:
     life_s: int
     new: bool
     broadcast: str | None = None
+
+    @functools.cached_property
+    def request(self) -> bytes:
+        """The encoded request."""
+        return _put(self)
 
 
 class Kernel:
@@ -144,7 +149,7 @@ class Kernel:
 
     def put(self, puts: Sequence[Put]) -> list[OSError | None]:
         """Add or renew addresses in one batch. Returns the kernel's refusal, or None, for each."""
-        return self._socket.change([_put(put) for put in puts])
+        return self._socket.change([put.request for put in puts])
 
     def remove(self, entries: Sequence[Entry]) -> list[OSError | None]:
         """Remove addresses in one batch. Returns the kernel's refusal, or None, for each."""

@@ -50,7 +50,7 @@ class PreparedRelease:
     def look(self) -> bool:
         """Return `done` at the beginning of a turn. At the end of the turn, the core has processed it."""
         self._looked = self.count
-        return self.done
+        return self._looked != self._noticed
 
     def ran(self, run_by_ms: int) -> None:
         """Record the end of a turn. The guardian acts if there is no other turn before `run_by_ms`."""

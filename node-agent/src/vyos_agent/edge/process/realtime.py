@@ -17,7 +17,6 @@ import os
 import resource
 import threading
 import time
-from collections.abc import Callable
 
 from vyos_api.control_protocol import Process
 
@@ -30,11 +29,10 @@ LOOP_PRIORITY, WORKER_PRIORITY = 2, 1
 """The lowest real-time priorities: above every ordinary process, below other real-time processes."""
 FILE_WORKERS = 4
 """Threads for `asyncio.to_thread`."""
-LOOK_S = 0.25
 LATE_MS = 20
 """Delays of the event loop are counted from this length: most of a keepalive interval of 30 ms, but harmless at 1 s."""
-WINDOW = 240
-"""Samples over which the report gives the maximum: one minute."""
+WINDOW = 12
+"""Periods of YOUNG_S over which the report gives the maximum: one minute."""
 YOUNG_S, OLD_EVERY = 5.0, 60
 """The young generations are collected every 5 s, all generations every 5 minutes."""
 
@@ -47,8 +45,8 @@ class ProcessTuning:
         self.real_time = False
         self.late = 0
         """How often the event loop was at least LATE_MS late."""
-        self._lags_ms: collections.deque[float] = collections.deque(maxlen=WINDOW)
-        self._timers: dict[str, asyncio.TimerHandle] = {}
+        self._lags_ms: collections.deque[float] = collections.deque([0.0], maxlen=WINDOW)
+        self._timer: asyncio.TimerHandle | None = None
         self._collections = 0
         self._worst_gc_ms = 0.0
 
@@ -61,13 +59,12 @@ class ProcessTuning:
         gc.collect()
         gc.freeze()
         gc.disable()
-        self._look(asyncio.get_running_loop().time())
-        self._again("gc", YOUNG_S, self._collect)
+        self._collect_later()
 
     def end(self) -> None:
         """Stop measuring and return garbage collection to the interpreter."""
-        for timer in self._timers.values():
-            timer.cancel()
+        if self._timer is not None:
+            self._timer.cancel()
         gc.unfreeze()
         gc.enable()
 
@@ -76,28 +73,28 @@ class ProcessTuning:
         return Process(
             memory_locked=self.memory_locked,
             real_time=self.real_time,
-            loop_lag_ms=round(max(self._lags_ms, default=0.0), 1),
+            loop_lag_ms=round(max(self._lags_ms), 1),
             loop_late=self.late,
             collect_ms=round(self._worst_gc_ms, 1),
         )
 
-    def _look(self, due: float) -> None:
-        loop = asyncio.get_running_loop()
-        lag_ms = max(0.0, (loop.time() - due) * 1000)
-        self._lags_ms.append(lag_ms)
+    def note_lag(self, lag_ms: float) -> None:
+        """Record how late a timer was. There is no timer only for this, because each wake-up costs CPU time."""
+        self._lags_ms[-1] = max(self._lags_ms[-1], lag_ms)
         self.late += lag_ms >= LATE_MS
-        again = loop.time() + LOOK_S
-        self._timers["lag"] = loop.call_at(again, self._look, again)
 
-    def _collect(self) -> None:
+    def _collect(self, due_s: float) -> None:
         self._collections += 1
-        before = time.monotonic()
+        before_s = time.monotonic()
+        self._lags_ms.append(0.0)
+        self.note_lag((before_s - due_s) * 1000)
         gc.collect(2 if self._collections % OLD_EVERY == 0 else 1)
-        self._worst_gc_ms = max(self._worst_gc_ms, (time.monotonic() - before) * 1000)
-        self._again("gc", YOUNG_S, self._collect)
+        self._worst_gc_ms = max(self._worst_gc_ms, (time.monotonic() - before_s) * 1000)
+        self._collect_later()
 
-    def _again(self, name: str, after_s: float, work: Callable[[], object]) -> None:
-        self._timers[name] = asyncio.get_running_loop().call_later(after_s, work)
+    def _collect_later(self) -> None:
+        due_s = time.monotonic() + YOUNG_S
+        self._timer = asyncio.get_running_loop().call_at(due_s, self._collect, due_s)
 
 
 def _lock_memory() -> bool:

@@ -6,11 +6,12 @@ frame is dated before the time at which the sockets were last empty.
 
 from __future__ import annotations
 
-import itertools
+import operator
+import select
 import socket
 import struct
 import time
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable
 
 from vyos_agent.core import wire
 from vyos_agent.core.events import Frame
@@ -35,50 +36,64 @@ IP_MULTICAST_ALL, IPV6_MULTICAST_ALL = 49, 29
 UDP_HEADER = 8
 """A filter of a UDP socket sees the UDP header first (udp_queue_rcv_one_skb in net/ipv4/udp.c)."""
 
-Source = Iterator[tuple[LinkName, bytes, int]]
-"""Interface, data and the kernel's timestamp in nanoseconds of the wall clock."""
-Note = Callable[[bytes, str], None]
+Note = Callable[[LinkName, bytes, str], None]
+"""Called with the link, the content and the sender's address of each datagram."""
+_ARRIVAL = operator.attrgetter("at_ms")
 
 
-class Dates:
-    """Dates the frames of sockets that are read together."""
+class Reader:
+    """Reads several sockets together, and dates their frames."""
 
-    def __init__(self) -> None:
+    def __init__(self, note: Note | None = None) -> None:
+        self._note = note
+        self._sockets: dict[int, tuple[LinkName, socket.socket]] = {}
+        self._poll = select.poll()
         self._drained_ms: int | None = None
-        self._offset_ns = _offset_ns()
+        self._offset_ns = time.time_ns() - time.monotonic_ns()
 
-    def frames(self, sources: Iterable[Source], now: int) -> tuple[Frame, ...]:
-        """Return at most FRAMES_MAX frames, oldest first, with a fair share for each source."""
-        offset_ns = _offset_ns()
-        stepped = abs(offset_ns - self._offset_ns) > STEP_NS
-        self._offset_ns = offset_ns
+    def add(self, link: LinkName, sock: socket.socket) -> None:
+        """Read this non-blocking socket, too."""
+        self._sockets[sock.fileno()] = link, sock
+        self._poll.register(sock, select.POLLIN)
+
+    def remove(self, sock: socket.socket) -> None:
+        """Stop reading a socket. Call it before the socket is closed."""
+        del self._sockets[sock.fileno()]
+        self._poll.unregister(sock)
+
+    def frames(self, now: int) -> tuple[Frame, ...]:
+        """Return at most FRAMES_MAX frames, oldest first. Never blocks.
+
+        It takes one datagram from each socket in turn, so that a flood on one interface does not block the others.
+        """
         wall_ns = time.time_ns()
+        before_ns, self._offset_ns = self._offset_ns, wall_ns - time.monotonic_ns()
+        stepped = abs(self._offset_ns - before_ns) > STEP_NS
         floor = now if stepped or self._drained_ms is None else self._drained_ms
-        frames = [
-            Frame(data, interface, min(now, max(floor, now - (wall_ns - stamp_ns) // NS_PER_MS)))
-            for interface, data, stamp_ns in itertools.islice(_fairly(list(sources)), FRAMES_MAX)
-        ]
         self._drained_ms = now
-        return tuple(sorted(frames, key=lambda f: f.at_ms))
+        frames: list[Frame] = []
+        left = FRAMES_MAX
+        while ready := self._poll.poll(0)[:left]:
+            left -= len(ready)
+            for descriptor, _ in ready:
+                link, sock = self._sockets[descriptor]
+                try:
+                    data, control, _, address = sock.recvmsg(wire.FRAME_MAX + 1, SPACE)
+                except OSError:
+                    continue  # a bad checksum, or the interface is disappearing, which a link event reports
+                if self._note is not None:
+                    self._note(link, data, address[0])
+                seconds, nanoseconds = STAMP.unpack_from(control[0][2]) if control else (0, wall_ns)
+                age_ms = (wall_ns - seconds * 1_000_000_000 - nanoseconds) // NS_PER_MS
+                frames.append(Frame(data, link, min(now, max(floor, now - age_ms))))
+        frames.sort(key=_ARRIVAL)
+        return tuple(frames)
 
 
 def prepare(sock: socket.socket) -> None:
     """Set the receive buffer and enable timestamps. Raises OSError."""
     sock.setsockopt(socket.SOL_SOCKET, SO_RCVBUFFORCE, RECEIVE_BUFFER)
     sock.setsockopt(socket.SOL_SOCKET, SO_TIMESTAMPNS_NEW, 1)
-
-
-def received(interface: LinkName, sock: socket.socket, note: Note | None = None) -> Source:
-    """Yield the queued datagrams of a socket. `note(data, address)` is called with the sender of each."""
-    while True:
-        try:
-            data, control, _, address = sock.recvmsg(wire.FRAME_MAX + 1, SPACE)
-        except OSError:
-            return  # the queue is empty, or the interface is disappearing, which a link event reports
-        if note is not None:
-            note(data, address[0])
-        seconds, nanoseconds = STAMP.unpack_from(control[0][2]) if control else (0, time.time_ns())
-        yield interface, data, seconds * 1_000_000_000 + nanoseconds
 
 
 def magic() -> list[socket_filter.Instruction]:
@@ -110,17 +125,3 @@ def of_clusters(cluster_ids: Iterable[bytes]) -> bytes:
 
 def _word(offset: int, word: bytes) -> list[socket_filter.Instruction]:
     return [(socket_filter.LD_W, UDP_HEADER + offset), (socket_filter.JEQ, int.from_bytes(word, "big"))]
-
-
-def _fairly(sources: list[Source]) -> Source:
-    """Take one datagram from each source in turn, so that a flood on one interface does not block the others."""
-    while sources:
-        for source in list(sources):
-            try:
-                yield next(source)
-            except StopIteration:
-                sources.remove(source)
-
-
-def _offset_ns() -> int:
-    return time.time_ns() - time.monotonic_ns()

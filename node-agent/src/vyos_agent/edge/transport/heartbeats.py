@@ -10,7 +10,7 @@ import asyncio
 import errno
 import functools
 import logging
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Mapping
 
 from vyos_agent.core.events import Frame
 from vyos_agent.core.model import UNICAST, LinkName
@@ -92,16 +92,23 @@ class Heartbeats:
 
     def send(self, datagrams: Mapping[LinkName, tuple[bytes, ...]]) -> bool:
         """Send a frame. Returns whether at least one interface or member address accepted all its parts."""
-        sent = self._multicast.send({name: parts for name, parts in datagrams.items() if isinstance(name, str)})
-        if UNICAST not in datagrams:
+        sent = self._multicast.send(datagrams)
+        if not self.endpoints.unicast or UNICAST not in datagrams:
             return sent
         self.unicast_accepted = self._unicast.send(datagrams[UNICAST])
         return self.unicast_accepted or sent
 
-    def prepared(self, datagrams: Mapping[LinkName, tuple[bytes, ...]]) -> Iterator[Datagram]:
-        """Yield the datagrams with which the guardian can send this frame."""
-        yield from self._multicast.prepared({name: parts for name, parts in datagrams.items() if isinstance(name, str)})
-        yield from self._unicast.prepared(datagrams.get(UNICAST, ()))
+    def prepared(self, datagrams: Mapping[LinkName, tuple[bytes, ...]]) -> list[Datagram]:
+        """Return the datagrams with which the guardian can send this frame."""
+        found = self._multicast.prepared(datagrams)
+        if self.endpoints.unicast:
+            found += self._unicast.prepared(datagrams.get(UNICAST, ()))
+        return found
+
+    @property
+    def only_multicast_accepted(self) -> bool:
+        """Whether all links are multicast sockets that accepted the latest frame."""
+        return not (self.endpoints.unicast or self._unopened or self._multicast.failing)
 
     def refusal(self, interface: str) -> str | None:
         """Return why the kernel refuses frames on an interface, or None if no refusal is known."""

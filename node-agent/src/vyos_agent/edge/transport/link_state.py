@@ -27,20 +27,21 @@ class LinkStates:
         self._addresses = addresses
         self._reported: dict[LinkName, tuple[LinkChanged, Trouble | None]] = {}
         self._soon = False
+        self._unsure = True
         self._heartbeats = heartbeats
         self._on_change = tell
         self._item: Item | None = None
 
     def events(self, item: Item) -> list[LinkChanged]:
         """Return the state of every link that this member uses."""
-        self._item = item
+        self._item, self._unsure = item, True
         names = dict.fromkeys([*interfaces(item), *self._heartbeats.core.interfaces])
         self._reported = {name: self._state(name, item) for name in names}
         return [event for event, _ in self._reported.values()]
 
     def update(self) -> None:
         """Report every link whose state has changed."""
-        self._soon = False
+        self._soon, self._unsure = False, True
         item = self._item
         if item is None:
             return
@@ -49,6 +50,12 @@ class LinkStates:
             if state != before:
                 self._reported[name] = state
                 self._on_change(state[0])
+
+    def sent(self) -> None:
+        """Review the links after a frame, unless multicast sockets accepted both this frame and the previous one."""
+        before, self._unsure = self._unsure, not self._heartbeats.only_multicast_accepted
+        if before or self._unsure:
+            self.review()
 
     def review(self) -> None:
         """Update the links soon, after a frame was sent or an address changed."""

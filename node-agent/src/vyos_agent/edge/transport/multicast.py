@@ -10,17 +10,18 @@ import collections
 import contextlib
 import dataclasses
 import errno
+import functools
 import logging
 import socket
 import struct
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 
 from vyos_agent.core.events import Frame
-from vyos_agent.core.model import wire_id
+from vyos_agent.core.model import LinkName, wire_id
 from vyos_agent.edge import socket_filter
 from vyos_agent.edge.transport import datagrams
 from vyos_agent.edge.transport.endpoints import Endpoints
-from vyos_agent.release_plan import Datagram
+from vyos_agent.release_plan import PLANS_MAX, Ancillary, Datagram, Destination
 
 logger = logging.getLogger(__name__)
 
@@ -56,10 +57,11 @@ class Multicast:
         self.errors: collections.Counter[str] = collections.Counter()
         """Datagrams that the kernel refused, by the error's name."""
         self._sockets: dict[str, tuple[int, socket.socket]] = {}
-        self._failing: dict[str, str] = {}
-        self._dates = datagrams.Dates()
+        self.failing: dict[str, str] = {}
+        """The error's name, for each interface that refused the latest frame."""
+        self._reader = datagrams.Reader(self._note)
         self._members: frozenset[bytes] = frozenset()
-        self._sources: dict[tuple[str, bytes], str] = {}
+        self._sources: dict[tuple[LinkName, bytes], str] = {}
 
     def expect(self, members: Iterable[str]) -> None:
         """Set the members whose addresses `source` looks up."""
@@ -76,11 +78,14 @@ class Multicast:
         """Use this socket for an interface that has none."""
         assert interface not in self._sockets, interface
         self._sockets[interface] = (index, sock)
+        self._reader.add(interface, sock)
 
     def detach(self, interface: str) -> socket.socket | None:
         """Stop using an interface's socket and return it. The caller closes it, as leaving a group takes the RTNL
         lock."""
         _, sock = self._sockets.pop(interface, (0, None))
+        if sock is not None:
+            self._reader.remove(sock)
         return sock
 
     def index(self, interface: str) -> int | None:
@@ -93,36 +98,28 @@ class Multicast:
 
     def refusal(self, interface: str) -> str | None:
         """Return why the kernel refused the latest frame on an interface, or None if it did not."""
-        return self._failing.get(interface)
+        return self.failing.get(interface)
 
     @property
     def interfaces(self) -> tuple[str, ...]:
         """The interfaces with an open socket."""
         return tuple(self._sockets)
 
-    def send(self, frames: Mapping[str, Sequence[bytes]]) -> bool:
+    def send(self, frames: Mapping[LinkName, Sequence[bytes]]) -> bool:
         """Send a frame's parts on each interface. Returns whether at least one accepted all of them."""
-        target = (self.endpoints.group, self.endpoints.port)
-        return any([self._send(interface, parts, target) for interface, parts in frames.items()])
+        target, accepted = (self.endpoints.group, self.endpoints.port), False
+        for link, parts in frames.items():
+            accepted |= isinstance(link, str) and self._send(link, parts, target)
+        return accepted
 
-    def prepared(self, frames: Mapping[str, Sequence[bytes]]) -> Iterator[Datagram]:
-        """Yield the datagrams with which the guardian can send a frame's parts on each interface."""
+    def prepared(self, frames: Mapping[LinkName, Sequence[bytes]]) -> list[Datagram]:
+        """Return the datagrams with which the guardian can send a frame's parts on each interface."""
         group, port, ttl = self.endpoints.group, self.endpoints.port, self.endpoints.ttl
-        for interface, parts in frames.items():
-            index = self.index(interface)
-            if index is None:
-                continue
-            if self.endpoints.version == 4:
-                family = socket.AF_INET
-                place = (socket.IPPROTO_IP, IP_PKTINFO, struct.pack("=i8x", index))
-                hops = (socket.IPPROTO_IP, socket.IP_TTL, struct.pack("=i", ttl))
-                target: tuple[str | int, ...] = (group, port)
-            else:
-                family = socket.AF_INET6
-                place = (socket.IPPROTO_IPV6, socket.IPV6_PKTINFO, struct.pack("=16xi", index))
-                hops = (socket.IPPROTO_IPV6, socket.IPV6_HOPLIMIT, struct.pack("=i", ttl))
-                target = (group, port, 0, index)
-            yield from ((int(family), port, target, (place, hops), data) for data in parts)
+        return [
+            (*_envelope(group, port, ttl, index), data)
+            for interface, (index, _) in self._sockets.items()
+            for data in frames.get(interface, ())
+        ]
 
     def _send(self, interface: str, parts: Sequence[bytes], target: tuple[str, int]) -> bool:
         try:
@@ -133,35 +130,41 @@ class Multicast:
         except OSError as error:
             self._failed(interface, error)
             return False
-        if self._failing.pop(interface, None):
+        if self.failing.pop(interface, None):
             logger.info("%s: heartbeats are sent again", interface)
         return True
 
     def _failed(self, interface: str, error: OSError) -> None:
         name = errno.errorcode.get(error.errno or 0, "EIO")
         self.errors[name] += 1
-        if self._failing.get(interface) != name:
-            self._failing[interface] = name
+        if self.failing.get(interface) != name:
+            self.failing[interface] = name
             logger.warning("%s: cannot send heartbeats: %s (logged once per change)", interface, error.strerror)
 
     def drain(self, now: int) -> tuple[Frame, ...]:
         """Return the queued frames of one turn, oldest first, with their time of arrival. Never blocks."""
-        sockets = self._sockets.items()
-        return self._dates.frames(
-            [datagrams.received(name, sock, self._noter(name)) for name, (_, sock) in sockets], now
-        )
+        return self._reader.frames(now)
 
     def source(self, member: str, interface: str) -> str | None:
         """Return the address that a member's frames come from on an interface (not authenticated)."""
         return self._sources.get((interface, _sender(member)))
 
-    def _noter(self, interface: str) -> datagrams.Note:
-        def note(data: bytes, address: str) -> None:
-            sender = data[SENDER]
-            if sender in self._members:
-                self._sources[interface, sender] = address.partition("%")[0]
+    def _note(self, link: LinkName, data: bytes, address: str) -> None:
+        sender = data[SENDER]
+        if sender in self._members:
+            self._sources[link, sender] = address.partition("%")[0]
 
-        return note
+
+@functools.lru_cache(PLANS_MAX)
+def _envelope(group: str, port: int, ttl: int, index: int) -> tuple[int, int, Destination, Ancillary]:
+    """Return a `Datagram` without its content."""
+    if ":" not in group:
+        place = (socket.IPPROTO_IP, IP_PKTINFO, struct.pack("=i8x", index))
+        hops = (socket.IPPROTO_IP, socket.IP_TTL, struct.pack("=i", ttl))
+        return int(socket.AF_INET), port, (group, port), (place, hops)
+    place = (socket.IPPROTO_IPV6, socket.IPV6_PKTINFO, struct.pack("=16xi", index))
+    hops = (socket.IPPROTO_IPV6, socket.IPV6_HOPLIMIT, struct.pack("=i", ttl))
+    return int(socket.AF_INET6), port, (group, port, 0, index), (place, hops)
 
 
 def _sender(member: str) -> bytes:

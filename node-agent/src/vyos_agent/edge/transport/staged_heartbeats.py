@@ -71,7 +71,7 @@ class Former:
         here = self.endpoints.links.index(frame.interface) if frame.interface in self.endpoints.links else NO_LINK
         number = core.interfaces.index(label) if link == here else NO_LINK
         data = wire.reseal(frame.data, number, key_id, core.keyring.keys[key_id])
-        return dataclasses.replace(frame, data=data, interface=label)
+        return Frame(data, label, frame.at_ms)
 
     def sealed(self, data: bytes) -> bool:
         """Return whether a frame is sealed with this key."""
@@ -171,11 +171,20 @@ class StagedHeartbeats:
 
     def send(self, datagrams: Mapping[LinkName, tuple[bytes, ...]]) -> bool:
         """Send a frame. Returns whether at least one interface or member address accepted all its parts."""
+        if not self._former:
+            return self.current.send(datagrams)
         return any([heartbeats.send(out) for heartbeats, out in self._shares(datagrams)])
 
-    def prepared(self, datagrams: Mapping[LinkName, tuple[bytes, ...]]) -> tuple[Datagram, ...]:
+    def prepared(self, datagrams: Mapping[LinkName, tuple[bytes, ...]]) -> list[Datagram]:
         """Return the datagrams with which the guardian can send this frame."""
-        return tuple(each for heartbeats, out in self._shares(datagrams) for each in heartbeats.prepared(out))
+        if not self._former:
+            return self.current.prepared(datagrams)
+        return [each for heartbeats, out in self._shares(datagrams) for each in heartbeats.prepared(out)]
+
+    @property
+    def only_multicast_accepted(self) -> bool:
+        """Whether all links are current multicast sockets that accepted the latest frame."""
+        return not self._former and self.current.only_multicast_accepted
 
     def _shares(
         self, datagrams: Mapping[LinkName, tuple[bytes, ...]]

@@ -132,7 +132,7 @@ class Unicast:
         self._ports: list[UnicastPort] = []
         self._receivers: dict[tuple[int, bytes], list[UnicastPort]] = {}
         """The clusters that use unicast, by UDP port and cluster ID."""
-        self._sockets: dict[Where, tuple[socket.socket, datagrams.Dates]] = {}
+        self._sockets: dict[Where, tuple[socket.socket, datagrams.Reader]] = {}
         self._logged: dict[Where, str] = {}
         self._retry: asyncio.TimerHandle | None = None
 
@@ -189,8 +189,8 @@ class Unicast:
 
     def sort(self, now: int) -> None:
         """Read the sockets and sort the frames by cluster."""
-        for (_, port), (sock, dates) in self._sockets.items():
-            for frame in dates.frames([datagrams.received(UNICAST, sock)], now):
+        for (_, port), (_, reader) in self._sockets.items():
+            for frame in reader.frames(now):
                 for unicast_port in self._receivers.get((port, frame.data[wire.CLUSTER_ID]), ()):
                     unicast_port.take(frame)
 
@@ -203,7 +203,9 @@ class Unicast:
             socket_filter.attach(self._sockets[where][0], program)
             return
         sock = _bound(*where, program)
-        self._sockets[where] = (sock, datagrams.Dates())
+        reader = datagrams.Reader()
+        reader.add(UNICAST, sock)
+        self._sockets[where] = (sock, reader)
         self._loop.add_reader(sock.fileno(), self._readable)
 
     def _drop(self, where: Where) -> None:
