@@ -118,7 +118,7 @@ fuzz: setup ## decode INPUTS (10000000) random frames from SEED (1), half of the
 	PYTHONPATH=tests $(BIN)/python -m hack.fuzz --inputs $${INPUTS:-10000000} --seed $${SEED:-1}
 
 .PHONY: bench
-bench: setup ## compare failover with heartbeat, keepalived and ucarp, 75 minutes (limits: benchmarks/README.md)
+bench: setup ## compare failover with heartbeat, keepalived and ucarp, 110 minutes (limits: benchmarks/README.md)
 	@$(BENCH) bench $(LIMITS)
 
 .PHONY: bench-defaults

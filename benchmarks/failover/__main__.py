@@ -16,8 +16,8 @@ from benchmarks.failover.words import SETTINGS, Fault
 from testbed.shell import GroundError, exit_code, say
 from vyos_api.runtime import env_settings
 
-BENCH_MINUTES, DEFAULTS_MINUTES = 73.0, 240.0
-"""No new trial starts after this time. `make bench` takes at most 75 minutes, including preparation and plots."""
+BENCH_MINUTES, DEFAULTS_MINUTES = 108.0, 240.0
+"""No new trial starts after this time. `make bench` takes at most 110 minutes, including preparation and plots."""
 LANES, DEFAULTS_LANES = 4, 6
 """Number of parallel lanes. There are more at 5 s / 20 s, where trials mostly wait."""
 

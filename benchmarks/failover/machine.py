@@ -30,7 +30,8 @@ def prepare(systems: Sequence[str]) -> dict[str, Any]:
             packages.install(wanted)
     for name in lan.sweep_stale():
         say(f"removed the namespace {name} of a killed run")
-    return {"machine": _machine(), "versions": {name: _version(SYSTEMS[name].packages) for name in systems}}
+    versions = {name: SYSTEMS[name].build() or _version(SYSTEMS[name].packages) for name in systems}
+    return {"machine": _machine(), "versions": versions}
 
 
 @contextlib.contextmanager

@@ -21,7 +21,7 @@ from matplotlib.axes import Axes
 Row = Mapping[str, Any]
 PARTIAL = BUILD / "benchmarks"
 """Directory for the pages of a limited run, which are not published."""
-COLOURS = dict(zip(SYSTEMS, ("#0b6e4f", "#c44536", "#e08e45", "#31598c", "#8a6fa8"), strict=True))
+COLOURS = dict(zip(SYSTEMS, ("#0b6e4f", "#c44536", "#e08e45", "#7a4b1e", "#31598c", "#8a6fa8"), strict=True))
 FLOOR_MS = 1.0
 """The interval of the probe, which is the shortest measurable outage. A logarithmic axis cannot show 0."""
 WIDTH_IN, ROW_IN, DPI = 11.0, 3.2, 110

@@ -20,8 +20,9 @@ ROUND, LONG_ROUND, LONG_MS = 2, 1, 10_000
 run ends only with its last job."""
 BENCH_N, DEFAULTS_N = {"A": 4, "B": 12, "C": 12, "D3": 20}, {"default": 5}
 """Number of trials of each fault, by setting."""
-LOUD = ("keepalived-v3", "C", Fault.FREEZE)
-"""A system, setting and fault that disturb other lanes. At 10 ms, a thawed keepalived and the new owner send
+VRRP3 = ("keepalived-v3", "keepalived-newest")
+LOUD = {(system, "C", Fault.FREEZE) for system in VRRP3}
+"""Systems, settings and faults that disturb other lanes. At 10 ms, a thawed keepalived and the new owner send
 advertisements as fast as they can for a second or two. In other lanes, up to 14 probes were then over 20 ms late."""
 GROUPS = (1, 10, 32)
 """Numbers of groups for which the costs at rest are measured."""
@@ -108,7 +109,7 @@ def rests(settings: Iterable[str], limits: Limits) -> list[Rest]:
     for setting, system in itertools.product(settings, SYSTEMS):
         if setting != "D3" and limits.has(system, setting):
             found += [Rest(system, setting, groups) for groups in GROUPS]
-            if system in ("vyoscluster", "keepalived-v3") and SETTINGS[setting].keepalive_ms >= 1_000:
+            if system in ("vyoscluster", *VRRP3) and SETTINGS[setting].keepalive_ms >= 1_000:
                 found += [Rest(system, setting, clusters, separate=True) for clusters in CLUSTERS]
     return found
 
@@ -129,7 +130,7 @@ def _rounds(system: str, setting: str, trials: Mapping[Fault, int]) -> Iterator[
     size = LONG_ROUND if SETTINGS[setting].dead_ms > LONG_MS else ROUND
     for number in range(math.ceil(max(trials.values()) / size)):
         wanted = [(fault, min(size, n - number * size)) for fault, n in trials.items() if n > number * size]
-        loud = [one for one in wanted if one[0] in STORMS or (system, setting, one[0]) == LOUD]
+        loud = [one for one in wanted if one[0] in STORMS or (system, setting, one[0]) in LOUD]
         cuts = [one for one in wanted if one[0] is Fault.LINK_CUT and SYSTEMS[system].second_link]
         for links, part in ((1, [one for one in wanted if one not in loud]), (1, loud), (2, cuts)):
             if part:

@@ -47,6 +47,11 @@ class System(abc.ABC):
         """Whether each group is a cluster of its own. With VRRP, this makes no difference."""
         self._directory = directory
 
+    @classmethod
+    def build(cls) -> str | None:
+        """Build the program and return its version, or return None if it needs no build."""
+        return None
+
     def directory(self, node: str) -> Path:
         """Return the directory for a router's files. They remain when the daemon ends."""
         found = self._directory / self.name / node

@@ -8,9 +8,11 @@ once. (With two instances in a sync group, the backup waits as long as with one 
 from __future__ import annotations
 
 import os
+import shlex
 import signal
 from typing import ClassVar
 
+from benchmarks.failover import newest_keepalived
 from benchmarks.failover.cage import Cage
 from benchmarks.failover.lan import LINKS, NODES
 from benchmarks.failover.systems.base import System
@@ -26,7 +28,7 @@ class KeepalivedV3(System):
 
     name = "keepalived-v3"
     settings: ClassVar[tuple[str, ...]] = ("A", "B", "C", "D3", "default")
-    packages = ("keepalived",)
+    packages: ClassVar[tuple[str, ...]] = ("keepalived",)
     second_link = True
     rest_partition_ms = 5_500
     """keepalived repeats its gratuitous ARP 5 s after a takeover (garp_master_delay), which would hide an outage."""
@@ -46,8 +48,12 @@ class KeepalivedV3(System):
         self._write(node, PRIORITIES[node])
         return ""
 
+    def program(self) -> str:
+        return "keepalived"
+
     def command(self, node: str) -> str:
-        return f"exec keepalived -n -P -l -D -f {self.directory(node)}/keepalived.conf -p /run/k.pid -r /run/v.pid"
+        config = self.directory(node) / "keepalived.conf"
+        return f"exec {self.program()} -n -P -l -D -f {config} -p /run/k.pid -r /run/v.pid"
 
     def main(self, cage: Cage) -> int:
         return cage.named(b"keepalived")
@@ -80,6 +86,20 @@ class KeepalivedV3(System):
             f"  priority {priority}\n  advert_int {self.setting.keepalive_ms / 1000:g}\n"
             f"{self.authentication}{more}}}\n"
         )
+
+
+class KeepalivedNewest(KeepalivedV3):
+    """VRRP version 3 with the newest release of which Debian has the source."""
+
+    name = newest_keepalived.NAME
+    packages = newest_keepalived.PACKAGES
+
+    @classmethod
+    def build(cls) -> str:
+        return newest_keepalived.build()
+
+    def program(self) -> str:
+        return shlex.quote(str(newest_keepalived.program()))
 
 
 class KeepalivedV2(KeepalivedV3):
