@@ -9,7 +9,7 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Any
 
-from benchmarks.failover import lan
+from benchmarks.failover import lan, oom
 from benchmarks.failover.systems import SYSTEMS
 from testbed import packages
 from testbed.paths import REPO
@@ -30,6 +30,7 @@ def prepare(systems: Sequence[str]) -> dict[str, Any]:
             packages.install(wanted)
     for name in lan.sweep_stale():
         say(f"removed the namespace {name} of a killed run")
+    oom.sweep_stale()
     versions = {name: SYSTEMS[name].build() or _version(SYSTEMS[name].packages) for name in systems}
     return {"machine": _machine(), "versions": versions}
 

@@ -118,7 +118,7 @@ def _trials(system: str, setting: str, n: int) -> dict[Fault, int]:
     """Return the number of trials for each fault."""
     ours = system == "vyoscluster"
     if setting == "D3":  # we publish a guarantee for this setting; the other systems show only the difference
-        faults = (Fault.KILL, Fault.FREEZE, Fault.STOP, Fault.SWITCHOVER)
+        faults = (Fault.KILL, Fault.OOM, Fault.FREEZE, Fault.STOP, Fault.SWITCHOVER)
         return dict.fromkeys(faults, n) if ours else {Fault.KILL: 4, Fault.FREEZE: 4}
     found = dict.fromkeys((fault for fault in Fault if fault not in STORMS), n)
     if setting == "B":  # the others only get replayed frames, because these trials are long

@@ -17,14 +17,14 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any, assert_never
 
-from benchmarks.failover import storm, timeline
+from benchmarks.failover import oom, storm, timeline
 from benchmarks.failover.cage import Cage
 from benchmarks.failover.lan import NODES, Lan, mac
 from benchmarks.failover.probe import Prober
 from benchmarks.failover.systems import SYSTEMS
 from benchmarks.failover.systems.base import NotAvailable, System
 from benchmarks.failover.timeline import Course
-from benchmarks.failover.words import DEADLY, HEALED, SETTINGS, STORMS, Fault
+from benchmarks.failover.words import CRASHES, DEADLY, HEALED, SETTINGS, STORMS, Fault
 from testbed.shell import say
 
 OLD, NEW = NODES
@@ -192,6 +192,8 @@ class Session:
             case Fault.KILL | Fault.FREEZE:
                 for pid in pids:
                     os.kill(pid, signal.SIGKILL if fault is Fault.KILL else signal.SIGSTOP)
+            case Fault.OOM:
+                oom.kill(pids)
             case Fault.STOP:
                 self.system.stop(cage)
             case Fault.SWITCHOVER:
@@ -215,13 +217,13 @@ class Session:
 
         # a frozen owner's kernel may still answer the client, and a failback may soon undo a planned move
         ok = self._wait(
-            taken if fault in (Fault.FREEZE, Fault.KILL) else moved,
+            taken if fault in (Fault.FREEZE, *CRASHES) else moved,
             limit_s,
             0 if fault is Fault.SWITCHOVER else AFTER_MS,
         )
         if fault is Fault.SWITCHOVER:
             self._sleep_ms(AFTER_MS)
-        if fault is Fault.KILL:
+        if fault in CRASHES:
             self._wait(lambda: not self._lan.watcher.holds[OLD], STALE_MAX_MS / 1000, 0)
             self._sleep_ms(AFTER_MS)
         if fault is Fault.FREEZE:

@@ -88,7 +88,7 @@ def _cells(row: Row) -> tuple[str, ...]:
     if row["invalid_n"]:
         n += f" (+{row['invalid_n']} void)"
     both = _spread(row, "both_", "_ms")
-    if both and row["both_n"]:
+    if both:
         both += f", {row['both_n']} of {row['n']}"
     return (
         row["setting"],

@@ -15,6 +15,8 @@ class Fault(enum.StrEnum):
     """The interface with the address loses its carrier, and gets it back after the takeover."""
     KILL = "kill"
     """All processes of the daemon get SIGKILL, except our guardian. The machine keeps running, with its addresses."""
+    OOM = "oom"
+    """The kernel's OOM killer ends the same processes."""
     FREEZE = "freeze"
     """All processes of the daemon get SIGSTOP, except our guardian, and SIGCONT well after the takeover."""
     STOP = "stop"
@@ -42,11 +44,13 @@ STORMS = frozenset({Fault.REPLAYED, Fault.GARBLED, Fault.FILTERED, Fault.FORGED}
 """Power-off while a stranger sends frames (storm.py)."""
 OFF = STORMS | {Fault.POWER_OFF}
 """Faults after which the machine has no power, so that addresses in its kernel do not count."""
-DEADLY = STORMS | {Fault.POWER_OFF, Fault.KILL, Fault.STOP}
+CRASHES = frozenset({Fault.KILL, Fault.OOM})
+"""Faults that end the daemon without warning, while its machine keeps running."""
+DEADLY = STORMS | CRASHES | {Fault.POWER_OFF, Fault.STOP}
 """Faults after which r1 has no daemon, so that a failback can follow."""
 JUDGED = frozenset({Fault.POWER_OFF, Fault.LINK_CUT, Fault.KILL, Fault.FREEZE, Fault.PARTITION})
 """Faults that the peer notices only by silence, so that its dead interval matters. This is also true in a storm, but
-there the owner's last frame cannot be distinguished from a stranger's frames."""
+there the owner's last frame cannot be distinguished from a stranger's frames. An OOM kill has no exact time."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)

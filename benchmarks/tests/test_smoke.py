@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from benchmarks.failover import idle_cost, rows
+from benchmarks.failover import idle_cost, oom, rows
 from benchmarks.failover.lan import VIP, Lan, lan
 from benchmarks.failover.probe import Prober
 from benchmarks.failover.session import Session, session
@@ -47,6 +47,18 @@ def test_a_power_off_and_the_failback_after_it(pair: Session, wires: Lan) -> Non
     assert 0 < power_off["over_dead_median_ms"] + power_off["dead_ms"] < 2_000
     assert failback["median_ms"] < power_off["median_ms"] + 500
     assert wires.watcher.owners() == {"r1"}
+
+
+def test_the_guardian_survives_an_oom_kill_of_the_daemon(pair: Session) -> None:
+    (trial,) = pair.trials(Counter({Fault.OOM: 1}))
+    assert (trial["ok"], trial["valid"], trial["both_ms"]) == (True, True, 0), trial
+    assert f"vcb-{os.getpid()}" not in [group.name for group in oom.groups()]
+
+
+def test_a_failed_oom_kill_leaves_no_cgroup() -> None:
+    with pytest.raises(FileNotFoundError):
+        oom.kill([2**22 + 1])  # higher than any PID
+    assert f"vcb-{os.getpid()}" not in [group.name for group in oom.groups()]
 
 
 def test_the_cost_of_a_pair_at_rest(pair: Session, wires: Lan) -> None:
