@@ -98,7 +98,7 @@ e2e-vm-ipvs: setup ## test Services with kube-proxy's IPVS mode in the same mach
 # Variables that limit a run, as in make bench SYSTEMS="vyoscluster keepalived-v3" SETTINGS=B FAULTS=power-off N=3
 option = $(if $($(1)),--$(2) $($(1)))
 LIMITS = $(call option,SYSTEMS,systems) $(call option,SETTINGS,settings) $(call option,FAULTS,faults) \
-  $(call option,N,n) $(call option,LANES,lanes)
+  $(call option,N,n) $(call option,LANES,lanes) $(call option,GROUPS,groups) $(call option,CLUSTERS,clusters)
 BENCH = PYTHONPATH=tests $(BIN)/python -m benchmarks.failover
 
 .PHONY: sim

@@ -9,11 +9,13 @@ import time
 from collections.abc import Sequence
 
 from benchmarks.failover import lanes, machine, pages, plan, soak
+from benchmarks.failover.lan import VIPS
 from benchmarks.failover.plan import Job, Limits, Rest
 from benchmarks.failover.store import Store
 from benchmarks.failover.systems import SYSTEMS
 from benchmarks.failover.words import SETTINGS, Fault
 from testbed.shell import GroundError, exit_code, say
+from vyos_api.limits import GROUPS
 from vyos_api.runtime import env_settings
 
 BENCH_MINUTES, DEFAULTS_MINUTES = 108.0, 240.0
@@ -40,7 +42,8 @@ def _run(options: argparse.Namespace) -> None:
 
 def _bench(options: argparse.Namespace) -> None:
     begin_s = time.monotonic()
-    limits = Limits(options.systems, options.settings, tuple(map(Fault, options.faults)), options.n)
+    faults = tuple(map(Fault, options.faults))
+    limits = Limits(options.systems, options.settings, faults, options.n, options.groups, options.clusters)
     if options.what == "defaults":
         name, minutes, count = "bench-defaults", DEFAULTS_MINUTES, options.lanes or DEFAULTS_LANES
         counts = plan.DEFAULTS_N
@@ -65,7 +68,7 @@ def _bench(options: argparse.Namespace) -> None:
             print("\n\n".join(pages.tables(store.rows, store.rest)))
     for job in missed:
         say(f"skipped, because the time was over: {job}")
-    whole = not (limits.systems or limits.settings or limits.faults or limits.n is not None or missed or store.lost)
+    whole = limits == Limits() and not (missed or store.lost)
     for path in pages.draw(name, store.rows, store.rest, pages.DOCS if whole else pages.PARTIAL):
         say(f"wrote {path}")
     say(f"{(time.monotonic() - begin_s) / 60:.0f} minutes; results are in build/{name}.json")
@@ -79,6 +82,8 @@ def _parse(argv: Sequence[str] | None) -> argparse.Namespace:
     add("--settings", nargs="+", default=(), choices=list(SETTINGS))
     add("--faults", nargs="+", default=(), choices=[fault.value for fault in Fault])
     add("--n", type=int, help="trials for each system, setting and fault; 0: only the costs at rest")
+    add("--groups", nargs="+", default=(), type=int, choices=range(1, GROUPS + 1), metavar="N", help="at rest")
+    add("--clusters", nargs="+", default=(), type=int, choices=range(1, len(VIPS) + 1), metavar="N", help="at rest")
     add("--lanes", type=int, help=f"number of parallel lanes (default: {LANES}, bench-defaults: {DEFAULTS_LANES})")
     add("--rest-minutes", type=int, help=f"soak: minutes at rest (default: {soak.REST_MINUTES})")
     add("--load-minutes", type=int, help=f"soak: minutes with busy CPUs (default: {soak.LOAD_MINUTES})")

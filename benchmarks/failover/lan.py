@@ -57,6 +57,8 @@ class Watcher(threading.Thread):
         super().__init__(daemon=True)
         self.holds = dict.fromkeys(places, False)
         self.changes: list[Change] = []
+        self.added_ns: dict[tuple[str, str], int] = {}
+        """Since when each router has each of its shared addresses, including those that are not probed."""
         self._socks = {netns.within(place, _address_socket): node for node, place in places.items()}
         self._over = threading.Event()
 
@@ -85,6 +87,10 @@ class Watcher(threading.Thread):
             return
         with decoded(ifaddrmsg(), message.data) as event:
             address = event.get_attr("IFA_LOCAL")
+        if holds:
+            self.added_ns.setdefault((node, address), at_ns)
+        else:
+            self.added_ns.pop((node, address), None)
         if address == VIP and self.holds[node] != holds:  # a renewal of the lifetime is not a change
             self.holds[node] = holds
             self.changes.append(Change(at_ns, node, holds))

@@ -26,7 +26,7 @@ LOUD = {(system, "C", Fault.FREEZE) for system in VRRP3}
 advertisements as fast as they can for a second or two. In other lanes, up to 14 probes were then over 20 ms late."""
 GROUPS = (1, 10, 32)
 """Numbers of groups for which the costs at rest are measured."""
-CLUSTERS = (10, 50, 200)
+CLUSTERS = (1, 10, 50, 200)
 """The same for clusters of one group each, with keepalive intervals of a second or more."""
 REST_LANES = 2
 """Fewer than for trials, because these measure CPU time."""
@@ -70,12 +70,14 @@ class Rest:
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Limits:
-    """The systems, settings and faults that the user selected. If empty, all."""
+    """The systems, settings, faults and sizes that the user selected. If empty, all."""
 
     systems: Sequence[str] = ()
     settings: Sequence[str] = ()
     faults: Sequence[Fault] = ()
     n: int | None = None
+    groups: Sequence[int] = ()
+    clusters: Sequence[int] = ()
 
     def has(self, system: str, setting: str) -> bool:
         """Return True if the user selected this system and setting, and the system supports it."""
@@ -106,12 +108,14 @@ def parts(rests: Sequence[Rest], todo: Sequence[Job], lanes: int) -> list[tuple[
 def rests(settings: Iterable[str], limits: Limits) -> list[Rest]:
     """Return all measurements at rest. They would add nothing at D3."""
     found = []
+    chosen = limits.groups or limits.clusters
+    groups, clusters = (limits.groups, limits.clusters) if chosen else (GROUPS, CLUSTERS)
     for setting, system in itertools.product(settings, SYSTEMS):
         if setting != "D3" and limits.has(system, setting):
-            found += [Rest(system, setting, groups) for groups in GROUPS]
+            found += [Rest(system, setting, n) for n in groups]
             if system in ("vyoscluster", *VRRP3) and SETTINGS[setting].keepalive_ms >= 1_000:
-                found += [Rest(system, setting, clusters, separate=True) for clusters in CLUSTERS]
-    return found
+                found += [Rest(system, setting, n, separate=n > 1) for n in clusters]
+    return list(dict.fromkeys(found))
 
 
 def _trials(system: str, setting: str, n: int) -> dict[Fault, int]:

@@ -20,7 +20,19 @@ HEAD = (
     "heal: outage",
     "heal: lost",
 )
-REST_HEAD = ("set", "clusters", "groups", "system", "role", "memory MiB", "CPU ms/s", "bytes/s", "frames/s")
+START = {"owned_ms": "all owned, ms", "start_lag_ms": "lag at start, ms", "loop_lag_ms": "lag at rest, ms"}
+REST_HEAD = (
+    "set",
+    "clusters",
+    "groups",
+    "system",
+    "role",
+    "memory MiB",
+    "CPU ms/s",
+    "bytes/s",
+    "frames/s",
+    *START.values(),
+)
 SOAK_HEAD = ("phase", "set", "groups", "system", "role", "minutes", "memory MiB", "CPU ms/s", "takeovers")
 
 
@@ -65,6 +77,7 @@ def rest_lines(rows: Iterable[Row]) -> list[tuple[str, ...]]:
             f"{r['cpu_ms_per_s']:.2f}",
             f"{r['bytes_per_s']:.0f}",
             f"{r['frames_per_s']:.1f}",
+            *(number(r[field]) for field in START),
         )
         for r in sorted(rows, key=lambda r: (r["setting"], r["clusters"], r["groups"], r["system"], r["role"]))
     ]
@@ -109,8 +122,11 @@ def _spread(row: Row, name: str, unit: str) -> str:
     if row.get(f"{name}median{unit}") is None:
         return ""
     median, least, most = (row[f"{name}{what}{unit}"] for what in ("median", "min", "max"))
-    return f"{_number(median)} ({_number(least)} to {_number(most)})" if least != most else _number(median)
+    return f"{number(median)} ({number(least)} to {number(most)})" if least != most else number(median)
 
 
-def _number(value: float) -> str:
+def number(value: float | None) -> str:
+    """Format a value; empty if it was not measured."""
+    if value is None:
+        return ""
     return f"{value:.0f}" if abs(value) >= 10 or value == int(value) else f"{value:.1f}"

@@ -64,7 +64,9 @@ def test_a_failed_oom_kill_leaves_no_cgroup() -> None:
 def test_the_cost_of_a_pair_at_rest(pair: Session, wires: Lan) -> None:
     owner, standby = idle_cost.measure(pair, wires, seconds=1.0)
     assert (owner["role"], standby["role"]) == ("owner", "standby")
+    assert 0 < owner["owned_ms"] < 10_000
     for one in (owner, standby):
+        assert one["start_lag_ms"] >= 0
         assert one["processes"] == 2, "the daemon and its guardian"
         assert 5 * 1024 < one["memory_kib"] < 100 * 1024
         assert one["cpu_ms_per_s"] > 0

@@ -103,6 +103,10 @@ class System(abc.ABC):
         """Return True if the daemon itself reports no errors. Systems without such a report return True."""
         return True
 
+    def loop_lag_ms(self, node: str) -> float | None:
+        """Return the longest delay of the daemon's event loop in the last minute, if it reports this."""
+        return None
+
     def refused(self, node: str) -> int | None:
         """Return how many frames the daemon has received and refused, or None if it does not report this."""
         return None

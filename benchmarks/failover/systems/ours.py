@@ -100,6 +100,10 @@ class VyosCluster(System):
             for c in clusters
         )
 
+    def loop_lag_ms(self, node: str) -> float | None:
+        report = self._report(node)
+        return float(report["process"]["loop_lag_ms"]) if report else None
+
     def refused(self, node: str) -> int | None:
         answer = control_client.request(self._socket(node), "report")
         return sum(sum(c["drops"].values()) for c in answer["report"]["clusters"])
