@@ -1,17 +1,19 @@
-"""`make bench`, `make bench-defaults` and `make soak`: measure, save the results, and write tables and plots."""
+"""`make bench`, its variants and `make soak`: measure, save the results, and write tables and plots."""
 
 from __future__ import annotations
 
 import argparse
+import math
 import os
 import sys
 import time
 from collections.abc import Sequence
 
-from benchmarks.failover import lanes, machine, pages, plan, soak
+from benchmarks.failover import lanes, large, machine, pages, plan, soak, table
 from benchmarks.failover.lan import VIPS
-from benchmarks.failover.plan import Job, Limits, Rest
-from benchmarks.failover.store import Store
+from benchmarks.failover.plan import Limits, Work
+from benchmarks.failover.rows import Row
+from benchmarks.failover.store import BUILD, Store, write
 from benchmarks.failover.systems import SYSTEMS
 from benchmarks.failover.words import SETTINGS, Fault
 from testbed.shell import GroundError, exit_code, say
@@ -36,8 +38,25 @@ def _run(options: argparse.Namespace) -> None:
         raise GroundError("the routers are network namespaces of this machine: run it as root (sudo make bench)")
     if options.what == "soak":
         soak.run(options.rest_minutes, options.load_minutes, options.systems)
+    elif options.what == "large":
+        _large(options.members, options.groups or plan.LARGE_GROUPS, options.lanes)
     else:
         _bench(options)
+
+
+def _large(members: Sequence[int], groups: Sequence[int], count: int | None) -> None:
+    if max(members) > 1 + min(groups) * large.SECONDARIES:
+        raise GroundError(f"GROUPS={min(groups)} cannot name {max(members)} members: use more groups")
+    run = machine.prepare(["vyoscluster"]) | {"run": "make bench-large"}
+    found: list[Row] = []
+    BUILD.mkdir(exist_ok=True)
+    try:
+        for part in plan.large_parts(members, groups):
+            lanes.work(count or len(part), part, math.inf, lambda _, row: found.append(row | run))
+    finally:
+        write(BUILD / "bench-large.json", found)
+        with env_settings.readable(end=False):
+            print(table.large(found))
 
 
 def _bench(options: argparse.Namespace) -> None:
@@ -58,7 +77,7 @@ def _bench(options: argparse.Namespace) -> None:
     store = Store(name, machine.prepare(systems) | {"run": f"make {name}", "lanes": count})
     say(f"{sum(job.trials for job in todo)} trials and {len(rests)} pairs at rest, in at most {minutes:g} minutes")
     deadline_s = begin_s + minutes * 60
-    missed: list[Job | Rest] = []
+    missed: list[Work] = []
     try:
         for part, at_once in plan.parts(rests, todo, count):
             missed += lanes.work(at_once, part, deadline_s, store.take)
@@ -77,13 +96,14 @@ def _bench(options: argparse.Namespace) -> None:
 def _parse(argv: Sequence[str] | None) -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="bench", description=__doc__, allow_abbrev=False)
     add = parser.add_argument
-    add("what", choices=("bench", "defaults", "soak"))
+    add("what", choices=("bench", "defaults", "large", "soak"))
     add("--systems", nargs="+", default=(), choices=list(SYSTEMS))
     add("--settings", nargs="+", default=(), choices=list(SETTINGS))
     add("--faults", nargs="+", default=(), choices=[fault.value for fault in Fault])
     add("--n", type=int, help="trials for each system, setting and fault; 0: only the costs at rest")
     add("--groups", nargs="+", default=(), type=int, choices=range(1, GROUPS + 1), metavar="N", help="at rest")
     add("--clusters", nargs="+", default=(), type=int, choices=range(1, len(VIPS) + 1), metavar="N", help="at rest")
+    add("--members", nargs="+", default=plan.LARGE_MEMBERS, type=int, choices=plan.LARGE_MEMBERS, help="large")
     add("--lanes", type=int, help=f"number of parallel lanes (default: {LANES}, bench-defaults: {DEFAULTS_LANES})")
     add("--rest-minutes", type=int, help=f"soak: minutes at rest (default: {soak.REST_MINUTES})")
     add("--load-minutes", type=int, help=f"soak: minutes with busy CPUs (default: {soak.LOAD_MINUTES})")

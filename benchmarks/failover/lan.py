@@ -28,8 +28,10 @@ from vyos_agent.edge.kernel.netlink_socket import RECEIVE_BYTES, NetlinkMessage,
 
 PREFIX = "vcb"
 NODES = ("r1", "r2")
+ROUTERS = tuple(f"r{n}" for n in range(1, 65))
+"""Only large clusters have more than the first two. The others have no eth1."""
 NET, NET2 = "10.77.0.", "10.78.0."
-HOSTS = {"r1": 1, "r2": 2, "c": 10, "x": 66}
+HOSTS = {"r1": 1, "r2": 2, "c": 10, "x": 66} | {name: 100 + n for n, name in enumerate(ROUTERS[2:], 3)}
 """`x` is the stranger, a host that belongs to no system. It sends frames only in trials with a storm."""
 VIPS = tuple(f"10.77.1.{n}" for n in range(1, 201))
 """One address for each group. They are in the subnet of the hosts, a /23. The client probes the first."""
@@ -59,6 +61,8 @@ class Watcher(threading.Thread):
         self.changes: list[Change] = []
         self.added_ns: dict[tuple[str, str], int] = {}
         """Since when each router has each of its shared addresses, including those that are not probed."""
+        self.changed_ns = 0
+        """When `added_ns` last changed."""
         self._socks = {netns.within(place, _address_socket): node for node, place in places.items()}
         self._over = threading.Event()
 
@@ -87,6 +91,8 @@ class Watcher(threading.Thread):
             return
         with decoded(ifaddrmsg(), message.data) as event:
             address = event.get_attr("IFA_LOCAL")
+        if holds != ((node, address) in self.added_ns):
+            self.changed_ns = at_ns
         if holds:
             self.added_ns.setdefault((node, address), at_ns)
         else:
@@ -104,7 +110,7 @@ class Lan:
         self.watcher = watcher
         self._switch = netns.within(places["lan"], NetlinkSocket)
         self._isolated: set[str] = set()
-        self._ports = {name: _index(places["lan"], name) for h in HOSTS for name in _ports(h)}
+        self._ports = {name: _index(places["lan"], name) for h in HOSTS.keys() & places for name in _ports(h)}
 
     def plug(self, node: str, *, up: bool, links: tuple[str, ...] = LINKS) -> None:
         """Set the carrier of a router's links."""
@@ -152,9 +158,10 @@ class Lan:
 
 
 @contextlib.contextmanager
-def lan(tag: str) -> Iterator[Lan]:
+def lan(tag: str, members: int = 2) -> Iterator[Lan]:
     """Create the network during a `with` block. `tag` distinguishes the networks of several lanes."""
-    places = {host: f"{PREFIX}-{os.getpid()}-{tag}-{host}" for host in ("lan", *HOSTS)}
+    hosts = (*ROUTERS[:members], "c", "x")
+    places = {host: f"{PREFIX}-{os.getpid()}-{tag}-{host}" for host in ("lan", *hosts)}
     with netns.named(*places.values()):
         for place in places.values():
             six = ("net.ipv6.conf.all.disable_ipv6=1", "net.ipv6.conf.default.disable_ipv6=1")
@@ -163,11 +170,12 @@ def lan(tag: str) -> Iterator[Lan]:
             options = ("stp_state", "0", "forward_delay", "0", "mcast_snooping", "0")
             netns.ip("link", "add", bridge, "type", "bridge", *options, netns=places["lan"])
             netns.ip("link", "set", bridge, "up", netns=places["lan"])
-        for host, number in HOSTS.items():
+        for host in hosts:
+            number = HOSTS[host]
             _cable(places, host, "eth0", "br0", f"{NET}{number}/23", mac(host))
             if host in NODES:
                 _cable(places, host, "eth1", "br1", f"{NET2}{number}/24", mac(host, 1))
-        watcher = Watcher({node: places[node] for node in NODES})
+        watcher = Watcher({node: places[node] for node in ROUTERS[:members]})
         watcher.start()
         wires = Lan(tag, places, watcher)
         try:

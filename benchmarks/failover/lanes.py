@@ -22,10 +22,10 @@ from pathlib import Path
 from types import FrameType
 from typing import Any
 
-from benchmarks.failover import cage, idle_cost
+from benchmarks.failover import cage, idle_cost, large
 from benchmarks.failover.cage import CageError
 from benchmarks.failover.lan import PREFIX, Lan, lan
-from benchmarks.failover.plan import Job, Rest
+from benchmarks.failover.plan import Job, Large, Rest, Work
 from benchmarks.failover.probe import Prober
 from benchmarks.failover.session import Unsteady, session
 from testbed.shell import GroundError, say
@@ -34,7 +34,7 @@ END_S = 15
 Tell = Callable[[str, Any], None]
 
 
-def work(count: int, todo: Sequence[Job | Rest], deadline_s: float, take: Tell) -> list[Job | Rest]:
+def work(count: int, todo: Sequence[Work], deadline_s: float, take: Tell) -> list[Work]:
     """Run the jobs, and return those that were not started in time. `take` receives the lanes' messages."""
     left = list(todo)
     with _lanes(count, deadline_s) as lanes:
@@ -47,7 +47,7 @@ def work(count: int, todo: Sequence[Job | Rest], deadline_s: float, take: Tell) 
 
 
 def _answer(
-    pipe: Connection, open_: dict[Connection, ForkProcess], left: list[Job | Rest], deadline_s: float, take: Tell
+    pipe: Connection, open_: dict[Connection, ForkProcess], left: list[Work], deadline_s: float, take: Tell
 ) -> None:
     try:
         what, content = pipe.recv()
@@ -110,6 +110,9 @@ def _lane(number: int, pipe: Connection, others: list[Connection], deadline_s: f
                 job = pipe.recv()
                 if job is None:
                     return
+                if isinstance(job, Large):
+                    tell("large", large.measure(job, Path(directory)))
+                    continue
                 _carry_out(job, wires, prober, Path(directory), deadline_s, tell)
     except (BrokenPipeError, EOFError):
         sys.exit(1)

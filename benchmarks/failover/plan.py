@@ -28,6 +28,7 @@ GROUPS = (1, 10, 32)
 """Numbers of groups for which the costs at rest are measured."""
 CLUSTERS = (1, 10, 50, 200)
 """The same for clusters of one group each, with keepalive intervals of a second or more."""
+LARGE_MEMBERS, LARGE_GROUPS = (2, 4, 8, 16, 32, 64), (8, 32)
 REST_LANES = 2
 """Fewer than for trials, because these measure CPU time."""
 
@@ -69,6 +70,21 @@ class Rest:
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
+class Large:
+    """A measurement of one cluster with many members."""
+
+    members: int
+    groups: int
+    simulated: bool = False
+
+    def __str__(self) -> str:
+        return f"{self.members} {'simulated ' if self.simulated else ''}members, {self.groups} groups"
+
+
+Work = Job | Rest | Large
+
+
+@dataclasses.dataclass(frozen=True, slots=True)
 class Limits:
     """The systems, settings, faults and sizes that the user selected. If empty, all."""
 
@@ -98,10 +114,10 @@ def jobs(counts: Mapping[str, int], limits: Limits) -> list[Job]:
     return sorted(found, key=lambda job: job.round)
 
 
-def parts(rests: Sequence[Rest], todo: Sequence[Job], lanes: int) -> list[tuple[list[Job | Rest], int]]:
+def parts(rests: Sequence[Rest], todo: Sequence[Job], lanes: int) -> list[tuple[list[Work], int]]:
     """Return groups of jobs, each with its number of lanes. The jobs that disturb others come last, one at a time."""
     quiet, loud = [job for job in todo if not job.loud], [job for job in todo if job.loud]
-    found: list[tuple[list[Job | Rest], int]] = [([*rests], min(REST_LANES, lanes)), ([*quiet], lanes), ([*loud], 1)]
+    found: list[tuple[list[Work], int]] = [([*rests], min(REST_LANES, lanes)), ([*quiet], lanes), ([*loud], 1)]
     return [(jobs, at_once) for jobs, at_once in found if jobs]
 
 
@@ -116,6 +132,16 @@ def rests(settings: Iterable[str], limits: Limits) -> list[Rest]:
             if system in ("vyoscluster", *VRRP3) and SETTINGS[setting].keepalive_ms >= 1_000:
                 found += [Rest(system, setting, n, separate=n > 1) for n in clusters]
     return list(dict.fromkeys(found))
+
+
+def large_parts(members: Sequence[int], groups: Sequence[int]) -> list[list[Large]]:
+    """Return lists of clusters that run in parallel. No list has more daemons than the largest cluster."""
+    found: list[list[Large]] = [[]]
+    for size in itertools.product(sorted(members), groups):
+        if sum(job.members for job in found[-1]) + size[0] > max(members):
+            found.append([])
+        found[-1].append(Large(*size))
+    return [*found, [Large(max(members), n, simulated=True) for n in groups]]
 
 
 def _trials(system: str, setting: str, n: int) -> dict[Fault, int]:

@@ -33,7 +33,26 @@ REST_HEAD = (
     "frames/s",
     *START.values(),
 )
+LARGE = {
+    "members": "members",
+    "groups": "groups",
+    "bytes_per_s": "bytes/s, all members",
+    "owner_cpu_ms_per_s": "CPU ms/s, owner",
+    "standby_cpu_ms_per_s": "standby",
+    "owner_memory_mib": "memory MiB, owner",
+    "standby_memory_mib": "standby",
+    "both_ms": "both own, ms",
+}
 SOAK_HEAD = ("phase", "set", "groups", "system", "role", "minutes", "memory MiB", "CPU ms/s", "takeovers")
+
+
+def large(rows: Iterable[Row]) -> str:
+    """Format the table of large clusters."""
+    cells = [
+        (r["network"], *(number(r.get(field)) for field in LARGE), number(r.get("settled_ms")) or "failed")
+        for r in sorted(rows, key=lambda r: (r["network"], r["members"], r["groups"]))
+    ]
+    return markdown(("network", *LARGE.values(), "settled after power-off, ms"), cells)
 
 
 def soak_lines(rows: Iterable[Row]) -> list[tuple[str, ...]]:

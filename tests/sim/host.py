@@ -309,8 +309,12 @@ class Host:
             return False
         room = self._sockets.receive(data, interface, port, self.now + self.clock.wall_offset_ms)
         if room and not self.frozen:
-            self.turn()
+            self.readable()
         return room
+
+    def readable(self) -> None:
+        """React to a datagram in a socket."""
+        self.turn()
 
     def feed(self, event: events.Event) -> None:
         """Give the daemon an event. A frozen daemon processes it when it wakes."""

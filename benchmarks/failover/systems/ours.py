@@ -44,6 +44,10 @@ class VyosCluster(System):
             wait(lambda: self._report(node), 30, f"the daemon of {node} to start")
             control_client.request(self._socket(node), "configure", {"clusters": clusters})
 
+    def secondaries(self, group: int) -> list[str]:
+        """Return the secondaries of the group with this number."""
+        return list(NODES[1:])
+
     def _write(self, node: str, name: str, addresses: Sequence[str]) -> Path:
         """Write the manifest of a cluster with one group for each address."""
         s = self.setting
@@ -62,7 +66,7 @@ class VyosCluster(System):
                     {
                         "name": f"g{number}",
                         "primary": NODES[0],
-                        "secondaries": list(NODES[1:]),
+                        "secondaries": self.secondaries(number),
                         "autoFailback": True,
                         "services": [f"{address}/23/eth0"],
                     }
@@ -95,7 +99,7 @@ class VyosCluster(System):
     def ready(self, node: str) -> bool:
         clusters = self._report(node).get("clusters", ())
         return bool(clusters) and all(
-            c["peers"]["ready"] == c["peers"]["all"] == 1
+            c["peers"]["ready"] == c["peers"]["all"] > 0
             and all(g["state"] in ("Owner", "Standby") for g in c["groups"])
             for c in clusters
         )
