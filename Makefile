@@ -129,6 +129,10 @@ bench-defaults: setup ## run the same benchmark with the default intervals, 5 s 
 bench-large: setup ## measure clusters of 2 to 64 members, real and simulated (MEMBERS, GROUPS, LANES)
 	@$(BENCH) large $(call option,MEMBERS,members) $(call option,GROUPS,groups) $(call option,LANES,lanes)
 
+.PHONY: bench-page
+bench-page: setup ## write the newest results of these three benchmarks to docs/benchmarks.md
+	@$(BENCH) page
+
 .PHONY: soak
 soak: setup ## measure the idle daemon for 30 minutes, then 10 with all CPUs busy (REST_MINUTES, LOAD_MINUTES)
 	@$(BENCH) soak $(call option,SYSTEMS,systems) $(call option,REST_MINUTES,rest-minutes) \

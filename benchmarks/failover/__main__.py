@@ -9,11 +9,11 @@ import sys
 import time
 from collections.abc import Sequence
 
-from benchmarks.failover import lanes, large, machine, pages, plan, soak, table
+from benchmarks.failover import lanes, large, machine, pages, plan, soak, summary, table
 from benchmarks.failover.lan import VIPS
 from benchmarks.failover.plan import Limits, Work
 from benchmarks.failover.rows import Row
-from benchmarks.failover.store import BUILD, Store, write
+from benchmarks.failover.store import BUILD, Store, remember, write
 from benchmarks.failover.systems import SYSTEMS
 from benchmarks.failover.words import SETTINGS, Fault
 from testbed.shell import GroundError, exit_code, say
@@ -34,6 +34,9 @@ def main(argv: Sequence[str] | None = None) -> int:
 
 
 def _run(options: argparse.Namespace) -> None:
+    if options.what == "page":
+        summary.publish()
+        return
     if os.geteuid() != 0:
         raise GroundError("the routers are network namespaces of this machine: run it as root (sudo make bench)")
     if options.what == "soak":
@@ -55,6 +58,7 @@ def _large(members: Sequence[int], groups: Sequence[int], count: int | None) -> 
             lanes.work(count or len(part), part, math.inf, lambda _, row: found.append(row | run))
     finally:
         write(BUILD / "bench-large.json", found)
+        remember(found)
         with env_settings.readable(end=False):
             print(table.large(found))
 
@@ -96,7 +100,7 @@ def _bench(options: argparse.Namespace) -> None:
 def _parse(argv: Sequence[str] | None) -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="bench", description=__doc__, allow_abbrev=False)
     add = parser.add_argument
-    add("what", choices=("bench", "defaults", "large", "soak"))
+    add("what", choices=("bench", "defaults", "large", "page", "soak"))
     add("--systems", nargs="+", default=(), choices=list(SYSTEMS))
     add("--settings", nargs="+", default=(), choices=list(SETTINGS))
     add("--faults", nargs="+", default=(), choices=[fault.value for fault in Fault])

@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import os
 import platform
+import time
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Any
@@ -32,7 +33,7 @@ def prepare(systems: Sequence[str]) -> dict[str, Any]:
         say(f"removed the namespace {name} of a killed run")
     oom.sweep_stale()
     versions = {name: SYSTEMS[name].build() or _version(SYSTEMS[name].packages) for name in systems}
-    return {"machine": _machine(), "versions": versions}
+    return {"machine": _machine(), "versions": versions, "started": time.strftime("%Y-%m-%dT%H:%M:%S")}
 
 
 @contextlib.contextmanager

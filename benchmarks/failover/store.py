@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from pathlib import Path
 from typing import Any
 
@@ -13,6 +13,8 @@ from testbed.shell import say
 
 BUILD = REPO / "build"
 DOCS = REPO / "docs/benchmarks"
+HISTORY = BUILD / "bench-history.jsonl"
+"""The rows of all runs, from which summary.py takes the newest."""
 
 
 class Store:
@@ -59,6 +61,13 @@ class Store:
         """Write the rows, and close the files."""
         self.save()
         self._lines.close()
+        remember([*self.rows, *self.rest])
+
+
+def remember(found: Iterable[rows.Row]) -> None:
+    """Add rows to the history."""
+    with HISTORY.open("a") as file:
+        file.writelines(json.dumps(row) + "\n" for row in found)
 
 
 def write(path: Path, content: object) -> None:

@@ -110,15 +110,20 @@ def markdown(head: Sequence[str], cells: Sequence[Sequence[str]]) -> str:
     return "\n".join(f"| {row} |" for row in rows)
 
 
-def _cells(row: Row) -> tuple[str, ...]:
-    fault = row["fault"]
-    if fault == "link-cut":
-        fault += f" ({row['links']} link{'s' if row['links'] > 1 else ''})"
+def trials(row: Row) -> str:
+    """Format the number of trials, with those that failed."""
     n = str(row["n"])
     if row["moved_n"] < row["n"]:
         n += f" ({row['n'] - row['moved_n']} without end)"
     if row["invalid_n"]:
         n += f" (+{row['invalid_n']} void)"
+    return n
+
+
+def _cells(row: Row) -> tuple[str, ...]:
+    fault = row["fault"]
+    if fault == "link-cut":
+        fault += f" ({row['links']} link{'s' if row['links'] > 1 else ''})"
     both = _spread(row, "both_", "_ms")
     if both:
         both += f", {row['both_n']} of {row['n']}"
@@ -126,7 +131,7 @@ def _cells(row: Row) -> tuple[str, ...]:
         row["setting"],
         fault,
         row["system"],
-        n,
+        trials(row),
         _spread(row, "", "_ms"),
         _spread(row, "lost_", ""),
         _spread(row, "over_dead_", "_ms"),
