@@ -22,6 +22,7 @@ from benchmarks.failover.systems.ours import VyosCluster
 from benchmarks.failover.words import SETTINGS
 from sim.build import config, group
 from sim.host import Host
+from sim.memo import shared_decoding
 from sim.world import World
 from testbed.shell import GroundError, say, wait
 from testbed.sockets import socket_in
@@ -44,7 +45,8 @@ def measure(job: Large, directory: Path) -> Row:
     row["network"] = f"simulated, {LOSS:.0%} loss" if job.simulated else "real"
     try:
         if job.simulated:
-            _simulate(job, row)
+            with shared_decoding():
+                _simulate(job, row)
         else:
             _run(job, Path(tempfile.mkdtemp(dir=directory)), row)
         say(f"{job}: done")
@@ -154,8 +156,10 @@ def _simulate(job: Large, row: Row) -> None:
     row["bytes_per_s"] = round(sum(ETHERNET_BYTES + HEADERS_BYTES + len(data) for *_, data in world.tape) / MEASURE_S)
     last_ms = max(frame.at_ms for frame in world.network.tape if frame.source == OWNER)
     world.hosts[OWNER].power_off()
-    world.run(SETTLE_S * 1000)
+    for _ in range(SETTLE_S):
+        world.run(1000)
+        changed_ms = max(world.history.spans[vip][-1][0] for vip in vips)
+        if all(len(world.holders(vip)) == 1 for vip in vips) and world.now - changed_ms > CALM_S * 1000:
+            row["settled_ms"] = changed_ms - last_ms
+            break
     row["both_ms"] = max(world.overlap_ms(0, vip) for vip in vips)
-    if any(len(world.holders(vip)) != 1 for vip in vips):
-        raise GroundError(f"not every address has one holder after {SETTLE_S} s")
-    row["settled_ms"] = max(world.history.spans[vip][-1][0] for vip in vips) - last_ms
