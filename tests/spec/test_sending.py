@@ -133,6 +133,6 @@ def test_receivers_use_the_intervals_of_the_sender() -> None:
 def test_alignment_never_delays_a_frame(phase_ms: int) -> None:
     lab, _ = owning()
     lab.feed(Aligned(phase_ms))
-    sent_ms = lab.run(6 * K).when("Send")
+    sent_ms = lab.run(6 * K).when("frame")
     assert max(after - before for before, after in itertools.pairwise(sent_ms)) <= K
     assert [(at_ms - phase_ms) % K for at_ms in sent_ms[-4:]] == [0] * 4
