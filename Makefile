@@ -29,7 +29,21 @@ demo: setup ## show a failover: three routers, the chart and a VyosCluster; remo
 	@PYTHONPATH=tests $(BIN)/python -m hack.demo
 
 .PHONY: test
-test: deps setup check heavy ## run all tests except the long ones; includes `make check` and the end-to-end tests
+test: deps setup bins ## run all tests except the long ones; includes `make check` and the end-to-end tests
+	@echo "end-to-end tests: 15 minutes. They mostly wait, so the other tests run in parallel,"
+	@echo "and print their output when they have finished (until then: build/test-others.log)"
+	@$(MAKE) --no-print-directory -j2 test-e2e test-others
+
+.PHONY: test-e2e test-others test-local
+test-e2e: setup
+	$(PYTEST) --durations=20 -m "$(E2E)" tests/e2e tests/release
+test-others: setup
+	@mkdir -p build; code=0; \
+	MAKEFLAGS= $(MAKE) --no-print-directory check test-local >build/test-others.log 2>&1 || code=$$?; \
+	cat build/test-others.log; exit $$code
+test-local: setup
+	@# two in parallel: they often wait, and each has its own API server and namespaces
+	$(PYTEST) -q -n 2 --dist loadfile --durations=10 -m "$(LOCAL)"
 
 .PHONY: setup
 setup: .venv/.ready ## create .venv with all dependencies
@@ -48,21 +62,6 @@ check-files: setup
 	$(BIN)/python -m hack.generate --check
 	NO_MKDOCS_2_WARNING=1 $(BIN)/mkdocs build --strict --quiet
 	$(BIN)/python -m hack.mutants --check
-
-.PHONY: heavy
-heavy: setup bins ## run the tests of `make test` that are not in `make check`
-	@echo "end-to-end tests, in parallel with the API server and network namespace tests: 10 minutes;"
-	@echo "the latter print their output at the end (until then: build/heavy-local.log)"
-	@$(MAKE) --no-print-directory -j2 heavy-e2e heavy-local
-
-.PHONY: heavy-e2e heavy-local
-heavy-local: setup
-	@# two in parallel: they often wait, and each has its own API server and namespaces
-	@mkdir -p build; code=0; \
-	$(PYTEST) -q -n 2 --dist loadfile --durations=10 -m "$(LOCAL)" >build/heavy-local.log 2>&1 || code=$$?; \
-	cat build/heavy-local.log; exit $$code
-heavy-e2e: setup
-	$(PYTEST) --durations=10 -m "$(E2E)" tests/e2e tests/release
 
 .PHONY: e2e
 e2e: deps setup ## run only the end-to-end tests

@@ -56,9 +56,6 @@ def upgraded_from(product: Product, tmp_path: Path) -> Iterator[Product]:
     extract(BEFORE, tmp_path)
     load_images(tmp_path, tag)
     product.uninstall()
-    product.ground.wait(
-        lambda: "vyos-cluster" not in product.ground.kubectl("get", "namespaces", "-oname"), 90, "the release to go"
-    )
     try:
         product.install(chart=tmp_path / "charts/vyos-cluster", tag=tag)
         yield product

@@ -29,7 +29,7 @@ def test_uninstall_removes_addresses_and_reinstall_restores_them(product: Produc
     """
     ground = product.ground
     with product.cluster(cluster("kept", VIP)) as name, product.cluster(cluster("dropped", SECOND)) as dropped:
-        product.uninstall()
+        product.uninstall(wait=False)
         ground.wait(lambda: not ground.holders(VIP) | ground.holders(SECOND), 30, "the addresses to go")
         ground.wait(lambda: AGENTS_NAMESPACE not in ground.kubectl("get", "namespaces"), 90, "the agents to go")
         product.delete(dropped)  # fails if a finalizer blocks the deletion while no operator runs
@@ -46,7 +46,7 @@ def test_uninstall_after_deleting_all_clusters_leaves_nothing(product: Product) 
     ground = product.ground
     with product.cluster(cluster("first", VIP)) as name:
         product.delete(name)
-        product.uninstall()
+        product.uninstall(wait=False)
         assert not ground.kubectl("get", "vyosclusters", "-oname")
         ground.wait(lambda: not ground.holders(VIP), 30, f"{VIP} to go")
         ground.wait(lambda: not namespaces(product), 90, "both namespaces to go")
