@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import signal
 import time
+from pathlib import Path
 
 import pytest
 
@@ -73,3 +74,11 @@ def test_daemon_hands_over_if_its_guardian_dies(two: Lan) -> None:
     two.held_by("r2")
     assert two.watcher.without_holder_s(VIP, at) == 0, "a death would have left the address without a holder"
     two["r1"].logged("the guardian has ended: leaving")
+
+
+def test_guardian_sleeps_while_the_daemon_runs(two: Lan) -> None:
+    assert two["r1"].process is not None
+    statistics = Path(f"/proc/{two['r1'].process.pid}/schedstat")
+    before = statistics.read_text()
+    time.sleep(2)  # longer than a daemon may stall
+    assert statistics.read_text() == before

@@ -13,7 +13,6 @@ from __future__ import annotations
 import contextlib
 import errno
 import fcntl
-import itertools
 import os
 import signal
 import socket
@@ -21,11 +20,12 @@ import struct
 import sys
 import time
 
-from vyos_agent.release_plan import Calls, Datagram, ReleasePlans
+from vyos_agent.alarms import Alarms
+from vyos_agent.release_plan import PLANS_MAX, Calls, Datagram, ReleasePlans
 
 PASSED_ON = frozenset({signal.SIGTERM, signal.SIGINT, signal.SIGHUP})
-OWN = frozenset({signal.SIGCHLD, signal.SIGIO, signal.SIGALRM})
-"""Signals that report the end of the daemon, or come from the timer."""
+OWN = frozenset({signal.SIGCHLD, signal.SIGIO})
+"""Signals that report the end of the daemon."""
 AWAITED = PASSED_ON | OWN
 HIGH_FD = 1_000
 """Lowest descriptor for the daemon's end of the pipe that reveals its death. A dying process closes its highest
@@ -33,10 +33,7 @@ descriptors first, and closing its heartbeat sockets takes up to 60 ms, because 
 RESTART = 113
 """The exit code with which the daemon requests a restart."""
 PRIORITY = 3
-"""Real-time priority above the daemon's own (edge/process/realtime.py), so that a busy loop cannot block the guardian.
-Each check of the daemon takes it a few microseconds."""
-LOOK_S = 1.0
-"""The longest interval between two checks of the daemon."""
+"""Real-time priority above the daemon's own (edge/process/realtime.py), so that a busy daemon cannot block it."""
 DOUBT_S = 0.002
 """Delay before a daemon that seems to hang is checked again. Both processes may have waited for a CPU."""
 REPEAT_S = 0.02
@@ -53,7 +50,8 @@ GONE = frozenset({errno.EADDRNOTAVAIL, errno.ENODEV})
 
 def start() -> ReleasePlans:
     """Fork the daemon, and return only in its process. The caller becomes the guardian and ends with the daemon."""
-    plans = ReleasePlans()
+    alarms = Alarms(PLANS_MAX)
+    plans = ReleasePlans(alarms)
     blocked = signal.pthread_sigmask(signal.SIG_BLOCK, AWAITED)
     reader, writer = os.pipe()
     daemon = os.fork()
@@ -66,7 +64,7 @@ def start() -> ReleasePlans:
     os.close(writer)
     fcntl.fcntl(reader, fcntl.F_SETOWN, os.getpid())
     fcntl.fcntl(reader, fcntl.F_SETFL, os.O_ASYNC)  # sends SIGIO when the daemon's end is closed
-    os._exit(Guardian(daemon, plans).run())
+    os._exit(Guardian(daemon, plans).run(alarms))
 
 
 class Guardian:
@@ -79,14 +77,13 @@ class Guardian:
         """The `run_by_ms` for which each plan was last carried out, so that this happens only once."""
         self._stopping = False
 
-    def run(self) -> int:
+    def run(self, alarms: Alarms) -> int:
         """Wait until the daemon ends, and return the exit code for this process."""
         _set_priority()
+        events = alarms.events(AWAITED)
         while True:
-            # Not sigtimedwait: after SIGSTOP and SIGCONT, Python's version returns a signal that was never sent.
-            signal.setitimer(signal.ITIMER_REAL, self._wait_s())
-            number = signal.sigwaitinfo(AWAITED).si_signo
-            if number == signal.SIGALRM:
+            number = next(events)
+            if number is None:
                 self._look()
             elif number == signal.SIGIO:
                 self.release(self._due(sys.maxsize))
@@ -101,7 +98,6 @@ class Guardian:
         """Restart the daemon if it requested that. Otherwise, return its exit code as a shell does."""
         if code == RESTART and not self._stopping:
             # Replace this program, so that its supervisor sees no exit and adds no delay. Signals stay pending.
-            signal.setitimer(signal.ITIMER_REAL, 0)
             os.execv(sys.executable, [sys.executable, *sys.orig_argv[1:]])
         return {RESTART: 0}.get(code, code if code >= 0 else 128 - code)
 
@@ -116,14 +112,7 @@ class Guardian:
 
     def _due(self, at_ms: int) -> list[int]:
         """Return the plans that are due at this time and have not been carried out yet."""
-        by_ms = self._plans.run_by_ms.tolist()
-        planned = itertools.compress(itertools.count(), by_ms)
-        return [n for n in planned if by_ms[n] <= at_ms and self._done.get(n) != by_ms[n]]
-
-    def _wait_s(self) -> float:
-        pending = self._due(sys.maxsize)
-        next_ms = min((self._plans.run_by_ms[n] for n in pending), default=sys.maxsize)
-        return min(LOOK_S, max(0.001, next_ms / 1000 - time.monotonic()))
+        return [n for n, by_ms in enumerate(self._plans.run_by_ms) if 0 < by_ms <= at_ms and self._done.get(n) != by_ms]
 
     def _look(self) -> None:
         if self._due(_now_ms()):

@@ -14,6 +14,8 @@ import os
 import struct
 import zlib
 
+from vyos_agent.alarms import Alarms
+
 PLANS_MAX = 256
 """Clusters beyond this number have no plan."""
 COPY_BYTES = 1 << 16
@@ -36,7 +38,9 @@ services."""
 class ReleasePlans:
     """The plans of all clusters. Create it before the fork. Each value has one writer."""
 
-    def __init__(self) -> None:
+    def __init__(self, alarms: Alarms | None = None) -> None:
+        """`alarms` wake the guardian when a plan is due. None: there is no guardian."""
+        self._alarms = alarms
         self.guardian = os.getpid()
         self._memory = mmap.mmap(-1, 2 * TABLE_BYTES + 2 * PLANS_MAX * COPY_BYTES)
         tables = memoryview(self._memory)
@@ -54,8 +58,15 @@ class ReleasePlans:
 
     def close(self, number: int) -> None:
         """Delete a plan."""
-        self.run_by_ms[number] = 0
+        self.schedule(number, 0)
         self._free.append(number)
+
+    def schedule(self, number: int, run_by_ms: int) -> None:
+        """Set when a plan is due; 0: never."""
+        if run_by_ms != self.run_by_ms[number]:
+            self.run_by_ms[number] = run_by_ms
+            if self._alarms is not None:
+                self._alarms.set(number, run_by_ms)
 
     def write(self, number: int, plan: Plan) -> bool:
         """Replace a plan. Returns False if it is too large; the former one then remains."""

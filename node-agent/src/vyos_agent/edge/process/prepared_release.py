@@ -56,7 +56,7 @@ class PreparedRelease:
         """Record the end of a turn. The guardian acts if there is no other turn before `run_by_ms`."""
         self._noticed = self._looked
         if self._number is not None and self._datagrams:
-            self._plans.run_by_ms[self._number] = run_by_ms
+            self._plans.schedule(self._number, run_by_ms)
 
     def prepare(self, datagrams: Iterable[Datagram], kept: Iterable[tuple[str, int]], calls: Calls = ("", ())) -> None:
         """Replace what the guardian sends. `kept`: the `Entry.place` of each address that it keeps. `calls` stop host
@@ -70,7 +70,7 @@ class PreparedRelease:
         """Let the guardian do nothing until `prepare` is called again."""
         self._datagrams = ()
         if self._number is not None:
-            self._plans.run_by_ms[self._number] = 0
+            self._plans.schedule(self._number, 0)
 
     def close(self) -> None:
         """Delete the plan."""
