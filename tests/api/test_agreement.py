@@ -15,7 +15,8 @@ import pytest
 
 from api import objects
 from api.client import Client, Refused
-from vyos_api import limits, services
+from vyos_api import limits
+from vyos_api.models import services
 from vyos_api.schema import cel_rules, durations
 
 pytestmark = pytest.mark.apiserver

@@ -13,7 +13,8 @@ from api.client import APPLY, CLUSTERS, Client, Refused
 from api.conftest import ROOT
 from documents import reading
 from testbed.apiserver import ApiServer
-from vyos_api import limits, v1alpha1
+from vyos_api import limits
+from vyos_api.models import v1alpha1
 from vyos_api.schema.validation_errors import InvalidObject
 
 pytestmark = pytest.mark.apiserver

@@ -10,10 +10,10 @@ from pydantic import ValidationError
 
 from api import objects
 from api.cases import HERE, REFUSED, TRAPS, Case
-from vyos_api import v1alpha1
+from vyos_api.models import v1alpha1
+from vyos_api.models.v1alpha1 import VyosCluster
 from vyos_api.schema.durations import Duration
 from vyos_api.schema.validation_errors import InvalidObject
-from vyos_api.v1alpha1 import VyosCluster
 
 
 def problems(thing: object) -> tuple[str, ...]:

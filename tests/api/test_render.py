@@ -7,7 +7,9 @@ from typing import Any
 import pytest
 
 from api import objects
-from vyos_api import node_config, node_config_render, v1alpha1
+from vyos_api import node_config, node_config_render
+from vyos_api.models import v1alpha1
+from vyos_api.models.v1alpha1 import VyosCluster
 from vyos_api.node_config import (
     Address,
     Announcements,
@@ -18,7 +20,6 @@ from vyos_api.node_config import (
     NodeConfig,
     TcpProbe,
 )
-from vyos_api.v1alpha1 import VyosCluster
 
 METADATA = {"metadata": {"name": "edge", "uid": "5e0c", "generation": 3}}
 

@@ -18,10 +18,11 @@ from chart.stack import cluster, operator_process
 from testbed.apiserver import CLUSTERS, ApiServer
 from testbed.shell import GroundError, wait
 from vyos_agent.kube_sync.api.kube_client import VyosCluster
-from vyos_api import names, sealed_keys
-from vyos_api.heartbeat_key import heartbeat_key
+from vyos_api import names
+from vyos_api.keys import sealed_keys
+from vyos_api.keys.heartbeat_key import heartbeat_key
+from vyos_api.keys.sealed_keys import SealedKeysError
 from vyos_api.node_config import KeySet, from_json
-from vyos_api.sealed_keys import SealedKeysError
 
 pytestmark = pytest.mark.apiserver
 

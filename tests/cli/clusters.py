@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Any
 
-from vyos_api import v1alpha1
-from vyos_api.v1alpha1 import VyosCluster
+from vyos_api.models import v1alpha1
+from vyos_api.models.v1alpha1 import VyosCluster
 
 MONITOR = "192.0.2.254"
 SINCE = "2026-01-02T03:04:05Z"

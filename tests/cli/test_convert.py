@@ -13,7 +13,7 @@ from hypothesis import strategies as st
 from typer.testing import CliRunner, Result
 
 from vyos_api.manifests import yaml_writer
-from vyos_api.v1alpha1 import parse
+from vyos_api.models.v1alpha1 import parse
 from vyos_cluster.__main__ import app
 
 EXAMPLE = Path(__file__).resolve().parents[2] / "examples/seed.yaml"

@@ -9,7 +9,7 @@ import pytest
 from typer.testing import CliRunner
 
 from cli.clusters import MONITOR, SINCE, cluster, deviation, entry, manifest, record, spec
-from vyos_api.v1alpha1 import VyosCluster
+from vyos_api.models.v1alpha1 import VyosCluster
 from vyos_cluster.__main__ import app
 from vyos_cluster.connect.kubectl import Kubectl
 from vyos_cluster.views import explain_resource, from_resource, status_report

@@ -10,8 +10,8 @@ from typer.testing import CliRunner
 
 from api import objects
 from cli import members
-from vyos_api import v1alpha1
 from vyos_api.control_protocol import StatusAnswer
+from vyos_api.models import v1alpha1
 from vyos_cluster.__main__ import app
 from vyos_cluster.output.diagnostics import CommandError
 from vyos_cluster.views import failover_forecast, from_resource, partition_forecast

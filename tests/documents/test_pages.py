@@ -12,8 +12,8 @@ from documents import reading
 from documents.reading import ROOT
 from vyos_agent.core.model import Drop
 from vyos_api import __version__, lease_timing, names, states_and_reasons
+from vyos_api.models.v1alpha1 import parse
 from vyos_api.schema.durations import parse_ms
-from vyos_api.v1alpha1 import parse
 
 PAGES = reading.pages()
 

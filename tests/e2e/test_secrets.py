@@ -15,7 +15,7 @@ import pytest
 
 from testbed import cgroups, daemons
 from testbed.product import AGENTS_NAMESPACE, NAMESPACE, OPERATORS, Product, group, manifest
-from vyos_api.heartbeat_key import heartbeat_key
+from vyos_api.keys.heartbeat_key import heartbeat_key
 
 pytestmark = pytest.mark.e2e
 

@@ -8,10 +8,11 @@ from typing import Any
 import msgspec
 
 from vyos_agent.kube_sync.status import status_entries
-from vyos_api import names, v1alpha1
+from vyos_api import names
 from vyos_api.control_protocol import Report
+from vyos_api.models import v1alpha1
+from vyos_api.models.status import Status
 from vyos_api.node_config import NodeConfig
-from vyos_api.status import Status
 from vyos_operator.spec.validation import ValidationResult
 from vyos_operator.status import conditions, health
 

@@ -10,8 +10,8 @@ from vyos_agent.core import wire
 from vyos_agent.core.events import Frame, Woke
 from vyos_agent.core.model import Keyring
 from vyos_agent.edge.telemetry.metrics import BOUNDS_MS, GapHistograms
-from vyos_api import v1alpha1
 from vyos_api.limits import MEMBERS
+from vyos_api.models import v1alpha1
 from vyos_api.schema.durations import Duration
 from vyos_api.schema.field_types import DurationField
 

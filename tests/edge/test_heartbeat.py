@@ -24,7 +24,7 @@ from vyos_agent.edge.config.configure_request import Item, Orders
 from vyos_agent.edge.config.manifest_reader import FileError
 from vyos_agent.edge.daemon import Daemon
 from vyos_agent.release_plan import ReleasePlans
-from vyos_api import heartbeat_key
+from vyos_api.keys import heartbeat_key
 from vyos_api.manifests import manifest_file
 
 MANIFEST = """\

@@ -25,7 +25,8 @@ from edge.lan import Lan, Router, lan
 from edge.published import Published
 from edge.waiting import wait
 from vyos_agent.edge import fence
-from vyos_api import heartbeat_key, node_config_render
+from vyos_api import node_config_render
+from vyos_api.keys import heartbeat_key
 from vyos_api.manifests import manifest_file
 from vyos_api.node_config import Address, Key, KeySet, NodeConfig
 

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from vyos_api import heartbeat_key
+from vyos_api.keys import heartbeat_key
 
 from . import harness
 from .harness import Agents, Api, Operator, ago, spec, until

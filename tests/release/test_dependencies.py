@@ -16,7 +16,7 @@ from release.test_version import PROJECT, ROOT
 OURS = {"vyos_api", "vyos_operator", "vyos_agent", "vyos_cluster"}
 BROUGHT = {"httpx2": "lightkube", "pydantic_core": "pydantic"}
 """Imported packages that belong to the interface of another package, by which they are installed."""
-OPTIONAL = ROOT / "crds/src/vyos_api/sealed_keys.py"
+OPTIONAL = ROOT / "crds/src/vyos_api/keys/sealed_keys.py"
 """A shared module whose library only the operator and the agent need. It counts as a part of what imports it."""
 PARTS = (
     ("", "crds/src/vyos_api"),
@@ -33,7 +33,7 @@ def imported(folder: str) -> Iterator[str]:
             continue
         for name in _imports(path):
             yield name.partition(".")[0]
-            if name == "vyos_api.sealed_keys":
+            if name == "vyos_api.keys.sealed_keys":
                 yield from (found.partition(".")[0] for found in _imports(OPTIONAL))
 
 

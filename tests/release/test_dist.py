@@ -33,7 +33,7 @@ for package in packages:
         if module.name != skipped:
             importlib.import_module(module.name)
 """
-SEALED_KEYS = "vyos_api.sealed_keys"
+SEALED_KEYS = "vyos_api.keys.sealed_keys"
 """Needs a library that only the operator and the agent have."""
 
 

@@ -14,7 +14,8 @@ from vyos_agent.core.events import Configured, Forced, Monitored, Served, Stoppi
 from vyos_agent.core.model import Cause
 from vyos_agent.core.ownership import handover
 from vyos_agent.core.wire import Handover
-from vyos_api import node_config_render, v1alpha1
+from vyos_api import node_config_render
+from vyos_api.models import v1alpha1
 from vyos_api.states_and_reasons import Force, Reason, Serving, State
 
 

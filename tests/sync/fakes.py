@@ -26,7 +26,8 @@ from vyos_agent.kube_sync.api.kube_client import (
     WatchedKind,
     WatchedObject,
 )
-from vyos_api import names, node_config, sealed_keys
+from vyos_api import names, node_config
+from vyos_api.keys import sealed_keys
 
 NODE = "node1"
 PRIVATE_KEY = sealed_keys.new_private_key()

@@ -9,7 +9,8 @@ from sync import fakes
 from vyos_agent.kube_sync import desired
 from vyos_agent.kube_sync.desired import Item, Known
 from vyos_agent.kube_sync.status.status_entries import StatusClaim
-from vyos_api import names, node_config, sealed_keys
+from vyos_api import names, node_config
+from vyos_api.keys import sealed_keys
 
 
 def config(cluster: str = "edge", uid: str = "uid-1", generation: int = 1) -> desired.Config:

@@ -13,8 +13,8 @@ from vyos_agent.kube_sync.status import status_entries
 from vyos_agent.kube_sync.status.status_entries import StatusClaim
 from vyos_api import limits
 from vyos_api.control_protocol import ClusterReport, Count, Deviation, GroupReport, Refusal, Report, Votes
+from vyos_api.models.status import GroupStatus, NodeStatus
 from vyos_api.states_and_reasons import OWNING
-from vyos_api.status import GroupStatus, NodeStatus
 
 PUBLIC_KEY = "A" * 43 + "="
 SINCE_MS = 1_790_000_000_999

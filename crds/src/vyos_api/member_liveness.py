@@ -12,8 +12,8 @@ import dataclasses
 import datetime
 from collections.abc import Collection, Iterable, Mapping
 
+from vyos_api.models.status import Deviation, NodeStatus
 from vyos_api.states_and_reasons import AWAY, DeviationKind, Liveness
-from vyos_api.status import Deviation, NodeStatus
 
 
 @dataclasses.dataclass(frozen=True, slots=True)

@@ -8,7 +8,8 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
 
-from vyos_api import health_checks, limits, node_config, placement, services, v1alpha1
+from vyos_api import limits, node_config, placement
+from vyos_api.models import health_checks, services, v1alpha1
 from vyos_api.node_config import Address, NodeConfig
 
 

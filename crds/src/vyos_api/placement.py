@@ -12,7 +12,7 @@ import hashlib
 from collections import Counter, defaultdict
 from collections.abc import Collection, Mapping
 
-from vyos_api.v1alpha1 import VyosCluster
+from vyos_api.models.v1alpha1 import VyosCluster
 
 
 def ordered(cluster: VyosCluster) -> VyosCluster:

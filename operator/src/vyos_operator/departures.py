@@ -10,8 +10,8 @@ from collections.abc import Collection, Mapping
 from typing import Any
 
 from vyos_api import names
+from vyos_api.models.status import NodeStatus, Status
 from vyos_api.states_and_reasons import OWNING, DeviationKind, State
-from vyos_api.status import NodeStatus, Status
 from vyos_operator.observed import World
 from vyos_operator.status import agent_pods
 

@@ -6,9 +6,10 @@ shows the changed Secret. Pure, except that the same keys are encrypted differen
 
 from __future__ import annotations
 
-from vyos_api import names, sealed_keys
-from vyos_api.sealed_keys import SealedKeysError
-from vyos_api.status import Status
+from vyos_api import names
+from vyos_api.keys import sealed_keys
+from vyos_api.keys.sealed_keys import SealedKeysError
+from vyos_api.models.status import Status
 from vyos_operator import key_rotation, manifests
 from vyos_operator.observed import Body, World
 

@@ -11,9 +11,9 @@ from pydantic import ValidationError
 
 from vyos_api import names
 from vyos_api.member_liveness import milliseconds
+from vyos_api.models.status import Deviation, GroupStatus, Status
 from vyos_api.node_config import ConfigError, NodeConfig, from_json
 from vyos_api.states_and_reasons import AcceptedReason, ConditionType, EventAction, ProgrammedReason, Reason
-from vyos_api.status import Deviation, GroupStatus, Status
 from vyos_operator import key_rotation, manifests
 from vyos_operator.key_rotation import Rotation, rotate
 from vyos_operator.key_sealing import Sealing

@@ -10,8 +10,8 @@ import msgspec
 import typer
 
 from vyos_api.control_protocol import StatusAnswer, StatusRequest
+from vyos_api.models.v1alpha1 import VyosCluster
 from vyos_api.states_and_reasons import DeviationKind
-from vyos_api.v1alpha1 import VyosCluster
 from vyos_cluster.connect.daemon import ask, refusals
 from vyos_cluster.connect.kubectl import Kubectl
 from vyos_cluster.connect.options import named, node_of, selects_target

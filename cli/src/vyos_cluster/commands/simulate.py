@@ -9,8 +9,8 @@ import typer
 
 from vyos_api import names
 from vyos_api.control_protocol import StatusAnswer, StatusRequest
+from vyos_api.models.v1alpha1 import VyosCluster, parse
 from vyos_api.schema.validation_errors import InvalidObject
-from vyos_api.v1alpha1 import VyosCluster, parse
 from vyos_cluster.connect.daemon import OptionalSocket, ask, refusals
 from vyos_cluster.output import reading
 from vyos_cluster.output.diagnostics import Refused

@@ -13,9 +13,10 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
-from vyos_api import names, v1alpha1
+from vyos_api import names
+from vyos_api.models import v1alpha1
+from vyos_api.models.v1alpha1 import VyosCluster
 from vyos_api.schema.validation_errors import InvalidObject
-from vyos_api.v1alpha1 import VyosCluster
 from vyos_cluster.output.diagnostics import CommandError, printable
 
 PROGRAM = "kubectl"

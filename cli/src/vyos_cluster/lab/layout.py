@@ -12,10 +12,10 @@ import ipaddress
 from collections.abc import Collection, Iterator
 from typing import Any
 
-from vyos_api import services
 from vyos_api.manifests import manifest_file, yaml_writer
+from vyos_api.models import services
+from vyos_api.models.v1alpha1 import Group, Spec
 from vyos_api.node_config import Address
-from vyos_api.v1alpha1 import Group, Spec
 from vyos_cluster.output.diagnostics import CommandError
 
 FAST: dict[str, object] = {

@@ -10,10 +10,11 @@ import enum
 import ipaddress
 from collections.abc import Iterator
 
-from vyos_api import host_units, lease_timing, limits, services
+from vyos_api import host_units, lease_timing, limits
+from vyos_api.models import services
+from vyos_api.models.v1alpha1 import Group, Spec
 from vyos_api.node_config import Address
 from vyos_api.schema import durations
-from vyos_api.v1alpha1 import Group, Spec
 
 LOST_FRAMES = 2
 """A member must not appear dead after this number of lost frames in a row."""

@@ -11,10 +11,11 @@ import re
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any
 
-from vyos_api import limits, names, v1alpha1
+from vyos_api import limits, names
 from vyos_api.manifests import manifest_file
+from vyos_api.models import v1alpha1
+from vyos_api.models.v1alpha1 import Spec
 from vyos_api.schema.validation_errors import InvalidObject
-from vyos_api.v1alpha1 import Spec
 from vyos_cluster.linting import advice
 from vyos_cluster.linting.advice import AdviceRule
 from vyos_cluster.output import reading

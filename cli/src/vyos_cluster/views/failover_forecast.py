@@ -11,7 +11,7 @@ from collections.abc import Collection, Iterable
 
 from vyos_api import placement
 from vyos_api.control_protocol import Candidate, GroupStatus, StatusAnswer
-from vyos_api.v1alpha1 import VyosCluster
+from vyos_api.models.v1alpha1 import VyosCluster
 from vyos_cluster.output.diagnostics import CommandError
 
 

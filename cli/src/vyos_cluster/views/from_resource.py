@@ -10,14 +10,15 @@ import dataclasses
 import ipaddress
 from collections.abc import Collection, Iterator, Mapping
 
-from vyos_api import placement, service_checks, services
+from vyos_api import placement, service_checks
 from vyos_api.control_protocol import CheckStatus, Votes
 from vyos_api.member_liveness import Death, deaths, living, milliseconds
+from vyos_api.models import services
+from vyos_api.models.status import Condition, Deviation, GroupStatus, NodeStatus
+from vyos_api.models.v1alpha1 import Group as GroupSpec
+from vyos_api.models.v1alpha1 import VyosCluster
 from vyos_api.node_config import Address
 from vyos_api.states_and_reasons import OWNING, DeviationKind, Liveness, Serving
-from vyos_api.status import Condition, Deviation, GroupStatus, NodeStatus
-from vyos_api.v1alpha1 import Group as GroupSpec
-from vyos_api.v1alpha1 import VyosCluster
 from vyos_cluster.views.from_daemon import UNIT
 from vyos_cluster.views.status_report import FLUX, GroupSection, Member, Presence
 

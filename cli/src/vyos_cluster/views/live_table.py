@@ -10,7 +10,7 @@ from collections.abc import Sequence
 from rich.console import Group, RenderableType
 from rich.text import Text
 
-from vyos_api.v1alpha1 import VyosCluster
+from vyos_api.models.v1alpha1 import VyosCluster
 from vyos_cluster.output.diagnostics import printable
 from vyos_cluster.output.formats import table
 from vyos_cluster.views import from_resource, member_votes

@@ -11,7 +11,7 @@ from collections.abc import Collection, Iterable
 
 from vyos_api import node_config_render, placement
 from vyos_api.lease_timing import has_witness, votes_needed
-from vyos_api.v1alpha1 import Group, Spec, VyosCluster
+from vyos_api.models.v1alpha1 import Group, Spec, VyosCluster
 from vyos_cluster.views import failover_forecast
 
 

@@ -6,8 +6,8 @@ from collections.abc import Sequence
 from typing import Any
 
 from vyos_api import limits
+from vyos_api.models.v1alpha1 import parse
 from vyos_api.schema.validation_errors import InvalidObject
-from vyos_api.v1alpha1 import parse
 from vyos_cluster.linting import advice
 from vyos_cluster.output.diagnostics import Refused
 from vyos_cluster.vrrp import group_fields, grouping, links, timing

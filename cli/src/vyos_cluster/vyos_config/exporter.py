@@ -11,8 +11,8 @@ import shlex
 from collections.abc import Mapping
 from typing import Any
 
+from vyos_api.models.v1alpha1 import Group, Spec, VyosCluster, parse
 from vyos_api.schema.validation_errors import InvalidObject
-from vyos_api.v1alpha1 import Group, Spec, VyosCluster, parse
 from vyos_cluster.output import reading
 from vyos_cluster.output.diagnostics import Note, Place, Refused
 from vyos_cluster.vyos_config import manifest_objects

@@ -6,8 +6,8 @@ import dataclasses
 import re
 from typing import Any
 
+from vyos_api.models.v1alpha1 import parse
 from vyos_api.schema.validation_errors import InvalidObject
-from vyos_api.v1alpha1 import parse
 from vyos_cluster.output.diagnostics import Place, Refused
 from vyos_cluster.vyos_config.tokenizer import Path, Source, Word
 

@@ -12,7 +12,7 @@ from collections.abc import Iterator
 
 from vyos_api import names
 from vyos_api.manifests import manifest_file, yaml_documents
-from vyos_api.v1alpha1 import VyosCluster
+from vyos_api.models.v1alpha1 import VyosCluster
 from vyos_cluster.output.diagnostics import Note, Place, Refused
 from vyos_cluster.output.reading import ManifestObject
 from vyos_cluster.vyos_config.importer import Names

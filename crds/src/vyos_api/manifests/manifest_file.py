@@ -12,10 +12,11 @@ import uuid
 from collections.abc import Mapping
 from typing import Any
 
-from vyos_api import names, v1alpha1
+from vyos_api import names
 from vyos_api.manifests import yaml_documents
+from vyos_api.models import v1alpha1
+from vyos_api.models.v1alpha1 import VyosCluster
 from vyos_api.schema import validation_errors
-from vyos_api.v1alpha1 import VyosCluster
 
 UID_NAMESPACE = uuid.uuid5(uuid.NAMESPACE_DNS, names.GROUP)
 """A cluster from a file has the UID uuid5(UID_NAMESPACE, metadata.name), unless the file contains one. All routers of a

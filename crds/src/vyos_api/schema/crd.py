@@ -16,9 +16,9 @@ from pydantic_core import core_schema
 
 from vyos_api import names
 from vyos_api.manifests import yaml_writer
+from vyos_api.models.v1alpha1 import VyosCluster
 from vyos_api.runtime import env_settings
 from vyos_api.schema.durations import Duration
-from vyos_api.v1alpha1 import VyosCluster
 
 NAME = f"{names.PLURAL}.{names.GROUP}"
 HEADER = "# Generated from crds/src/vyos_api by `make generate`; do not edit.\n"

@@ -23,7 +23,8 @@ from pydantic.alias_generators import to_camel
 from pydantic.json_schema import JsonSchemaValue
 from pydantic_core import CoreSchema, InitErrorDetails, PydanticCustomError, core_schema
 
-from vyos_api import limits, names, services
+from vyos_api import limits, names
+from vyos_api.models import services
 from vyos_api.node_config import INTERFACE
 from vyos_api.schema import cel_rules, durations
 from vyos_api.schema.cel_rules import Rule

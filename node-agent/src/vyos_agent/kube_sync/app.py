@@ -22,7 +22,8 @@ from vyos_agent.kube_sync.state import SharedState, now_ms
 from vyos_agent.kube_sync.status import report_listener
 from vyos_agent.kube_sync.status.status_publisher import Publisher
 from vyos_agent.kube_sync.witness import WitnessClient
-from vyos_api import names, sealed_keys
+from vyos_api import names
+from vyos_api.keys import sealed_keys
 
 if typing.TYPE_CHECKING:
     from vyos_agent.kube_sync.metrics import MetricsPage

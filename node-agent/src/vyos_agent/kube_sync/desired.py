@@ -18,7 +18,8 @@ from typing import Any, TypeVar
 import msgspec
 
 from vyos_agent.kube_sync.status import status_entries
-from vyos_api import names, sealed_keys
+from vyos_api import names
+from vyos_api.keys import sealed_keys
 
 
 class Group(msgspec.Struct, frozen=True):

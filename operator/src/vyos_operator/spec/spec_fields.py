@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
 
-from vyos_api import services
+from vyos_api.models import services
+from vyos_api.models.services import Unit
+from vyos_api.models.v1alpha1 import Spec
 from vyos_api.node_config import Address, is_link_local
 from vyos_api.schema import cel_rules
-from vyos_api.services import Unit
-from vyos_api.v1alpha1 import Spec
 from vyos_operator.status import wording
 
 

@@ -12,6 +12,8 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from vyos_api import limits
+from vyos_api.models.status import Condition, Status
+from vyos_api.models.v1alpha1 import Spec
 from vyos_api.node_config import NodeConfig
 from vyos_api.states_and_reasons import (
     AcceptedReason,
@@ -23,8 +25,6 @@ from vyos_api.states_and_reasons import (
     ProgrammedReason,
     VerifiedReason,
 )
-from vyos_api.status import Condition, Status
-from vyos_api.v1alpha1 import Spec
 from vyos_operator.key_rotation import Rotation
 from vyos_operator.spec.validation import ValidationResult
 from vyos_operator.status import deviations, wording

@@ -8,10 +8,10 @@ from typing import NamedTuple
 
 from vyos_api import service_checks
 from vyos_api.host_units import NOT_ALLOWED
+from vyos_api.models.status import Deviation, NodeStatus
+from vyos_api.models.v1alpha1 import Spec
 from vyos_api.node_config import Group
 from vyos_api.states_and_reasons import WITNESS_TEXTS, DegradedReason, DeviationKind, VerifiedReason
-from vyos_api.status import Deviation, NodeStatus
-from vyos_api.v1alpha1 import Spec
 from vyos_operator.spec import spec_fields
 from vyos_operator.status import wording
 

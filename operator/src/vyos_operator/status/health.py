@@ -10,9 +10,9 @@ import itertools
 from collections.abc import Collection, Mapping
 
 from vyos_api.member_liveness import deaths, is_away, living, misses
+from vyos_api.models.status import GroupStatus, NodeStatus, Status
 from vyos_api.node_config import NodeConfig
 from vyos_api.states_and_reasons import OWNING, DeviationKind, State
-from vyos_api.status import GroupStatus, NodeStatus, Status
 from vyos_operator.observed import Absence
 from vyos_operator.status import agent_pods
 from vyos_operator.status.deviations import Reported, of_entry

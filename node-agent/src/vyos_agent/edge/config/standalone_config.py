@@ -14,7 +14,8 @@ from pathlib import Path
 from vyos_agent.edge.config import configure_request
 from vyos_agent.edge.config.configure_request import Item
 from vyos_agent.edge.config.manifest_reader import FileError
-from vyos_api import heartbeat_key, node_config, node_config_render
+from vyos_api import node_config, node_config_render
+from vyos_api.keys import heartbeat_key
 from vyos_api.manifests import manifest_file
 from vyos_api.node_config import ConfigError, Key, KeySet
 

@@ -25,7 +25,7 @@ BOUNDS_MS = (15, 30, 75, 150, 300, 750, 1_500, 3_000, 7_500, 15_000, 30_000)
 """Upper bounds of the histogram: one and a half times each common keepalive interval (10, 20, 50, 100 ms ... 20 s).
 
 With one of these intervals, a gap above its bound means a lost frame. The bounds cover every interval that the API
-accepts (vyos_api.v1alpha1: keepaliveInterval from 10 ms, deadInterval under 30 s).
+accepts (vyos_api.models.v1alpha1: keepaliveInterval from 10 ms, deadInterval under 30 s).
 """
 
 

@@ -13,9 +13,11 @@ from typing import Annotated, Any, ClassVar, Literal, Self
 from pydantic import BaseModel, ConfigDict, Field, SecretStr, ValidationError, model_validator
 from pydantic.fields import FieldInfo
 
-from vyos_api import limits, names, services
-from vyos_api.health_checks import Check
+from vyos_api import limits, names
 from vyos_api.lease_timing import QUORUM_REST_MS, min_quorum_dead_ms
+from vyos_api.models import services
+from vyos_api.models.health_checks import Check
+from vyos_api.models.status import Status
 from vyos_api.node_config import Address, is_link_local
 from vyos_api.schema import validation_errors
 from vyos_api.schema.cel_rules import Rule, unique
@@ -39,7 +41,6 @@ from vyos_api.schema.field_types import (
     blame,
 )
 from vyos_api.schema.validation_errors import InvalidObject
-from vyos_api.status import Status
 
 _NAME = f"^{names.DNS_LABEL}$"
 

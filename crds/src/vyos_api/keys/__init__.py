@@ -1,0 +1,1 @@
+"""Derivation and encryption of the heartbeat keys."""

@@ -1,0 +1,1 @@
+"""The models of a VyosCluster: its spec and its status."""
