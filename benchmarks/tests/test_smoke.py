@@ -15,7 +15,7 @@ from benchmarks.failover.lan import VIP, Lan, lan
 from benchmarks.failover.probe import Prober
 from benchmarks.failover.session import Session, session
 from benchmarks.failover.words import Fault
-from edge.waiting import wait
+from edge.support.waiting import wait
 from testbed import netns
 
 pytestmark = pytest.mark.netns

@@ -25,8 +25,8 @@ import yaml
 
 from chart import helm
 from chart.helm import AGENT_NAMESPACE, RELEASE_NAMESPACE
-from edge.lan import Lan, lan
-from edge.waiting import wait
+from edge.support.lan import Lan, lan
+from edge.support.waiting import wait
 from testbed.apiserver import CLUSTERS, ApiServer
 from vyos_api import names
 

@@ -15,7 +15,7 @@ import pytest
 from chart import board, stack
 from chart.helm import CHART, ROOT
 from chart.stack import DEAD_S, KEEPALIVE_S, Prometheus, Stack
-from edge.waiting import wait
+from edge.support.waiting import wait
 from testbed import netns
 from testbed.apiserver import ApiServer
 from vyos_agent.core import wire

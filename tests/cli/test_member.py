@@ -12,9 +12,9 @@ from typing import Any
 
 import pytest
 
-from edge import values
-from edge.lan import Lan, lan
-from edge.waiting import wait
+from edge.support import values
+from edge.support.lan import Lan, lan
+from edge.support.waiting import wait
 
 pytestmark = pytest.mark.netns
 

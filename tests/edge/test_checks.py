@@ -15,9 +15,9 @@ from pathlib import Path
 
 import pytest
 
-from edge import values
-from edge.observing import calling_threads
-from edge.waiting import until
+from edge.support import values
+from edge.support.observing import calling_threads
+from edge.support.waiting import until
 from vyos_agent.core.health_checks import Results
 from vyos_agent.edge.checks import probes
 from vyos_agent.edge.checks import scheduled_check as scheduled_module

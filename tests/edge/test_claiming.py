@@ -11,10 +11,10 @@ from typing import Any
 
 import pytest
 
-from edge import values, wire
-from edge.daemondesk import Desk, at_work
-from edge.observing import instances
-from edge.waiting import TIMEOUT_S, until
+from edge.support import values, wire
+from edge.support.daemondesk import Desk, at_work
+from edge.support.observing import instances
+from edge.support.waiting import TIMEOUT_S, until
 from testbed import netns
 from testbed.netns import ip
 from vyos_agent.core.effects import Hold

@@ -14,10 +14,10 @@ from unittest import mock
 
 import pytest
 
-from edge import values
-from edge.daemondesk import ALONE, Desk, at_work, first, second
-from edge.observing import instances, udp_sockets
-from edge.waiting import until
+from edge.support import values
+from edge.support.daemondesk import ALONE, Desk, at_work, first, second
+from edge.support.observing import instances, udp_sockets
+from edge.support.waiting import until
 from testbed.netns import ip, veth
 from vyos_agent.core.membership.peers import Peers
 from vyos_agent.core.model import Ending

@@ -16,8 +16,8 @@ from typing import Any
 
 import pytest
 
-from edge import values, wire
-from edge.waiting import until
+from edge.support import values, wire
+from edge.support.waiting import until
 from testbed import netns
 from testbed.netns import ip
 from vyos_agent.core.model import Config

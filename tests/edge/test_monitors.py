@@ -11,8 +11,8 @@ from unittest import mock
 
 import pytest
 
-from edge.fakes import Clock
-from edge.waiting import until
+from edge.support.fakes import Clock
+from edge.support.waiting import until
 from testbed import netns
 from testbed.netns import ip
 from vyos_agent.edge.kernel.rtnetlink import IpAddress

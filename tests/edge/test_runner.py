@@ -7,9 +7,9 @@ from collections.abc import Mapping
 
 import pytest
 
-from edge import values
-from edge.observing import instances
-from edge.waiting import until
+from edge.support import values
+from edge.support.observing import instances
+from edge.support.waiting import until
 from vyos_agent.core import wire
 from vyos_agent.core.effects import Announce, Decided, Hold
 from vyos_agent.core.events import Event, Frame, Held, Occupied, Stopping

@@ -17,7 +17,7 @@ from aiohttp import web
 from aiohttp.test_utils import TestServer
 from kubernetes.aio import client
 
-from edge.waiting import until
+from edge.support.waiting import until
 from vyos_operator.__main__ import IDENTITY
 from vyos_operator.http_server import ProcessHealth
 from vyos_operator.kube import handlers, kube_client, resources, watch_audit

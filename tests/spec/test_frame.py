@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 from msgspec import structs
 
-from edge import values
+from edge.support import values
 from spec import document, frames
 from spec.frames import a_beat, a_group, a_peer, patched, sealed
 from spec.lab import CLUSTER_ID, KEY, K, Lab, config, group, member

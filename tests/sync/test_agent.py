@@ -12,9 +12,9 @@ from typing import Any, cast
 
 import pytest
 
-from edge.fakes import Clock
-from edge.observing import instances
-from edge.waiting import until
+from edge.support.fakes import Clock
+from edge.support.observing import instances
+from edge.support.waiting import until
 from sync.fakes import Daemon, FakeApi, config, config_map, keys, vyos_cluster
 from vyos_agent.kube_sync import configurer, http_server
 from vyos_agent.kube_sync.api import cluster_cache

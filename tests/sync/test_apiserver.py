@@ -15,7 +15,7 @@ from urllib.parse import urlsplit
 import pytest
 
 from chart.helm import AGENT_NAMESPACE
-from edge.waiting import until
+from edge.support.waiting import until
 from sync import fakes
 from sync.fakes import Daemon
 from sync.proxy import Proxy, proxy

@@ -12,7 +12,7 @@ import pytest
 from lightkube import KubeConfig
 from lightkube.config.models import Cluster, User
 
-from edge.fakes import Clock
+from edge.support.fakes import Clock
 from sync.fakes import Daemon
 from vyos_agent.control_client import ANSWER_MAX, AsyncSession, ControlError, Session
 from vyos_agent.kube_sync import http_server

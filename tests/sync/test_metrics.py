@@ -12,7 +12,7 @@ from typing import Any, cast
 
 from prometheus_client.parser import text_string_to_metric_families
 
-from edge.waiting import until
+from edge.support.waiting import until
 from sync.fakes import Daemon, FakeApi, documented_metrics
 from vyos_agent.kube_sync import metrics
 from vyos_agent.kube_sync.api.kube_client import Api, Counts

@@ -15,8 +15,8 @@ from typing import Any, cast
 import msgspec
 import pytest
 
-from edge.fakes import Clock
-from edge.waiting import until
+from edge.support.fakes import Clock
+from edge.support.waiting import until
 from sync.fakes import FakeApi, config, config_map
 from vyos_agent.edge import witness as desk
 from vyos_agent.edge.control.handlers import handlers

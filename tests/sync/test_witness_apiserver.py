@@ -11,7 +11,7 @@ import lightkube
 import pytest
 
 from chart.helm import AGENT_NAMESPACE
-from edge.fakes import Clock
+from edge.support.fakes import Clock
 from sync import fakes
 from sync.test_witness import clock
 from testbed.apiserver import CLUSTERS, ApiServer

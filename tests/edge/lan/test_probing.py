@@ -1,0 +1,397 @@
+"""Address probes: requests and answers with a real kernel, verdicts, rivals, and probes before a first claim."""
+
+from __future__ import annotations
+
+import dataclasses
+import ipaddress
+import secrets
+import socket
+import time
+from collections.abc import AsyncIterator, Iterator
+
+import pytest
+
+from edge.support import wire
+from edge.support.observing import packet_sockets
+from edge.support.waiting import until
+from testbed import netns
+from testbed.netns import ip
+from vyos_agent.edge.kernel.rtnetlink import Kernel, Link
+from vyos_agent.edge.lan import announcer, prober
+from vyos_agent.edge.lan import listener as neighbours
+from vyos_agent.edge.lan.listener import NeighborListener, NeighborQuery
+from vyos_agent.edge.lan.prober import ClusterProbes, Part, Prober, WrongAnswer
+from vyos_api.node_config import Address
+
+pytestmark = [pytest.mark.netns, pytest.mark.usefixtures("own_netns")]
+
+VIP, VIP6 = Address("192.0.2.99", 24, "eth0"), Address("2001:db8::99", 64, "eth0")
+FREE = Address("192.0.2.98", 24, "eth0")
+OWNER, RIVAL = "192.0.2.2", "192.0.2.3"
+
+FLOOD = 60
+
+
+class Lan:
+    """eth0 in this namespace, and two neighbours on the same link, each in its own namespace."""
+
+    def __init__(self, owner: str, rival: str) -> None:
+        self.owner = owner
+        self.rival = rival
+        kernel = Kernel()
+        found = kernel.link("eth0")
+        kernel.close()
+        assert found is not None
+        self.link: Link | None = found
+
+    def has(self, place: str, *vips: Address) -> None:
+        for vip in vips:
+            ip("addr", "add", f"{vip.address}/{vip.prefix}", "dev", "eth0", *_nodad(vip), netns=place or None)
+
+    def loses(self, place: str, *vips: Address) -> None:
+        for vip in vips:
+            ip("addr", "del", f"{vip.address}/{vip.prefix}", "dev", "eth0", netns=place)
+
+    def mac(self, place: str) -> str:
+        return netns.run("ip", "netns", "exec", place, "cat", "/sys/class/net/eth0/address").strip()
+
+
+def _nodad(vip: Address) -> list[str]:
+    return ["nodad"] if ":" in vip.address else []
+
+
+@pytest.fixture
+def lan() -> Iterator[Lan]:
+    with netns.private():
+        ip("link", "add", "br0", "type", "bridge", "mcast_snooping", "0")
+        ip("link", "set", "br0", "up", "addrgenmode", "none")
+        tag = secrets.token_hex(3)
+        with netns.named(f"edge-{tag}-owner", f"edge-{tag}-rival") as names:
+            ip("link", "add", "eth0", "type", "veth", "peer", "name", "p0")
+            for name, port in zip(names, ("p1", "p2"), strict=True):
+                ip("link", "add", port, "type", "veth", "peer", "name", "eth0", "netns", name)
+            for place in (None, *names):
+                ip("link", "set", "eth0", "addrgenmode", "none", netns=place)
+                ip("link", "set", "eth0", "up", netns=place)
+            for port in ("p0", "p1", "p2"):
+                ip("link", "set", port, "master", "br0", "up", "addrgenmode", "none")
+            for place, last in ((None, 1), (names[0], 2), (names[1], 3)):
+                ip("addr", "add", f"192.0.2.{last}/24", "dev", "eth0", netns=place)
+                ip("addr", "add", f"fe80::{last}/64", "dev", "eth0", "nodad", netns=place)
+                ip("addr", "add", f"2001:db8::{last}/64", "dev", "eth0", "nodad", netns=place)
+            yield Lan(*names)
+
+
+class Desk:
+    def __init__(self, lan: Lan) -> None:
+        self.lan = lan
+        self.changes = 0
+        self.rivals: list[Address] = []
+        self.verified: set[tuple[Address, str]] = set()
+        self.beacons: dict[str, str] = {"r2": OWNER}
+        self.other_links: dict[str | None, Link | None] = {}
+        self.prober = Prober(lambda name: lan.link if name == "eth0" else self.other_links.get(name))
+        self.watch = ClusterProbes(
+            self.prober,
+            "edge",
+            beacon=lambda member, interface: self.beacons.get(member),
+            on_change=self._changed,
+            on_rival=lambda vip, mac: self.rivals.append(vip),
+            on_verified=lambda vip, owner: self.verified.add((vip, owner)),
+        )
+
+    def _changed(self) -> None:
+        self.changes += 1
+
+    def follows(self, *vips: Address, owner: str | None = "r2", mine: bool = False) -> None:
+        self.watch.set({vip: Part(owner, mine=mine) for vip in vips})
+
+    async def says(self, answers: dict[str, str]) -> None:
+        try:
+            await until(lambda: self.watch.answers == answers)
+        except AssertionError:
+            raise AssertionError(f"{self.watch.answers}, not {answers}") from None
+
+    async def rounds(self, count: int) -> None:
+        """Wait until each address was probed this often."""
+        for _ in range(count):
+            probes = list(self.watch.probes.values())
+            await until(lambda found=probes: all(p.begun_ms is not None for p in found))  # type: ignore[misc]
+            await until(lambda found=probes: all(p.begun_ms is None for p in found))  # type: ignore[misc]
+
+
+@pytest.fixture
+async def desk(lan: Lan, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Desk]:
+    for name, value in (
+        ("ROUND_MS", 300), ("FIRST_MS", 100), ("AGAIN_MS", 200), ("ASK_GAP_MS", 30), ("WAIT_MS", 150),
+        ("GRAIN_MS", 5),
+    ):  # fmt: skip
+        monkeypatch.setattr(prober, name, value)
+    desk = Desk(lan)
+    yield desk
+    desk.prober.close()
+
+
+async def test_answer_of_the_owner_is_not_reported(desk: Desk, lan: Lan) -> None:
+    lan.has(lan.owner, VIP, VIP6)
+    desk.follows(VIP, VIP6)
+    await desk.rounds(3)
+    assert desk.watch.answers == {}
+    assert desk.changes == 0
+    heard = {p.vip: p.heard for p in desk.watch.probes.values()}
+    assert heard == {vip: {bytes.fromhex(lan.mac(lan.owner).replace(":", ""))} for vip in (VIP, VIP6)}, (
+        "the owner must have been probed"
+    )
+    assert desk.verified == {(VIP, "r2"), (VIP6, "r2")}
+
+
+async def test_missing_answer_is_reported(desk: Desk, lan: Lan) -> None:
+    desk.follows(VIP, VIP6)
+    await desk.rounds(1)
+    assert desk.watch.answers == {}, "one probe without an answer must not be reported"
+    await desk.says({VIP.address: "NoAnswer", VIP6.address: "NoAnswer"})
+    lan.has(lan.owner, VIP, VIP6)
+    await desk.says({})
+
+
+async def test_answer_of_another_host_is_reported(desk: Desk, lan: Lan, caplog: pytest.LogCaptureFixture) -> None:
+    lan.has(lan.rival, VIP, VIP6)
+    desk.follows(VIP, VIP6)
+    await desk.says({VIP.address: "WrongMAC", VIP6.address: "WrongMAC"})
+    assert lan.mac(lan.rival) in caplog.text
+    assert desk.verified == set()
+    lan.loses(lan.rival, VIP, VIP6)
+    lan.has(lan.owner, VIP, VIP6)
+    await desk.says({})
+
+
+async def test_probe_with_an_unknown_owner(desk: Desk, lan: Lan) -> None:
+    desk.beacons.clear()
+    lan.has(lan.rival, VIP)
+    desk.follows(VIP)
+    await desk.rounds(3)
+    assert desk.watch.answers == {}, "if the owner is unknown, a single answer must not be reported"
+    assert desk.verified == set()
+
+
+async def test_answers_of_two_hosts_are_reported(desk: Desk, lan: Lan) -> None:
+    lan.has(lan.owner, VIP, VIP6)
+    lan.has(lan.rival, VIP, VIP6)
+    desk.follows(VIP, VIP6)
+    await desk.says({VIP.address: "TwoMACs", VIP6.address: "TwoMACs"})
+    assert desk.verified == set()
+
+
+async def test_owner_detects_a_conflicting_answer(desk: Desk, lan: Lan) -> None:
+    desk.follows(VIP, VIP6, owner="r1", mine=True)
+    await desk.rounds(2)
+    assert desk.watch.answers == {}
+    lan.has(lan.rival, VIP, VIP6)
+    await desk.says({VIP.address: "TwoMACs", VIP6.address: "TwoMACs"})
+    assert set(desk.rivals) == {VIP, VIP6}
+    lan.loses(lan.rival, VIP, VIP6)
+    await desk.says({})
+
+
+async def test_owner_detects_a_conflicting_announcement(desk: Desk, lan: Lan, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(prober, "ROUND_MS", 60_000)
+    desk.follows(VIP, owner="r1", mine=True)
+    await desk.rounds(1)
+    mac = bytes.fromhex("020000000099")
+
+    def announce() -> None:
+        with socket.socket(socket.AF_PACKET, socket.SOCK_RAW, 0) as sock:
+            frame = announcer.gratuitous(ipaddress.IPv4Address(VIP.address), mac, announcer.ARP_REQUEST)
+            sock.sendto(frame, ("eth0", 0))
+
+    netns.within(lan.rival, announce)
+    await desk.says({VIP.address: "TwoMACs"})
+    assert desk.rivals == [VIP]
+    await desk.says({})
+
+
+async def test_arp_flood_causes_few_interface_lookups(desk: Desk, lan: Lan, monkeypatch: pytest.MonkeyPatch) -> None:
+    """A flood of ARP messages does not cause a lookup of the node's interfaces for each message.
+
+    A node can have hundreds of interfaces, and the event loop must send heartbeats.
+    """
+    lookups: list[int] = []
+    monkeypatch.setattr(prober, "own_macs", lambda: lookups.append(1) or frozenset())
+    monkeypatch.setattr(prober, "ROUND_MS", 60_000)
+    monkeypatch.setattr(prober, "AGAIN_MS", 60_000)
+    desk.follows(VIP, owner="r1", mine=True)
+    await desk.rounds(1)
+
+    def announce() -> None:
+        with socket.socket(socket.AF_PACKET, socket.SOCK_RAW, 0) as sock:
+            for last in range(FLOOD):
+                frame = announcer.gratuitous(
+                    ipaddress.IPv4Address(VIP.address), bytes([2, 0, 0, 0, 0, last]), announcer.ARP_REQUEST
+                )
+                sock.sendto(frame, ("eth0", 0))
+
+    lookups.clear()
+    netns.within(lan.rival, announce)
+    await desk.says({VIP.address: "TwoMACs"})
+    await until(lambda: len(desk.rivals) >= FLOOD)
+    assert [len(p.heard) for p in desk.watch.probes.values()] == [prober.HEARD_MAX]
+    assert 0 < len(lookups) <= FLOOD // 4, "lookups must be once per iteration of the event loop, not once per message"
+
+
+async def test_new_owner_is_probed_again(desk: Desk, lan: Lan) -> None:
+    desk.follows(VIP)
+    await desk.says({VIP.address: "NoAnswer"})
+    desk.follows(VIP, owner=None)
+    assert desk.watch.answers == {}
+    await desk.rounds(0)
+    desk.follows(VIP, owner="r3")
+    assert desk.watch.answers == {}
+    await desk.says({VIP.address: "NoAnswer"})
+
+
+async def test_no_result_without_a_link(desk: Desk, lan: Lan) -> None:
+    for_sending = packet_sockets()
+    desk.follows(VIP)
+    await desk.says({VIP.address: "NoAnswer"})
+    lan.link = None
+    await desk.says({})
+    await until(lambda: packet_sockets() == for_sending)
+
+
+async def test_carrier_loss_does_not_reopen_sockets(desk: Desk, lan: Lan) -> None:
+    """A lost carrier does not close and reopen the sockets.
+
+    Closing one blocks for a grace period of the kernel, at the moment when a claim may be due.
+    """
+    for_sending = packet_sockets()
+    desk.follows(VIP)
+    before = packet_sockets() - for_sending
+    assert before
+    assert lan.link is not None
+    lan.link = dataclasses.replace(lan.link, up=False)
+    desk.follows(VIP, owner="r3")
+    assert packet_sockets() - for_sending == before
+    lan.link = dataclasses.replace(lan.link, index=lan.link.index + 1)
+    desk.follows(VIP, owner="r2")
+    await until(lambda: before.isdisjoint(packet_sockets()))
+
+
+async def test_probe_does_not_change_neighbour_tables(desk: Desk, lan: Lan) -> None:
+    lan.has(lan.owner, VIP)
+    ip("neigh", "flush", "all", netns=lan.owner)
+    desk.beacons.clear()
+    desk.follows(VIP)
+    await desk.rounds(2)
+    assert "192.0.2.1" not in ip("neigh", "show", netns=lan.owner)
+
+
+async def test_answer_of_another_interface_of_the_node_is_not_a_conflict(desk: Desk, lan: Lan) -> None:
+    """With arp_ignore 0, Linux answers on each interface for the addresses of all interfaces."""
+    ip("link", "add", "eth1", "type", "veth", "peer", "name", "p9")
+    for name in ("eth1", "p9"):
+        ip("link", "set", name, "up")
+    ip("link", "set", "p9", "master", "br0")
+    lan.has("", VIP)
+    desk.follows(VIP, owner="r1", mine=True)
+    await desk.rounds(3)
+    assert desk.watch.answers == {}
+    lan.has(lan.rival, VIP)
+    await desk.says({VIP.address: "TwoMACs"})
+
+
+# -- before an address is used for the first time
+
+
+@pytest.mark.rule("ELECT-17")
+async def test_address_in_use_is_detected(desk: Desk, lan: Lan) -> None:
+    lan.has(lan.rival, VIP, VIP6)
+    desk.follows(VIP, VIP6, owner="r1", mine=True)  # so that only the questions before a claim are about FREE
+    assert lan.link is not None
+    question = neighbours.question(ipaddress.ip_address(FREE.address), lan.link, None)
+    with wire.listening(lan.owner) as ear:
+        found = await desk.prober.strangers(desk.watch, [VIP, VIP6, FREE])
+        end_s = time.time()
+        asked = [at for at, data in ear.frames() if data == question]
+    assert len(asked) == prober.PROBES
+    assert end_s - asked[-1] > 0.9 * prober.PROBE_GAP_MS / 1000, "the last question needs time for an answer, too"
+    assert {vip: mac.hex(":") for vip, mac in found.items()} == dict.fromkeys((VIP, VIP6), lan.mac(lan.rival))
+    desk.prober.report(desk.watch, found)
+    assert desk.watch.answers == {VIP.address: "TwoMACs", VIP6.address: "TwoMACs"}
+    assert set(desk.rivals) == {VIP, VIP6}
+
+
+@pytest.mark.rule("ELECT-17")
+async def test_link_local_address_in_use_on_one_of_two_interfaces(desk: Desk, lan: Lan) -> None:
+    ip("link", "add", "eth1", "type", "veth", "peer", "name", "peer1")
+    for name in ("eth1", "peer1"):
+        ip("link", "set", name, "up")
+    kernel = Kernel()
+    links = {name: kernel.link(name) for name in ("eth0", "eth1")}
+    kernel.close()
+    desk.other_links.update(links)
+    one, two = (Address("fe80::99", 64, name) for name in links)
+    lan.has(lan.rival, one)
+    found = await desk.prober.strangers(desk.watch, [one, two])
+    assert found.keys() == {one}
+    desk.follows(one, two, owner="r1", mine=True)
+    desk.prober.report(desk.watch, found)
+    assert desk.watch.answers == {"fe80::99%eth0": "TwoMACs"}
+
+
+@pytest.mark.rule("ELECT-20")
+async def test_address_of_a_living_member_is_not_in_use(desk: Desk, lan: Lan) -> None:
+    """What a living member owns is known, so such an address is left from its earlier incarnation."""
+    lan.has(lan.owner, VIP, VIP6)
+    assert await desk.prober.strangers(desk.watch, [VIP, VIP6], ["r2", "r3"]) == {}
+    assert (await desk.prober.strangers(desk.watch, [VIP, VIP6], ["r3"])).keys() == {VIP, VIP6}
+
+
+async def test_probe_without_ethernet_returns_immediately(desk: Desk, lan: Lan) -> None:
+    assert lan.link is not None
+    lan.link = dataclasses.replace(lan.link, type=announcer.ARPHRD_ETHER + 1)
+    with pytest.raises(StopIteration) as done:
+        desk.prober.strangers(desk.watch, [VIP, VIP6]).send(None)  # fails if it waits for anything
+    assert done.value.value == {}
+
+
+# -- frames on the link
+
+
+async def test_socket_filter_passes_only_requested_addresses(lan: Lan) -> None:
+    assert lan.link is not None
+    lan.has(lan.owner, VIP, VIP6)
+    listener, mouth = NeighborListener(lan.link), NeighborQuery()
+    other = ipaddress.ip_address(OWNER)
+    try:
+        listener.want([ipaddress.ip_address(VIP.address)])
+        for address in (VIP.address, VIP6.address, OWNER):
+            assert mouth.ask(ipaddress.ip_address(address), lan.link)
+        found: list[object] = []
+        await until(lambda: found.extend(listener.hear()) or found)
+        await until(lambda: not list(listener.hear()))
+        assert len(found) == 1
+        listener.want([other, ipaddress.ip_address(VIP6.address)])
+        mouth.ask(other, lan.link)
+        mouth.ask(ipaddress.ip_address(VIP6.address), lan.link)
+        both: list[object] = []
+        await until(lambda: both.extend(listener.hear()) or len(both) == 2)
+    finally:
+        listener.close()
+        mouth.close()
+
+
+async def test_socket_filter_for_many_addresses(lan: Lan) -> None:
+    assert lan.link is not None
+    netns.limit_options()
+    listener = NeighborListener(lan.link)
+    try:
+        for first in (1, 2):  # the kernel has both filters while it replaces one
+            listener.want(
+                [ipaddress.ip_address(base) + i for base in ("10.0.0.0", "fd00::") for i in range(first, first + 256)]
+            )
+    finally:
+        listener.close()
+
+
+def test_names_of_the_results() -> None:
+    assert [str(a) for a in WrongAnswer] == ["NoAnswer", "WrongMAC", "TwoMACs"]

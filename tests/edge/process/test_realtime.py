@@ -1,0 +1,136 @@
+"""Process tuning: real-time priority and locked memory within the limits, loop lateness, garbage collection."""
+
+from __future__ import annotations
+
+import asyncio
+import gc
+import os
+import time
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from edge.support.lan import Router, lan
+from edge.support.waiting import until, wait
+from vyos_agent.edge.process import realtime as module
+from vyos_agent.edge.process.realtime import ProcessTuning
+
+MODEST = (
+    *("prlimit", "--memlock=65536:65536", "--rtprio=0:0", "setpriv"),
+    *("--bounding-set=-ipc_lock,-sys_nice,-sys_resource",),
+)
+
+
+@pytest.fixture
+def tuning(monkeypatch: pytest.MonkeyPatch) -> Iterator[ProcessTuning]:
+    monkeypatch.setattr(module, "_lock_memory", lambda *_: False)
+    monkeypatch.setattr(module, "_set_priority", lambda *_: False)
+    monkeypatch.setattr(module, "YOUNG_S", 0.05)
+    made = ProcessTuning()
+    yield made
+    made.end()
+    assert gc.isenabled()
+
+
+async def test_event_loop_lag_is_measured(tuning: ProcessTuning) -> None:
+    tuning.begin()
+    await asyncio.sleep(0.1)
+    before = tuning.report()
+    time.sleep(0.15)  # noqa: ASYNC251 (blocks the loop on purpose)
+    await asyncio.sleep(0.05)
+    reported = tuning.report()
+    assert reported.loop_lag_ms >= 100
+    assert reported.loop_late > before.loop_late
+
+
+async def test_garbage_is_collected_only_by_a_timer(tuning: ProcessTuning) -> None:
+    class Ring:
+        alive = 0
+
+        def __init__(self) -> None:
+            self.me = self
+            Ring.alive += 1
+
+        def __del__(self) -> None:
+            Ring.alive -= 1
+
+    tuning.begin()
+    assert not gc.isenabled()
+    for _ in range(5000):
+        Ring()
+    assert Ring.alive == 5000, "no garbage may be collected while the event loop is busy"
+    await until(lambda: Ring.alive == 0)
+    assert tuning.report().collect_ms > 0
+
+
+def process(router: Router) -> dict[str, Any]:
+    answer = router.ask("report")
+    assert answer is not None
+    found: dict[str, Any] = answer["report"]["process"]
+    return found
+
+
+def status(router: Router, name: str) -> str:
+    text = Path(f"/proc/{router.daemon}/status").read_text()
+    return next(line.split(":")[1].strip() for line in text.splitlines() if line.startswith(name))
+
+
+MANIFEST = """
+apiVersion: cluster.vyos.io/v1alpha1
+kind: VyosCluster
+metadata: {name: edge}
+spec:
+  interfaces: [eth0]
+  keepaliveInterval: 100ms
+  deadInterval: 1s
+  monitorDeadInterval: 1s
+  initDeadInterval: 1s
+  preSharedSecret: {value: secret}
+  groups: [{name: cluster, primary: r1, secondaries: [r2], services: [192.168.0.123/24/eth0]}]
+"""
+
+
+@pytest.mark.netns
+def test_every_thread_has_the_reported_scheduling_policy(tmp_path: Path) -> None:
+    """All threads have the reported scheduling policy.
+
+    Files, the kernel, the log and a running hook use threads at this time.
+    """
+    hooks, running = tmp_path / "hooks", tmp_path / "running"
+    hooks.mkdir()
+    (hooks / "acquire").write_text(f"#!/bin/sh\ntouch {running}\nsleep 5\n")
+    (hooks / "acquire").chmod(0o755)
+    (tmp_path / "edge.yaml").write_text(MANIFEST)
+    with lan(tmp_path, "r1") as found:
+        router = found["r1"]
+        router.start("--config", str(tmp_path / "edge.yaml"), "--hooks", str(hooks))
+        wait(running.exists, "the hook to run")
+        reported = process(router)
+        pid = router.daemon
+        threads = [int(entry.name) for entry in Path(f"/proc/{pid}/task").iterdir()]
+        names = {thread: Path(f"/proc/{pid}/task/{thread}/comm").read_text().strip() for thread in threads}
+        policies = {thread: os.sched_getscheduler(thread) & ~os.SCHED_RESET_ON_FORK for thread in threads}
+        wanted = os.SCHED_RR if reported["realTime"] else os.SCHED_OTHER
+        assert len(threads) >= 3, "there must be at least the event loop and the threads for kernel and disk"
+        assert policies == dict.fromkeys(threads, wanted), (
+            f"a thread with ordinary priority would delay the event loop: {names}"
+        )
+        if reported["realTime"]:
+            others = {os.sched_getparam(thread).sched_priority for thread in threads if thread != pid}
+            assert max(others) < os.sched_getparam(pid).sched_priority, "the event loop must have the highest priority"
+        assert (status(router, "VmLck") != "0 kB") is reported["memoryLocked"]
+        assert reported["loopLagMs"] >= 0
+
+
+@pytest.mark.netns
+def test_daemon_runs_without_realtime_limits(tmp_path: Path) -> None:
+    with lan(tmp_path, "r1") as found:
+        router = found["r1"]
+        router.under = MODEST
+        router.start()
+        reported = process(router)
+        assert (reported["memoryLocked"], reported["realTime"]) == (False, False)
+        assert status(router, "VmLck") == "0 kB"
+        router.logged("memory is not locked, scheduling is ordinary")

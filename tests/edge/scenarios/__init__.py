@@ -1,0 +1,1 @@
+"""Tests of complete daemons on a LAN."""

@@ -1,0 +1,1 @@
+"""Fakes and helpers of the node agent's tests."""
