@@ -14,7 +14,7 @@ from vyos_operator.kube.cache import SERVICES, Store
 from vyos_operator.load_balancer import Assignment, Groups
 from vyos_operator.settings import Settings
 
-from .test_store import body, child, news
+from .kube.test_store import body, child, news
 
 Json = dict[str, Any]
 NOW = datetime.datetime(2026, 11, 24, 12, 0, 0, tzinfo=datetime.UTC)

@@ -1,0 +1,146 @@
+"""The work queue, tested in virtual time."""
+
+import asyncio
+import itertools
+from collections.abc import Awaitable, Callable
+
+import pytest
+
+from vyos_operator.kube import workqueue
+
+from ..virtual import run
+
+
+def drive(
+    script: Callable[[workqueue.WorkQueue], Awaitable[None]], reconcile: Callable[[str], Awaitable[None]]
+) -> None:
+    async def main() -> None:
+        work = workqueue.WorkQueue(workers=2)
+        worker = asyncio.create_task(work.run(reconcile))
+        await asyncio.sleep(0)
+        await script(work)
+        worker.cancel()
+        with pytest.raises(asyncio.CancelledError):
+            await worker
+
+    run(main())
+
+
+def now() -> float:
+    return asyncio.get_running_loop().time()
+
+
+def test_queued_changes_of_one_cluster_are_merged() -> None:
+    looks: list[tuple[str, float]] = []
+
+    async def reconcile(name: str) -> None:
+        looks.append((name, round(now(), 3)))
+
+    async def script(work: workqueue.WorkQueue) -> None:
+        for _ in range(5):
+            work.mark("edge")
+            await asyncio.sleep(0.01)
+        await asyncio.sleep(10)
+
+    drive(script, reconcile)
+    assert looks == [("edge", workqueue.SETTLE_S)]
+
+
+def test_change_during_a_reconcile_causes_another_one_afterwards() -> None:
+    running: set[str] = set()
+    looks: list[str] = []
+
+    async def reconcile(name: str) -> None:
+        assert name not in running
+        running.add(name)
+        looks.append(name)
+        await asyncio.sleep(1)
+        running.discard(name)
+
+    async def script(work: workqueue.WorkQueue) -> None:
+        work.mark("edge")
+        await asyncio.sleep(0.5)
+        work.mark("edge")
+        work.mark("edge")
+        await asyncio.sleep(10)
+
+    drive(script, reconcile)
+    assert looks == ["edge", "edge"]
+
+
+def test_number_of_parallel_reconciles_is_limited() -> None:
+    most = 0
+    running = 0
+
+    async def reconcile(name: str) -> None:
+        nonlocal most, running
+        running += 1
+        most = max(most, running)
+        await asyncio.sleep(1)
+        running -= 1
+
+    async def script(work: workqueue.WorkQueue) -> None:
+        for number in range(7):
+            work.mark(f"edge{number}")
+        await asyncio.sleep(10)
+
+    drive(script, reconcile)
+    assert most == 2
+
+
+def test_backoff_grows_to_its_maximum_and_success_resets_it(caplog: pytest.LogCaptureFixture) -> None:
+    tries: list[float] = []
+
+    async def reconcile(name: str) -> None:
+        tries.append(now())
+        if len(tries) <= 12:
+            raise workqueue.Retry("the API server is away")
+
+    async def script(work: workqueue.WorkQueue) -> None:
+        work.mark("edge")
+        await asyncio.sleep(600)
+
+    drive(script, reconcile)
+    waits = [round(b - a, 3) for a, b in itertools.pairwise(tries)]
+    assert waits == [0.5, 1, 2, 4, 8, 16, 32, 60, 60, 60, 60, 60]
+    assert "edge: try 1 failed, next in 0.5 s: Retry: the API server is away" in caplog.text
+    assert "Traceback" not in caplog.text
+
+
+def test_change_shortens_a_backoff() -> None:
+    tries: list[float] = []
+
+    async def reconcile(name: str) -> None:
+        tries.append(now())
+        raise workqueue.Retry("no")
+
+    async def script(work: workqueue.WorkQueue) -> None:
+        work.mark("edge")
+        await asyncio.sleep(20)
+        before = len(tries)
+        for _ in range(20):
+            work.mark("edge")
+            await asyncio.sleep(0.1)
+        assert 1 <= len(tries) - before <= 4
+
+    drive(script, reconcile)
+
+
+def test_internal_error_is_logged_and_does_not_stop_other_clusters(
+    caplog: pytest.LogCaptureFixture,
+) -> None:
+    done: list[str] = []
+
+    async def reconcile(name: str) -> None:
+        if name == "bad":
+            raise KeyError("ours")
+        done.append(name)
+
+    async def script(work: workqueue.WorkQueue) -> None:
+        for name in ("bad", "good", "better"):
+            work.mark(name)
+        await asyncio.sleep(1)
+
+    drive(script, reconcile)
+    assert sorted(done) == ["better", "good"]
+    assert "Traceback" in caplog.text

@@ -1,0 +1,178 @@
+"""Services of type LoadBalancer get the addresses of their group, with a real API server."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from vyos_api import names
+
+from .. import harness
+from ..harness import Agents, Api, Json, Operator, Refused, spec, until
+
+pytestmark = pytest.mark.apiserver
+Make = Callable[..., Agents]
+NAMESPACE = "op-shop"
+PATH = f"/api/v1/namespaces/{NAMESPACE}/services"
+VIP, OTHER = "192.168.0.123", "192.168.0.124"
+RBAC = f"""
+apiVersion: v1
+kind: List
+items:
+- {{apiVersion: v1, kind: Namespace, metadata: {{name: {NAMESPACE}}}}}
+- apiVersion: rbac.authorization.k8s.io/v1
+  kind: ClusterRole
+  metadata: {{name: {harness.ACCOUNT}-services}}
+  rules:
+  - {{apiGroups: [""], resources: [services], verbs: [get, list, watch]}}
+  - {{apiGroups: [""], resources: [services/status], verbs: [patch]}}
+  - {{apiGroups: [events.k8s.io], resources: [events], verbs: [create]}}
+- apiVersion: rbac.authorization.k8s.io/v1
+  kind: ClusterRoleBinding
+  metadata: {{name: {harness.ACCOUNT}-services}}
+  roleRef: {{apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: {harness.ACCOUNT}-services}}
+  subjects: [{{kind: ServiceAccount, name: {harness.ACCOUNT}, namespace: {harness.OPERATOR_NS}}}]
+"""
+"""Exactly the permissions that kube_client.py names and that the chart grants with operator.services.enabled."""
+
+
+@pytest.fixture(scope="module")
+def operator(api: Api, account: Path, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Operator]:
+    api.server.kubectl("apply", "-f", "-", stdin=RBAC)
+    with harness.operator(account, tmp_path_factory.mktemp("operator"), SERVICES_ENABLED="true") as found:
+        until(lambda: found.logged("all watches are complete"), "the operator to start", 60)
+        yield found
+    api.server.kubectl("delete", "--ignore-not-found", "--wait=false", "-f", "-", stdin=RBAC)
+
+
+@pytest.fixture
+def serve(api: Api, operator: Operator) -> Iterator[Callable[..., None]]:
+    """Return a function that creates a Service. All are deleted after the test."""
+    made: list[str] = []
+
+    def create(name: str, group: str | None, port: int = 80, **more: Any) -> None:
+        made.append(name)
+        annotations = {names.ANNOTATION_GROUP: group} if group else {}
+        api.request(
+            "POST",
+            PATH,
+            {
+                "apiVersion": "v1",
+                "kind": "Service",
+                "metadata": {"name": name, "annotations": annotations},
+                "spec": {
+                    "type": "LoadBalancer",
+                    "loadBalancerClass": names.LOAD_BALANCER_CLASS,
+                    "allocateLoadBalancerNodePorts": False,
+                    "ports": [{"port": port}],
+                }
+                | more,
+            },
+        )
+
+    yield create
+    for name in made:
+        api.request("DELETE", f"{PATH}/{name}")
+
+
+def ingress(api: Api, name: str) -> list[Json]:
+    found: list[Json] = api.request("GET", f"{PATH}/{name}")["status"]["loadBalancer"].get("ingress", [])
+    return found
+
+
+def has(api: Api, name: str, *addresses: str) -> None:
+    """Wait until a Service has these addresses, and no others."""
+    wanted = [{"ip": address, "ipMode": "VIP"} for address in addresses]
+    until(lambda: ingress(api, name) == wanted, f"{name} to have {addresses}")
+
+
+def edit(api: Api, name: str, body: Json, sub: str = "") -> None:
+    api.request("PATCH", f"{PATH}/{name}{sub}", body, "application/merge-patch+json")
+
+
+def refused(api: Api, name: str, reason: str) -> Json:
+    """Wait for an Event about a Service, and return it."""
+
+    def there() -> list[Json]:
+        uid = api.request("GET", f"{PATH}/{name}")["metadata"]["uid"]
+        events = api.request("GET", f"/apis/events.k8s.io/v1/namespaces/{NAMESPACE}/events")["items"]
+        return [e for e in events if (e["regarding"]["uid"], e["reason"]) == (uid, reason)]
+
+    until(there, f"the Event {reason} about {name}")
+    (found,) = there()
+    return found
+
+
+def test_service_follows_its_group(api: Api, make: Make, serve: Callable[..., None], operator: Operator) -> None:
+    serve("web", "edge/cluster")
+    assert "there is no VyosCluster 'edge'" in refused(api, "web", "GroupNotFound")["note"]
+    assert 'vyos_cluster_operator_services{state="Refused"} 1.0' in operator.metrics()
+    make("edge")
+    has(api, "web", VIP)
+    assert 'vyos_cluster_operator_services{state="Served"} 1.0' in operator.metrics()
+    make("edge", spec(address=f"{OTHER}/24/eth0"))
+    has(api, "web", OTHER)
+    edit(api, "web", {"status": {"loadBalancer": {"ingress": [{"ip": "192.0.2.1"}]}}}, "/status")
+    has(api, "web", OTHER)
+    edit(api, "web", {"metadata": {"annotations": {names.ANNOTATION_GROUP: None}}})
+    has(api, "web")
+    refused(api, "web", "InvalidAnnotation")
+    edit(api, "web", {"metadata": {"annotations": {names.ANNOTATION_GROUP: "edge/cluster"}}})
+    has(api, "web", OTHER)
+    api.request("DELETE", f"{harness.CLUSTERS}/edge")
+    has(api, "web")
+    assert operator.health() == (200, "ok\n")
+
+
+def test_service_with_local_traffic_policy_gets_a_health_check(
+    api: Api, make: Make, serve: Callable[..., None]
+) -> None:
+    """The API server chooses the port on which kube-proxy answers."""
+    make("edge")
+    serve("web", "edge/cluster", externalTrafficPolicy="Local")
+    has(api, "web", VIP)
+
+    def checks() -> list[Json]:
+        found: list[Json] = api.config("edge", "node1")["groups"][0]["checks"]
+        return found
+
+    until(checks, "the check")
+    (found,) = checks()
+    port = api.request("GET", f"{PATH}/web")["spec"]["healthCheckNodePort"]
+    assert (found["name"], found["probe"]["port"]) == (f"Service {NAMESPACE}/web", port)
+    edit(api, "web", {"spec": {"externalTrafficPolicy": "Cluster"}})
+    until(lambda: not checks(), "the check to be removed")
+
+
+def test_newer_service_waits_for_a_port_in_use(api: Api, make: Make, serve: Callable[..., None]) -> None:
+    make("edge")
+    serve("b-old", "edge/cluster")
+    has(api, "b-old", VIP)
+    until(lambda: harness.ago(0) > api.request("GET", f"{PATH}/b-old")["metadata"]["creationTimestamp"], "a second")
+    serve("a-young", "edge/cluster")
+    assert f"{NAMESPACE}/b-old has {VIP} port 80/TCP" in refused(api, "a-young", "PortConflict")["note"]
+    assert ingress(api, "a-young") == []
+    edit(api, "b-old", {"spec": {"ports": [{"port": 81}]}})
+    has(api, "a-young", VIP)
+    has(api, "b-old", VIP)
+
+
+def test_service_that_changes_its_type_loses_its_address(api: Api, make: Make, serve: Callable[..., None]) -> None:
+    make("edge")
+    serve("web", "edge/cluster")
+    has(api, "web", VIP)
+    edit(api, "web", {"spec": {"type": "ClusterIP", "loadBalancerClass": None, "allocateLoadBalancerNodePorts": None}})
+    has(api, "web")
+
+
+def test_recreated_service_is_not_patched(api: Api, serve: Callable[..., None]) -> None:
+    """The API server refuses a patch with another uid, as the operator relies on."""
+    serve("web", None, loadBalancerClass="example.com/other")
+    patch = {"metadata": {"uid": "earlier-life"}, "status": {"loadBalancer": {"ingress": [{"ip": VIP}]}}}
+    with pytest.raises(Refused) as caught:
+        edit(api, "web", patch, "/status")
+    assert caught.value.code == 422
+    assert ingress(api, "web") == []

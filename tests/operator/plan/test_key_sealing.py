@@ -1,0 +1,123 @@
+"""The heartbeat keys in the members' ConfigMaps: who gets them, and when they are encrypted again."""
+
+from __future__ import annotations
+
+import copy
+import dataclasses
+
+import pytest
+
+from vyos_api import names as shared
+from vyos_api.keys import sealed_keys
+from vyos_api.node_config import KeySet, from_json
+from vyos_operator import plan
+from vyos_operator.observed import World
+
+from ..worlds import UID, carried_out, cluster, conditions, edited, group, message, names, secret, working, world
+
+PRIVATE_KEYS = {node: sealed_keys.new_private_key() for node in ("node1", "node2", "node3")}
+ZERO = "A" * 43 + "="
+"""A public key with which everyone knows the shared secret."""
+
+
+def published(before: World, **keys: str) -> World:
+    """Return the world after these members have published public keys; by default, all of them."""
+    body = copy.deepcopy(dict(before.cluster))
+    entries = {entry["name"]: entry for entry in body.setdefault("status", {}).setdefault("nodes", [])}
+    for node, key in (keys or {n: sealed_keys.public_key(k) for n, k in PRIVATE_KEYS.items()}).items():
+        entries.setdefault(node, {"name": node})["publicKey"] = key
+    body["status"]["nodes"] = list(entries.values())
+    return dataclasses.replace(before, cluster=body)
+
+
+def stored(before: World, version: str = "1") -> World:
+    """Return the world with this resourceVersion of the key Secret."""
+    found = copy.deepcopy(dict(before.key_secret or {}))
+    found["metadata"]["resourceVersion"] = version
+    return dataclasses.replace(before, key_secret=found)
+
+
+def opened(found: World, node: str) -> KeySet | None:
+    """Return the keys that the agent of a node can read in its ConfigMap."""
+    data = next(b["data"] for b in found.config_maps if b["metadata"]["name"] == shared.config_map("edge", node))
+    text = data.get(shared.SEALED_KEYS_KEY)
+    return text and from_json(KeySet, sealed_keys.unseal(text, UID, node, PRIVATE_KEYS[node]))
+
+
+def test_member_gets_encrypted_keys_once_its_public_key_is_known() -> None:
+    before = stored(carried_out(world()))
+    assert opened(before, "node1") is None
+    one = published(before, node1=sealed_keys.public_key(PRIVATE_KEYS["node1"]))
+    done = plan.plan_for(one)
+    assert names(done.apply) == ["ConfigMap/edge.node1"]
+    after = carried_out(one, done)
+    found = opened(after, "node1")
+    assert found is not None
+    assert [key.id for key in found.keys] == [1]
+    assert plan.plan_for(after).apply == (), "the same keys must not be encrypted again"
+    assert plan.plan_for(after).status is None
+
+
+def test_keys_are_encrypted_again_after_a_restart_new_member_or_new_key() -> None:
+    now = published(stored(working()))
+    now = carried_out(now)
+    restarted = published(now, node2=sealed_keys.public_key(PRIVATE_KEYS["node3"]))
+    assert names(plan.plan_for(restarted).apply) == ["ConfigMap/edge.node2"]
+
+    joined = carried_out(edited(now, cluster(group("cluster", "node1", "node2", "node3"))))
+    assert opened(joined, "node3") == opened(now, "node1")
+
+    changed = carried_out(dataclasses.replace(now, secret=secret(secret="another")))
+    assert opened(changed, "node1") == opened(now, "node1"), "the Secret is written first"
+    both = carried_out(stored(changed, "2"))
+    for node in ("node1", "node2"):
+        found = opened(both, node)
+        assert found is not None
+        assert [(key.id, key.use) for key in found.keys] == [(1, "send"), (2, "accept")]
+
+
+@pytest.mark.parametrize(
+    "more",
+    [
+        pytest.param({"spec": cluster(paused=True)}, id="paused"),
+        pytest.param({"spec": cluster(colour="red")}, id="invalid"),
+        pytest.param({"secret": None}, id="without the pre-shared secret"),
+    ],
+)
+def test_restarted_agent_gets_keys_although_the_spec_is_invalid(more: dict[str, object]) -> None:
+    now = carried_out(published(stored(working())))
+    now = edited(now, more["spec"]) if "spec" in more else dataclasses.replace(now, **more)  # type: ignore[arg-type]
+    assert plan.plan_for(now).apply == ()
+    done = plan.plan_for(published(now, node2=sealed_keys.public_key(PRIVATE_KEYS["node3"])))
+    (written,) = done.apply
+    (before,) = (b for b in now.config_maps if b["metadata"]["name"] == "edge.node2")
+    assert {**written["data"], shared.SEALED_KEYS_KEY: ""} == {**before["data"], shared.SEALED_KEYS_KEY: ""}
+    assert written["data"] != before["data"]
+    assert {k: before["metadata"][k] for k in ("labels", "annotations", "ownerReferences")}.items() <= (
+        written["metadata"].items()
+    )
+
+
+def test_agent_without_a_public_key_keeps_its_encrypted_keys() -> None:
+    """An agent of an earlier release replaces its entry by one without a public key."""
+    now = carried_out(published(stored(working())))
+    body = copy.deepcopy(dict(now.cluster))
+    for entry in body["status"]["nodes"]:
+        entry.pop("publicKey")
+    assert plan.plan_for(dataclasses.replace(now, cluster=body)).apply == ()
+
+
+def test_unusable_public_key_is_reported_without_affecting_other_members() -> None:
+    found = published(stored(carried_out(world())), node1=ZERO, node2=sealed_keys.public_key(PRIVATE_KEYS["node2"]))
+    done = plan.plan_for(found)
+    assert names(done.apply) == ["ConfigMap/edge.node2"]
+    assert conditions(done)["Programmed"] == ("False", "Pending")
+    assert message(done, "Programmed") == (
+        "The publicKey of node1 in status.nodes is invalid, so the operator cannot send heartbeat keys there: restart "
+        "the agent pod, which publishes a new one."
+    )
+
+
+def test_public_key_without_a_state_does_not_count_as_report() -> None:
+    done = plan.plan_for(published(stored(carried_out(world()))))
+    assert done.status is None, "the members must still count as silent"

@@ -1,0 +1,76 @@
+"""`spec.paused`: the operator writes only the status and Events, whatever changes."""
+
+from __future__ import annotations
+
+import dataclasses
+
+import pytest
+
+from vyos_operator import plan
+from vyos_operator.observed import World
+
+from ..worlds import Json, carried_out, cluster, conditions, edited, group, message, names, secret, working, world
+
+KEPT = "Generation 4 is not applied, because spec.paused is true. The members keep generation 3."
+
+
+def paused(body: Json | None = None) -> World:
+    """Return a healthy cluster that is then paused, with another edit if `body` is given."""
+    found = body or cluster()
+    found["spec"]["paused"] = True
+    return edited(working(), found)
+
+
+@pytest.mark.parametrize(
+    "found",
+    [
+        pytest.param(paused(), id="nothing else"),
+        pytest.param(paused(cluster(group("new", "node1", "node3"), keepaliveInterval="1s")), id="an edit"),
+        pytest.param(dataclasses.replace(paused(), secret=secret(secret="another")), id="another secret"),
+        pytest.param(dataclasses.replace(paused(), config_maps=paused().config_maps[:1]), id="a lost ConfigMap"),
+        pytest.param(
+            dataclasses.replace(paused(cluster(onCordon="Standby")), cordoned=frozenset({"node1"})), id="a cordon"
+        ),
+    ],
+)
+def test_only_the_status_is_written_while_paused(found: World) -> None:
+    done = plan.plan_for(found)
+    assert (done.apply, done.delete, done.prune, done.holds) == ((), (), (), None)
+    assert conditions(done) == {
+        "Accepted": ("True", "Accepted"),
+        "Programmed": ("False", "Paused"),
+        "Available": ("True", "Available"),
+        "Verified": ("True", "Verified"),
+        "Degraded": ("False", "Healthy"),
+    }
+    assert message(done, "Programmed") == KEPT
+    assert done.status is not None
+    assert (done.status["observedGeneration"], done.status["owners"]) == (4, "cluster=node1")
+
+
+def test_event_reports_each_generation_that_is_not_applied() -> None:
+    def notes(found: World) -> list[str]:
+        return [e["note"] for e in plan.plan_for(found).events if e["reason"] == "Paused"]
+
+    first = paused()
+    assert notes(first) == [KEPT]
+    after = carried_out(first)
+    assert notes(after) == []
+    (note,) = notes(edited(after, cluster(paused=True, keepaliveInterval="1s")))
+    assert note.startswith("Generation 5 is not applied")
+
+
+def test_cluster_created_paused_starts_when_resumed() -> None:
+    before = carried_out(world(cluster(paused=True)))
+    assert before.config_maps == ()
+    assert [c["message"] for c in before.cluster["status"]["conditions"] if c["type"] == "Programmed"] == [
+        "Generation 3 is not applied, because spec.paused is true. No member runs this cluster yet."
+    ]
+    resumed = plan.plan_for(edited(before, cluster()))
+    assert names(resumed.apply) == ["Secret/edge", "ConfigMap/edge.node1", "ConfigMap/edge.node2"]
+
+
+def test_invalid_spec_is_reported_while_paused() -> None:
+    done = plan.plan_for(paused(cluster(colour="red")))
+    assert conditions(done)["Accepted"] == ("False", "InvalidSpec")
+    assert done.apply == ()

@@ -1,0 +1,107 @@
+"""A shared address that a Node, a pod, the API server or a monitor has is refused. Running clusters continue."""
+
+import dataclasses
+import ipaddress
+
+import pytest
+
+from vyos_operator import plan
+from vyos_operator.kube import resources
+from vyos_operator.kube.cache import Store
+from vyos_operator.settings import Settings
+from vyos_operator.spec import node_addresses
+from vyos_operator.spec.node_addresses import UsedAddresses
+
+from ..worlds import NOW, cluster, conditions, group, message, working, world
+
+VIP = "192.168.0.123"
+FIELD = "spec.groups[0].services[0]"
+ADVICE = "use an address that belongs to no machine."
+
+
+def node(name: str, *addresses: tuple[str, str], version: int = 1, pods: tuple[str, ...] = ()) -> dict[str, object]:
+    found = [{"type": kind, "address": address} for kind, address in addresses]
+    meta = {"name": name, "uid": name, "resourceVersion": str(version)}
+    return {"metadata": meta, "spec": {"podCIDRs": list(pods)}, "status": {"addresses": found}}
+
+
+@pytest.mark.parametrize(
+    ("taken", "text"),
+    [
+        (UsedAddresses({VIP: "the InternalIP of node2"}), f"{FIELD}: {VIP} is the InternalIP of node2: {ADVICE}"),
+        (UsedAddresses({VIP: "the ExternalIP of node9"}), f"{FIELD}: {VIP} is the ExternalIP of node9: {ADVICE}"),
+        (
+            UsedAddresses({VIP: "the address of the API server"}),
+            f"{FIELD}: {VIP} is the address of the API server: {ADVICE}",
+        ),
+        (
+            UsedAddresses(networks={ipaddress.ip_network("192.168.0.64/26"): "node3"}),
+            f"{FIELD}: {VIP} is in the pod network of node3: {ADVICE}",
+        ),
+    ],
+)
+def test_address_in_use_by_kubernetes_is_refused(taken: UsedAddresses, text: str) -> None:
+    done = plan.plan_for(world(used_addresses=taken))
+    assert conditions(done)["Accepted"] == ("False", "AddressConflict")
+    assert message(done, "Accepted").startswith(text)
+    assert done.apply == ()
+    assert [e["reason"] for e in done.events] == ["AddressConflict"]
+
+
+def test_addresses_of_different_families_do_not_conflict() -> None:
+    done = plan.plan_for(
+        world(used_addresses=UsedAddresses({"fd00::1": "x"}, {ipaddress.ip_network("fd00::/8"): "node3"}))
+    )
+    assert conditions(done)["Accepted"][0] == "True"
+
+
+def test_shared_address_that_is_also_a_monitor_is_refused() -> None:
+    body = cluster({**group(), "monitors": [VIP]})
+    done = plan.plan_for(world(body))
+    assert conditions(done)["Accepted"] == ("False", "AddressConflict")
+    assert f"{FIELD}: {VIP} is also spec.groups[0].monitors[0]: monitor an address of another machine." in message(
+        done, "Accepted"
+    )
+
+
+def test_conflict_with_a_new_node_is_reported_and_the_address_kept() -> None:
+    ran = dataclasses.replace(working(), used_addresses=UsedAddresses({VIP: "the InternalIP of node3"}))
+    done = plan.plan_for(ran)
+    assert conditions(done)["Accepted"] == ("True", "NodeHasAddress")
+    assert message(done, "Accepted").endswith(
+        f"{FIELD}: {VIP} is now the InternalIP of node3, too: change the Node's address, or use another shared address."
+    )
+    assert (done.apply, done.delete, done.prune) == ((), (), ())
+
+
+def test_addresses_of_a_node() -> None:
+    body = node(
+        "node2",
+        ("InternalIP", "192.168.0.12"),
+        ("ExternalIP", "FD00::0012"),
+        ("Hostname", "node2"),
+        ("InternalIP", "x"),
+    )
+    assert node_addresses.of_node(body) == (("InternalIP", "192.168.0.12"), ("ExternalIP", "fd00::12"))
+    assert node_addresses.pod_networks(node("n", pods=("10.1.0.0/24", "10.1.0.1/24", "x"))) == ("10.1.0.0/24",)
+
+
+def test_node_address_change_reconciles_the_clusters_that_request_it() -> None:
+    marked: list[str] = []
+    store = Store(Settings("release", "agents", api_address="10.96.0.1"), marked.append)
+
+    store.put(resources.CLUSTERS, {**cluster(), "metadata": {**cluster()["metadata"], "resourceVersion": "5"}})
+    marked.clear()
+    store.put(resources.NODES, node("node9", ("InternalIP", "192.168.0.99")))
+    assert marked == [], "no cluster uses the address, so none must be checked"
+    store.put(resources.NODES, node("node9", ("InternalIP", VIP), version=2, pods=("10.1.0.0/24",)))
+    assert marked == ["edge"]
+    found = store.world("edge", NOW)
+    assert found is not None
+    assert found.used_addresses.owner(VIP) == "the InternalIP of node9"
+    assert found.used_addresses.owner("10.1.0.7") == "in the pod network of node9"
+    assert found.used_addresses.owner("10.96.0.1") == "the address of the API server"
+    assert found.used_addresses.owner("192.0.2.1") is None
+    marked.clear()
+    store.drop(resources.NODES, None, "node9", "node9")
+    assert marked == ["edge"]

@@ -1,0 +1,106 @@
+"""Health checks for Services with externalTrafficPolicy Local: who has them, where they connect, and how many fit."""
+
+from __future__ import annotations
+
+import dataclasses
+from typing import Any
+
+import pytest
+
+from vyos_api import limits, names
+from vyos_api.node_config import Check, HttpProbe, NodeConfig, from_json
+from vyos_operator import load_balancer, plan
+from vyos_operator.kube import resources
+from vyos_operator.kube.cache import SERVICES, Store
+from vyos_operator.observed import World
+from vyos_operator.settings import Settings
+from vyos_operator.spec.service_checks import LocalService
+
+from ..kube.test_store import body, child, news
+from ..test_load_balancer import CLUSTERS, V4B, V6, service
+from ..worlds import NOW, carried_out, cluster, group, world
+
+WEB = LocalService("shop/web", 30_001, 4)
+
+
+def local(name: str = "web", port: int = 30_001, **more: Any) -> dict[str, Any]:
+    """Return a Service as the API server stores it."""
+    found = service(name, **more)
+    found["spec"] |= {"externalTrafficPolicy": "Local", "healthCheckNodePort": port}
+    return found
+
+
+def checks(found: World) -> dict[str, tuple[Check, ...]]:
+    """Return the checks of the first group in each ConfigMap."""
+    configs = [from_json(NodeConfig, body["data"][names.CONFIG_KEY]) for body in found.config_maps]
+    return {config.node: config.groups[0].checks for config in configs}
+
+
+def test_only_local_services_with_an_address_are_checked() -> None:
+    bodies = (
+        service("other", ports=((81, "TCP"),)),
+        local("old", address=V4B),
+        local("young", 30_002, created=2, ports=((443, "TCP"),)),
+        local("refused", 30_003, created=3),
+        local("pending", 30_004, group="new/cluster"),
+        local("six", 30_005, address=V6, families=("IPv6",)),
+    )
+    services = [s for b in bodies if (s := load_balancer.of_body(b)) is not None]
+    assert load_balancer.local_services(load_balancer.assign(services, CLUSTERS)) == {
+        "cluster": (
+            LocalService("shop/old", 30_001, 4),
+            LocalService("shop/six", 30_005, 6),
+            LocalService("shop/young", 30_002, 4),
+        )
+    }
+
+
+def test_each_member_checks_its_own_kube_proxy() -> None:
+    addresses = {"node1": ("2001:db8::1", "10.0.0.1", "10.0.0.9"), "node2": ("10.0.0.2",)}
+    before = world(local_services={"cluster": (WEB, LocalService("shop/six", 30_002, 6))}, addresses=addresses)
+    after = carried_out(before)
+    assert {node: [c.probe for c in found] for node, found in checks(after).items()} == {
+        "node1": [
+            HttpProbe("10.0.0.1", 30_001, "/healthz", "localhost"),
+            HttpProbe("2001:db8::1", 30_002, "/healthz", "localhost"),
+        ],
+        "node2": [
+            HttpProbe("10.0.0.2", 30_001, "/healthz", "localhost"),
+            HttpProbe("::1", 30_002, "/healthz", "localhost"),
+        ],
+    }
+    assert {c.on_failure for found in checks(after).values() for c in found} == {"Demote"}
+    assert plan.plan_for(after).apply == ()
+    moved = dataclasses.replace(after, addresses=addresses | {"node2": ("10.0.0.3",)})
+    assert [b["metadata"]["name"] for b in plan.plan_for(moved).apply] == ["edge.node2"]
+    assert set(checks(carried_out(dataclasses.replace(after, local_services={}))).values()) == {()}
+
+
+def test_the_checks_of_the_spec_come_first() -> None:
+    own = [{"name": f"c{i}", "tcp": {"port": 53}} for i in range(limits.CHECKS)]
+    many = tuple(LocalService(f"{'n' * 63}/{i:063}", 30_000 + i, 4) for i in range(20))
+    found = carried_out(world(cluster({**group(), "checks": own}), local_services={"cluster": many}))
+    mine = [check.name for check in checks(found)["node1"]]
+    assert len(mine) == limits.GROUP_CHECKS
+    assert mine[: limits.CHECKS] == [check["name"] for check in own]
+    assert mine[limits.CHECKS :] == [f"Service {each.path}" for each in many[: limits.GROUP_CHECKS - limits.CHECKS]]
+
+
+@pytest.mark.parametrize("policy", ["Local", "Cluster"])
+def test_service_change_reconciles_its_cluster_only(policy: str) -> None:
+    marked: list[str] = []
+    store = Store(Settings("release", "agents", services=True), marked.append)
+    edge = body("edge")
+    for other in (edge, body("other")):
+        store.put(resources.CLUSTERS, other)
+    store.put(resources.CONFIG_MAPS, child(edge, "node1"))
+    news(marked)
+    store.put(resources.SERVICES, local() if policy == "Local" else service())
+    assert news(marked) == {SERVICES, "edge"}
+    found, other = store.world("edge", NOW), store.world("other", NOW)
+    assert found is not None
+    assert other is not None
+    assert found.local_services == ({"cluster": (WEB,)} if policy == "Local" else {})
+    assert other.local_services == {}
+    store.drop(resources.SERVICES, "shop", "web", "uid-of-web")
+    assert news(marked) == {SERVICES, "edge"}

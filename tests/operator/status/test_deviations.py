@@ -1,0 +1,183 @@
+"""Conversion of agents' deviations to sentences that state the cause first, then the field or place to correct."""
+
+from __future__ import annotations
+
+import pytest
+
+from vyos_api.host_units import CURE
+from vyos_api.models import v1alpha1
+from vyos_api.node_config_render import render
+from vyos_operator.status import deviations, wording
+from vyos_operator.status.deviations import Reported
+
+from ..worlds import cluster, group
+
+WEB = {"name": "web", "tcp": {"port": 80}}
+SPEC = v1alpha1.parse(
+    cluster(
+        {
+            **group(services=("192.168.0.123/24/eth7", "10.0.0.9/24", "ssh")),
+            "monitors": ["192.168.0.1"],
+            "checks": [WEB],
+        },
+        interfaces=["eth0", "eth1"],
+    )
+).spec
+SERVICE = "spec.groups[0].services"
+
+
+@pytest.mark.parametrize(
+    ("kind", "name", "state", "sentence"),
+    [
+        (
+            "Interface",
+            "eth7",
+            "Missing",
+            f"eth7 does not exist on node1: correct {SERVICE}[0], or create the interface.",
+        ),
+        (
+            "Interface",
+            "eth1",
+            "Down",
+            "eth1 is down on node1: connect it and set it up, or correct spec.interfaces[1].",
+        ),
+        (
+            "Heartbeat",
+            "eth1: it has no IPv4 address of its own for mcastGroup 239.251.252.253: give it one, or …",
+            "NoAddress",
+            "eth1 on node1 has no address of the same IP version as spec.mcastGroup 239.251.252.253: add an address to "
+            "the interface, or change spec.mcastGroup.",
+        ),
+        (
+            "Heartbeat",
+            "eth1: the kernel refuses heartbeats (EPERM): look at the node's firewall and log",
+            "Refused",
+            "The kernel refuses heartbeats on eth1 of node1 (EPERM): check the firewall and the agent's log there.",
+        ),
+        (
+            "Heartbeat",
+            "no heartbeat is accepted for sending: look at the node's firewall and log",
+            "Refused",
+            "The kernel refuses heartbeats of node1: check the firewall and the agent's log there.",
+        ),
+        (
+            "Monitor",
+            "192.168.0.1",
+            "Unreachable",
+            "Monitor 192.168.0.1 does not answer node1: check it and the route to it, or correct "
+            "spec.groups[0].monitors[0].",
+        ),
+        (
+            "Check",
+            "cluster: web: port 80: Connection refused",
+            "Failed",
+            "Health check web of group cluster fails on node1 (port 80: Connection refused): correct this there, or "
+            "change spec.groups[0].checks[0].",
+        ),
+        (
+            "Check",
+            "cluster: Service default/web: status 503, not 200 to 399",
+            "Failed",
+            "Service default/web has no ready pod on node1: run one there, or set its externalTrafficPolicy to "
+            "Cluster.",
+        ),
+        (
+            "Check",
+            "cluster: Service default/web: port 30001: Connection refused",
+            "Failed",
+            "Service default/web cannot be checked on node1 (port 30001: Connection refused): check whether kube-proxy "
+            "runs there.",
+        ),
+        (
+            "Address",
+            "10.0.0.9/24",
+            "NoInterface",
+            f"No interface of node1 is in the subnet of 10.0.0.9/24: add the interface's name to {SERVICE}[1].",
+        ),
+        (
+            "Address",
+            "192.168.0.123/24/eth7",
+            "Failed",
+            "node1 cannot add 192.168.0.123/24/eth7: the log of the agent's heartbeat container there gives the "
+            "reason.",
+        ),
+        (
+            "Service",
+            f"cluster: ssh.service: the list of allowed units does not have it: {CURE}",
+            "NotAllowed",
+            "ssh.service of group cluster is neither started nor stopped on node1, because the list of allowed units "
+            f"does not have it: remove {SERVICE}[2], or allow the unit in agents.hostServices.allow of the chart.",
+        ),
+        (
+            "Service",
+            "cluster: ssh.service does not exist",
+            "Absent",
+            "A host service of group cluster failed on node1 (ssh.service does not exist): check it there with "
+            "systemctl status.",
+        ),
+        (
+            "Quorum",
+            "1 of 2 votes",
+            "Missing",
+            "node1 must not own a group with 1 of 2 votes: restore the network between the members, or start those "
+            "that are down.",
+        ),
+        (
+            "Fence",
+            "nft: not found",
+            "Failed",
+            "The nftables fence failed on node1 (nft: not found): correct this there, or set spec.fence to None.",
+        ),
+    ],
+)
+def test_deviation_is_explained_with_cause_and_fix(kind: str, name: str, state: str, sentence: str) -> None:
+    assert deviations.explain([Reported("node1", kind, name, state)], SPEC) == [sentence]
+
+
+@pytest.mark.parametrize("kind", ["Address", "Check"])
+@pytest.mark.parametrize("state", ["Failed", "InUse", "NoInterface", "Occupied"])
+@pytest.mark.parametrize("name", ["", "x", "x: y"])
+def test_deviation_with_an_unexpected_name_is_explained(kind: str, state: str, name: str) -> None:
+    """An agent can write any text into its own status entry. The operator must continue to manage the cluster."""
+    (sentence,) = deviations.explain([Reported("node1", kind, name, state)], SPEC)
+    assert "node1" in sentence
+
+
+def test_link_local_address_is_identified_by_its_interface() -> None:
+    found = v1alpha1.parse(cluster(group(services=("fe80::1/64/eth0",)), group("two", services=("fe80::1/64/eth1",))))
+    reported = Reported("node1", "Address", "fe80::1/64/eth1: eth1 has it permanently: remove it there", "Occupied")
+    (sentence,) = deviations.explain([reported], found.spec)
+    assert sentence.endswith("remove it there, or remove spec.groups[1].services[0].")
+    groups = render(found, "node1").groups
+    assert [bool(deviations.occupied_addresses(each, [reported])) for each in groups] == [False, True]
+
+
+def test_equal_deviations_of_several_members_are_merged() -> None:
+    found = [Reported(node, "Interface", "eth7", "Missing") for node in ("node1", "node2", "node3")]
+    (sentence,) = deviations.explain(found, SPEC)
+    assert sentence.startswith("eth7 does not exist on node1, node2 and node3: ")
+
+
+def test_deviation_without_a_readable_spec_names_the_list() -> None:
+    (sentence,) = deviations.explain([Reported("node1", "Interface", "eth7", "Missing")], None)
+    assert "correct spec.interfaces, or" in sentence
+
+
+@pytest.mark.parametrize(
+    ("count", "text"),
+    [
+        (0, ""),
+        (1, "n0"),
+        (2, "n0 and n1"),
+        (8, "n0, n1, n2, n3, n4, n5, n6 and n7"),
+        (10, "n0, n1, n2, n3, n4, n5, n6, n7 and 2 more"),
+    ],
+)
+def test_lists_of_names(count: int, text: str) -> None:
+    assert wording.names(f"n{i}" for i in range(count)) == text
+
+
+def test_long_list_of_deviations_is_truncated() -> None:
+    assert wording.sentences(["One.", "Two.", "One."]) == "One. Two."
+    assert wording.sentences(f"{i}." for i in range(9)) == "0. 1. 2. 3. 4. 5. 6. 7. There is 1 more problem."
+    assert wording.sentences(f"{i}." for i in range(10)).endswith("7. There are 2 more problems.")

@@ -1,0 +1,61 @@
+"""Events and messages about the vote of the Kubernetes API, and about missing votes."""
+
+import dataclasses
+import datetime
+
+import pytest
+
+from vyos_operator import plan
+from vyos_operator.observed import World
+from vyos_operator.status.witness_changes import REPEAT_S, WitnessChanges
+
+from ..worlds import NOW, carried_out, message, node_entry, reported, world
+
+
+def events(states: str, step_s: int = 1, delay_s: int = 0) -> list[str]:
+    """Return type and reason of the distinct Events that are planned `delay_s` after node1 reports each state."""
+    changes, running, found = WitnessChanges(), carried_out(world()), {}
+    for version, state in enumerate(states.split()):
+        now = NOW + datetime.timedelta(seconds=version * step_s)
+        status = {"nodes": [{"name": "node1", "quorum": {"witness": state}}]}
+        changes.observe({"metadata": {"resourceVersion": str(version)}, "status": status}, now)
+        now += datetime.timedelta(seconds=delay_s)
+        done = plan.plan_for(dataclasses.replace(running, now=now, witness_changes=tuple(changes.latest.values())))
+        found |= {e["metadata"]["name"]: f"{e['type']} {e['reason']}" for e in done.events}
+    return list(found.values())
+
+
+@pytest.mark.parametrize(
+    ("states", "expected"),
+    [
+        ("Unused Unused", []),
+        ("Granted Granted", []),  # the operator has restarted
+        ("Unused FromANewerAgent", []),
+        ("Unused Asked Granted Granted Unused", ["Normal WitnessAsked", "Normal WitnessGranted"]),
+        ("Unused Refused Unreachable", ["Warning WitnessRefused", "Warning WitnessUnreachable"]),
+        ("Granted Asked Refused", ["Warning WitnessLost", "Warning WitnessRefused"]),
+        ("Unused Granted Unused Granted", ["Normal WitnessGranted"] * 2),
+    ],
+)
+def test_each_change_has_one_event(states: str, expected: list[str]) -> None:
+    assert events(states, step_s=REPEAT_S) == expected
+
+
+def test_frequent_and_old_changes_are_not_reported() -> None:
+    assert events("Unused Granted " * 5) == ["Normal WitnessGranted"]
+    assert events("Unused Granted", delay_s=plan.EVENT_AGE_MAX_S) == []
+
+
+def without_quorum(witness: str) -> World:
+    entry = node_entry("node1", deviations=(("Quorum", "1 of 2 votes", "Missing"),), cluster=("Standby", None))
+    return reported(carried_out(world()), entry | {"quorum": {"votes": 1, "needed": 2, "witness": witness}})
+
+
+def test_no_quorum_has_one_event_and_names_the_answer() -> None:
+    refused, unanswered = (plan.plan_for(without_quorum(state)) for state in ("Refused", "Unreachable"))
+    (event,) = refused.events
+    assert (event["type"], event["reason"]) == ("Warning", "NoQuorum")
+    assert "1 of 2 votes (the Kubernetes API has refused its vote, because another member has it): " in event["note"]
+    assert event["note"] in message(refused, "Available")
+    assert "the Kubernetes API does not answer" in message(unanswered, "Degraded")
+    assert [e["metadata"] for e in unanswered.events] == [event["metadata"]]

@@ -1,0 +1,483 @@
+"""Conversion of the agents' reports to the cluster's conditions and their messages."""
+
+from typing import Any
+
+import pytest
+
+from vyos_agent.edge.lan.prober import WrongAnswer
+from vyos_api.host_units import CURE
+from vyos_api.states_and_reasons import VerifiedReason
+from vyos_operator import plan
+
+from ..worlds import carried_out, cluster, conditions, group, message, node_entry, owned, reported, says, world
+
+Json = dict[str, Any]
+THREE = carried_out(world(cluster(group("cluster", "node1", "node2", "node3"))))
+OWNER = node_entry("node1", cluster=("Owner", "node1"))
+SPLIT = (
+    "node1 and node2 do not receive each other's heartbeats, so each of them owns group cluster: restore the network "
+    "between them."
+)
+STANDBYS = (node_entry("node2", cluster=("Standby", "node1")), node_entry("node3", cluster=("Standby", "node1")))
+
+
+def standby(node: str, owner: str | None = "node1", **more: Any) -> Json:
+    return node_entry(node, cluster=("Standby", owner), **more)
+
+
+@pytest.mark.parametrize(
+    ("entries", "groups", "expected", "members", "texts"),
+    [
+        pytest.param(
+            [],
+            [],
+            "False Pending, True MemberDown",
+            "0/3",
+            (
+                "No member has reported yet. If this lasts, check the agent pods.",
+                "node1, node2 and node3 have not reported yet: if this lasts, check the agent pods.",
+            ),
+            id="no member has reported",
+        ),
+        pytest.param(
+            [node_entry(n, cluster=("Listening", None)) for n in ("node1", "node2", "node3")],
+            [],
+            "False NoOwner, False Healthy",
+            "0/3",
+            (
+                "No member has claimed group cluster yet. If this lasts, see which member waits for what with "
+                "`vyos-cluster explain`.",
+                "No member reports a problem.",
+            ),
+            id="all listen",
+        ),
+        pytest.param(
+            [OWNER, *STANDBYS],
+            [owned("node1")],
+            "True Available, False Healthy",
+            "3/3",
+            ("Every group has one owner, and all living members agree on it.", "No member reports a problem."),
+            id="well",
+        ),
+        pytest.param(
+            [OWNER, STANDBYS[0]],
+            [owned("node1")],
+            "True Available, True MemberDown",
+            "2/3",
+            ("Every group", "node3 has not reported yet: "),
+            id="one has not reported",
+        ),
+        pytest.param(
+            [
+                OWNER,
+                node_entry("node2", dead={"node1": 9}, cluster=("Owner", "node2")),
+                standby("node3", "node2", dead={"node1": 9}),
+            ],
+            [owned("node2")],
+            "True Available, True MemberDown",
+            "2/3",
+            ("Every group", "node1 is down (node2 and node3 received no heartbeats from it): check the node"),
+            id="taken over from a dead one",
+        ),
+        pytest.param(
+            [OWNER, standby("node2", None, dead={"node1": 9}), standby("node3", None, dead={"node1": 9})],
+            [owned("node1")],
+            "False NoOwner, True MemberDown",
+            "2/3",
+            (
+                "node1, the last owner of group cluster, is down, and no member has reported a takeover.",
+                "node1 is down (node2 and node3 received no heartbeats from it): check the node",
+            ),
+            id="the owner is dead and no member has taken over",
+        ),
+        pytest.param(
+            [standby("node1", None), standby("node2", None), standby("node3", None)],
+            [owned("node1")],
+            "False NoOwner, False Healthy",
+            "3/3",
+            ("node1 released group cluster, and no member has reported a takeover.", "No member reports"),
+            id="the owner released the group",
+        ),
+        pytest.param(
+            [standby("node2", None), standby("node3", None)],
+            [owned("node1")],
+            "False NoOwner, True MemberDown",
+            "2/3",
+            ("node1, the last owner of group cluster, does not report.", "node1 has not reported yet: "),
+            id="the owner's entry is gone",
+        ),
+        pytest.param(
+            [
+                node_entry("node1", cluster=("Standby", "node2")),
+                node_entry("node2", cluster=("Owner", "node2")),
+                standby("node3", "node2"),
+            ],
+            [owned("node1")],
+            "False NoOwner, False Healthy",
+            "3/3",
+            ("node2 owns group cluster, but status.groups still names node1.", "No member reports"),
+            id="the record is behind",
+        ),
+        pytest.param(
+            [OWNER, *STANDBYS],
+            [],
+            "False NoOwner, False Healthy",
+            "3/3",
+            ("node1 owns group cluster, but has not recorded this in status.groups yet.", "No member reports"),
+            id="no record yet",
+        ),
+        pytest.param(
+            [OWNER, standby("node2"), standby("node3", None)],
+            [owned("node1")],
+            "False Disagreement, False Healthy",
+            "3/3",
+            (
+                "node3 sees no member as the owner of group cluster, but status.groups names node1: if this lasts, ",
+                "No member reports",
+            ),
+            id="one does not see the owner",
+        ),
+        pytest.param(
+            [OWNER, standby("node2"), node_entry("node3")],
+            [owned("node1")],
+            "False Disagreement, False Healthy",
+            "2/3",
+            ("node3 sees no member as the owner of group cluster", "No member reports"),
+            id="one does not know the group yet",
+        ),
+        pytest.param(
+            [
+                node_entry("node1", dead={"node2": 9}, cluster=("Owner", "node1")),
+                node_entry("node2", dead={"node1": 8}, cluster=("Owner", "node2")),
+                standby("node3"),
+            ],
+            [owned("node1")],
+            "False SplitBrain, True SplitBrain",
+            "3/3",
+            (
+                SPLIT,
+                f"{SPLIT} Heartbeats from node2 do not reach node1: check the network and the firewalls between them. "
+                "Heartbeats from node1 do not reach node2: check the network and the firewalls between them.",
+            ),
+            id="split brain",
+        ),
+        pytest.param(
+            [
+                node_entry("node1", dead={"node2": 10}, cluster=("Owner", "node1")),
+                node_entry("node2", dead={"node1": 500}, cluster=("Owner", "node2")),
+                standby("node3"),
+            ],
+            [owned("node1")],
+            "True Available, True MemberDown",
+            "2/3",
+            ("Every group", "node2 is down (node1 received no heartbeats from it): check the node"),
+            id="no split brain: the last report of a dead owner",
+        ),
+        pytest.param(
+            [node_entry("node1", cluster=("Giving", "node1")), *STANDBYS],
+            [owned("node1")],
+            "True Available, False Healthy",
+            "3/3",
+            ("Every group", "No member reports"),
+            id="in a handover",
+        ),
+        pytest.param(
+            [OWNER, node_entry("node2", cluster=("Owner", "node2")), standby("node3", "node2")],
+            [owned("node2")],
+            "False Disagreement, False Healthy",
+            "3/3",
+            (
+                "node1 sees node1 as the owner of group cluster, but status.groups names node2: if this ",
+                "No member reports",
+            ),
+            id="a minute after a handover, the former owner has not reported",
+        ),
+        pytest.param(
+            [OWNER, node_entry("node2", cluster=("Owner", "node2")), standby("node3")],
+            [owned("node2", seconds=1)],
+            "True Available, False Healthy",
+            "3/3",
+            ("Every group", "No member reports"),
+            id="just after a handover, only the new owner has reported",
+        ),
+        pytest.param(
+            [OWNER, *STANDBYS],
+            [owned("node2", seconds=1)],
+            "True Available, False Healthy",
+            "3/3",
+            ("Every group", "No member reports"),
+            id="just after a handover, no member has reported",
+        ),
+        pytest.param(
+            [node_entry("node1", deviations=(("Interface", "eth1", "Down"),), cluster=("Owner", "node1")), *STANDBYS],
+            [owned("node1")],
+            "True Available, True InterfaceDown",
+            "3/3",
+            ("Every group", "eth1 is down on node1: connect it and set it up, or correct spec.interfaces."),
+            id="an interface is down",
+        ),
+        pytest.param(
+            [
+                node_entry(
+                    "node1",
+                    deviations=(("Interface", "eth1", "Down"), ("Monitor", "10.0.0.1", "Silent")),
+                    cluster=("Owner", "node1"),
+                ),
+                *STANDBYS,
+            ],
+            [owned("node1")],
+            "True Available, True Several",
+            "3/3",
+            (
+                "Every group",
+                (
+                    "eth1 is down on node1: connect it and set it up, or correct spec.interfaces. Monitor 10.0.0.1 "
+                    "does not answer node1: check it and the route to it, or correct spec.groups."
+                ),
+            ),
+            id="several things",
+        ),
+        pytest.param(
+            [node_entry("node1", deviations=(("Clock", "wall", "Late"),), cluster=("Owner", "node1")), *STANDBYS],
+            [owned("node1")],
+            "True Available, True Other",
+            "3/3",
+            (
+                "Every group",
+                "Clock wall is Late on node1: this operator is too old to explain it, so update the operator.",
+            ),
+            id="a kind that is not known here",
+        ),
+        pytest.param(
+            [
+                node_entry(
+                    "node1", deviations=(("Address", "10.0.0.9/24", "NoInterface"),), cluster=("Owner", "node1")
+                ),
+                *STANDBYS,
+            ],
+            [owned("node1")],
+            "True Available, True AddressFailed",
+            "3/3",
+            (
+                "Every group",
+                "No interface of node1 is in the subnet of 10.0.0.9/24: add the interface's name to spec.groups.",
+            ),
+            id="an address without its interface",
+        ),
+        pytest.param(
+            [
+                node_entry(
+                    "node1",
+                    deviations=(("Service", f"cluster: kubelet.service: a node needs it: {CURE}", "NotAllowed"),),
+                    cluster=("Owner", "node1"),
+                ),
+                *STANDBYS,
+            ],
+            [owned("node1")],
+            "True Available, True ServiceNotAllowed",
+            "3/3",
+            (
+                "Every group",
+                (
+                    "kubelet.service of group cluster is neither started nor stopped on node1, because a node needs "
+                    "it: remove spec.groups, or allow"
+                ),
+            ),
+            id="a host service that the node needs",
+        ),
+        pytest.param(
+            [node_entry("node1", deviations=(("Peer", "node2", "Unheard"),), cluster=("Owner", "node1")), *STANDBYS],
+            [owned("node1")],
+            "True Available, True PeerUnheard",
+            "3/3",
+            (
+                "Every group",
+                "Heartbeats from node2 do not reach node1: check the network and the firewalls between them.",
+            ),
+            id="a living member is not heard by another",
+        ),
+        pytest.param(
+            [node_entry("node1", deviations=(("Multicast", "node2", "Lost"),), cluster=("Owner", "node1")), *STANDBYS],
+            [owned("node1")],
+            "True Available, True MulticastLost",
+            "3/3",
+            (
+                "Every group",
+                "Multicast heartbeats from node2 do not reach node1, only unicast does: check IGMP snooping",
+            ),
+            id="only unicast arrives",
+        ),
+        pytest.param(
+            [
+                node_entry("node1", deviations=(("Quorum", "1 of 2 votes", "Missing"),), cluster=("Standby", None)),
+                node_entry("node2", deviations=(("Quorum", "1 of 2 votes", "Missing"),), cluster=("Standby", None)),
+            ],
+            [owned("node1")],
+            "False NoQuorum, True Several",
+            "2/3",
+            (
+                "node1 and node2 must not own a group with 1 of 2 votes: restore the network between the members, or "
+                "start those that are down. Until then, no member claims group cluster.",
+                "node3 has not reported yet",
+            ),
+            id="no side has a quorum",
+        ),
+        pytest.param(
+            [
+                node_entry("node1", cluster=("Owner", "node1")),
+                node_entry("node2", deviations=(("Quorum", "1 of 2 votes", "Missing"),), cluster=("Standby", "node1")),
+                standby("node3"),
+            ],
+            [owned("node1")],
+            "True Available, True NoQuorum",
+            "3/3",
+            ("Every group", "node2 must not own a group with 1 of 2 votes"),
+            id="one side has a quorum",
+        ),
+    ],
+)
+def test_available_and_degraded_conditions(
+    entries: list[Json], groups: list[Json], expected: str, members: str, texts: tuple[str, str]
+) -> None:
+    found = reported(THREE, *entries, groups=tuple(groups))
+    done = says(found, expected, texts)
+    assert done.status is not None
+    assert done.status["members"] == members
+
+
+ADDRESS = "192.168.0.123"
+
+
+@pytest.mark.parametrize(
+    ("entries", "groups", "expected", "text"),
+    [
+        pytest.param(
+            [node_entry("node1", cluster=("Owner", "node1")), *STANDBYS],
+            [owned("node1")],
+            ("True", "Verified"),
+            "No member finds",
+            id="no member reports a problem",
+        ),
+        pytest.param(
+            [
+                node_entry("node1", cluster=("Owner", "node1")),
+                node_entry("node2", deviations=(("Answer", ADDRESS, "NoAnswer"),), cluster=("Standby", "node1")),
+                standby("node3"),
+            ],
+            [owned("node1")],
+            ("False", "NoAnswer"),
+            f"{ADDRESS} does not answer node2: check the owner's firewall and the network between them.",
+            id="no answer",
+        ),
+        pytest.param(
+            [
+                node_entry("node1", deviations=(("Answer", ADDRESS, "TwoMACs"),), cluster=("Owner", "node1")),
+                node_entry("node2", deviations=(("Answer", ADDRESS, "WrongMAC"),), cluster=("Standby", "node1")),
+                standby("node3"),
+            ],
+            [owned("node1")],
+            ("False", "TwoMACs"),
+            (
+                f"Two machines answer for {ADDRESS}, as node1 found: remove the address from the one that is not the "
+                f"owner. A machine that is not the owner answers for {ADDRESS}, as node2 found: remove the address "
+                "there."
+            ),
+            id="a rival",
+        ),
+        pytest.param(
+            [*STANDBYS],
+            [],
+            ("Unknown", "NotChecked"),
+            "Group cluster has no owner, so its addresses cannot be checked.",
+            id="no owner",
+        ),
+        pytest.param(
+            [node_entry("node1", dead={"node2": 9, "node3": 9}, cluster=("Owner", "node1"))],
+            [owned("node1")],
+            ("Unknown", "NotChecked"),
+            "Group cluster has no other living member, so its addresses cannot be checked.",
+            id="no other member",
+        ),
+    ],
+)
+def test_verified_condition(entries: list[Json], groups: list[Json], expected: tuple[str, str], text: str) -> None:
+    found = reported(THREE, *entries, groups=tuple(groups))
+    found.cluster["status"].pop("conditions", None)
+    done = plan.plan_for(found)
+    (condition,) = (c for c in (done.status or {})["conditions"] if c["type"] == "Verified")
+    assert (condition["status"], condition["reason"]) == expected
+    assert message(done, "Verified").startswith(text)
+    assert "Answer" not in message(done, "Degraded"), "another machine's answers must not make the cluster Degraded"
+
+
+def test_probe_results_of_agents_are_known() -> None:
+    assert {str(a) for a in WrongAnswer} <= {str(r) for r in VerifiedReason}
+
+
+@pytest.mark.parametrize(
+    ("generations", "expected", "text"),
+    [
+        ((3, 3, 3), ("True", "Programmed"), "All members run generation 3."),
+        (
+            (3, 2, None),
+            ("False", "Pending"),
+            "Waiting for generation 3 on node2 (runs generation 2) and node3 (has not reported). If this lasts, check "
+            "the agent pods.",
+        ),
+        (
+            (3, 0, 3),
+            ("False", "Pending"),
+            "Waiting for generation 3 on node2 (runs generation 0). If this lasts, check the agent pods.",
+        ),
+    ],
+)
+def test_programmed_condition(generations: tuple[int | None, ...], expected: tuple[str, str], text: str) -> None:
+    entries = [
+        node_entry(f"node{i}", g, cluster=("Standby", None)) for i, g in enumerate(generations, 1) if g is not None
+    ]
+    found = reported(THREE, *entries)
+    found.cluster["status"].pop("conditions", None)
+    done = plan.plan_for(found)
+    assert conditions(done)["Programmed"] == expected
+    assert message(done, "Programmed") == text
+
+
+@pytest.mark.parametrize(("seconds", "again_s"), [(-1, 10), (9, 10), (10, None), (-3600, None)])
+def test_members_have_a_limited_time_to_report_a_move(seconds: int, again_s: float | None) -> None:
+    """The clock of the new owner may differ from that of the operator."""
+    assert plan.plan_for(reported(THREE, OWNER, groups=(owned("node1", seconds=seconds),))).again_s == again_s
+
+
+def test_agent_that_refuses_the_configuration() -> None:
+    refusal = ("Configuration", "generation 3: groups[0].members: node1 twice", "Refused")
+    done = plan.plan_for(
+        reported(THREE, OWNER, node_entry("node2", 2, deviations=(refusal,)), groups=(owned("node1"),))
+    )
+    assert conditions(done)["Programmed"] == ("False", "Refused")
+    assert (
+        message(done, "Programmed") == "node2 refuses its configuration: generation 3: groups[0].members: node1 twice"
+    )
+    assert conditions(done)["Degraded"] == ("True", "MemberDown"), (
+        "the reason must be that node3 is silent, because a refusal does not make the cluster Degraded"
+    )
+
+
+def test_owners_column_is_truncated() -> None:
+    groups = [group(f"g{i}", services=(f"10.0.0.{i + 1}/8/eth0",)) for i in range(32)]
+    entries = tuple(owned("node1", f"g{i}") for i in range(32))
+    few = plan.plan_for(reported(world(cluster(*groups[:2])), groups=entries[:2])).status
+    many = plan.plan_for(reported(world(cluster(*groups)), groups=entries)).status
+    assert few is not None
+    assert many is not None
+    assert few["owners"] == "g0=node1,g1=node1"
+    assert many["owners"].endswith("...")
+    assert len(many["owners"]) == 256
+    assert "owners" not in (plan.plan_for(world()).status or {})
+
+
+def test_message_names_only_the_first_members() -> None:
+    members = tuple(f"node{i:02}" for i in range(20))
+    done = plan.plan_for(world(cluster(group("cluster", *members)), nodes=frozenset(members)))
+    assert message(done, "Degraded").endswith(
+        "node06, node07 and 12 more have not reported yet: if this lasts, check the agent pods."
+    )
