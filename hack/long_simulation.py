@@ -26,7 +26,7 @@ from hack import shrink
 from hack.state_table import ROWS
 from sim import episode
 from sim.episode import Outcome
-from sim.faults import KINDS
+from sim.faults.kinds import KINDS
 from sim.memo import shared_decoding
 from sim.scenario import ALIGNED, HOUR_MS, LAN, QUORUM, Scenario
 from sim.witness import COUNTED

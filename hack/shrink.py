@@ -5,8 +5,8 @@ from __future__ import annotations
 import dataclasses
 from collections.abc import Sequence
 
+from sim.checks.frame_checks import Broken
 from sim.episode import Outcome, play
-from sim.frame_checks import Broken
 from sim.scenario import Burst, Scenario
 
 TRIES = 300

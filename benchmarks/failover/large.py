@@ -21,7 +21,7 @@ from benchmarks.failover.storm import ETH_P_IP
 from benchmarks.failover.systems.ours import VyosCluster
 from benchmarks.failover.words import SETTINGS
 from sim.build import config, group
-from sim.host import Host
+from sim.machine.host import Host
 from sim.memo import shared_decoding
 from sim.world import World
 from testbed.shell import GroundError, say, wait

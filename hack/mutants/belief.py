@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from hack.mutants.kinds import Mutant
 
-_B = "sim/test_schedules_belief.py::"
-_E = "sim/test_schedules_election.py::"
-_F = "sim/test_schedules_first_claim.py::"
+_B = "sim/schedules/test_belief.py::"
+_E = "sim/schedules/test_election.py::"
+_F = "sim/schedules/test_first_claim.py::"
 
 BELIEF = (
     Mutant(
@@ -39,7 +39,7 @@ BELIEF = (
         "view",
         "[*claims.values(), *(Claim(s.peer.id, RELEASING_EPOCH, s.entry.rank) for s in yielding)]",
         "[*claims.values()]",
-        "sim/test_schedules_failures.py::test_takeover_waits_for_a_releasing_owner_known_only_from_reports",
+        "sim/schedules/test_failures.py::test_takeover_waits_for_a_releasing_owner_known_only_from_reports",
     ),
     Mutant(
         "releasing-claim-keeps-its-epoch",
@@ -47,7 +47,7 @@ BELIEF = (
         "view",
         "RELEASING_EPOCH",
         "s.entry.epoch",
-        "sim/test_schedules_failures.py::test_handover_target_that_loses_its_link_returns_the_group",
+        "sim/schedules/test_failures.py::test_handover_target_that_loses_its_link_returns_the_group",
     ),
     Mutant(
         "denied-by-a-frame-without-the-group",
@@ -159,7 +159,7 @@ BELIEF = (
         "_note_duplicate",
         "self.duplicate = ...",
         "self.duplicate = None",
-        "sim/test_schedules_lease.py::test_second_agent_with_the_same_name_stops_and_reports_it",
+        "sim/schedules/test_lease.py::test_second_agent_with_the_same_name_stops_and_reports_it",
     ),
     Mutant(
         "relayed-liveness-ignored",
@@ -183,7 +183,7 @@ BELIEF = (
         "Peers._believe",
         "entry.state in OWNING",
         "False",
-        "sim/test_schedules_lease.py::test_no_second_holder_after_a_restart_at_any_time",
+        "sim/schedules/test_lease.py::test_no_second_holder_after_a_restart_at_any_time",
     ),
     Mutant(
         "rank-before-epoch",

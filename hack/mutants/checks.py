@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from hack.mutants.kinds import Mutant
 
-_C = "sim/test_schedules_checks.py::"
+_C = "sim/schedules/test_checks.py::"
 
 CHECKS = (
     Mutant(

@@ -101,6 +101,6 @@ FIRST_USE = (
         "Node._take_in",
         "each.addresses_answered(self._address_plan.held or frozenset())",
         "pass",
-        "sim/test_schedules_first_claim.py::test_owner_is_reported_if_the_kernel_answers_before_the_lan",
+        "sim/schedules/test_first_claim.py::test_owner_is_reported_if_the_kernel_answers_before_the_lan",
     ),
 )

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from hack.mutants.kinds import Mutant
 
-_G = "sim/test_schedules_guardian.py::"
+_G = "sim/schedules/test_guardian.py::"
 _P = "edge/process/test_release_plan.py::"
 
 GUARDIAN = (

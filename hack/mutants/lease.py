@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from hack.mutants.kinds import Mutant
 
-_L = "sim/test_schedules_lease.py::"
-_T = "sim/test_schedules_time.py::"
+_L = "sim/schedules/test_lease.py::"
+_T = "sim/schedules/test_time.py::"
 
 LEASE = (
     Mutant(
@@ -86,7 +86,7 @@ LEASE = (
         "StallGuard.isolated",
         "return ...",
         "return False",
-        "sim/test_schedules_election.py::test_switch_reboot_moves_no_group",
+        "sim/schedules/test_election.py::test_switch_reboot_moves_no_group",
     ),
     Mutant(
         "adopts-unacknowledged",

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from hack.mutants.kinds import Mutant
 
-_H = "sim/test_schedules_handover.py::"
+_H = "sim/schedules/test_handover.py::"
 
 MOVES = (
     Mutant(
@@ -21,7 +21,7 @@ MOVES = (
         "_giving",
         "move.taken_ms is not None and claims",
         "move.taken_ms is not None",
-        "sim/test_schedules_failures.py::test_handover_target_that_loses_its_link_returns_the_group",
+        "sim/schedules/test_failures.py::test_handover_target_that_loses_its_link_returns_the_group",
     ),
     Mutant(
         "moves-to-a-member-that-is-no-candidate",
@@ -29,7 +29,7 @@ MOVES = (
         "_to_a_candidate",
         "handover.is_candidate(c, snap)",
         "True",
-        "sim/test_schedules_failures.py::test_services_that_fail_on_all_members_do_not_move_the_group_repeatedly",
+        "sim/schedules/test_failures.py::test_services_that_fail_on_all_members_do_not_move_the_group_repeatedly",
     ),
     Mutant(
         "former-owner-competes",
@@ -37,7 +37,7 @@ MOVES = (
         "OwnerTracker.place",
         "self.was_mine(snap)",
         "False",
-        "sim/test_schedules_failures.py::test_former_owner_does_not_compete_with_a_claiming_member",
+        "sim/schedules/test_failures.py::test_former_owner_does_not_compete_with_a_claiming_member",
     ),
     Mutant(
         "no-announcement-when-heard-again",
@@ -189,7 +189,7 @@ MOVES = (
         "AddressDefence.look",
         "self._rival = None",
         "self._rival = None; self._seen_lives = lives; return",
-        "sim/test_schedules_time.py::test_arp_caches_have_the_remaining_owner_after_a_partition",
+        "sim/schedules/test_time.py::test_arp_caches_have_the_remaining_owner_after_a_partition",
     ),
     Mutant(
         "leaving-waits-for-one",
@@ -213,7 +213,7 @@ MOVES = (
         "MovePolicy.choose",
         "any(other.reaches_more(c) for other in ready)",
         "False",
-        "sim/test_schedules_election.py::test_failback_with_different_monitor_lists_does_not_repeat",
+        "sim/schedules/test_election.py::test_failback_with_different_monitor_lists_does_not_repeat",
     ),
     Mutant(
         "retries-at-once",
@@ -221,7 +221,7 @@ MOVES = (
         "_standby",
         "snap.now < m.backoff.retry_ms",
         "False",
-        "sim/test_schedules_failures.py::test_members_retry_less_and_less_often",
+        "sim/schedules/test_failures.py::test_members_retry_less_and_less_often",
     ),
     Mutant(
         "retries-after-an-hour",
@@ -229,6 +229,6 @@ MOVES = (
         "_standby",
         "m.backoff.reclaim_ms",
         "m.backoff.until_ms",
-        "sim/test_schedules_failures.py::test_members_retry_less_and_less_often",
+        "sim/schedules/test_failures.py::test_members_retry_less_and_less_often",
     ),
 )

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from hack.mutants.kinds import Mutant
 
-_SIM = "sim/test_schedules_quorum.py::"
+_SIM = "sim/schedules/test_quorum.py::"
 _SPEC = "spec/test_quorum.py::"
 
 QUORUM = (

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from hack.mutants.kinds import Mutant
 
-_S = "sim/test_schedules_skew.py::"
-_A = "sim/test_schedules_addresses.py::"
+_S = "sim/schedules/test_skew.py::"
+_A = "sim/schedules/test_addresses.py::"
 _SETTLEMENT = "spec/test_settlement.py::"
 _STAGING = "spec/test_staging.py::"
 
@@ -136,7 +136,7 @@ SKEW = (
         "Staging.look",
         "self._heard(peer)",
         "True",
-        "sim/test_schedules_transport.py::test_late_change_of_endpoints_on_one_member_moves_no_group",
+        "sim/schedules/test_transport.py::test_late_change_of_endpoints_on_one_member_moves_no_group",
     ),
     Mutant(
         "proof-requests-no-answer",
@@ -144,7 +144,7 @@ SKEW = (
         "Node._speak",
         "self.staging.proving or not self._stall_guard.awake or self._groups.summary.wants_answer",
         "not self._stall_guard.awake or self._groups.summary.wants_answer",
-        "sim/test_schedules_transport.py::test_members_with_synchronized_frames_can_prove_new_endpoints",
+        "sim/schedules/test_transport.py::test_members_with_synchronized_frames_can_prove_new_endpoints",
     ),
     Mutant(
         "proofs-instead-of-frames",
@@ -280,6 +280,6 @@ SKEW = (
         "GroupMachine.learn_added",
         "self.pending_config.vips.clear()",
         "None",
-        "sim/test_schedules_handover.py::test_target_adds_a_new_address_that_the_old_owner_has",
+        "sim/schedules/test_handover.py::test_target_adds_a_new_address_that_the_old_owner_has",
     ),
 )

@@ -13,7 +13,7 @@ from hypothesis import strategies as st
 from typer.testing import CliRunner, Result
 
 from api import cases, objects
-from sim import bounds
+from sim.checks import bounds
 from vyos_api import lease_timing
 from vyos_cluster.__main__ import app
 from vyos_cluster.linting import advice, manifest_lint

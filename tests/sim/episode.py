@@ -10,13 +10,14 @@ import dataclasses
 import itertools
 from collections.abc import Iterable
 
-from sim import bounds, faults_api, faults_life, faults_net, faults_spec, faults_work
-from sim.driver import Driver
-from sim.faults import Fault
-from sim.frame_checks import Broken
+from sim.checks import bounds
+from sim.checks.frame_checks import Broken
+from sim.faults import api, life, net, spec, work
+from sim.faults.driver import Driver
+from sim.faults.kinds import Fault
 from sim.scenario import Burst, Scenario
 
-CATALOGUE = (faults_life, faults_net, faults_spec, faults_work, faults_api)
+CATALOGUE = (life, net, spec, work, api)
 """The modules that register kinds of faults when they are imported."""
 
 

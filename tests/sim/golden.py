@@ -10,8 +10,8 @@ from collections.abc import Callable, Iterable
 
 from sim.build import config, group
 from sim.cluster import UNITS
-from sim.host import Host
-from sim.kernel import LATE_MS
+from sim.machine.host import Host
+from sim.machine.kernel import LATE_MS
 from sim.world import World
 from vyos_agent.core.events import Forced, LinkChanged, Stopping
 from vyos_agent.core.model import Config, Group

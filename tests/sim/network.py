@@ -12,7 +12,7 @@ import random
 import typing
 from collections.abc import Iterable
 
-from sim.transport import PORT
+from sim.machine.transport import PORT
 
 if typing.TYPE_CHECKING:
     from sim.world import World

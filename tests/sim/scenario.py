@@ -11,11 +11,12 @@ import functools
 import random
 from collections.abc import Iterator
 
-from sim import bounds, faults
 from sim.build import KEYRING
-from sim.clock import Clock
-from sim.driver import Driver, Spec
-from sim.faults import Fault, Shape
+from sim.checks import bounds
+from sim.faults import kinds as faults
+from sim.faults.driver import Driver, Spec
+from sim.faults.kinds import Fault, Shape
+from sim.machine.clock import Clock
 from sim.witness import KubeSync
 from sim.world import World
 from vyos_agent.core.model import Group

@@ -11,8 +11,9 @@ import pytest
 from hypothesis import HealthCheck, given, note, settings
 from hypothesis import strategies as st
 
-from sim import bounds, episode
-from sim.faults import KINDS, Fault, Shape
+from sim import episode
+from sim.checks import bounds
+from sim.faults.kinds import KINDS, Fault, Shape
 from sim.scenario import Burst, Scenario
 
 SMALL = [

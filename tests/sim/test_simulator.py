@@ -9,16 +9,17 @@ import pytest
 from hack import shrink
 from hack.long_simulation import Total
 from hack.state_table import ROWS
-from sim import bounds, episode
+from sim import episode
 from sim.build import VIP, config, group
-from sim.clock import Clock
+from sim.checks import bounds
+from sim.checks.frame_checks import Broken
 from sim.cluster import D
-from sim.faults import KINDS, SLOW_TIME_KEPT_MS, Fault, draw, draw_api
-from sim.frame_checks import Broken
-from sim.kernel import LATE_MS, Kernel
+from sim.faults.kinds import KINDS, SLOW_TIME_KEPT_MS, Fault, draw, draw_api
+from sim.machine.clock import Clock
+from sim.machine.kernel import LATE_MS, Kernel
+from sim.machine.sockets import QUEUE_MAX, Sockets
+from sim.machine.transport import PORT
 from sim.scenario import Burst, Scenario
-from sim.sockets import QUEUE_MAX, Sockets
-from sim.transport import PORT
 from sim.world import World
 from vyos_agent.core.ownership import guards
 

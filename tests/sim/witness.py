@@ -16,7 +16,7 @@ from vyos_agent.core.events import WitnessAnswered
 from vyos_api.states_and_reasons import WitnessAnswer
 
 if typing.TYPE_CHECKING:
-    from sim.host import Host
+    from sim.machine.host import Host
     from sim.world import World
 
 TIMEOUT_MS = 3_000

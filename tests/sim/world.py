@@ -10,12 +10,12 @@ import random
 from collections.abc import Callable, Iterable, Mapping
 
 from sim.build import KEY, VIP, config, group
+from sim.checks.history import History
+from sim.checks.invariants import Invariants
+from sim.checks.quiet_times import NEVER, QuietTimes
 from sim.clients import Clients
-from sim.history import History
-from sim.host import Host
-from sim.invariants import Invariants
+from sim.machine.host import Host
 from sim.network import Network
-from sim.quiet_times import NEVER, QuietTimes
 from sim.witness import Witness
 from vyos_agent.core.effects import Decided
 from vyos_agent.core.events import Configured, Event, Hint, Served

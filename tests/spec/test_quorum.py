@@ -1,4 +1,4 @@
-"""Rules of votes (docs/protocol.md section 26). sim/test_schedules_quorum.py has those that need several nodes."""
+"""Rules of votes (docs/protocol.md section 26). sim/schedules/test_quorum.py has those that need several nodes."""
 
 from __future__ import annotations
 

@@ -1,6 +1,7 @@
 """Compute remaining lifetimes, and the difference between wanted and existing addresses.
 
-All functions are pure. The simulator (tests/sim/keeper.py) computes lifetimes with them, as `address_worker` does.
+All functions are pure. The simulator (tests/sim/machine/keeper.py) computes lifetimes with them, as
+`address_worker` does.
 """
 
 from __future__ import annotations

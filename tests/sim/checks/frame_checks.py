@@ -9,13 +9,13 @@ import collections
 import typing
 from collections.abc import Callable, Sequence
 
-from sim import bounds
-from sim.excuses import gives_up
+from sim.checks import bounds
+from sim.checks.excuses import gives_up
 from vyos_agent.core.wire import Beat, GroupEntry, Handover
 from vyos_api.states_and_reasons import OWNING, State
 
 if typing.TYPE_CHECKING:
-    from sim.host import Host
+    from sim.machine.host import Host
     from sim.world import World
 
 CLAIMS_MAX = 256

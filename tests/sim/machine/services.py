@@ -14,7 +14,7 @@ from vyos_agent.core.model import Config
 from vyos_api.states_and_reasons import Serving
 
 if typing.TYPE_CHECKING:
-    from sim.host import Host
+    from sim.machine.host import Host
 
 RETRY_MS = 1_000
 """A unit that did not stop gets another stop job after this time."""

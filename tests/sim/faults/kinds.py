@@ -1,7 +1,7 @@
 """Faults as values: their kinds, how they are drawn at random, and their text in a transcript.
 
 Each fault ends by itself (its last argument is often a duration), so that any fault of a schedule can be left out. The
-modules `faults_life`, `faults_net`, `faults_work` and `faults_spec` register the kinds.
+modules `life`, `net`, `work` and `spec` register the kinds.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ import typing
 from collections.abc import Callable
 
 if typing.TYPE_CHECKING:
-    from sim.driver import Driver
+    from sim.faults.driver import Driver
 
 Args = tuple[str, ...]
 

@@ -5,11 +5,11 @@ from __future__ import annotations
 import enum
 import typing
 
-from sim import bounds
+from sim.checks import bounds
 from vyos_agent.core.model import Group
 
 if typing.TYPE_CHECKING:
-    from sim.host import Host
+    from sim.machine.host import Host
     from sim.world import World
 
 

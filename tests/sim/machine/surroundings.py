@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from sim.transport import Transport
+from sim.machine.transport import Transport
 from vyos_agent.core import events
 from vyos_agent.core.model import LinkName
 

@@ -11,7 +11,7 @@ from vyos_agent.core.leave import Leave
 from vyos_agent.core.model import NEVER_MS
 
 if typing.TYPE_CHECKING:
-    from sim.host import Host
+    from sim.machine.host import Host
 
 STEP_MS = (0, 2)
 DOUBT_MS, REPEAT_MS, REPEATS = 2, 20, 3

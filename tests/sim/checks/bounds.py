@@ -5,7 +5,7 @@ from __future__ import annotations
 import dataclasses
 import typing
 
-from sim.kernel import LATE_MS
+from sim.machine.kernel import LATE_MS
 
 if typing.TYPE_CHECKING:
     from sim.world import World

@@ -5,15 +5,15 @@ from __future__ import annotations
 import typing
 from collections.abc import Callable
 
-from sim import bounds, expected
-from sim.expected import Fitness
-from sim.kernel import LATE_MS
+from sim.checks import bounds, expected
+from sim.checks.expected import Fitness
+from sim.machine.kernel import LATE_MS
 from vyos_agent.core.model import Group
 from vyos_api.node_config import Address
 from vyos_api.states_and_reasons import Quorum
 
 if typing.TYPE_CHECKING:
-    from sim.host import Host
+    from sim.machine.host import Host
     from sim.world import World
 
 GRANT_MS = 10_000

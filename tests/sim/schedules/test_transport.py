@@ -8,7 +8,7 @@ import pytest
 
 from sim.build import KEY, group
 from sim.cluster import D, K, cluster, moves, reconfigure, transcript
-from sim.transport import PORT
+from sim.machine.transport import PORT
 from vyos_agent.core.model import Keyring
 
 BOTH = ("eth0", "eth1")

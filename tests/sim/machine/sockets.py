@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from sim.clock import Clock
+from sim.machine.clock import Clock
 from vyos_agent.core.events import Frame
 
 QUEUE_MAX = 256

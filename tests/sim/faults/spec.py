@@ -5,8 +5,8 @@ from __future__ import annotations
 import dataclasses
 import random
 
-from sim.driver import Driver, Spec
-from sim.faults import Args, Shape, for_host, host, kind
+from sim.faults.driver import Driver, Spec
+from sim.faults.kinds import Args, Shape, for_host, host, kind
 from vyos_agent.core.model import Group, Keyring
 from vyos_api.lease_timing import min_quorum_dead_ms
 from vyos_api.node_config import Address
@@ -116,7 +116,7 @@ def remove_member(driver: Driver, group: str, name: str, for_ms: str) -> bool:
         return False
     voters = {m for g in driver.spec.present if g.name not in (group, "extra") for m in g.members}
     if driver.spec.quorum is not Quorum.NONE and name not in voters:
-        return False  # test_schedules_quorum.py has the changes of the voters
+        return False  # schedules/test_quorum.py has the changes of the voters
 
     def leave(g: Group) -> Group:
         return dataclasses.replace(g, members=tuple(m for m in g.members if m != name))

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from sim.cluster import UNITS, D, cluster, hand_over, transcript
-from sim.test_schedules_handover import VALIDITY_MS
+from sim.schedules.test_handover import VALIDITY_MS
 from sim.world import World
 from vyos_api.states_and_reasons import State
 

@@ -10,14 +10,14 @@ import collections
 import typing
 from collections.abc import Iterable, Mapping
 
-from sim import bounds, expected
-from sim.excuses import Excuses, gives_up, missed_move, was_unnamed
-from sim.frame_checks import Broken, FrameChecks
-from sim.history import BACKOFF_MS
-from sim.host import ASK_MS
-from sim.quiet_times import NEVER
-from sim.quorum_checks import QuorumChecks
-from sim.tables import TableBounds
+from sim.checks import bounds, expected
+from sim.checks.excuses import Excuses, gives_up, missed_move, was_unnamed
+from sim.checks.frame_checks import Broken, FrameChecks
+from sim.checks.history import BACKOFF_MS
+from sim.checks.quiet_times import NEVER
+from sim.checks.quorum_checks import QuorumChecks
+from sim.checks.tables import TableBounds
+from sim.machine.host import ASK_MS
 from vyos_agent.core import wire
 from vyos_agent.core.addresses.first_use import ASK_AGAIN_MAX_MS
 from vyos_agent.core.effects import Decided
@@ -26,7 +26,7 @@ from vyos_api.node_config import Address
 from vyos_api.states_and_reasons import OWNING, Reason, State
 
 if typing.TYPE_CHECKING:
-    from sim.host import Host
+    from sim.machine.host import Host
     from sim.world import World
 
 ANNOUNCED_MS = 500

@@ -13,14 +13,14 @@ import random
 import typing
 from collections.abc import Callable, Mapping
 
-from sim.clock import Clock
-from sim.guardian import Guardian
-from sim.keeper import Keeper
-from sim.kernel import Kernel
-from sim.services import Services, Systemd
-from sim.sockets import Sockets
-from sim.surroundings import Surroundings
-from sim.transport import PORT, Transport
+from sim.machine.clock import Clock
+from sim.machine.guardian import Guardian
+from sim.machine.keeper import Keeper
+from sim.machine.kernel import Kernel
+from sim.machine.services import Services, Systemd
+from sim.machine.sockets import Sockets
+from sim.machine.surroundings import Surroundings
+from sim.machine.transport import PORT, Transport
 from sim.witness import KubeSync
 from vyos_agent.core import effects, events
 from vyos_agent.core.model import Config, Ending

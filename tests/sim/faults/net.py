@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import random
 
-from sim.driver import Driver
-from sim.faults import SLOW_TIME_KEPT_MS, Args, Shape, for_pair, host, kind, some
+from sim.faults.driver import Driver
+from sim.faults.kinds import SLOW_TIME_KEPT_MS, Args, Shape, for_pair, host, kind, some
 
 
 @kind("cut", for_pair)

@@ -8,18 +8,18 @@ from __future__ import annotations
 
 import typing
 
-from sim import bounds
-from sim.kernel import LATE_MS
+from sim.checks import bounds
+from sim.checks.quiet_times import NEVER
+from sim.checks.quorum_checks import handed_ms
+from sim.machine.kernel import LATE_MS
+from sim.machine.services import RETRY_MS
 from sim.network import NEVER_MS
-from sim.quiet_times import NEVER
-from sim.quorum_checks import handed_ms
-from sim.services import RETRY_MS
 from vyos_agent.core.ownership.relocation import UNNUMBERED_MS
 from vyos_api.node_config import Address
 from vyos_api.states_and_reasons import State
 
 if typing.TYPE_CHECKING:
-    from sim.host import Host
+    from sim.machine.host import Host
     from sim.world import World
 
 Excuse = tuple[int, str]

@@ -17,7 +17,7 @@ from vyos_api.node_config import Address
 from vyos_api.states_and_reasons import OWNING, Reason, Serving, State
 
 if typing.TYPE_CHECKING:
-    from sim.host import Host
+    from sim.machine.host import Host
     from sim.world import World
 
 SPANS_MAX = 4_000

@@ -7,8 +7,8 @@ from __future__ import annotations
 
 import random
 
-from sim.driver import Driver
-from sim.faults import Args, Shape, for_host, host, kind
+from sim.faults.driver import Driver
+from sim.faults.kinds import Args, Shape, for_host, host, kind
 
 
 def _trouble(driver: Driver) -> None:

@@ -9,11 +9,11 @@ import collections
 import dataclasses
 from collections.abc import Callable, Iterable, Mapping
 
-from sim import bounds
 from sim.build import config
-from sim.faults import Fault, inflict
-from sim.host import Host
-from sim.transport import PORT
+from sim.checks import bounds
+from sim.faults.kinds import Fault, inflict
+from sim.machine.host import Host
+from sim.machine.transport import PORT
 from sim.world import World
 from vyos_agent.core.model import Config, Group, Keyring
 from vyos_agent.edge.transport.staged_heartbeats import FORMER_MAX

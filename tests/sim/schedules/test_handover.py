@@ -9,7 +9,7 @@ import pytest
 from sim.build import VIP, group
 from sim.cluster import MOTIVES, UNITS, D, K, cluster, hand_over, moves, reasons, reconfigure, transcript
 from sim.golden import SECOND
-from sim.kernel import LATE_MS
+from sim.machine.kernel import LATE_MS
 from vyos_agent.core.events import Forced, Stopping
 from vyos_api.states_and_reasons import Force, Reason, State
 

@@ -6,7 +6,7 @@ import pytest
 
 from sim.build import group
 from sim.cluster import D, K, cluster, moves, reasons, reconfigure, transcript
-from sim.kernel import LATE_MS
+from sim.machine.kernel import LATE_MS
 from vyos_api.states_and_reasons import Reason
 
 

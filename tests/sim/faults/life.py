@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import random
 
-from sim.driver import Driver
-from sim.faults import Args, Shape, for_host, host, kind, two
+from sim.faults.driver import Driver
+from sim.faults.kinds import Args, Shape, for_host, host, kind, two
 from vyos_agent.core.events import Stopping
 
 BOUNDARIES = ("Send", "Hold", "Serve", "Announce", "Persist", "Decided")

@@ -17,7 +17,7 @@ from vyos_agent.edge.kernel.address_diff import SLIP_MS, Grant, granted
 from vyos_api.node_config import Address
 
 if typing.TYPE_CHECKING:
-    from sim.host import Host
+    from sim.machine.host import Host
 
 RETRY_MS = 1_000
 """A refused address is tried again with the next renewal, or after this time."""

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import random
 
-from sim.driver import Driver
-from sim.faults import SLOW_TIME_KEPT_MS, Args, Shape, host, kind, some
+from sim.faults.driver import Driver
+from sim.faults.kinds import SLOW_TIME_KEPT_MS, Args, Shape, host, kind, some
 from vyos_agent.core.events import Forced, Hint, Hinted
 from vyos_api.states_and_reasons import Force
 

@@ -6,7 +6,7 @@ import pytest
 
 from sim.build import VIP, group
 from sim.cluster import D, K, cluster, moves, reasons, transcript
-from sim.kernel import LATE_MS
+from sim.machine.kernel import LATE_MS
 from vyos_agent.core.events import Forced
 from vyos_api.node_config import Address
 from vyos_api.states_and_reasons import Force, Quorum, Reason, State

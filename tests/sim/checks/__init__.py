@@ -1,0 +1,1 @@
+"""The facts of a run, and the invariants that they must satisfy."""

@@ -1,0 +1,1 @@
+"""The kinds of faults, and the driver that applies them."""

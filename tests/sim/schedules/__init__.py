@@ -1,0 +1,1 @@
+"""Tests with fixed schedules of faults."""
