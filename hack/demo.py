@@ -14,12 +14,13 @@ import time
 
 import yaml
 
-from testbed import layout, packages
+from testbed import layout
 from testbed.api import Ground, running
 from testbed.cli import INSTALL
 from testbed.kind import __main__ as kind_demo
 from testbed.kind.cluster import has_docker
 from testbed.product import AGENTS_NAMESPACE, NAMESPACE, ROOT, Product
+from testbed.programs import packages
 from testbed.shell import GroundError, exit_code, say
 
 EXAMPLE = "examples/demo.yaml"

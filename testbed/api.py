@@ -22,13 +22,14 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Any, TypeVar
 
-from testbed import daemons, lifecycle, network, nodes
-from testbed.bins import bins
-from testbed.faults import Faults
+from testbed import lifecycle
+from testbed.instruments.faults import Faults
+from testbed.instruments.probe import Probe
+from testbed.instruments.sockets import addresses, socket_in
 from testbed.layout import NODES, netns
-from testbed.probe import Probe
+from testbed.machines import daemons, network, nodes
+from testbed.programs.bins import bins
 from testbed.shell import run, wait
-from testbed.sockets import addresses, socket_in
 
 T = TypeVar("T")
 

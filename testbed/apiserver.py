@@ -24,9 +24,9 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
-from testbed import controlplane
-from testbed.bins import bins
-from testbed.pki import Pki, control_plane_pki
+from testbed.control_plane import controlplane
+from testbed.control_plane.pki import Pki, control_plane_pki
+from testbed.programs.bins import bins
 from testbed.shell import GroundError, run, scaled, wait
 
 CLUSTERS = "/apis/cluster.vyos.io/v1alpha1/vyosclusters"

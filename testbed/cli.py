@@ -5,11 +5,13 @@ import subprocess
 import time
 from collections.abc import Sequence
 
-from testbed import lifecycle, nodes, packages
+from testbed import lifecycle
 from testbed.api import environment
-from testbed.bins import bins
-from testbed.faults import Faults
-from testbed.probe import Probe
+from testbed.instruments.faults import Faults
+from testbed.instruments.probe import Probe
+from testbed.machines import nodes
+from testbed.programs import packages
+from testbed.programs.bins import bins
 from testbed.shell import GroundError, exit_code, say, step
 
 INSTALL = "testbed/ground helm install vyos-cluster charts/vyos-cluster --namespace vyos-cluster --create-namespace"

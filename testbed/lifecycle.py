@@ -7,13 +7,17 @@ import signal
 import time
 from pathlib import Path
 
-from testbed import cgroups, controlplane, daemons, layout, network, nodes, packages, seed, store
+from testbed import layout
 from testbed.apiserver import ApiServer, controllers_work
-from testbed.bins import bins
-from testbed.images import images as project_images
+from testbed.containers import store
+from testbed.containers.images import images as project_images
+from testbed.control_plane import controlplane
+from testbed.control_plane.pki import Pki, control_plane_pki
 from testbed.layout import NODES, netns
+from testbed.machines import cgroups, daemons, network, nodes, seed
 from testbed.paths import STATE, cache
-from testbed.pki import Pki, control_plane_pki
+from testbed.programs import packages
+from testbed.programs.bins import bins
 from testbed.shell import GroundError, in_parallel, say, wait
 from testbed.tree import node_tree
 
@@ -44,7 +48,11 @@ def traces() -> list[str]:
     for process in Path("/proc").glob("[0-9]*"):
         with contextlib.suppress(OSError):  # the process has ended in the meantime
             line = (process / "cmdline").read_bytes().replace(b"\0", b" ").decode(errors="replace")
-            if "testbed.power" in line or str(STATE) in line or cgroups.GROUP in (process / "cgroup").read_text():
+            if (
+                "testbed.machines.power" in line
+                or str(STATE) in line
+                or cgroups.GROUP in (process / "cgroup").read_text()
+            ):
                 found.append(f"process: {process.name} {line}")
     return found + ([f"folder: {STATE}"] if STATE.exists() else [])
 

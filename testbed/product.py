@@ -16,7 +16,7 @@ import yaml
 
 from testbed.api import Cluster, Ground
 from testbed.apiserver import CLUSTERS
-from testbed.images import VERSION
+from testbed.containers.images import VERSION
 from testbed.shell import GroundError
 
 ROOT = Path(__file__).resolve().parents[1]

@@ -14,10 +14,11 @@ from types import FrameType
 import pytest
 from hypothesis import HealthCheck, settings
 
-from testbed import lifecycle, nodes
+from testbed import lifecycle
 from testbed.api import Ground, running
 from testbed.apiserver import ApiServer
 from testbed.apiserver import apiserver as run_apiserver
+from testbed.machines import nodes
 from testbed.product import AGENTS_NAMESPACE, NAMESPACE, OPERATORS, Product
 from testbed.shell import GroundError, say
 

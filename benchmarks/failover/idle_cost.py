@@ -15,7 +15,7 @@ from benchmarks.failover import cost
 from benchmarks.failover.lan import NODES, SO_RCVBUFFORCE, Lan
 from benchmarks.failover.session import Session, Unsteady
 from benchmarks.failover.storm import ETH_P_IP
-from testbed import sockets
+from testbed.instruments import sockets
 from vyos_agent.core import wire
 
 MEASURE_S, MEASURE_KEEPALIVES = 12.0, 12

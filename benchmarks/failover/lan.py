@@ -23,7 +23,7 @@ from pyroute2.netlink.rtnl.ifaddrmsg import ifaddrmsg
 from pyroute2.netlink.rtnl.ifinfmsg import IFF_UP, ifinfmsg
 
 from testbed import netns
-from testbed.sockets import be_prompt
+from testbed.instruments.sockets import be_prompt
 from vyos_agent.edge.kernel.netlink_socket import RECEIVE_BYTES, NetlinkMessage, NetlinkSocket, decoded, encode, split
 
 PREFIX = "vcb"

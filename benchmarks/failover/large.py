@@ -24,8 +24,8 @@ from sim.build import config, group
 from sim.machine.host import Host
 from sim.memo import shared_decoding
 from sim.world import World
+from testbed.instruments.sockets import socket_in
 from testbed.shell import GroundError, say, wait
-from testbed.sockets import socket_in
 from vyos_api.node_config import Address
 
 SETTING = SETTINGS["default"]

@@ -12,8 +12,8 @@ from typing import Any
 
 from benchmarks.failover import lan, oom
 from benchmarks.failover.systems import SYSTEMS
-from testbed import packages
 from testbed.paths import REPO
+from testbed.programs import packages
 from testbed.shell import GroundError, run, say
 from vyos_api import __version__
 

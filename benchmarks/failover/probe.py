@@ -24,8 +24,8 @@ from multiprocessing.connection import Connection
 from benchmarks.failover import cage
 from benchmarks.failover.lan import HOSTS, NET, NODES, VIP, mac
 from testbed import netns
-from testbed.probe import checksum
-from testbed.sockets import arrival_ns, be_prompt, stamp_packets
+from testbed.instruments.probe import checksum
+from testbed.instruments.sockets import arrival_ns, be_prompt, stamp_packets
 
 EVERY_NS = 1_000_000
 LONGEST_S = 400

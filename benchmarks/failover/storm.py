@@ -19,7 +19,7 @@ from typing import Any
 from benchmarks.failover import cage, probe
 from benchmarks.failover.words import Fault
 from testbed import netns
-from testbed.probe import checksum
+from testbed.instruments.probe import checksum
 
 PER_S = {Fault.REPLAYED: 1_000, Fault.GARBLED: 2_000, Fault.FILTERED: 100_000, Fault.FORGED: 20_000}
 """Requested frames per second. The last two are the rates of our published guarantee."""

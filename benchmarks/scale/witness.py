@@ -20,8 +20,8 @@ from benchmarks.scale import installation
 from benchmarks.scale.fleet import Fleet
 from benchmarks.scale.http import Http, Json, connected
 from testbed.apiserver import CLUSTERS, ApiServer
+from testbed.instruments.sockets import addresses
 from testbed.shell import say, wait
-from testbed.sockets import addresses
 
 OWNER, STANDBY = NODES
 SPEC = {"quorum": "Witness", "keepaliveInterval": "1s", "deadInterval": "5s"}

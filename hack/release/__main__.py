@@ -10,7 +10,7 @@ from hack.release import checks, provenance
 from hack.release.archives import checksums, repack
 from hack.release.chart import write_artifact
 from hack.release.images import Builder
-from testbed.images import DOCKERFILES, VERSION
+from testbed.containers.images import DOCKERFILES, VERSION
 from testbed.paths import REPO
 from testbed.shell import exit_code, run, say
 

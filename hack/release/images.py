@@ -11,7 +11,7 @@ from pathlib import Path
 from hack.release import environment
 from hack.release.archives import pack
 from testbed import debian
-from testbed.images import DOCKERFILES, LABEL, buildah
+from testbed.containers.images import DOCKERFILES, LABEL, buildah
 from testbed.paths import REPO
 from testbed.shell import CAGE, GroundError, run, step
 

@@ -6,8 +6,8 @@ import os
 import tempfile
 from pathlib import Path
 
-from testbed import golang
 from testbed.paths import cache, digest, locked
+from testbed.programs import golang
 from testbed.shell import say
 
 HERE = Path(__file__).resolve().parent

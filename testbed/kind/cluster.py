@@ -14,12 +14,13 @@ from typing import Any
 
 import yaml
 
-from testbed import cgroups, packages
 from testbed.api import Cluster
-from testbed.images import DOCKERFILES, IMAGES, images
+from testbed.containers.images import DOCKERFILES, IMAGES, images
 from testbed.kind import daemon
+from testbed.machines import cgroups
 from testbed.paths import REPO, cache
 from testbed.product import Release
+from testbed.programs import packages
 from testbed.shell import GroundError, quiet, run, step
 
 NAME = "vyos-cluster"

@@ -14,11 +14,11 @@ import subprocess
 import tempfile
 from pathlib import Path
 
-from testbed import cgroups
-from testbed.bins import bins
 from testbed.kind.bins import HERE, kind_bins
 from testbed.kind.image import node_image
+from testbed.machines import cgroups
 from testbed.paths import cache, locked
+from testbed.programs.bins import bins
 from testbed.shell import GroundError, children, quiet, run, step, wait
 from testbed.tree import node_tree
 

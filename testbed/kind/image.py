@@ -15,10 +15,10 @@ import tarfile
 import tempfile
 from pathlib import Path
 
-from testbed.bins import COMPONENTS, KUBERNETES, bins
-from testbed.images import images
+from testbed.containers.images import images
 from testbed.kind.bins import HERE, kind_bins
 from testbed.paths import cache, digest, locked
+from testbed.programs.bins import COMPONENTS, KUBERNETES, bins
 from testbed.shell import CAGE, run, step
 from testbed.tree import node_tree
 

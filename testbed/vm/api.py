@@ -13,8 +13,8 @@ from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
-from testbed import packages
 from testbed.paths import REPO, cache, locked
+from testbed.programs import packages
 from testbed.shell import say, step
 from testbed.vm import system
 from testbed.vm.client import Client

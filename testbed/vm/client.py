@@ -15,8 +15,8 @@ from dataclasses import dataclass
 from types import TracebackType
 from typing import Self
 
-from testbed.probe import checksum
-from testbed.sockets import be_prompt
+from testbed.instruments.probe import checksum
+from testbed.instruments.sockets import be_prompt
 
 MAC = "52:54:00:00:00:99"
 _MAC = bytes.fromhex(MAC.replace(":", ""))

@@ -11,12 +11,13 @@ import subprocess
 import sys
 from pathlib import Path
 
-from testbed import debian, packages
-from testbed.bins import bins
-from testbed.images import images
+from testbed import debian
+from testbed.containers.images import images
+from testbed.containers.store import store
 from testbed.paths import HERE, REPO, cache, locked
+from testbed.programs import packages
+from testbed.programs.bins import bins
 from testbed.shell import CAGE, GroundError, exit_code, run, say, step
-from testbed.store import store
 from testbed.tree import node_tree
 
 _PACKAGES = [

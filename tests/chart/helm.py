@@ -15,7 +15,7 @@ import lightkube
 import yaml
 
 from testbed.apiserver import CLUSTERS, ApiServer, Refused
-from testbed.bins import KUBERNETES, bins
+from testbed.programs.bins import KUBERNETES, bins
 from testbed.shell import GroundError, run, wait
 
 ROOT = Path(__file__).parents[2]

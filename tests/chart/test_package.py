@@ -8,7 +8,7 @@ import pytest
 import yaml
 
 from chart.helm import CHART, NAME, RELEASE_NAMESPACE, ROOT, helm, template
-from testbed.bins import KUBERNETES
+from testbed.programs.bins import KUBERNETES
 from vyos_api import __version__
 
 pytestmark = pytest.mark.apiserver  # the fixture also installs helm

@@ -10,7 +10,7 @@ import yaml
 import vyos_operator.settings
 from benchmarks.scale.installation import MALLOC
 from chart.helm import AGENT, AGENT_NAMESPACE, CHART, CRD, RELEASE_NAMESPACE, VALUES, helm, one, render, template
-from testbed.bins import KUBERNETES
+from testbed.programs.bins import KUBERNETES
 from testbed.shell import GroundError
 from vyos_agent.edge.config import command_line
 from vyos_agent.kube_sync import settings as sync_settings

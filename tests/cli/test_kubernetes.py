@@ -16,7 +16,7 @@ from api.client import Client
 from cli.clusters import condition, entry, manifest, record, spec
 from cli.test_resource import two
 from testbed.apiserver import ApiServer
-from testbed.bins import bins
+from testbed.programs.bins import bins
 from vyos_cluster.__main__ import app
 from vyos_cluster.views import status_report
 from vyos_cluster.views.from_resource import views

@@ -17,8 +17,8 @@ from documents import reading
 from documents.test_run import marked, playground, run
 from testbed.apiserver import ApiServer
 from testbed.apiserver import apiserver as run_apiserver
-from testbed.bins import bins
 from testbed.product import AGENTS_NAMESPACE, NAME, NAMESPACE
+from testbed.programs.bins import bins
 from vyos_api import names
 
 pytestmark = pytest.mark.apiserver

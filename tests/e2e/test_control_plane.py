@@ -12,7 +12,8 @@ import pytest
 import yaml
 
 from e2e.watch import Holders
-from testbed import layout, network, nodes
+from testbed import layout
+from testbed.machines import network, nodes
 from testbed.product import AGENTS_NAMESPACE, NAMESPACE, OPERATOR, OPERATORS, ROOT, Product, group, manifest
 from testbed.shell import GroundError
 from vyos_api import names

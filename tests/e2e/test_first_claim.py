@@ -12,8 +12,8 @@ from contextlib import contextmanager
 
 import pytest
 
-from testbed import network
 from testbed.layout import netns
+from testbed.machines import network
 from testbed.product import Manifest, Product, group, manifest
 
 pytestmark = pytest.mark.e2e

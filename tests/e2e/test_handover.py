@@ -10,7 +10,7 @@ from collections.abc import Callable
 import pytest
 
 from e2e.watch import Holders
-from testbed.probe import Probe
+from testbed.instruments.probe import Probe
 from testbed.product import AGENTS_NAMESPACE, Product, group, manifest
 
 pytestmark = pytest.mark.e2e

@@ -7,8 +7,8 @@ import subprocess
 import pytest
 
 from testbed.api import environment
-from testbed.bins import bins
 from testbed.product import CHART, NAME, NAMESPACE, Product
+from testbed.programs.bins import bins
 
 pytestmark = [pytest.mark.e2e, pytest.mark.timeout(400, func_only=True)]
 ADDRESS = "192.0.2.123"

@@ -9,8 +9,8 @@ from collections.abc import Iterator
 import pytest
 
 from e2e.watch import Holders
-from testbed import network, seed
 from testbed.layout import netns
+from testbed.machines import network, seed
 from testbed.product import AGENTS_NAMESPACE, Product, group, manifest
 
 pytestmark = pytest.mark.e2e

@@ -6,9 +6,9 @@ import json
 
 import pytest
 
-from testbed import bins
 from testbed.api import Ground
 from testbed.apiserver import ApiServer
+from testbed.programs import bins
 
 
 @pytest.mark.apiserver

@@ -8,8 +8,8 @@ import time
 import pytest
 
 from e2e.watch import Holders
-from testbed import daemons, network
 from testbed.layout import netns
+from testbed.machines import daemons, network
 from testbed.product import AGENT, AGENTS_NAMESPACE, NAMESPACE, OPERATORS, Product, group, manifest
 
 pytestmark = pytest.mark.e2e

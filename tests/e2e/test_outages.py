@@ -13,8 +13,8 @@ from contextlib import contextmanager
 import pytest
 
 from e2e.watch import Holders
-from testbed import clock
 from testbed.api import Ground
+from testbed.instruments import clock
 from testbed.product import AGENTS_NAMESPACE, NAMESPACE, Product, group, manifest
 
 pytestmark = pytest.mark.e2e

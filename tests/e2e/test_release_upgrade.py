@@ -16,8 +16,8 @@ from pathlib import Path
 import pytest
 
 from e2e.watch import Holders
-from testbed import nodes
-from testbed.images import VERSION, images_of
+from testbed.containers.images import VERSION, images_of
+from testbed.machines import nodes
 from testbed.paths import digest
 from testbed.product import AGENTS_NAMESPACE, ROOT, Product, group, manifest
 

@@ -11,8 +11,8 @@ from pathlib import Path
 
 import pytest
 
-from testbed.bins import bins
 from testbed.product import AGENT, AGENTS_NAMESPACE, Product, group, manifest
+from testbed.programs.bins import bins
 
 pytestmark = pytest.mark.e2e
 VIP = "192.168.0.123"

@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 
-from testbed import cgroups, daemons
+from testbed.machines import cgroups, daemons
 from testbed.product import AGENTS_NAMESPACE, NAMESPACE, OPERATORS, Product, group, manifest
 from vyos_api.keys.heartbeat_key import heartbeat_key
 

@@ -17,7 +17,7 @@ import pytest
 from documents import reading
 from e2e.test_documents import CLUSTER, SERVICES, begin, end, follow
 from testbed.api import Ground
-from testbed.images import VERSION
+from testbed.containers.images import VERSION
 from testbed.product import Manifest, Product
 from testbed.shell import scaled
 

@@ -9,8 +9,8 @@ from contextlib import contextmanager
 import pytest
 
 from e2e.watch import Holders
-from testbed import network
 from testbed.layout import netns
+from testbed.machines import network
 from testbed.product import Product, group, manifest
 
 pytestmark = pytest.mark.e2e

@@ -12,11 +12,11 @@ import threading
 import time
 from dataclasses import dataclass, field
 
-from testbed import daemons
 from testbed.api import Ground
+from testbed.instruments.sockets import RTM_NEWADDR, address_messages, be_prompt
 from testbed.layout import NODES
+from testbed.machines import daemons
 from testbed.shell import GroundError
-from testbed.sockets import RTM_NEWADDR, address_messages, be_prompt
 
 RTMGRP_ADDRESSES = 0x10 | 0x100
 """RTMGRP_IPV4_IFADDR and RTMGRP_IPV6_IFADDR of linux/rtnetlink.h."""

@@ -14,8 +14,8 @@ import pytest
 import yaml
 
 from documents import reading
-from testbed import golang
 from testbed.paths import cache, digest, locked
+from testbed.programs import golang
 from vyos_operator import plan
 from vyos_operator.observed import World
 

@@ -14,7 +14,7 @@ import pytest
 import yaml
 
 from release.test_version import PROJECT, ROOT
-from testbed import images
+from testbed.containers import images
 from vyos_api import __version__
 
 DOCKERFILES = {"operator": "operator/Dockerfile", "agent": "node-agent/Dockerfile"}

@@ -21,8 +21,8 @@ from hack.release import archives, checks, environment, provenance
 from hack.release.images import MACHINES, Builder, last_stage
 from release.test_images import git, written
 from release.test_version import ROOT
-from testbed import nodes
-from testbed.images import DOCKERFILES, IMAGES, buildah, images
+from testbed.containers.images import DOCKERFILES, IMAGES, buildah, images
+from testbed.machines import nodes
 from testbed.product import Product, group, manifest
 from testbed.shell import CAGE, GroundError, run
 from vyos_api import __version__

@@ -20,7 +20,7 @@ from sync import fakes
 from sync.fakes import Daemon
 from sync.proxy import Proxy, proxy
 from testbed.apiserver import CLUSTERS, ApiServer, Refused
-from testbed.refusing import refusing
+from testbed.instruments.refusing import refusing
 from vyos_api import names, node_config, node_config_render
 from vyos_api.keys import sealed_keys
 from vyos_api.models.v1alpha1 import VyosCluster

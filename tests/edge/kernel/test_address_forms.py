@@ -12,8 +12,8 @@ import pytest
 
 from edge.kernel.test_addresses import Desk, at_work
 from edge.support.fakes import FakeKernel
+from testbed.instruments.sockets import be_prompt
 from testbed.netns import ip
-from testbed.sockets import be_prompt
 from vyos_agent.core.events import Held
 from vyos_agent.edge.kernel.rtnetlink import Entry, Kernel
 from vyos_agent.edge.process.clock import now

@@ -13,7 +13,7 @@ import pytest
 from edge.scenarios.test_lan import VIP, D, two
 from edge.support.lan import LATE_MS, Lan
 from edge.support.waiting import wait
-from testbed.clock import stepped
+from testbed.instruments.clock import stepped
 
 pytestmark = [pytest.mark.e2e_long, pytest.mark.netns]
 __all__ = ["two"]

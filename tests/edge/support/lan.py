@@ -28,7 +28,7 @@ from pyroute2.netlink.rtnl.ifaddrmsg import ifaddrmsg
 
 from edge.support.waiting import wait
 from testbed import netns
-from testbed.sockets import be_prompt
+from testbed.instruments.sockets import be_prompt
 from vyos_agent import control_client
 from vyos_agent.edge.kernel.netlink_socket import RECEIVE_BYTES, decoded, split
 from vyos_agent.edge.kernel.rtnetlink import MARK

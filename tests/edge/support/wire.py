@@ -7,7 +7,7 @@ import socket
 from collections.abc import Iterator
 
 from testbed import netns
-from testbed.sockets import arrival_ns, stamp_packets
+from testbed.instruments.sockets import arrival_ns, stamp_packets
 
 ETH_P_ALL = 0x0003
 BUFFER = 1 << 20

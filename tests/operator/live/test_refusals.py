@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from testbed.refusing import NO_ANSWER, refusing
+from testbed.instruments.refusing import NO_ANSWER, refusing
 
 from .. import harness
 from ..harness import Agents, Api, spec, until

@@ -8,8 +8,8 @@ import time
 from collections.abc import Mapping
 from pathlib import Path
 
-from testbed import wheels
 from testbed.paths import HERE, cache, digest, locked
+from testbed.programs import wheels
 from testbed.shell import GroundError, run, say, step
 
 OLDEST = (1, 24)  # the highest `go` line of the go.mod files

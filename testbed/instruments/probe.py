@@ -21,8 +21,8 @@ from dataclasses import dataclass
 from types import TracebackType
 from typing import Self
 
+from testbed.instruments.sockets import arrival_ns, be_prompt, socket_in, stamp_packets
 from testbed.layout import netns
-from testbed.sockets import arrival_ns, be_prompt, socket_in, stamp_packets
 
 _ECHO = {4: 8, 6: 128}
 _ECHO_REPLY = {4: 0, 6: 129}

@@ -5,8 +5,8 @@ import platform
 import tempfile
 from pathlib import Path
 
-from testbed import golang, wheels
 from testbed.paths import HERE, cache, digest, locked
+from testbed.programs import golang, wheels
 from testbed.shell import GroundError, run, step
 
 KUBERNETES = "v1.34.3"  # the default version
@@ -65,7 +65,7 @@ def _install(folder: Path, packages: tuple[str, ...]) -> None:
         raise GroundError(f"this machine is {platform.machine()}; the testbed needs x86_64")
     with step("install Kubernetes and helm"), wheels.installed(HERE / "rattler.lock") as environment:
         # -P: this directory's modules must not hide those of a library
-        run(str(environment / "bin/python"), "-P", str(HERE / "conda.py"), str(folder), *packages)
+        run(str(environment / "bin/python"), "-P", str(HERE / "programs/conda.py"), str(folder), *packages)
     for program in (folder / "bin").iterdir():
         if program.name not in _PROGRAMS:
             program.unlink()

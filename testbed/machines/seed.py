@@ -9,9 +9,9 @@ import shutil
 from pathlib import Path
 
 from testbed import layout
+from testbed.control_plane.pki import Pki
 from testbed.layout import NODES
 from testbed.paths import HERE, STATE
-from testbed.pki import Pki
 from testbed.shell import run
 
 SSH_KEY = STATE / "ssh-key"

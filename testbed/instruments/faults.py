@@ -7,8 +7,9 @@ of the machine. Every method returns in less than a second, and does not wait fo
 import signal
 from itertools import product
 
-from testbed import cgroups, daemons, lifecycle, network, nodes
+from testbed import lifecycle
 from testbed.layout import LAN_NETNS, PORTS
+from testbed.machines import cgroups, daemons, network, nodes
 from testbed.shell import GroundError, quiet, run
 
 _TABLE = "bridge ground"

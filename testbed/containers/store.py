@@ -8,7 +8,7 @@ never writes to a lower layer. Only the databases, which containerd changes, are
 import shutil
 from pathlib import Path
 
-from testbed.images import IMAGES, images
+from testbed.containers.images import IMAGES, images
 from testbed.paths import HERE, cache, digest, locked
 from testbed.shell import CAGE, run, step
 from testbed.tree import node_tree

@@ -5,11 +5,12 @@ import subprocess
 import sys
 from pathlib import Path
 
-from testbed import cgroups, daemons, network, seed, store
-from testbed.bins import bins
-from testbed.images import images
+from testbed.containers import store
+from testbed.containers.images import images
 from testbed.layout import NODES
+from testbed.machines import cgroups, daemons, network, seed
 from testbed.paths import HERE, cache
+from testbed.programs.bins import bins
 from testbed.shell import GroundError, children, run, wait
 from testbed.tree import node_tree
 
@@ -58,7 +59,7 @@ def power_on(node: str) -> None:
         "IMAGES": str(cache() / "images"),
         "HIERARCHIES": "" if cgroups.IS_V2 else " ".join(cgroups.V1_CONTROLLERS),
     }
-    daemons.start(f"power-{node}", [sys.executable, "-m", "testbed.power", node], env=environment)
+    daemons.start(f"power-{node}", [sys.executable, "-m", "testbed.machines.power", node], env=environment)
     wait(lambda: cgroups.members(node), 10, f"{node} to start booting; see {daemons.log_file(f'power-{node}')}")
 
 

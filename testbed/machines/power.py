@@ -1,4 +1,4 @@
-"""A node's power supply: `python3 -m testbed.power node1` boots the node, and boots it again after a reboot.
+"""A node's power supply: `python3 -m testbed.machines.power node1` boots the node, and boots it again after a reboot.
 
     power.py -> unshare (dies with power.py: pdeathsig) -> systemd = PID 1 (dies with unshare: --kill-child)
 
@@ -11,8 +11,8 @@ import signal
 import subprocess
 import sys
 
-from testbed import cgroups, network
 from testbed.layout import netns
+from testbed.machines import cgroups, network
 from testbed.paths import HERE
 from testbed.shell import say
 

@@ -9,7 +9,7 @@ import subprocess
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 
-from testbed import cgroups
+from testbed.machines import cgroups
 from testbed.paths import STATE
 from testbed.shell import GroundError, wait
 

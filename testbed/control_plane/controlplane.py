@@ -2,7 +2,7 @@
 
 from pathlib import Path
 
-from testbed.pki import Pki
+from testbed.control_plane.pki import Pki
 
 SERVICE_NETWORK = "10.96.0.0/16"
 SERVICE_API = "10.96.0.1"  # the first address of the range: the Service `kubernetes`

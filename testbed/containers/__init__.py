@@ -1,0 +1,1 @@
+"""Container images, and the store from which the nodes run them."""

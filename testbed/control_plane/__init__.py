@@ -1,0 +1,1 @@
+"""Command lines and certificates of the Kubernetes control plane."""

@@ -1,0 +1,1 @@
+"""Tools with which tests cause faults and observe the network."""

@@ -1,0 +1,1 @@
+"""The testbed's nodes, networks and processes."""

@@ -1,0 +1,1 @@
+"""Installs or builds the programs that the testbed needs."""
