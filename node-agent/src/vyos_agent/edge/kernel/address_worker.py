@@ -35,6 +35,8 @@ logger = logging.getLogger(__name__)
 
 STOP_S = 2.0
 """How long `stop` waits for the thread, which the kernel may block."""
+GATHER_S = 0.015
+"""How long a renewal at rest waits for those of other clusters: a batch of the timer wheel, and far below SLIP_MS."""
 
 
 class Slot:
@@ -127,8 +129,10 @@ class AddressKeeper(threading.Thread):
         with self._lock:
             if slot.renewals and lifetimes_ms == slot.lifetimes_ms:
                 if at_ms - slot.hold_ms >= gap_ms:
-                    if not self._repeated:  # later, so that the other clusters that are due now join the batch
-                        self._loop.call_soon(self._wakeups.put, None)
+                    if len(self._slots) == 1:
+                        self._wakeups.put(None)
+                    elif not self._repeated:
+                        self._loop.call_later(GATHER_S, self._wakeups.put, None)
                     slot.hold_ms, self._repeated[slot] = at_ms, None
                 return
             self._end_rest(slot)

@@ -44,6 +44,8 @@ PROBES, PROBE_GAP_MS = 3, 100
 also sends three, but takes up to 7 s. systemd 258 and Fedora's NetworkManager take 200 ms, because hosts on a LAN
 answer within a few milliseconds."""
 GRAIN_MS = 100
+SHARED_MS = 2_000
+"""Routine checks begin at multiples of this time, so that many addresses need few wake-ups."""
 
 
 class WrongAnswer(enum.StrEnum):
@@ -267,6 +269,8 @@ class Prober:
         unsettled = verdict is not None and (probe.part.mine or verdict != probe.verdict)
         probe.next_ms = at_ms + (AGAIN_MS if unsettled or probe.misses == 1 else ROUND_MS)
         probe.next_ms += random.randrange(probe.next_ms - at_ms) // 4
+        if probe.next_ms - at_ms > AGAIN_MS + SHARED_MS:
+            probe.next_ms -= probe.next_ms % SHARED_MS
         return self._find(probe, verdict)
 
     def _begin(self, probe: AddressProbe, at_ms: int) -> None:

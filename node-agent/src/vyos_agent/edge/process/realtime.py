@@ -15,6 +15,7 @@ import gc
 import logging
 import os
 import resource
+import sys
 import threading
 import time
 
@@ -34,7 +35,9 @@ LATE_MS = 20
 WINDOW = 12
 """Periods of YOUNG_S over which the report gives the maximum: one minute."""
 YOUNG_S, OLD_EVERY = 5.0, 60
-"""The young generations are collected every 5 s, all generations every 5 minutes."""
+"""The young generations are collected every 5 s, all generations every 5 minutes if the heap has grown."""
+GROWTH = 1.02
+"""By which factor it must have grown. With 200 clusters, a full collection stops the event loop for about 40 ms."""
 
 
 class ProcessTuning:
@@ -48,6 +51,7 @@ class ProcessTuning:
         self._lags_ms: collections.deque[float] = collections.deque([0.0], maxlen=WINDOW)
         self._timer: asyncio.TimerHandle | None = None
         self._collections = 0
+        self._blocks = 0
         self._worst_gc_ms = 0.0
 
     def begin(self) -> None:
@@ -88,7 +92,10 @@ class ProcessTuning:
         before_s = time.monotonic()
         self._lags_ms.append(0.0)
         self.note_lag((before_s - due_s) * 1000)
-        gc.collect(2 if self._collections % OLD_EVERY == 0 else 1)
+        gc.collect(1)
+        if self._collections % OLD_EVERY == 0 and sys.getallocatedblocks() > GROWTH * self._blocks:
+            gc.collect()
+            self._blocks = sys.getallocatedblocks()
         self._worst_gc_ms = max(self._worst_gc_ms, (time.monotonic() - before_s) * 1000)
         self._collect_later()
 

@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import collections
 import random
+import time
 from collections.abc import Callable, Sequence
 
 SLICE_S = 0.002
@@ -60,13 +61,15 @@ class TimerWheel:
         return found
 
     def _run(self, at_ms: int) -> None:
-        begun_s = now_s = self._loop.time()
+        begun_s = now_s = time.monotonic()
         while at_ms in self._slots:
-            callbacks, now_s = self._slots[at_ms][1], self._loop.time()
+            callbacks, now_s = self._slots[at_ms][1], time.monotonic()
             if now_s - begun_s > SLICE_S:
                 self._slots[at_ms] = self._loop.call_at(now_s, self._run, at_ms), callbacks
                 return
             callback = next(iter(callbacks))
-            self.remove(at_ms, callback)
+            del callbacks[callback]
+            if not callbacks:
+                del self._slots[at_ms]
             callback()
         self._on_lag(now_s * 1000 - at_ms)
