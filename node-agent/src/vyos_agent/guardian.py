@@ -14,6 +14,7 @@ import contextlib
 import errno
 import fcntl
 import os
+import resource
 import signal
 import socket
 import struct
@@ -27,9 +28,9 @@ PASSED_ON = frozenset({signal.SIGTERM, signal.SIGINT, signal.SIGHUP})
 OWN = frozenset({signal.SIGCHLD, signal.SIGIO})
 """Signals that report the end of the daemon."""
 AWAITED = PASSED_ON | OWN
-HIGH_FD = 1_000
-"""Lowest descriptor for the daemon's end of the pipe that reveals its death. A dying process closes its highest
-descriptors first, and closing its heartbeat sockets takes up to 60 ms, because that needs the kernel's RTNL lock."""
+FILES_MAX = 16_384
+"""Enough open files for 256 clusters with 8 interfaces each, and for their former endpoints after a change. systemd's
+default limit is 1024."""
 RESTART = 113
 """The exit code with which the daemon requests a restart."""
 PRIORITY = 3
@@ -50,6 +51,9 @@ GONE = frozenset({errno.EADDRNOTAVAIL, errno.ENODEV})
 
 def start() -> ReleasePlans:
     """Fork the daemon, and return only in its process. The caller becomes the guardian and ends with the daemon."""
+    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+    files = min(hard, FILES_MAX)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (max(soft, files), hard))
     alarms = Alarms(PLANS_MAX)
     plans = ReleasePlans(alarms)
     blocked = signal.pthread_sigmask(signal.SIG_BLOCK, AWAITED)
@@ -57,7 +61,9 @@ def start() -> ReleasePlans:
     daemon = os.fork()
     if daemon == 0:
         signal.pthread_sigmask(signal.SIG_SETMASK, blocked - OWN)
-        fcntl.fcntl(writer, fcntl.F_DUPFD_CLOEXEC, HIGH_FD)
+        # The pipe reveals the daemon's death. A dying process closes its highest descriptors first, and closing its
+        # heartbeat sockets takes up to 60 ms, because that needs the kernel's RTNL lock.
+        fcntl.fcntl(writer, fcntl.F_DUPFD_CLOEXEC, files - 1)
         os.close(writer)
         os.close(reader)
         return plans

@@ -6,7 +6,6 @@ import argparse
 import asyncio
 import errno
 import os
-import resource
 import signal
 import subprocess
 import sys
@@ -221,18 +220,6 @@ async def test_stop_during_a_reload_starts_no_cluster(file: Path, monkeypatch: p
     signal.raise_signal(signal.SIGTERM)
     assert await running is program.End.STOPPED
     assert len(configured) == 1
-
-
-def test_limit_of_open_files_is_raised(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(sys, "setswitchinterval", lambda _: None)  # pytest's process must continue
-    (tmp_path / "file").touch()
-    before = resource.getrlimit(resource.RLIMIT_NOFILE)
-    try:
-        resource.setrlimit(resource.RLIMIT_NOFILE, (1024, before[1]))
-        assert program.main(["--node", "r1", "--control", str(tmp_path / "file")]) == 1
-        assert resource.getrlimit(resource.RLIMIT_NOFILE) == (min(before[1], program.FILES_MAX), before[1])
-    finally:
-        resource.setrlimit(resource.RLIMIT_NOFILE, before)
 
 
 def test_kernel_that_is_too_old(

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import threading
 from collections.abc import AsyncIterator, Callable, Mapping
 
 import pytest
@@ -12,6 +13,7 @@ from edge.support.fakes import Clock, FakeKernel
 from edge.support.waiting import TIMEOUT_S, until
 from testbed.netns import ip, run, veth
 from vyos_agent.core.events import Held
+from vyos_agent.edge.kernel import address_worker
 from vyos_agent.edge.kernel.address_diff import Grant, renewal_gap_ms
 from vyos_agent.edge.kernel.address_worker import AddressKeeper, Slot
 from vyos_agent.edge.kernel.link_monitor import Links
@@ -176,6 +178,57 @@ async def test_clusters_at_rest_share_one_batch(desk: Desk, kernel: FakeKernel) 
             desk.hold({OTHER: 3000}, second)
         await desk.idle()
     assert [[put.life_s for put in batch] for batch in kernel.puts] == [[8], [3], [8, 3]]
+
+
+async def test_renewal_does_not_wait_for_the_event_loop(desk: Desk, kernel: FakeKernel) -> None:
+    desk.open("second", OTHER)
+    await desk.held({VIP: 8000})
+    called = threading.Event()
+    kernel.before_put = called.set
+    desk.hold({VIP: 8000})
+    assert called.wait(TIMEOUT_S)
+
+
+async def test_renewal_does_not_wait_if_authority_ends_soon(
+    desk: Desk, kernel: FakeKernel, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(address_worker, "GATHER_S", 10 * TIMEOUT_S)
+    desk.open("second", OTHER)
+    await desk.held({VIP: 1000})
+    await asyncio.sleep(0.1)  # a worker that is still busy would not wait anyway
+    called = threading.Event()
+    kernel.before_put = called.set
+    desk.slot.gate = lambda at_ms: at_ms < desk.clock() + 10
+    desk.hold({VIP: 1000})
+    assert called.wait(TIMEOUT_S)
+
+
+@pytest.mark.rule("LEASE-5")
+async def test_authority_is_checked_before_each_datagram(
+    desk: Desk, kernel: FakeKernel, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(address_worker, "BATCH_MAX", 1)
+    second = desk.open("second", OTHER)
+    for _ in range(2):
+        desk.hold({VIP: 8000})
+        desk.hold({OTHER: 3000}, second)
+        await desk.idle()
+        await desk.idle()
+        kernel.before_put = lambda: setattr(desk, "open_gate", False)
+    assert [put.life_s for batch in kernel.puts for put in batch] == [8, 3, 8]
+
+
+async def test_failed_renewal_is_repeated_despite_a_concurrent_check(desk: Desk, kernel: FakeKernel) -> None:
+    def fail() -> None:
+        kernel.before_put = lambda: None
+        desk.keeper.check(None)
+        raise OSError
+
+    await desk.held({VIP: 8000})
+    kernel.held[ENTRY], kernel.before_put = 3, fail
+    await desk.held({VIP: 8000})
+    await desk.idle()
+    assert kernel.held == {ENTRY: 8}
 
 
 async def test_late_renewal_uses_the_remaining_lifetime(desk: Desk, kernel: FakeKernel) -> None:

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import os
 import signal
+import subprocess
+import sys
 import time
 from pathlib import Path
 
@@ -82,3 +84,10 @@ def test_guardian_sleeps_while_the_daemon_runs(two: Lan) -> None:
     before = statistics.read_text()
     time.sleep(2)  # longer than a daemon may stall
     assert statistics.read_text() == before
+
+
+def test_daemon_has_a_raised_limit_of_open_files() -> None:
+    shown = "print(*resource.getrlimit(resource.RLIMIT_NOFILE))"
+    program = f"import resource; from vyos_agent import guardian; guardian.start(); {shown}"
+    command = ["prlimit", "--nofile=1024:4096", sys.executable, "-c", program]
+    assert subprocess.check_output(command, text=True).split() == ["4096", "4096"]

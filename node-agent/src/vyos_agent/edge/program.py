@@ -11,7 +11,6 @@ import asyncio
 import enum
 import logging
 import os
-import resource
 import signal
 import sys
 from collections.abc import Awaitable, Callable, Sequence
@@ -33,9 +32,6 @@ logger = logging.getLogger("vyos_agent.heartbeat")
 BAD_USAGE = 2
 """Exit code for an invalid command line or file, as in argparse."""
 SIGNALS = frozenset({signal.SIGTERM, signal.SIGINT, signal.SIGHUP})
-FILES_MAX = 16_384
-"""Enough open files for 256 clusters with 8 interfaces each, and for their former endpoints after a change. systemd's
-default limit is 1024."""
 SWITCH_INTERVAL_S = 0.0005
 """How long a busy worker thread may keep the interpreter's lock while the event loop waits for it."""
 
@@ -69,8 +65,6 @@ def _serve(options: argparse.Namespace, plans: ReleasePlans | None) -> int:
         print(error, file=sys.stderr)
         return BAD_USAGE
     sys.setswitchinterval(SWITCH_INTERVAL_S)
-    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
-    resource.setrlimit(resource.RLIMIT_NOFILE, (max(soft, min(hard, FILES_MAX)), hard))
     try:
         end = asyncio.run(_run(options, item, plans), debug=False)
     except NoStartError as error:

@@ -23,6 +23,7 @@ from vyos_agent.core.events import Held
 from vyos_agent.edge.kernel import address_diff
 from vyos_agent.edge.kernel.address_diff import SLIP_MS, Grant, Placing, Seen, granted
 from vyos_agent.edge.kernel.kube_proxy import without_harmless_copies
+from vyos_agent.edge.kernel.netlink_socket import BATCH_MAX
 from vyos_agent.edge.kernel.rtnetlink import Entry, Kernel, Put
 from vyos_agent.edge.process import realtime
 from vyos_agent.edge.process.clock import now
@@ -67,6 +68,8 @@ class Slot:
         """The lifetimes and the time of the last Hold that was passed to the worker."""
         self.renewals: Sequence[Put] = ()
         """At rest: the requests that repeat that Hold. The times in `wanted` are then not updated."""
+        self.renewing = False
+        """Whether the worker is sending `renewals`, so that their result is not known yet."""
         self.closed = False
         self.indexes: frozenset[int] = frozenset()
         """Interfaces that have the cluster's addresses."""
@@ -129,11 +132,7 @@ class AddressKeeper(threading.Thread):
         with self._lock:
             if slot.renewals and lifetimes_ms == slot.lifetimes_ms:
                 if at_ms - slot.hold_ms >= gap_ms:
-                    if len(self._slots) == 1:
-                        self._wakeups.put(None)
-                    elif not self._repeated:
-                        self._loop.call_later(GATHER_S, self._wakeups.put, None)
-                    slot.hold_ms, self._repeated[slot] = at_ms, None
+                    self._queue_renewal(slot, at_ms)
                 return
             self._end_rest(slot)
             slot.lifetimes_ms, slot.hold_ms = lifetimes_ms, at_ms
@@ -181,11 +180,19 @@ class AddressKeeper(threading.Thread):
             self._wakeups.put(None)
         self._dirty[slot] = None
 
-    def _end_rest(self, slot: Slot, *, due: bool = False) -> None:
-        """Update `wanted` to the last repeated Hold. `due`: it must be written again. The caller has the lock."""
+    def _queue_renewal(self, slot: Slot, at_ms: int) -> None:
+        first = not self._repeated
+        slot.hold_ms, self._repeated[slot] = at_ms, None
+        if first:
+            self._wakeups.put(None)
+        if len(self._slots) > 1 and not slot.gate(at_ms + SLIP_MS):
+            self._wakeups.put(None)  # the gate closes soon, so the worker must not wait for other clusters
+
+    def _end_rest(self, slot: Slot) -> None:
+        """Update `wanted` to the last repeated Hold. The caller has the lock."""
         if not slot.renewals:
             return
-        due |= slot in self._repeated
+        due = slot.renewing or slot in self._repeated
         self._repeated.pop(slot, None)
         slot.renewals = ()
         slot.wanted = {vip: Grant(life_ms, slot.hold_ms, due) for vip, life_ms in slot.lifetimes_ms.items()}
@@ -203,8 +210,8 @@ class AddressKeeper(threading.Thread):
             with contextlib.closing(kernel):
                 while self._dirty or not self._stopping:
                     changed = bool(self._dirty)
-                    if not changed or not self._wakeups.empty():
-                        self._wakeups.get()
+                    if not (changed or self._repeated):
+                        self._wait()
                     self._repeat(kernel)
                     if changed:
                         self._serve(kernel)
@@ -212,22 +219,34 @@ class AddressKeeper(threading.Thread):
             # Without this thread no address is renewed or removed, while the event loop would continue to claim groups.
             self._call_in_loop(self._on_crash, error)
 
+    def _wait(self) -> None:
+        """Wait for work. After a renewal at rest, wait for those of other clusters, too, unless woken again."""
+        self._wakeups.get()
+        if len(self._slots) > 1 and self._repeated and not self._dirty:
+            with contextlib.suppress(queue.Empty):
+                self._wakeups.get(timeout=GATHER_S)
+
     def _repeat(self, kernel: Kernel) -> None:
-        """Renew the addresses of all clusters at rest that are due. `_serve` handles every exception to this."""
+        """Renew as many clusters at rest as fit into one netlink datagram. `_serve` handles every exception."""
         batch: list[tuple[Slot, Sequence[Put], int]] = []
+        requests: list[Put] = []
         with self._lock:
             at_ms = self._clock()
             for slot in list(self._repeated):
+                if requests and len(requests) + len(slot.renewals) > BATCH_MAX:
+                    break  # the gates are checked again before the next datagram
                 releases = slot.release.count
                 if at_ms - slot.hold_ms <= SLIP_MS and slot.gate(at_ms):
+                    del self._repeated[slot]
+                    slot.renewing = True
                     batch.append((slot, slot.renewals, releases))
+                    requests += slot.renewals
                 else:
                     self._end_rest(slot)
-            self._repeated.clear()
         if not batch:
             return
         try:
-            refused = any(kernel.put([put for _, puts, _ in batch for put in puts]))
+            refused = any(kernel.put(requests))
         except OSError:
             refused = True
         for slot, puts, releases in batch:
@@ -235,11 +254,12 @@ class AddressKeeper(threading.Thread):
                 undone = self._undo_if_late(kernel, slot, puts, at_ms, releases)
             except OSError:
                 undone = True
-            if undone or refused:
-                with self._lock:
-                    self._end_rest(slot, due=not undone)
+            with self._lock:
+                if undone or refused:
+                    self._end_rest(slot)
                     slot.verify = True
                     self._wake(slot)
+                slot.renewing = False
 
     def _undo_if_late(self, kernel: Kernel, slot: Slot, puts: Iterable[Put], at_ms: int, releases: int) -> bool:
         """Remove the addresses of a call if the gate has closed during it. Returns whether it has."""

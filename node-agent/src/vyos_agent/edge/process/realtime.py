@@ -52,6 +52,7 @@ class ProcessTuning:
         self._timer: asyncio.TimerHandle | None = None
         self._collections = 0
         self._blocks = 0
+        self._late_s = 0.0
         self._worst_gc_ms = 0.0
 
     def begin(self) -> None:
@@ -85,7 +86,10 @@ class ProcessTuning:
     def note_lag(self, lag_ms: float) -> None:
         """Record how late a timer was. There is no timer only for this, because each wake-up costs CPU time."""
         self._lags_ms[-1] = max(self._lags_ms[-1], lag_ms)
-        self.late += lag_ms >= LATE_MS
+        if lag_ms >= LATE_MS:
+            now_s = time.monotonic()
+            self.late += now_s - lag_ms / 1000 > self._late_s  # one stall delays many timers, but counts once
+            self._late_s = now_s
 
     def _collect(self, due_s: float) -> None:
         self._collections += 1

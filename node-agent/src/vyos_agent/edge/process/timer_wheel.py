@@ -45,6 +45,7 @@ class TimerWheel:
         if not callbacks:
             timer.cancel()
             del self._slots[at_ms]
+            self._on_lag(max(0.0, time.monotonic() * 1000 - at_ms))  # after a stall, a frame may overtake the timer
 
     def phases(self, keepalives_ms: Sequence[int]) -> list[int | None]:
         """Return the phase for each cluster with these keepalive intervals. None: it shares its batch with no other."""
