@@ -42,7 +42,8 @@ def test_crd_has_no_helm_template_expressions() -> None:
 @pytest.mark.parametrize(
     "module",
     [
-        *("names", "node_config", "heartbeat_key", "services", "states_and_reasons", "limits", "lease_timing"),
+        *("names", "node_config", "states_and_reasons", "limits", "lease_timing"),
+        *("keys.heartbeat_key", "models.services"),
         *("schema.durations", "schema.cel_rules", "runtime.backoff", "runtime.log_format"),
     ],
 )

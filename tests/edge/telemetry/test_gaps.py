@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-import dataclasses
 from typing import Any
+
+from msgspec import structs
 
 from spec.lab import CLUSTER_ID, KEY, D, K, Lab, ScriptedPeer, config, group, member
 from vyos_agent.core import wire
@@ -106,7 +107,7 @@ def test_frame_received_on_two_links_is_one_heartbeat() -> None:
     receiver.run(K)
     beat = b.beat()
     for number in (0, 1):
-        sealed = wire.seal(dataclasses.replace(beat, link=number), CLUSTER_ID, Keyring(1, {1: KEY}))
+        sealed = wire.seal(structs.replace(beat, link=number), CLUSTER_ID, Keyring(1, {1: KEY}))
         receiver.hear(sealed, f"eth{number}")
         receiver.run(2)
     assert receiver.counted() == {750: 1}

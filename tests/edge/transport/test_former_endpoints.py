@@ -5,6 +5,7 @@ from __future__ import annotations
 import dataclasses
 
 import pytest
+from msgspec import structs
 
 from edge.support import values
 from spec.lab import KEY, Lab, config
@@ -87,7 +88,7 @@ def test_frames_sent_to_former_endpoints(former: Former) -> None:
     assert isinstance(mine, wire.Beat)
     for link, parts in enumerate(out.values()):
         found = [wire.unseal(data, lab.node.config.cluster_id, Keyring(1, {1: OTHER_KEY})) for data in parts]
-        assert found == [dataclasses.replace(mine, link=link)]
+        assert found == [structs.replace(mine, link=link)]
     assert former.out({"eth9": datagrams["eth9"]}) == {}, (
         "a frame for the new endpoints only must not be sent to the former ones"
     )
