@@ -106,7 +106,7 @@ class VyosCluster(System):
 
     def loop_lag_ms(self, node: str) -> float | None:
         report = self._report(node)
-        return float(report["process"]["loop_lag_ms"]) if report else None
+        return float(report["process"]["loopLagMs"]) if report else None
 
     def refused(self, node: str) -> int | None:
         answer = control_client.request(self._socket(node), "report")
