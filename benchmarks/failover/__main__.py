@@ -9,11 +9,13 @@ import sys
 import time
 from collections.abc import Sequence
 
-from benchmarks.failover import lanes, large, machine, pages, plan, soak, summary, table
-from benchmarks.failover.lan import VIPS
+from benchmarks.failover import lanes, large, plan, soak
+from benchmarks.failover.environment import machine
+from benchmarks.failover.environment.lan import VIPS
 from benchmarks.failover.plan import Limits, Work
-from benchmarks.failover.rows import Row
-from benchmarks.failover.store import BUILD, Store, remember, write
+from benchmarks.failover.results import pages, summary, table
+from benchmarks.failover.results.rows import Row
+from benchmarks.failover.results.store import BUILD, Store, remember, write
 from benchmarks.failover.systems import SYSTEMS
 from benchmarks.failover.words import SETTINGS, Fault
 from testbed.shell import GroundError, exit_code, say

@@ -12,9 +12,9 @@ from collections.abc import Iterator
 from typing import Any
 
 from benchmarks.failover import cost
-from benchmarks.failover.lan import NODES, SO_RCVBUFFORCE, Lan
+from benchmarks.failover.environment.lan import NODES, SO_RCVBUFFORCE, Lan
+from benchmarks.failover.environment.storm import ETH_P_IP
 from benchmarks.failover.session import Session, Unsteady
-from benchmarks.failover.storm import ETH_P_IP
 from testbed.instruments import sockets
 from vyos_agent.core import wire
 

@@ -22,11 +22,12 @@ from pathlib import Path
 from types import FrameType
 from typing import Any
 
-from benchmarks.failover import cage, idle_cost, large
-from benchmarks.failover.cage import CageError
-from benchmarks.failover.lan import PREFIX, Lan, lan
+from benchmarks.failover import idle_cost, large
+from benchmarks.failover.environment import cage
+from benchmarks.failover.environment.cage import CageError
+from benchmarks.failover.environment.lan import PREFIX, Lan, lan
+from benchmarks.failover.environment.probe import Prober
 from benchmarks.failover.plan import Job, Large, Rest, Work
-from benchmarks.failover.probe import Prober
 from benchmarks.failover.session import Unsteady, session
 from testbed.shell import GroundError, say
 

@@ -12,12 +12,12 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from benchmarks.failover import cost
-from benchmarks.failover.cage import Cage
+from benchmarks.failover.environment.cage import Cage
+from benchmarks.failover.environment.lan import ROUTERS, VIPS, Lan, lan, mac
+from benchmarks.failover.environment.storm import ETH_P_IP
 from benchmarks.failover.idle_cost import CALM_S, HEADERS_BYTES
-from benchmarks.failover.lan import ROUTERS, VIPS, Lan, lan, mac
 from benchmarks.failover.plan import Large
-from benchmarks.failover.rows import Row
-from benchmarks.failover.storm import ETH_P_IP
+from benchmarks.failover.results.rows import Row
 from benchmarks.failover.systems.ours import VyosCluster
 from benchmarks.failover.words import SETTINGS
 from sim.build import config, group

@@ -17,13 +17,14 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any, assert_never
 
-from benchmarks.failover import oom, storm, timeline
-from benchmarks.failover.cage import Cage
-from benchmarks.failover.lan import NODES, Lan, mac
-from benchmarks.failover.probe import Prober
+from benchmarks.failover.environment import oom, storm
+from benchmarks.failover.environment.cage import Cage
+from benchmarks.failover.environment.lan import NODES, Lan, mac
+from benchmarks.failover.environment.probe import Prober
+from benchmarks.failover.results import timeline
+from benchmarks.failover.results.timeline import Course
 from benchmarks.failover.systems import SYSTEMS
 from benchmarks.failover.systems.base import NotAvailable, System
-from benchmarks.failover.timeline import Course
 from benchmarks.failover.words import CRASHES, DEADLY, HEALED, SETTINGS, STORMS, Fault
 from testbed.shell import say
 

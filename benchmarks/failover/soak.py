@@ -17,11 +17,13 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Any
 
-from benchmarks.failover import cage, cost, machine, pages, table
-from benchmarks.failover.lan import NODES, PREFIX, Lan, lan
-from benchmarks.failover.probe import Prober
+from benchmarks.failover import cost
+from benchmarks.failover.environment import cage, machine
+from benchmarks.failover.environment.lan import NODES, PREFIX, Lan, lan
+from benchmarks.failover.environment.probe import Prober
+from benchmarks.failover.results import pages, table
+from benchmarks.failover.results.store import BUILD, write
 from benchmarks.failover.session import Session, session
-from benchmarks.failover.store import BUILD, write
 from benchmarks.failover.systems import SYSTEMS
 from testbed.shell import say
 

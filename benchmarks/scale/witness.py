@@ -13,8 +13,8 @@ import time
 from pathlib import Path
 
 from benchmarks.failover import cost
-from benchmarks.failover.cage import Cage
-from benchmarks.failover.lan import NODES, Lan, lan
+from benchmarks.failover.environment.cage import Cage
+from benchmarks.failover.environment.lan import NODES, Lan, lan
 from benchmarks.failover.systems.ours import PROGRAM
 from benchmarks.scale import installation
 from benchmarks.scale.fleet import Fleet

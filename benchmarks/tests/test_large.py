@@ -6,7 +6,7 @@ import itertools
 from pathlib import Path
 
 from benchmarks.failover import large, plan
-from benchmarks.failover.lan import ROUTERS
+from benchmarks.failover.environment.lan import ROUTERS
 
 
 def test_the_groups_of_each_cluster_name_all_members() -> None:

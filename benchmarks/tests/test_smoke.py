@@ -10,9 +10,11 @@ from pathlib import Path
 
 import pytest
 
-from benchmarks.failover import idle_cost, oom, rows
-from benchmarks.failover.lan import VIP, Lan, lan
-from benchmarks.failover.probe import Prober
+from benchmarks.failover import idle_cost
+from benchmarks.failover.environment import oom
+from benchmarks.failover.environment.lan import VIP, Lan, lan
+from benchmarks.failover.environment.probe import Prober
+from benchmarks.failover.results import rows
 from benchmarks.failover.session import Session, session
 from benchmarks.failover.words import Fault
 from edge.support.waiting import wait

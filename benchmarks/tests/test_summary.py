@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from benchmarks.failover import summary
-from benchmarks.failover.rows import Row
+from benchmarks.failover.results import summary
+from benchmarks.failover.results.rows import Row
 
 
 def row(system: str, median_ms: float, started: str = "1") -> Row:

@@ -8,8 +8,8 @@ import signal
 from pathlib import Path
 from typing import ClassVar
 
-from benchmarks.failover.cage import Cage
-from benchmarks.failover.lan import VIPS
+from benchmarks.failover.environment.cage import Cage
+from benchmarks.failover.environment.lan import VIPS
 from benchmarks.failover.words import Setting
 
 

@@ -6,8 +6,8 @@ without it, heartbeat treats the frames of a restarted peer as replayed.
 
 from __future__ import annotations
 
-from benchmarks.failover.cage import Cage
-from benchmarks.failover.lan import LINKS
+from benchmarks.failover.environment.cage import Cage
+from benchmarks.failover.environment.lan import LINKS
 from benchmarks.failover.systems.base import System
 
 GROUP, PORT = "239.251.252.253", 694

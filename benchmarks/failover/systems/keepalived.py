@@ -12,9 +12,9 @@ import shlex
 import signal
 from typing import ClassVar
 
-from benchmarks.failover import newest_keepalived
-from benchmarks.failover.cage import Cage
-from benchmarks.failover.lan import LINKS, NODES
+from benchmarks.failover.environment.cage import Cage
+from benchmarks.failover.environment.lan import LINKS, NODES
+from benchmarks.failover.systems import newest_keepalived
 from benchmarks.failover.systems.base import System
 
 PRIORITIES = {"r1": 150, "r2": 100}

@@ -9,8 +9,8 @@ from typing import Any
 
 import yaml
 
-from benchmarks.failover.cage import Cage
-from benchmarks.failover.lan import LINKS, NODES
+from benchmarks.failover.environment.cage import Cage
+from benchmarks.failover.environment.lan import LINKS, NODES
 from benchmarks.failover.systems.base import NotAvailable, System
 from testbed.shell import wait
 from vyos_agent import control_client

@@ -9,8 +9,8 @@ from __future__ import annotations
 import os
 import signal
 
-from benchmarks.failover.cage import Cage
-from benchmarks.failover.lan import HOSTS, NET
+from benchmarks.failover.environment.cage import Cage
+from benchmarks.failover.environment.lan import HOSTS, NET
 from benchmarks.failover.systems.base import System
 
 SKEWS = {"r1": 0, "r2": 10}

@@ -14,7 +14,7 @@ from pathlib import Path
 
 import pytest
 
-from benchmarks.failover.storm import Storm
+from benchmarks.failover.environment.storm import Storm
 from benchmarks.failover.words import Fault
 from edge.scenarios.test_lan import VIP, D, K, config
 from edge.support import values

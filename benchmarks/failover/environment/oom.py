@@ -12,7 +12,7 @@ import signal
 from collections.abc import Sequence
 from pathlib import Path
 
-from benchmarks.failover.lan import PREFIX
+from benchmarks.failover.environment.lan import PREFIX
 from benchmarks.failover.systems.base import NotAvailable
 from testbed.shell import quiet, wait
 

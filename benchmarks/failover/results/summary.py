@@ -5,10 +5,10 @@ from __future__ import annotations
 import json
 from collections.abc import Iterable, Iterator, Sequence
 
-from benchmarks.failover import table
-from benchmarks.failover.store import DOCS, HISTORY
+from benchmarks.failover.results import table
+from benchmarks.failover.results.store import DOCS, HISTORY
+from benchmarks.failover.results.table import Row, number
 from benchmarks.failover.systems import SYSTEMS
-from benchmarks.failover.table import Row, number
 from testbed.shell import GroundError, say
 
 PAGE, PUBLISHED = DOCS.with_suffix(".md"), DOCS / "newest.jsonl"

@@ -8,9 +8,9 @@ from typing import Any
 
 import matplotlib as mpl
 
-from benchmarks.failover import table
-from benchmarks.failover.store import BUILD
-from benchmarks.failover.store import DOCS as DOCS
+from benchmarks.failover.results import table
+from benchmarks.failover.results.store import BUILD
+from benchmarks.failover.results.store import DOCS as DOCS
 from benchmarks.failover.systems import SYSTEMS
 from benchmarks.failover.words import CUTS, HEALED, JUDGED, Fault
 

@@ -10,7 +10,7 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Any
 
-from benchmarks.failover import lan, oom
+from benchmarks.failover.environment import lan, oom
 from benchmarks.failover.systems import SYSTEMS
 from testbed.paths import REPO
 from testbed.programs import packages

@@ -21,8 +21,8 @@ import time
 from collections.abc import Iterator
 from multiprocessing.connection import Connection
 
-from benchmarks.failover import cage
-from benchmarks.failover.lan import HOSTS, NET, NODES, VIP, mac
+from benchmarks.failover.environment import cage
+from benchmarks.failover.environment.lan import HOSTS, NET, NODES, VIP, mac
 from testbed import netns
 from testbed.instruments.probe import checksum
 from testbed.instruments.sockets import arrival_ns, be_prompt, stamp_packets

@@ -16,7 +16,7 @@ import time
 from collections.abc import Sequence
 from typing import Any
 
-from benchmarks.failover import cage, probe
+from benchmarks.failover.environment import cage, probe
 from benchmarks.failover.words import Fault
 from testbed import netns
 from testbed.instruments.probe import checksum

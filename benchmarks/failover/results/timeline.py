@@ -10,8 +10,8 @@ import dataclasses
 import itertools
 from collections.abc import Iterable, Mapping, Sequence
 
-from benchmarks.failover.lan import Change
-from benchmarks.failover.probe import Seen
+from benchmarks.failover.environment.lan import Change
+from benchmarks.failover.environment.probe import Seen
 from benchmarks.failover.words import JUDGED, OFF, Fault
 
 MS = 1_000_000

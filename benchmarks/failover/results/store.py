@@ -7,7 +7,7 @@ from collections.abc import Iterable, Mapping
 from pathlib import Path
 from typing import Any
 
-from benchmarks.failover import rows
+from benchmarks.failover.results import rows
 from testbed.paths import REPO
 from testbed.shell import say
 

@@ -1,0 +1,1 @@
+"""Evaluate the trials, and write their results as rows, tables and pages."""
