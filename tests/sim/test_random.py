@@ -53,9 +53,23 @@ quiet none
 quiet placed
 """
 """b receives both changes at once, and keeps the address until the owner of g1 has the second one too ([SKEW-10])."""
+RESTORED_WITH_A_PERMANENT_ADDRESS = """\
+scenario 1/215/aligned/fast
++0 pause a 1161
++0 occupy b g1 212
++0 roll-back b 679
+quiet placed
++22 power a 611
++57 reorder 5 125 558
+quiet none
++11 cordon b 586
+quiet settled
+"""
 
 
-@pytest.mark.parametrize("transcript", [pytest.param(TWO_CHANGES_AT_ONCE, id="two changes at once")])
+@pytest.mark.parametrize(
+    "transcript", [TWO_CHANGES_AT_ONCE, RESTORED_WITH_A_PERMANENT_ADDRESS], ids=["two changes at once", "restored"]
+)
 def test_invariants_hold_in_schedules_that_failed_before(transcript: str) -> None:
     outcome = episode.play(*episode.read(transcript))
     if outcome.broken is not None:

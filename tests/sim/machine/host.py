@@ -48,6 +48,7 @@ class Snapshot:
     systemd: Systemd
     transport: Transport
     wanted: Mapping[str, tuple[str, ...]]
+    occupied: bool
 
 
 class Host:
@@ -247,7 +248,7 @@ class Host:
             return None
         shared = {id(self.config): self.config, id(self.rng): self.rng}
         parts = copy.deepcopy((self.node, self.kernel, self.systemd, self.transport), shared)
-        return Snapshot(self.config, self.now, *parts, self.services.wanted)
+        return Snapshot(self.config, self.now, *parts, self.services.wanted, bool(self.around.occupied))
 
     def roll_back(self, saved: Snapshot) -> None:
         """Restore the machine and its clocks from a snapshot. The incarnation is the same."""
@@ -270,6 +271,8 @@ class Host:
         self.world.restored(self)
         # A hypervisor reports the current link states to a restored machine.
         self.turn(*self.around.initial_events())
+        if saved.occupied and not self.around.occupied:
+            self.around.occupy()  # the restored daemon learns that the permanent address was removed
         self.tell_monitors()
         self.tell_checks()
 
