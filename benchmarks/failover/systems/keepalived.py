@@ -73,7 +73,9 @@ class KeepalivedV3(System):
             self._instance(name, ROUTER_ID + n, priority, address)
             for n, (name, address) in enumerate(zip(names, self.addresses, strict=True))
         ]
-        head = f"global_defs {{\n  router_id {node}\n  vrrp_version {self.version}\n}}\n"
+        # keepalived raises its real-time priority when it is late. With 200 instances, this can block the machine.
+        limit = "  max_auto_priority -1\n" if self.separate else ""
+        head = f"global_defs {{\n  router_id {node}\n  vrrp_version {self.version}\n{limit}}}\n"
         self.put(node, "keepalived.conf", head + "".join(blocks))
 
     def _instance(self, name: str, router: int, priority: int, address: str) -> str:
