@@ -33,8 +33,8 @@ from vyos_agent.edge.kernel.address_worker import AddressKeeper
 from vyos_agent.edge.kernel.link_monitor import Links
 from vyos_agent.edge.process import cluster_lock
 from vyos_agent.edge.process.state_store import StateStore
+from vyos_agent.edge.telemetry.counters import GapHistograms, TransitionCounter
 from vyos_agent.edge.telemetry.history import History
-from vyos_agent.edge.telemetry.metrics import GapHistograms, TransitionCounter
 from vyos_agent.edge.telemetry.report import ClusterReporter
 from vyos_agent.edge.transport.staged_heartbeats import StagedHeartbeats
 from vyos_api import control_protocol as protocol

@@ -10,7 +10,7 @@ from spec.lab import CLUSTER_ID, KEY, D, K, Lab, ScriptedPeer, config, group, me
 from vyos_agent.core import wire
 from vyos_agent.core.events import Frame, Woke
 from vyos_agent.core.model import Keyring
-from vyos_agent.edge.telemetry.metrics import BOUNDS_MS, GapHistograms
+from vyos_agent.edge.telemetry.counters import BOUNDS_MS, GapHistograms
 from vyos_api.limits import MEMBERS
 from vyos_api.models import v1alpha1
 from vyos_api.schema.durations import Duration

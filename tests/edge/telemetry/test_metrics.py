@@ -21,7 +21,7 @@ from testbed.netns import ip
 from vyos_agent.control_client import AsyncSession
 from vyos_agent.core.effects import Decided
 from vyos_agent.core.model import Drop
-from vyos_agent.edge.telemetry.metrics import TransitionCounter
+from vyos_agent.edge.telemetry.counters import TransitionCounter
 from vyos_agent.edge.transport.staged_heartbeats import StagedHeartbeats
 from vyos_agent.kube_sync import metrics
 from vyos_agent.kube_sync.api.kube_client import Counts

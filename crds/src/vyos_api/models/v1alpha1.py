@@ -16,6 +16,7 @@ from pydantic.fields import FieldInfo
 from vyos_api import limits, names
 from vyos_api.lease_timing import QUORUM_REST_MS, min_quorum_dead_ms
 from vyos_api.models import services
+from vyos_api.models.announcements import Announcements
 from vyos_api.models.health_checks import Check
 from vyos_api.models.status import Status
 from vyos_api.node_config import Address, is_link_local
@@ -115,18 +116,6 @@ class PreSharedSecret(ApiModel):
             holds=lambda s: (s.value is None) != (s.secret_key_ref is None),
         ),
     )
-
-
-class Announcements(ApiModel):
-    """Gratuitous ARP and unsolicited neighbor advertisements that the owner sends after adding an address."""
-
-    count: Annotated[int, Field(ge=1, le=limits.ANNOUNCEMENTS)] = 5
-    """Number of announcements after a move. The first is sent immediately."""
-    interval: Annotated[Duration, DurationField("interval", least="10ms", most="1m")] = Duration(200, "200ms")
-    """Time between the announcements after a move. Linux clients ignore a second change of an ARP entry within one
-    second (locktime), so count times interval should be longer than that."""
-    refresh: Annotated[Duration, DurationField("refresh", least="1s", most="24h")] = Duration(60_000, "60s")
-    """Interval at which the owner repeats the announcement for as long as it has the address."""
 
 
 class Group(ApiModel):

@@ -56,9 +56,9 @@ from vyos_agent.edge.process.prepared_release import PreparedRelease
 from vyos_agent.edge.process.state_store import StateStore
 from vyos_agent.edge.process.timer_wheel import TimerWheel
 from vyos_agent.edge.runner import Runner, Task
-from vyos_agent.edge.telemetry import metrics, status
+from vyos_agent.edge.telemetry import counters, status
+from vyos_agent.edge.telemetry.counters import GapHistograms
 from vyos_agent.edge.telemetry.history import History, MoveContext
-from vyos_agent.edge.telemetry.metrics import GapHistograms
 from vyos_agent.edge.telemetry.report import ClusterReporter, Facts
 from vyos_agent.edge.transport.link_state import LinkStates
 from vyos_agent.edge.transport.staged_heartbeats import StagedHeartbeats
@@ -153,7 +153,7 @@ class Cluster:
         )
         self._failed: dict[Address, str] = {}
         self._report: control_protocol.ClusterReport | None = None
-        self._transitions = metrics.TransitionCounter()
+        self._transitions = counters.TransitionCounter()
         self._gaps = GapHistograms()
         self._history = History()
         self._since_wall_ms = wall_ms()
@@ -291,7 +291,7 @@ class Cluster:
         if self._runner is None:
             return None
         report, errors = self._runner.node.report(), self._heartbeats.errors
-        return metrics.cluster(self.item.config, report, self._transitions, errors, self._gaps)
+        return counters.cluster(self.item.config, report, self._transitions, errors, self._gaps)
 
     def status(self) -> control_protocol.ClusterStatus | None:
         """Return the report and what explains it, or None if the cluster is not running."""

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import dataclasses
 
-from vyos_agent.core.addresses.announcement_schedule import AnnouncementSchedule
+from vyos_agent.core.addresses.announcement_timer import AnnouncementTimer
 from vyos_agent.core.model import MemberId
 from vyos_agent.core.snapshot import GroupSnapshot
 
@@ -38,7 +38,7 @@ class AddressDefence:
         """Forget everything: this member began or ceased to own the group."""
         self._rival, self._seen_lives = None, frozenset()
 
-    def look(self, snap: GroupSnapshot, announcements: AnnouncementSchedule) -> None:
+    def look(self, snap: GroupSnapshot, announcements: AnnouncementTimer) -> None:
         """Announce once when a competing claim begins, and `announce_count` times when it ends or lasts too long.
 
         The same number is due when a member without a claim appears, because it may have owned the group until it heard

@@ -23,7 +23,7 @@ from collections.abc import Collection, Mapping
 
 from vyos_agent.core.addresses import lease
 from vyos_agent.core.addresses.address_defence import AddressDefence
-from vyos_agent.core.addresses.announcement_schedule import AnnouncementSchedule
+from vyos_agent.core.addresses.announcement_timer import AnnouncementTimer
 from vyos_agent.core.addresses.first_use import FirstUse
 from vyos_agent.core.effects import Decided
 from vyos_agent.core.election import Claim, strongest, wait_ms
@@ -124,7 +124,7 @@ class GroupMachine:
         # Independent of the state.
         self.owner_tracker = OwnerTracker()
         self.first_use = FirstUse()
-        self.announcements = AnnouncementSchedule()
+        self.announcements = AnnouncementTimer()
         self.services = Services()
         self.backoff = FailureBackoff()
         """After a failure on this node. While it runs, this member takes over only from an owner that died."""

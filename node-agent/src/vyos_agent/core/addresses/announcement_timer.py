@@ -1,7 +1,7 @@
 """The schedule of gratuitous ARPs and neighbor advertisements: a burst, then a slow refresh.
 
 The rules are in docs/protocol.md, section 20. The numbers come from `spec.announcements`, whose defaults are in
-`vyos_api.models.v1alpha1`. `edge.lan.announcer` sends the frames.
+`vyos_api.models.announcements`. `edge.lan.announcer` sends the frames.
 """
 
 from __future__ import annotations
@@ -9,7 +9,7 @@ from __future__ import annotations
 from vyos_agent.core.model import NEVER_MS
 
 
-class AnnouncementSchedule:
+class AnnouncementTimer:
     """When to announce a group's addresses on the LAN: a burst on arrival, then a slow refresh."""
 
     def __init__(self) -> None:
