@@ -188,7 +188,7 @@ def _family(ip: IpAddress) -> int:
     return socket.AF_INET if ip.version == 4 else socket.AF_INET6
 
 
-# A takeover repeats the requests of the cluster's start, and mostly gets the same answers. The caches save 2 ms then.
+# A takeover repeats the requests of the cluster's start, and mostly gets the same answers. The caches save 1 ms then.
 @functools.lru_cache(maxsize=1024)
 def _link_request(name: str) -> bytes:
     kind = "IFLA_IFNAME" if len(name.encode()) <= NAME_BYTES else "IFLA_ALT_IFNAME"
