@@ -85,6 +85,7 @@ def test_invariants_hold_in_schedules_that_failed_before(transcript: str) -> Non
         pytest.param("1/551/quorum/fast", 490_000, id="kube-sync has an old Lease when the witness is needed"),
         pytest.param("1/586/fast", 595_000, id="a member returns without the configuration that moved an address"),
         pytest.param("1/767/fast", 773_000, id="the new owner of an address gets the configuration too late"),
+        pytest.param("1/773/aligned/any", 1_873_000, id="the target of a handover enters maintenance"),
         pytest.param("1/893/lan/any", 61_000, id="a restarted owner does not add the address of another host"),
     ],
 )

@@ -380,6 +380,8 @@ class Invariants:
             return False
         if taker.last_reason.get(name) is Reason.LINK_LOST and not self._world.network.hears(giver, taker.name):
             return False  # it lost its link during the takeover, and cannot notify the old owner
+        if taker.last_reason.get(name) is Reason.MAINTENANCE and taker.name in self._world.groups[name].maintenance:
+            return False  # it must release the group, and the old owner's slow kernel is only the last to remove it
         return taker.kernel.refuses.isdisjoint(self._world.groups[name].vips)
 
     def spoke(self, host: Host, datagrams: Mapping[LinkName, tuple[bytes, ...]]) -> None:
