@@ -61,6 +61,10 @@ class Desk:
     def hold(self, lifetimes: Mapping[Address, int], slot: Slot | None = None) -> None:
         self.keeper.hold(slot or self.slot, lifetimes, self.clock())
 
+    def advance(self, by_ms: int) -> None:
+        assert isinstance(self.clock, Clock)
+        self.clock.ms += by_ms
+
     async def idle(self) -> Held | None:
         """Wait until the worker has nothing left to do, and return its newest answer."""
         done = asyncio.Event()
@@ -145,7 +149,7 @@ async def test_authority_is_checked_again_after_a_slow_call(desk: Desk, kernel: 
     assert isinstance(desk.clock, Clock)
 
     def stall() -> None:
-        desk.clock.ms += 150  # type: ignore[attr-defined]
+        desk.advance(150)
         desk.open_gate = False
 
     await desk.held({OTHER: 8000})
@@ -160,7 +164,7 @@ async def test_authority_is_checked_again_after_a_slow_call(desk: Desk, kernel: 
 @pytest.mark.rule("LEASE-6")
 async def test_authority_is_checked_again_after_a_slow_renewal(desk: Desk, kernel: FakeKernel) -> None:
     def stall() -> None:
-        desk.clock.ms += 150  # type: ignore[attr-defined]
+        desk.advance(150)
         desk.open_gate = False
 
     await desk.held({VIP: 8000})
@@ -233,7 +237,7 @@ async def test_failed_renewal_is_repeated_despite_a_concurrent_check(desk: Desk,
 
 async def test_late_renewal_uses_the_remaining_lifetime(desk: Desk, kernel: FakeKernel) -> None:
     await desk.held({VIP: 8000})
-    desk.clock.ms += 5000  # type: ignore[attr-defined]
+    desk.advance(5000)
     desk.keeper.hold(desk.slot, {VIP: 8000}, desk.clock() - 1500)
     await desk.idle()
     await desk.idle()
@@ -243,7 +247,7 @@ async def test_late_renewal_uses_the_remaining_lifetime(desk: Desk, kernel: Fake
 async def test_repair_uses_the_lifetime_of_the_last_renewal(desk: Desk, kernel: FakeKernel) -> None:
     for _ in range(3):
         await desk.held({VIP: 8000})
-        desk.clock.ms += 2000  # type: ignore[attr-defined]
+        desk.advance(2000)
     kernel.held.clear()
     desk.keeper.check(None)
     await desk.idle()
@@ -251,7 +255,7 @@ async def test_repair_uses_the_lifetime_of_the_last_renewal(desk: Desk, kernel: 
 
 
 async def test_address_added_by_a_slow_call_stays_with_authority(desk: Desk, kernel: FakeKernel) -> None:
-    kernel.before_put = lambda: setattr(desk.clock, "ms", desk.clock() + 150)
+    kernel.before_put = lambda: desk.advance(150)
     assert await desk.held({VIP: 8000}) == Held(frozenset({VIP}), {})
     assert len(desk.gate_calls) == 2
 
