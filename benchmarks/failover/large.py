@@ -93,12 +93,12 @@ def _run(job: Large, directory: Path, row: Row) -> None:
             return set(wires.watcher.added_ns) == wanted and all(map(system.ready, nodes))
 
         wait(steady, START_S, f"{OWNER} to own all groups, and all members to hear each other", every_s=1)
-        time.sleep(CALM_S)
+        time.sleep(CALM_S)  # until the announcements of the start are over
         pids = [cage.pids() for cage in cages]
         before = [(time.monotonic(), cost.cpu_ns(p), wires.sent(node)[0]) for node, p in zip(nodes, pids, strict=True)]
         cpu_ms_per_s, sent_bytes = [], 0
         for node, own, (at_s, cpu_ns, old_bytes) in zip(nodes, pids, before, strict=True):
-            time.sleep(max(0, at_s + MEASURE_S - time.monotonic()))
+            time.sleep(max(0, at_s + MEASURE_S - time.monotonic()))  # each member is measured for equally long
             cpu_ms_per_s.append(cost.used_ns(cpu_ns, cost.cpu_ns(own)) / 1e6 / (time.monotonic() - at_s))
             sent_bytes += wires.sent(node)[0] - old_bytes
         row["bytes_per_s"] = round(sent_bytes / MEASURE_S)

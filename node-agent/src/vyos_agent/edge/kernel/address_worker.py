@@ -227,7 +227,7 @@ class AddressKeeper(threading.Thread):
                 self._wakeups.get(timeout=GATHER_S)
 
     def _repeat(self, kernel: Kernel) -> None:
-        """Renew as many clusters at rest as fit into one netlink datagram. `_serve` handles every exception."""
+        """Renew as many clusters at rest as fit into one netlink datagram. `_serve` repeats failed renewals."""
         batch: list[tuple[Slot, Sequence[Put], int]] = []
         requests: list[Put] = []
         with self._lock:

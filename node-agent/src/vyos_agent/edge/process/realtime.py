@@ -37,7 +37,7 @@ WINDOW = 12
 YOUNG_S, OLD_EVERY = 5.0, 60
 """The young generations are collected every 5 s, all generations every 5 minutes if the heap has grown."""
 GROWTH = 1.02
-"""By which factor it must have grown. With 200 clusters, a full collection stops the event loop for about 40 ms."""
+"""By which factor it must have grown. A full collection stops the event loop, for longer with each cluster."""
 
 
 class ProcessTuning:
