@@ -9,6 +9,19 @@ from sim.cluster import D, K, cluster, moves, reasons, transcript
 from vyos_api.states_and_reasons import Reason, State
 
 
+def test_timer_at_rest_expires_only_to_send_a_frame() -> None:
+    """A wake-up for the dead interval of a peer that was heard in the meantime would only cost CPU time."""
+    world = cluster("abc", keepalive_ms=100, dead_ms=350, init_dead_ms=1_000)
+    world.run(5_000)  # until the announcements are over
+    for host in world.hosts.values():
+        assert host.node is not None
+        deadlines_ms = set()
+        for _ in range(2_000):
+            world.run(1)
+            deadlines_ms.add(host.node.deadline)
+        assert len(deadlines_ms) <= 2_000 // 100 + 1
+
+
 def test_member_that_lost_the_newest_frames_claims_nothing() -> None:
     """The receive buffer of a frozen member dropped the newest frames. The member must not conclude that its peers are
     dead: docs/protocol.md [SLEEP-4].

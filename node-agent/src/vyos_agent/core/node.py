@@ -325,7 +325,7 @@ class Node:
     def _judge(self, now: int) -> bool:
         """Judge this node and its peers. Returns whether this node's own state has changed."""
         changed = self._stall_guard.wake(now)
-        self._peers.judge(now, awake=self._stall_guard.awake)
+        self._peers.judge(now, awake=self._stall_guard.awake, ahead_ms=self.config.keepalive_ms)
         self.revision += self._peers.revised
         self._peers.revised = False
         if not self._listened:

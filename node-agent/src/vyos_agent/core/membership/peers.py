@@ -300,16 +300,29 @@ class Peers:
         """Return when the newest frame of a believed peer was received, here or by a member that this node hears."""
         return max(peer.last_ms, peer.relayed_alive_ms)
 
-    def judge(self, now: int, *, awake: bool) -> None:
-        """Stop believing peers whose dead interval is over (if `awake`), and note silent links."""
+    def judge(self, now: int, *, awake: bool, ahead_ms: int = 0) -> None:
+        """Stop believing peers whose dead interval is over (if `awake`), and note silent links.
+
+        Received frames do not postpone `judge_ms`. If it is due within `ahead_ms`, it is computed again here, so that
+        the process does not wake up only for that.
+        """
+        if now < self.judge_ms <= now + ahead_ms:
+            self.judge_ms = self._first_timeout_ms()
         if now < self.judge_ms and awake:
             return
         if awake:
             self._expire(now)
         self._mute(now)
-        due = [self.evidence_ms(p) + p.dead_ms for p in self.table.values() if p.believed]
-        due += [p.links[i][1] + p.dead_ms for p in self.table.values() for i in p.heard_on]
-        self.judge_ms = min(due, default=NEVER_MS)
+        self.judge_ms = self._first_timeout_ms()
+
+    def _first_timeout_ms(self) -> int:
+        first_ms = NEVER_MS
+        for peer in self.table.values():
+            if peer.believed:
+                first_ms = min(first_ms, self.evidence_ms(peer) + peer.dead_ms)
+            for link in peer.heard_on:
+                first_ms = min(first_ms, peer.links[link][1] + peer.dead_ms)
+        return first_ms
 
     def _expire(self, now: int) -> None:
         dead = [p for p in self.table.values() if p.believed and now >= self.evidence_ms(p) + p.dead_ms]
