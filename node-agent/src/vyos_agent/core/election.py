@@ -12,6 +12,8 @@ import functools
 import hashlib
 from collections.abc import Iterable, Sequence
 
+import msgspec
+
 from vyos_agent.core.model import NAMES_MAX, MemberId
 
 STAGGER_MS = 50
@@ -33,8 +35,7 @@ class Claim:
         return (self.epoch, -self.rank, -self.owner)
 
 
-@dataclasses.dataclass(frozen=True, slots=True)
-class Candidate:
+class Candidate(msgspec.Struct, frozen=True):
     """The ranking criteria of one member, as it states them itself."""
 
     member: MemberId

@@ -5,6 +5,8 @@ from __future__ import annotations
 import dataclasses
 from collections.abc import Iterable, Mapping
 
+import msgspec
+
 from vyos_agent.core import health_checks, wire
 from vyos_agent.core.election import Candidate, Claim, list_hash, strongest
 from vyos_agent.core.health_checks import CheckResults
@@ -154,8 +156,7 @@ RELEASING_EPOCH = 0
 """The epoch that is passed on for a member that is still releasing the group ([LIFE-9]). Real claims begin at 1."""
 
 
-@dataclasses.dataclass(frozen=True, slots=True)
-class Standing:
+class Standing(msgspec.Struct, frozen=True):
     """One living peer, and the group's entry in its newest frame."""
 
     peer: Peer
@@ -258,11 +259,13 @@ def _relayed(
     ([LIFE-8]). A report that a member claims nothing counts only from a member with the same configuration. In another
     one the group may not exist, and a member without the group ignores its claims ([LIFE-7]).
     """
+    reporters = [(p, entry) for p in living if p.newer_frames and (entry := p.groups.get(group)) is not None]
+    claimants = sorted(claims.keys() | {entry.claim_owner for _, entry in reporters})
     reports = [
         (reporter, reported, about, relay)
-        for reporter in living
-        if reporter.newer_frames and (reported := reporter.groups.get(group)) is not None
-        for about, relay in reporter.newer_frames.items()
+        for reporter, reported in reporters
+        for about in claimants
+        if (relay := reporter.newer_frames.get(about)) is not None
     ]
     # Reports with newer frames come later, and replace those with older ones ([LIFE-10]).
     reports.sort(key=lambda r: ahead(r[3].entry.sequence, peer.newest if (peer := peers.table.get(r[2])) else 0))
