@@ -145,6 +145,13 @@ async def test_answer_of_the_owner_is_not_reported(desk: Desk, lan: Lan) -> None
     assert desk.verified == {(VIP, "r2"), (VIP6, "r2")}
 
 
+async def test_addresses_are_checked_in_batches(desk: Desk) -> None:
+    desk.follows(*(Address(f"192.0.2.{100 + n}", 24, "eth0") for n in range(prober.BATCH_SIZE)), mine=True)
+    for _ in range(2):
+        assert len({probe.next_ms for probe in desk.watch.probes.values()}) == 1
+        await desk.rounds(1)
+
+
 async def test_missing_answer_is_reported(desk: Desk, lan: Lan) -> None:
     desk.follows(VIP, VIP6)
     await desk.rounds(1)

@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import asyncio
 import dataclasses
-import gc
 import logging
 import uuid
 from collections.abc import Coroutine, Iterable, Sequence
@@ -272,7 +271,7 @@ class Daemon:
             return "the agent failed to start it and tries again; see the agent's log"
         About(logger, item.config.cluster).info("serving generation %d as %s", item.config.generation, self.node)
         self._align()
-        gc.collect(1)  # now, because one collection for hundreds of new clusters would delay their heartbeats
+        self.tuning.collect_young()
         return None
 
     async def _leave(self, cluster_id: bytes) -> None:

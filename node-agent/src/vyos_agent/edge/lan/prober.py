@@ -13,9 +13,10 @@ import dataclasses
 import enum
 import functools
 import ipaddress
+import itertools
 import logging
 import random
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Callable, Collection, Iterator, Mapping
 
 from vyos_agent.edge.kernel.rtnetlink import IpAddress, Link
 from vyos_agent.edge.lan.listener import NeighborListener, NeighborQuery, NeighborReply, own_macs
@@ -46,6 +47,8 @@ answer within a few milliseconds."""
 GRAIN_MS = 100
 SHARED_MS = 2_000
 """Routine checks begin at multiples of this time, so that many addresses need few wake-ups."""
+BATCH_SIZE = 16
+"""Addresses that share a random delay, for the same reason. Their answers fit into the listener's receive buffer."""
 
 
 class WrongAnswer(enum.StrEnum):
@@ -152,6 +155,7 @@ class Prober:
         """The checks that an answer concerns, by its interface and address."""
         self._listeners: dict[str, NeighborListener] = {}
         self._logged: set[str] = set()
+        self._first_jitter = _jitter()
         self._timer: asyncio.TimerHandle | None = None
 
     def close(self) -> None:
@@ -174,7 +178,7 @@ class Prober:
                 watch.probes[vip] = probe
                 probe.part, probe.since_ms, probe.begun_ms = part, at_ms, None
                 probe.verdict, probe.misses = None, 0
-                probe.next_ms = at_ms + FIRST_MS + random.randrange(FIRST_MS)
+                probe.next_ms = at_ms + FIRST_MS + int(next(self._first_jitter) * FIRST_MS)
         self._probes = [p for p in self._probes if p.watch is not watch] + list(watch.probes.values())
         self._listen()
         self._arm()
@@ -239,15 +243,15 @@ class Prober:
             if probe.begun_ms is None:
                 self._begin(probe, at_ms)
         self._listen()
-        for probe in due:
-            if self._due(probe, at_ms):
+        for probe, jitter in zip(due, _jitter(), strict=False):
+            if self._due(probe, at_ms, jitter):
                 changed[probe.watch] = None
         self._arm()
         for watch in changed:
             watch.on_change()
 
-    def _due(self, probe: AddressProbe, at_ms: int) -> bool:
-        """Take the next step of a check. Returns whether the result changed."""
+    def _due(self, probe: AddressProbe, at_ms: int, jitter: float) -> bool:
+        """Take the next step of a check. Returns whether the result changed. `jitter` is between 0 and 1."""
         link = self._look(probe.interface)
         if link is None or not link.up or probe.part.owner is None:
             probe.begun_ms = None
@@ -267,9 +271,9 @@ class Prober:
         if probe.answered and probe.part.owner is not None:
             probe.watch.on_verified(probe.vip, probe.part.owner)
         unsettled = verdict is not None and (probe.part.mine or verdict != probe.verdict)
-        probe.next_ms = at_ms + (AGAIN_MS if unsettled or probe.misses == 1 else ROUND_MS)
-        probe.next_ms += random.randrange(probe.next_ms - at_ms) // 4
-        if probe.next_ms - at_ms > AGAIN_MS + SHARED_MS:
+        wait_ms = AGAIN_MS if unsettled or probe.misses == 1 else ROUND_MS
+        probe.next_ms = at_ms + wait_ms + int(jitter * wait_ms / 4)
+        if wait_ms > AGAIN_MS + SHARED_MS:
             probe.next_ms -= probe.next_ms % SHARED_MS
         return self._find(probe, verdict)
 
@@ -359,6 +363,12 @@ class Prober:
         probe.watch.on_rival(probe.vip, mac)
         if self._find(probe, WrongAnswer.TWO_MACS):
             probe.watch.on_change()
+
+
+def _jitter() -> Iterator[float]:
+    """Yield random numbers between 0 and 1, each BATCH_SIZE times."""
+    while True:
+        yield from itertools.repeat(random.random(), BATCH_SIZE)
 
 
 def _note(macs: set[bytes], mac: bytes) -> None:

@@ -91,6 +91,10 @@ class ProcessTuning:
             self.late += now_s - lag_ms / 1000 > self._late_s  # one stall delays many timers, but counts once
             self._late_s = now_s
 
+    def collect_young(self) -> None:
+        """Collect garbage after the start of a cluster. One collection for hundreds would delay their heartbeats."""
+        gc.collect(1)
+
     def _collect(self, due_s: float) -> None:
         self._collections += 1
         before_s = time.monotonic()

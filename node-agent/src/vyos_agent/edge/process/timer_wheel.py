@@ -14,8 +14,8 @@ from collections.abc import Callable, Sequence
 
 SLICE_S = 0.002
 """After this time, a batch lets the event loop do other work: a fifth of the shortest keepalive interval."""
-BATCH_MAX = 50
-"""Clusters with the same phase. At about 0.2 ms for each, the last one is less late than `realtime.LATE_MS`."""
+BATCH_MAX = 25
+"""Clusters with the same phase. At up to 0.4 ms for each, the last one is late by half of `realtime.LATE_MS`."""
 MS_PER_CLUSTER = 10
 """A batch has at most one cluster for each 10 ms of its keepalive interval, so that it takes about 2 % of it."""
 
