@@ -6,7 +6,8 @@ SHELL := bash
 export PATH := $(PATH):/usr/sbin:/sbin
 # kube-apiserver, kubectl and helm use a tenth less processor time with it, and 100 MB more memory
 export GOGC ?= 400
-PYTHON ?= python3
+# The distribution's Python if it is suitable: it is built with optimizations, like the one in the images
+PYTHON ?= $(shell /usr/bin/python3 -c 'import ensurepip, tomllib' 2>/dev/null && echo /usr/bin/)python3
 # Python compiles a module once, not at each start of a program, even where the environment says otherwise
 export PYTHONDONTWRITEBYTECODE =
 BIN := .venv/bin

@@ -7,6 +7,8 @@ import tarfile
 from collections.abc import Iterable
 from pathlib import Path
 
+from testbed.shell import run
+
 
 def pack(folder: Path, archive: Path, epoch: int) -> None:
     """Write a tar file with the files below `folder` in sorted order, all owned by root and with the same time.
@@ -30,10 +32,18 @@ def _write(folder: Path, file: io.BufferedIOBase | gzip.GzipFile, epoch: int) ->
                 archive.addfile(entry, content)
 
 
+def unpack(archive: Path, folder: Path) -> None:
+    """Extract an archive into a folder. Raises GroundError.
+
+    This uses tar, because the `tarfile` of Debian 12 has no filter against paths outside the folder.
+    """
+    folder.mkdir(parents=True, exist_ok=True)
+    run("tar", "-xf", str(archive), "--no-same-owner", "--no-same-permissions", "-C", str(folder))
+
+
 def repack(archive: Path, work: Path, epoch: int) -> None:
     """Replace an archive by one with the same files that does not depend on the time and the user."""
-    with tarfile.open(archive) as opened:
-        opened.extractall(work, filter="data")
+    unpack(archive, work)
     pack(work, archive, epoch)
 
 

@@ -6,9 +6,8 @@ which are built when the test runs.
 
 from __future__ import annotations
 
-import io
 import subprocess
-import tarfile
+import tempfile
 import time
 from collections.abc import Iterator
 from pathlib import Path
@@ -16,6 +15,7 @@ from pathlib import Path
 import pytest
 
 from e2e.watch import Holders
+from hack.release import archives
 from testbed.containers.images import VERSION, images_of
 from testbed.machines import nodes
 from testbed.paths import digest
@@ -35,11 +35,11 @@ LISTENED_S = 60
 
 def extract(commit: str, folder: Path) -> None:
     """Write the sources of a commit to a folder."""
-    done = subprocess.run(["git", "-C", str(ROOT), "archive", commit], capture_output=True)
-    if done.returncode != 0:
-        pytest.fail(f"commit {commit} is needed, so a whole clone: {done.stderr.decode().strip()}", pytrace=False)
-    with tarfile.open(fileobj=io.BytesIO(done.stdout)) as archive:
-        archive.extractall(folder, filter="data")
+    with tempfile.NamedTemporaryFile() as archive:
+        done = subprocess.run(["git", "-C", str(ROOT), "archive", commit], stdout=archive, stderr=subprocess.PIPE)
+        if done.returncode != 0:
+            pytest.fail(f"commit {commit} is needed, so a whole clone: {done.stderr.decode().strip()}", pytrace=False)
+        archives.unpack(Path(archive.name), folder)
 
 
 def load_images(sources: Path, tag: str) -> None:

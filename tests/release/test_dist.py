@@ -13,6 +13,7 @@ from pathlib import Path
 import pytest
 
 from hack import generate
+from hack.release import archives
 from release.test_dependencies import pinned
 from release.test_version import PROGRAMS, ROOT, SCRIPTS
 from vyos_api import __version__
@@ -112,8 +113,7 @@ class TestSdist:
         assert not [name for name in found if name.startswith(junk) or "__pycache__" in name]
 
     def test_builds_the_same_wheel(self, dist: Path, tmp_path: Path) -> None:
-        with tarfile.open(dist / SDIST) as archive:
-            archive.extractall(tmp_path, filter="data")
+        archives.unpack(dist / SDIST, tmp_path)
         (tree,) = tmp_path.iterdir()
         run(sys.executable, "-m", "hatchling", "build", "--target=wheel", "--directory=out", cwd=tree)
         assert (tree / "out" / WHEEL).read_bytes() == (dist / WHEEL).read_bytes()

@@ -248,8 +248,7 @@ def names(layer: Path) -> list[str]:
 
 def content(archive: Path, work: Path) -> Iterator[tuple[dict[str, Any], set[str]]]:
     """Return the configuration of each image in an OCI archive, and the machines of its compiled Python modules."""
-    with tarfile.open(archive) as opened:
-        opened.extractall(work, filter="data")
+    archives.unpack(archive, work)
 
     def blob(digest: str) -> Path:
         return work / "blobs" / digest.replace(":", "/")
