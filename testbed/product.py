@@ -51,6 +51,11 @@ class Release:
         self.wait_rollout()
         return said
 
+    def installed(self) -> bool:
+        """Return whether a namespace of the release exists."""
+        found = self._kubernetes.read("/api/v1/namespaces")["items"]
+        return any(each["metadata"]["name"] in (NAMESPACE, AGENTS_NAMESPACE) for each in found)
+
     def upgrade(self, *more: str) -> None:
         """Upgrade the installed release to the chart and images of these sources, and wait until everything runs."""
         self._helm("upgrade", CHART, VERSION, "--reset-then-reuse-values", *more)
@@ -71,8 +76,7 @@ class Release:
         self._kubernetes.helm("uninstall", NAME, f"--namespace={NAMESPACE}")
         self._kubernetes.kubectl("delete", "namespace", NAMESPACE, "--ignore-not-found", timeout_s=90)
         if wait:
-            get = ("get", "namespace", AGENTS_NAMESPACE, "--ignore-not-found", "-oname")
-            self._kubernetes.wait(lambda: not self._kubernetes.kubectl(*get), 90, "the release to go")
+            self._kubernetes.wait(lambda: not self.installed(), 90, "the release to go")
 
     def wait_rollout(self) -> None:
         """Wait until the operator and the agents run with the chart's current settings."""

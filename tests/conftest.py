@@ -35,6 +35,8 @@ settings.register_profile(
 )
 settings.load_profile(os.environ.get("HYPOTHESIS_PROFILE", "fixed"))
 
+FAILED = pytest.StashKey[bool]()
+
 
 def pytest_addoption(parser: pytest.Parser) -> None:
     """Add --keep-ground, for work on end-to-end tests, and --rewrite-transcripts, for changes of the core."""
@@ -107,7 +109,7 @@ def release(ground: Ground, request: pytest.FixtureRequest) -> Product:
 
 
 def _install_if_missing(product: Product) -> None:
-    if NAMESPACE not in product.ground.kubectl("get", "namespaces", "-oname"):
+    if not product.installed():
         say("helm install")
         product.install()
 
@@ -120,11 +122,10 @@ def product(release: Product, request: pytest.FixtureRequest) -> Iterator[Produc
     """
     _install_if_missing(release)
     yield release
-    failed = getattr(request.node, "failed", False)
-    if failed:
+    if request.node.stash.get(FAILED, False):
         _print_diagnostics(release)
     release.ground.mend()
-    if NAMESPACE in release.ground.kubectl("get", "namespaces", "-oname"):
+    if release.installed():
         release.wait_rollout()
 
 
@@ -133,7 +134,7 @@ def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, pytest.TestR
     """Record on a test that it failed, so that its fixtures can read it."""
     report = yield
     if report.when == "call" and report.failed:
-        item.failed = True  # type: ignore[attr-defined]
+        item.stash[FAILED] = True
     return report
 
 

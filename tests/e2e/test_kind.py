@@ -87,8 +87,7 @@ def test_uninstall_removes_everything(kind: Kind, product: Release, address: str
     kind.wait(lambda: not kind.holders(address), 30, f"{address} to go")
     product.uninstall()
     assert NAME not in kind.helm("list", "--all-namespaces", "--short").split()
-    ours = {NAMESPACE, AGENTS_NAMESPACE}
-    kind.wait(lambda: not ours & _namespaces(kind), 90, f"{ours} to go")
+    assert not {NAMESPACE, AGENTS_NAMESPACE} & _namespaces(kind)
 
 
 def _namespaces(kind: Kind) -> set[str]:

@@ -31,7 +31,8 @@ def test_uninstall_removes_addresses_and_reinstall_restores_them(product: Produc
     with product.cluster(cluster("kept", VIP)) as name, product.cluster(cluster("dropped", SECOND)) as dropped:
         product.uninstall(wait=False)
         ground.wait(lambda: not ground.holders(VIP) | ground.holders(SECOND), 30, "the addresses to go")
-        ground.wait(lambda: AGENTS_NAMESPACE not in ground.kubectl("get", "namespaces"), 90, "the agents to go")
+        named = f"metadata.name={AGENTS_NAMESPACE}"
+        ground.wait(lambda: not ground.read("/api/v1/namespaces", fieldSelector=named)["items"], 90, "the agents to go")
         product.delete(dropped)  # fails if a finalizer blocks the deletion while no operator runs
         assert ground.kubectl("get", "vyosclusters", "-oname").split() == [f"vyoscluster.cluster.vyos.io/{name}"]
         product.install()
