@@ -11,8 +11,8 @@ from vyos_cluster.vrrp.keepalived_text import Line
 from vyos_cluster.vyos_config.tokenizer import Word
 
 DEPTH_MOST = 32
-_TOKEN = re.compile(r"""(?:"(?:[^"\\]|\\.)*+"?|'[^']*+'|\$\{[^{}]*+\}|\\.|[^\s{}"'\\]|['\\])++|[{}]""")
-_PART = re.compile(r""""((?:[^"\\]|\\.)*+)"?|'([^']*+)'|\\(.)""")
+_TOKEN = re.compile(r"""(?:"(?:[^"\\]|\\.)*"?|'[^']*'|\$\{[^{}]*\}|\\.|[^\s{}"'\\]|['\\])+|[{}]""")
+_PART = re.compile(r""""((?:[^"\\]|\\.)*)"?|'([^']*)'|\\(.)""")
 """A quoted part of a word, or an escaped character."""
 
 

@@ -25,7 +25,7 @@ MACRO_LINES_MOST = 1_000
 FILES_MOST = 64
 _TOO_MUCH = "this expands to too much text; does a macro contain itself?"
 
-_CODE = re.compile(r'(?:"(?:[^"\\]|\\.)*+"|\\.|[^"\\!#]|\\$)*+')
+_CODE = re.compile(r'(?:"(?:[^"\\]|\\.)*"|\\.|[^"\\!#]|\\$)*')
 """The part of a line before a comment."""
 _CONDITION = re.compile(r"@(\^?)(\S+)\s+")
 _DEFINITION = re.compile(r"\$([A-Za-z_][A-Za-z0-9_]*)=[ \t]*")

@@ -16,8 +16,9 @@ from vyos_cluster.output.diagnostics import Place, Refused
 Path = tuple["Word", ...]
 
 _REMARK = re.compile(r"(//|#)[^\n]*")
-_QUOTED = r"""\"(?:\\["\\]|[^"\n])*+\""""
-_QUOTED_LINES = r"""\"(?:\\["\\]|[^"])*+\""""
+# Atomic groups, because possessive quantifiers give wrong matches before Python 3.11.5 (CPython issue 106052).
+_QUOTED = r"""\"(?>(?:\\["\\]|[^"\n])*)\""""
+_QUOTED_LINES = r"""\"(?>(?:\\["\\]|[^"])*)\""""
 """In config.boot, a value can have several lines."""
 _WORD = re.compile(rf"{_QUOTED_LINES}|(?!\")\S+")
 _COMMAND_WORD = re.compile(rf"(?:{_QUOTED}|'[^'\n]*'|\\[^\n]|[^\s\"'\\])+")

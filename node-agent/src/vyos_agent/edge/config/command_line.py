@@ -10,6 +10,7 @@ from pathlib import Path
 
 from vyos_agent.edge.process import logs
 from vyos_api import __version__, host_units
+from vyos_api.runtime import env_settings
 
 NODE = re.compile(r"[A-Za-z0-9]([-A-Za-z0-9.]{0,251}[A-Za-z0-9])?")
 """Node names are DNS subdomains in Kubernetes (RFC 1123). Routers without Kubernetes may also use uppercase letters."""
@@ -18,7 +19,8 @@ NODE = re.compile(r"[A-Za-z0-9]([-A-Za-z0-9.]{0,251}[A-Za-z0-9])?")
 def parse(argv: Sequence[str] | None) -> argparse.Namespace:
     """Return the options. Exits with a message if they are invalid."""
     parser = _parser()
-    options = parser.parse_args(argv)
+    with env_settings.readable():
+        options = parser.parse_args(argv)
     if options.config is None and options.control is None:
         parser.error("nothing to serve: give --config FILE, or --control SOCKET for configuration by kube-sync")
     return options
