@@ -20,6 +20,9 @@ LIGHT := not apiserver and not netns and not install and not e2e and not e2e_lon
 LONG := e2e_long or e2e_kind or e2e_vm or soak
 LOCAL := (apiserver or install or netns) and not (e2e or $(LONG))
 E2E := e2e and not ($(LONG))
+# The end-to-end tests mostly wait, so each of these testbeds runs a part of them (testbed/README.md)
+GROUNDS ?= 1 2
+ON_GROUNDS = --dist loadfile $(foreach number,$(GROUNDS),--tx popen//env:GROUND_NUMBER=$(number))
 
 .PHONY: help
 help: ## list the targets
@@ -37,7 +40,8 @@ test: deps setup bins ## run all tests except the long ones; includes `make chec
 
 .PHONY: test-e2e test-others test-local
 test-e2e: setup
-	$(PYTEST) --durations=20 -m "$(E2E)" tests/e2e tests/release
+	@$(GROUND) build
+	$(PYTEST) $(ON_GROUNDS) --durations=20 -m "$(E2E)" tests/e2e tests/release
 test-others: setup
 	@mkdir -p build; code=0; \
 	MAKEFLAGS= $(MAKE) --no-print-directory check test-local >build/test-others.log 2>&1 || code=$$?; \
@@ -66,7 +70,7 @@ check-files: setup
 
 .PHONY: e2e
 e2e: deps setup ## run only the end-to-end tests
-	$(PYTEST) -m "$(E2E)" tests/e2e
+	@$(MAKE) --no-print-directory test-e2e
 
 .PHONY: e2e-long
 e2e-long: deps setup ## run the end-to-end tests that take minutes each
@@ -219,7 +223,7 @@ bins: deps ## install Kubernetes and helm, and build etcd, once per machine
 
 .PHONY: down
 down: ## remove what an interrupted demo or test left behind
-	@$(GROUND) down
+	@for number in 0 $(GROUNDS); do GROUND_NUMBER=$$number $(GROUND) down; done
 	@[ ! -x $(BIN)/python ] || PYTHONPATH=tests $(BIN)/python -m testbed.kind down
 
 .PHONY: clean

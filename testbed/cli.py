@@ -29,6 +29,10 @@ class Commands:
         """Install Kubernetes and helm, and build etcd (2 minutes, once per machine)."""
         bins()
 
+    def build(self) -> None:
+        """Build everything that `up` needs, unless it is in the cache."""
+        lifecycle.build()
+
     def up(self) -> None:
         """Start three routers, a control plane and a client, and wait until the nodes are Ready."""
         lifecycle.up()

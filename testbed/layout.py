@@ -6,7 +6,28 @@
 10.89.255.2 - vc-ctl  192.168.0.1 ----+    |    |    |            |    |    |
               vc-client 192.168.0.9 -------+    |    |            |    |    |
               vc-node1  192.168.0.11 -----------+   ...    .11 ---+   ...  ...
+
+Several testbeds can run on one machine. GROUND_NUMBER selects one: the names of number 1 begin with `vc1-`, and its
+link to the root namespace has the addresses 10.89.255.5 and .6.
 """
+
+import os
+import sys
+
+NUMBERS = range(4)
+CHOICE = "GROUND_NUMBER"
+
+
+def _chosen() -> int:
+    text = os.environ.get(CHOICE) or "0"
+    if text not in map(str, NUMBERS):
+        sys.exit(f"{CHOICE}={text!r}: use a whole number from 0 to {NUMBERS[-1]}")
+    return int(text)
+
+
+NUMBER = _chosen()
+PREFIX = f"vc{NUMBER or ''}"
+"""Begins the names of this testbed's namespaces, interfaces, cgroups and directories."""
 
 NODES = ("node1", "node2", "node3")
 INTERFACES = ("eth0", "eth1")
@@ -19,17 +40,17 @@ API_PORT = 6443
 POD_NETWORK = "10.244.0.0/16"  # node k has 10.244.k.0/24
 
 # A separate link between the root namespace and ctl, over which tests, kubectl and helm reach the API server
-ROOT_INTERFACE = "vc-root"
-ROOT_ADDRESS = "10.89.255.1"
-API_ADDRESS = "10.89.255.2"
+ROOT_INTERFACE = f"{PREFIX}-root"
+ROOT_ADDRESS = f"10.89.255.{4 * NUMBER + 1}"  # /30
+API_ADDRESS = f"10.89.255.{4 * NUMBER + 2}"
 API_URL = f"https://{API_ADDRESS}:{API_PORT}"
 
-LAN_NETNS = "vc-lan"
+LAN_NETNS = f"{PREFIX}-lan"
 
 
 def netns(name: str) -> str:
     """Return the name of a machine's network namespace. The prefix avoids conflicts with other namespaces."""
-    return f"vc-{name}"
+    return f"{PREFIX}-{name}"
 
 
 def number(node: str) -> int:

@@ -15,7 +15,7 @@ from testbed.control_plane import controlplane
 from testbed.control_plane.pki import Pki, control_plane_pki
 from testbed.layout import NODES, netns
 from testbed.machines import cgroups, daemons, network, nodes, seed
-from testbed.paths import STATE, cache
+from testbed.paths import STATE, cache, locked
 from testbed.programs import packages
 from testbed.programs.bins import bins
 from testbed.shell import GroundError, in_parallel, say, wait
@@ -31,6 +31,7 @@ _ETCD_PORTS = (2379, 2380)
 # default limit of 128 is too low for several systemds.
 _INOTIFY = Path("/proc/sys/fs/inotify/max_user_instances")
 _INOTIFY_INSTANCES = "1024"
+_INOTIFY_BEFORE = STATE.with_name("vc-inotify")  # the former limit, shared by all testbeds
 
 
 def is_up() -> bool:
@@ -43,16 +44,12 @@ def traces() -> list[str]:
     found = [f"network: {name}" for name in network.leftovers()]
     found += [f"cgroup: {path}" for path in cgroups.leftovers()]
     for mount in Path("/proc/self/mounts").read_text().splitlines():
-        if any(word in mount for word in (str(STATE), str(cache()), "/run/netns/vc-")):
+        if any(word in mount for word in (str(STATE), str(nodes.disks()), f"/run/netns/{netns('')}")):
             found.append(f"mount: {mount}")
     for process in Path("/proc").glob("[0-9]*"):
         with contextlib.suppress(OSError):  # the process has ended in the meantime
             line = (process / "cmdline").read_bytes().replace(b"\0", b" ").decode(errors="replace")
-            if (
-                "testbed.machines.power" in line
-                or str(STATE) in line
-                or cgroups.GROUP in (process / "cgroup").read_text()
-            ):
+            if str(STATE) in line or cgroups.GROUP in (process / "cgroup").read_text():
                 found.append(f"process: {process.name} {line}")
     return found + ([f"folder: {STATE}"] if STATE.exists() else [])
 
@@ -83,7 +80,7 @@ def up() -> None:
     try:
         _up(images, start)
     except BaseException:
-        kept = cache() / "log-of-last-failure"
+        kept = cache() / f"{layout.PREFIX}-log-of-last-failure"
         shutil.rmtree(kept, ignore_errors=True)
         if (STATE / "log").exists():
             shutil.copytree(STATE / "log", kept)
@@ -98,9 +95,7 @@ def _up(images: Path, start: float) -> None:
 
     shutil.rmtree(STATE, ignore_errors=True)
     STATE.mkdir(parents=True, mode=0o700)
-    (STATE / "inotify").write_text(_INOTIFY.read_text())
-    if int(_INOTIFY.read_text()) < int(_INOTIFY_INSTANCES):
-        _INOTIFY.write_text(_INOTIFY_INSTANCES)
+    _raise_inotify_limit()
     names = [f"IP:{a}" for a in (layout.CTL_ADDRESS, layout.API_ADDRESS, controlplane.SERVICE_API, "127.0.0.1")]
     url = f"https://127.0.0.1:{layout.API_PORT}"
     pki = control_plane_pki(STATE / "pki", names=(*names, "DNS:localhost", *controlplane.API_NAMES), url=url)
@@ -136,13 +131,29 @@ def down() -> None:
     try:
         cgroups.remove_all()  # these cgroups contain all processes of the testbed
         network.down()
-        if (STATE / "inotify").exists() and _INOTIFY.read_text().strip() == _INOTIFY_INSTANCES:
-            _INOTIFY.write_text((STATE / "inotify").read_text())
         for node in NODES:
             nodes.wipe(node)
         shutil.rmtree(STATE, ignore_errors=True)
+        _restore_inotify_limit()
     finally:
         signal.pthread_sigmask(signal.SIG_UNBLOCK, impatience)
+
+
+def _raise_inotify_limit() -> None:
+    with locked("inotify"):
+        before = _INOTIFY.read_text()
+        if int(before) < int(_INOTIFY_INSTANCES):
+            _INOTIFY_BEFORE.write_text(before)
+            _INOTIFY.write_text(_INOTIFY_INSTANCES)
+
+
+def _restore_inotify_limit() -> None:
+    """Restore the limit after the last testbed, unless the administrator has changed it."""
+    with locked("inotify"):
+        if _INOTIFY_BEFORE.exists() and not any(STATE.parent.glob("vc*-ground")):
+            if _INOTIFY.read_text().strip() == _INOTIFY_INSTANCES:
+                _INOTIFY.write_text(_INOTIFY_BEFORE.read_text())
+            _INOTIFY_BEFORE.unlink()
 
 
 def api_server() -> ApiServer:

@@ -11,9 +11,11 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
+from testbed.layout import PREFIX
+
 HERE = Path(__file__).resolve().parent
 REPO = HERE.parent
-STATE = Path("/run/vyos-cluster-ground")  # only one testbed per machine, because its namespaces have fixed names
+STATE = Path(f"/run/{PREFIX}-ground")
 
 
 def cache() -> Path:

@@ -10,10 +10,11 @@ import signal
 import time
 from pathlib import Path
 
+from testbed.layout import PREFIX
 from testbed.shell import GroundError
 
 ROOT = Path("/sys/fs/cgroup")
-GROUP = "vc-ground"
+GROUP = f"{PREFIX}-ground"
 CONTROLLERS = ("cpu", "cpuset", "io", "memory", "pids")
 """The controllers of v2 that a node needs."""
 V1_CONTROLLERS = ("freezer", "cpu", "cpuacct", "cpuset", "memory", "devices", "blkio", "pids", "systemd")

@@ -5,6 +5,7 @@ import subprocess
 import sys
 from pathlib import Path
 
+from testbed import layout
 from testbed.containers import store
 from testbed.containers.images import images
 from testbed.layout import NODES
@@ -18,9 +19,14 @@ _UNITS = ("containerd", "kubelet", "kube-proxy", "ssh")
 _PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin:/opt/k8s"
 
 
+def disks() -> Path:
+    """Return the directory with the disks of this testbed's nodes."""
+    return cache() / f"{layout.PREFIX}-nodes"
+
+
 def disk(node: str) -> Path:
     """Return the directory with a node's disk. It survives power cuts and reboots, but not `down`."""
-    return cache() / "nodes" / node
+    return disks() / node
 
 
 def check(node: str) -> str:
@@ -52,6 +58,7 @@ def power_on(node: str) -> None:
     environment = {
         "PATH": _PATH,
         "PYTHONPATH": str(HERE.parent),
+        layout.CHOICE: str(layout.NUMBER),
         "NODE": node,
         "TREE": str(node_tree()),
         "DISK": str(disk(node)),
