@@ -21,7 +21,7 @@ LONG := e2e_long or e2e_kind or e2e_vm or soak
 LOCAL := (apiserver or install or netns) and not (e2e or $(LONG))
 E2E := e2e and not ($(LONG))
 # The end-to-end tests mostly wait, so each of these testbeds runs a part of them (testbed/README.md)
-GROUNDS ?= 1 2
+GROUNDS ?= 1 2 3
 ON_GROUNDS = --dist loadfile $(foreach number,$(GROUNDS),--tx popen//env:GROUND_NUMBER=$(number))
 
 .PHONY: help
@@ -34,7 +34,7 @@ demo: setup ## show a failover: three routers, the chart and a VyosCluster; remo
 
 .PHONY: test
 test: deps setup bins ## run all tests except the long ones; includes `make check` and the end-to-end tests
-	@echo "end-to-end tests: 15 minutes. They mostly wait, so the other tests run in parallel,"
+	@echo "end-to-end tests: about 10 minutes. They mostly wait, so the other tests run in parallel,"
 	@echo "and print their output when they have finished (until then: build/test-others.log)"
 	@$(MAKE) --no-print-directory -j2 test-e2e test-others
 
