@@ -228,6 +228,23 @@ def test_moved_address_that_the_kernel_refuses_is_given_up(removed: bool) -> Non
     assert lab.holds() == {v for g in left for v in g.vips}, "the rest of the group is not released"
 
 
+@pytest.mark.rule("SKEW-12")
+@pytest.mark.parametrize("named", [False, True])
+def test_removed_group_ends_when_no_member_names_it(named: bool) -> None:
+    """This member holds the group's address for another group, so the kernel never removes it."""
+    lab = Lab(config(groups=[group(), group("h", vips=(TWO,))]))
+    peer = lab.scripted_peer("b").set_state(State.STANDBY).set_state(State.STANDBY, "h")
+    lab.meet(peer).run(2 * K)
+    peer.generation = 2
+    peer.set_state(State.STANDBY if named else State.NONE).send_frame()
+    lab.feed(newer(lab.node.config, group("h", vips=(TWO, VIP))))
+    lab.run(D - 1)
+    assert [g.state for g in lab.node.report().groups] == [State.YIELDING, State.OWNER]
+    lab.run(K + 1)
+    assert [g.state for g in lab.node.report().groups] == [*[State.YIELDING] * named, State.OWNER]
+    assert lab.holds() == {VIP, TWO}
+
+
 @pytest.mark.rule("SKEW-10")
 def test_kept_address_is_not_announced() -> None:
     lab = Lab(config(groups=[group(vips=(VIP, TWO)), group("h", members="ba", vips=())], announce_refresh_ms=K))

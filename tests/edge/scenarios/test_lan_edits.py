@@ -10,6 +10,7 @@ import contextlib
 import copy
 import dataclasses
 import ipaddress
+import itertools
 import json
 import signal
 import time
@@ -28,10 +29,12 @@ from vyos_agent.edge import fence
 from vyos_api import node_config_render
 from vyos_api.keys import heartbeat_key
 from vyos_api.manifests import manifest_file
+from vyos_api.models import v1alpha1
 from vyos_api.node_config import Address, Key, KeySet, NodeConfig
 
 D_S = 1.5
 G, H = "192.168.0.123/24/eth0", "192.168.0.124/24/eth0"
+H_ADDRESS = "192.168.0.124"
 FAR = "10.0.0.5/24/eth0"
 """An address in a subnet in which the nodes have no other address, so the kernel gets its prefix as written."""
 SPEC: dict[str, Any] = {
@@ -67,7 +70,7 @@ class Edit:
     late: str = "r2"
     late_s: float = SHORT_S
     moves: bool = False
-    """Whether a group is handed over, so that both members briefly hold its address."""
+    """Whether r2 hands the address H over to r1, so that both briefly hold it."""
 
     def spec(self) -> Spec:
         changed = copy.deepcopy(SPEC)
@@ -81,6 +84,11 @@ def put(**fields: Any) -> Callable[[Spec], object]:
 
 def of_group(index: int, **fields: Any) -> Callable[[Spec], object]:
     return lambda spec: spec["groups"][index].update(fields)
+
+
+def move_to_g(spec: Spec) -> None:
+    spec["groups"][0]["services"].append(H)
+    spec["groups"][1]["services"] = ["192.168.0.126/24/eth0"]
 
 
 ENDPOINTS = [
@@ -140,8 +148,12 @@ GROUPS = [
     Edit("maintenance of the owner, the next one late", of_group(1, maintenance=["r2"]), late="r1", moves=True),
     Edit("a group more", lambda spec: spec["groups"].append(THIRD)),
     Edit("a group more, the primary late", lambda spec: spec["groups"].append(THIRD), late="r1"),
-    Edit("a group less", lambda spec: spec["groups"].pop()),
-    Edit("a group less, its owner late", lambda spec: spec["groups"].pop(), late="r1"),
+    Edit("a group less", lambda spec: spec["groups"].pop(), late="r1"),
+    Edit("a group less, its owner late", lambda spec: spec["groups"].pop(), late="r2"),
+    Edit("name of a group", of_group(0, name="renamed")),
+    Edit("name of a group, its owner late", of_group(0, name="renamed"), late="r1"),
+    Edit("group of an address, the former owner late", move_to_g, late="r2", moves=True),
+    Edit("group of an address, the next owner late", move_to_g, late="r1", moves=True),
 ]
 MEMBERS = [
     Edit("placement and paused", put(placement="Spread", paused=True)),  # the operator calculates another order
@@ -160,6 +172,7 @@ SERVICES = [
     Edit("services, one more, the owner late", of_group(0, services=[G, FAR, MORE]), late="r1"),
     Edit("services, another", of_group(0, services=[MORE]), late="r1"),
     Edit("services, another order", of_group(0, services=[FAR, G])),
+    Edit("services, an IPv6 address more", of_group(0, services=[G, FAR, "fd00:5::5/64/eth0"]), late="r1"),
     Edit("prefix", of_group(0, services=[G, "10.0.0.5/25/eth0"])),
     Edit("prefix, the owner late", of_group(0, services=[G, "10.0.0.5/26/eth0"]), late="r1"),
     Edit("broadcast", of_group(0, services=[G, f"{FAR}/10.0.0.250"])),
@@ -222,6 +235,15 @@ class Members:
             assert row.moves or not self.published.split(self.config(spec, "r1")), row.name
             time.sleep(POLL_S)
         self.configure(row.late, spec)
+
+    def revert(self) -> None:
+        """Return to SPEC, with each group on its primary."""
+        self.edit(SPEC, Edit("back", put(), late_s=0))
+        self.settle(SPEC, "back")
+        if self.lan["r2"].owner("h") != "r2":
+            self.lan["r2"].ask("force", to="Active", group="h")
+            wait(lambda: self.lan.watcher.holders(H_ADDRESS) == {"r2"}, "r2 to own h again")
+            self.settle(SPEC, "back")
 
     def publish(self, spec: Spec) -> None:
         """Update the status from the members' current reports."""
@@ -287,7 +309,7 @@ def form(address: Address) -> tuple[str, int, str, str]:
     interface = str(address.interface)
     covered = ipaddress.ip_address(address.address) in ipaddress.ip_network(f"192.168.{interface[-1]}.0/24")
     network = ipaddress.ip_interface(f"{address.address}/{32 if covered else address.prefix}").network
-    default = str(network.broadcast_address) if network.num_addresses > 2 else ""
+    default = str(network.broadcast_address) if network.version == 4 and network.num_addresses > 2 else ""
     return (address.address, network.prefixlen, interface, address.broadcast or default)
 
 
@@ -345,18 +367,31 @@ def members_on_hosts(tmp_path: Path) -> Iterator[Members]:
 def apply(members: Members, rows: list[Edit]) -> None:
     """Make each edit in turn. Each one starts from SPEC, so it also reverts the edit before it."""
     spec = SPEC
-    for row in rows:
+    for previous, row in itertools.pairwise([None, *rows]):
+        if previous is not None and (previous.moves or row.moves or row.spec() == spec):
+            members.revert()
+            spec = SPEC
         before, spec = spec, row.spec()
         since = time.monotonic()
         members.edit(spec, row)
         members.settle(spec, row.name)
         watcher = members.lan.watcher
         for address in addresses(before) | addresses(spec):
-            assert watcher.most(address, since) == 1 or row.moves, row.name
+            assert watcher.most(address, since) == 1 or (row.moves and address == H_ADDRESS), row.name
+        if row.moves:
+            wait(lambda: members.lan.watcher.holders(H_ADDRESS) == {"r1"}, row.name)
         for address in addresses(before) & addresses(spec):
             assert watcher.without_holder_s(address, since) == 0, row.name
         gone = addresses(before) - addresses(spec)
         wait(lambda: not any(map(watcher.holders, gone)), row.name)  # noqa: B023 (called within this iteration)
+
+
+def test_every_field_has_an_edit() -> None:
+    specs = [row.spec() for row in (*ENDPOINTS, *INTERVALS, *GROUPS, *MEMBERS, *SERVICES, *HOST)]
+    groups = [pair for spec in specs for pair in zip(spec["groups"], SPEC["groups"], strict=False)]
+    for model, pairs in ((v1alpha1.Spec, [(spec, SPEC) for spec in specs]), (v1alpha1.Group, groups)):
+        edited = {key for new, old in pairs for key in new if new[key] != old.get(key)}
+        assert edited == {field.alias for field in model.model_fields.values()}
 
 
 @pytest.mark.netns

@@ -35,6 +35,12 @@ def started(*, check: bool = True) -> World:
     return world
 
 
+def reported(world: World) -> list[list[tuple[str, str | None]]]:
+    """Return the groups and their owners that each member reports."""
+    nodes = [host.node for host in world.hosts.values()]
+    return [[(g.name, g.owner) for g in node.report().groups] for node in nodes if node is not None]
+
+
 @pytest.mark.parametrize("order", ["abc", "bca", "cab", "acb"])
 @pytest.mark.parametrize("late_ms", [0, K, D - K])
 @pytest.mark.parametrize("numbered", [True, False])
@@ -129,6 +135,46 @@ def test_renamed_group_keeps_its_addresses(primary: str) -> None:
     assert world.holders() == world.owners("renamed") == {primary[0]}, transcript(world)
     assert world.without_holder_ms(since) == 0, transcript(world)
     assert world.overlap_ms(since) <= HANDED_MS
+    assert reported(world) == [[("renamed", primary[0])]] * 3
+
+
+def test_removed_group_ends_although_another_group_of_its_owner_has_its_address() -> None:
+    world = started()
+    since = world.now
+    for name in "abc":
+        reconfigure(world, name, groups=groups((VIP,), (THIRD, SECOND))[1:])
+    world.run(2 * D)
+    for name in "abc":
+        reconfigure(world, name, groups=(dataclasses.replace(group("i", members="bac"), vips=(SECOND,)),))
+    world.run(2 * D)
+    assert world.without_holder_ms(since, SECOND) == 0, transcript(world)
+    assert reported(world) == [[("i", "b")]] * 3
+
+
+@pytest.mark.parametrize("numbered", [True, False])
+def test_late_member_does_not_claim_a_renamed_group_by_its_former_name(numbered: bool) -> None:
+    world = cluster("abc", check=False)  # the invariants expect every member to have the change by now
+    since = world.now
+    for name in "ab":
+        reconfigure(world, name, groups=(group("renamed", members="abc"),), generation=2 if numbered else 1)
+    world.run(world.hosts["a"].config.init_dead_ms + 3 * D)
+    assert world.overlap_ms(since) == world.without_holder_ms(since) == 0, transcript(world)
+
+
+@pytest.mark.parametrize("after_ms", [0, 2, K, 2 * D])
+@pytest.mark.parametrize("informed", ["a", "ab", "abc"])
+def test_group_that_gets_its_former_name_back_keeps_its_addresses(informed: str, after_ms: int) -> None:
+    world = cluster("abc")
+    since, former = world.now, world.hosts["a"].config.groups
+    for name in informed:
+        reconfigure(world, name, groups=(group("renamed", members="abc"),))
+    world.run(after_ms)
+    for name in "abc":
+        reconfigure(world, name, groups=former, generation=3)
+    world.run(world.hosts["a"].config.init_dead_ms + 3 * D)
+    assert world.without_holder_ms(since) == 0, transcript(world)
+    assert world.overlap_ms(since) <= HANDED_MS
+    assert reported(world) == [[(former[0].name, *world.holders())]] * 3
 
 
 @pytest.mark.parametrize("change", [{"prefix": 16}, {"broadcast": "192.168.0.254"}, {"interface": "eth1"}])

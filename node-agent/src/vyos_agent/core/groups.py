@@ -79,6 +79,8 @@ class Groups:
             held = [v for v in machine.group.vips if v not in machine.pending_config.vips and v.scoped not in withheld]
             moved = relocated((*held, *machine.relocated), machine.group.name, config)
             own = {v.scoped for group in config.groups if group.name == machine.group.name for v in group.vips}
+            if machine.state not in OWNING:  # an address that comes back needs an owner again
+                moved |= {vip: machine.group.name for vip in machine.relocated if vip.scoped in own}
             starts = {vip: Relocated(new, now, config.generation, numbered) for vip, new in moved.items()}
             machine.relocate(starts, own=own)
         for machine in self.all:

@@ -115,6 +115,10 @@ class Peer:
         """Whether it has not finished listening in some group."""
         return any(entry.state is State.LISTENING for entry in self.groups.values())
 
+    def names(self, group: GroupId) -> bool:
+        """Whether the member still names a group in its frames. `groups` keeps the last entry of a removed one."""
+        return self.named_in.get(group, 0) > self.whole - self.parts
+
 
 def is_newer(about: Peer | None, entry: wire.PeerEntry) -> bool:
     """Whether a reporter has a newer frame of a member than the last complete one received here.

@@ -216,7 +216,7 @@ class GroupMachine:
         """Whether an acknowledgement alone can change a decision."""
         waits = self.unowned_ms is not None or self.link_loss is not None or bool(self.relocated)
         stated = self.state is State.OWNER and self.status_claims.pending is not None
-        waits |= self.lacks_quorum
+        waits |= self.lacks_quorum or (self.rank < 0 and self.state is State.YIELDING)
         return self.fast_frames or waits or stated or self.adoption is not None or self.state is State.SUSPENDED
 
     @property
@@ -571,7 +571,7 @@ class GroupMachine:
         """Apply a new configuration of this group. New addresses wait until every living member has it."""
         known = (*self.group.vips, *self.relocated)
         self.pending_config.learn(known, group.vips, now if running else None)
-        back = {v.scoped for v in group.vips}
+        back = {v.scoped for v in group.vips if self.state in OWNING}
         self.relocated = {v: r for v, r in self.relocated.items() if v.scoped not in back}
         self.group = group
         self.rank = group.members.index(self.me) if self.me in group.members else -1
@@ -589,8 +589,8 @@ class GroupMachine:
         """Keep addresses that a new configuration moves to other groups, until those groups' owners have them.
 
         `moved`: the new group of each address, with a timer that starts now. `own`: the addresses that stay in this
-        group, or come back to it; `reconfigure` takes those back. An address that was already moving keeps its timer
-        unless its new group changes. It is given up when no group names it (docs/protocol.md [SKEW-10]).
+        group, or come back to it; `reconfigure` gives those back to an owner. An address that was already moving keeps
+        its timer unless its new group changes. It is given up when no group names it (docs/protocol.md [SKEW-10]).
         """
         owns = self.state in OWNING and self.state is not State.SUSPENDED
         before = self.relocated

@@ -30,6 +30,8 @@ def decide(m: GroupMachine, snap: GroupSnapshot) -> None:
     steps = 0
     while steps < STEPS_MAX and _has_moved(m, snap):
         steps += 1
+    if m.unserved and m.wanted:  # the kernel does not answer again if it holds the addresses for another group
+        m.addresses_answered(node.held)
     m.learn_epoch(snap.view.epoch)
     m.learn_holders(snap)
     m.owner_tracker.see(snap, m.claim(node.me) if m.state in OWNING else None)
@@ -180,8 +182,24 @@ def _must_not_give(m: GroupMachine, target: Standing | None, snap: GroupSnapshot
 
 
 def _yielding(m: GroupMachine, snap: GroupSnapshot) -> None:
-    if _is_swept(m, snap):
+    if _is_swept(m, snap, excluding=_held_for_other_claims(m, snap)):
         m.released(snap.now)
+
+
+def _held_for_other_claims(m: GroupMachine, snap: GroupSnapshot) -> frozenset[Address]:
+    """Return the addresses that may stay in the kernel although this member has released the group ([SKEW-12])."""
+    groups = snap.node.config.groups
+    if m.group in groups:
+        return snap.node.relocated
+    if m.relocated or _may_be_claimed(m, snap):
+        return frozenset()
+    return frozenset(v for group in groups for v in group.vips)
+
+
+def _may_be_claimed(m: GroupMachine, snap: GroupSnapshot) -> bool:
+    """Whether a living member may still have this removed group in its configuration."""
+    states = {s.entry.state for s in snap.view.standings.values() if s.peer.names(m.group.id)}
+    return snap.now < m.since_ms + snap.node.config.dead_ms or not states <= {State.NONE, State.YIELDING}
 
 
 def _none(m: GroupMachine, snap: GroupSnapshot) -> None:
@@ -330,7 +348,7 @@ def _signal(m: GroupMachine, snap: GroupSnapshot) -> handover.HandoverSignal:
 def _serve(m: GroupMachine, snap: GroupSnapshot) -> None:
     """Decide whether the host services must run. They start once the addresses are here and they run nowhere else."""
     others = (s.peer.id for s in snap.view.standings.values() if not s.entry.services_stopped)
-    m.services.awaited = frozenset(others) if m.state in (State.OWNER, State.ASKING) else frozenset()
+    m.services.await_stop(others if m.state in (State.OWNER, State.ASKING) else ())
     if m.state in (State.OWNER, State.ASKING):
         if m.here(snap) and not m.services.awaited:
             m.services.want(True)

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
+
 from vyos_agent.core.model import MemberId
 from vyos_api.states_and_reasons import Serving
 
@@ -63,6 +65,10 @@ class Services:
     def report(self, reported: Serving, message: str) -> None:
         """Record the state that the daemon reports."""
         self.reported, self.message = reported, message
+
+    def await_stop(self, members: Iterable[MemberId]) -> None:
+        """Set the members that must stop the services before this one starts them."""
+        self.awaited = frozenset(members)
 
     def want(self, wanted: bool | None) -> None:
         """Change the wanted state. An earlier report does not count for it."""
