@@ -412,6 +412,51 @@ class TestRealKernel:
             assert "192.168.0.11/24" in addresses(), end
             ip("addr", "flush", "dev", "eth0")
 
+    @pytest.mark.parametrize("other_prefix", [24, 16, 25])
+    async def test_clusters_with_overlapping_subnets_keep_their_routes(self, desk: Desk, other_prefix: int) -> None:
+        other = Address("192.168.0.125", other_prefix, "eth0")
+        slot = desk.open("other", other)
+        await desk.held({VIP: 60_000})
+        desk.hold({other: 60_000}, slot)
+        assert await desk.idle() == Held(frozenset({other}), {})
+        await desk.held({})
+        assert "192.168.0.123" not in addresses()
+        assert "dev eth0 src 192.168.0.125 " in ip("route", "get", "192.168.0.5")
+
+    @pytest.mark.parametrize(
+        ("own", "mistyped", "neighbor"),
+        [
+            ("192.168.0.11/24", Address("192.168.0.100", 25, "peer0"), "192.168.0.12"),
+            ("192.168.0.11/24", Address("192.168.0.100", 24, "peer0"), "192.168.0.12"),
+            ("fd00::11/64", Address("fd00::100", 64, "peer0"), "fd00::12"),
+        ],
+    )
+    async def test_subnet_of_another_interface_is_refused(
+        self, desk: Desk, own: str, mistyped: Address, neighbor: str
+    ) -> None:
+        """The route of such an address would cut the node off from its LAN. DHCP clients set such metrics."""
+        ip("addr", "add", own, "dev", "eth0", "metric", "1024")
+        held = await desk.held({mistyped: 60_000})
+        assert "dev eth0" in ip("route", "get", neighbor)
+        assert held is not None
+        assert held.vips == frozenset()
+        assert "on another interface" in held.failed[mistyped]
+
+    async def test_edit_to_the_wrong_interface_is_refused(self, desk: Desk) -> None:
+        ip("addr", "add", "192.168.0.11/24", "dev", "eth0", "metric", "1024")
+        await desk.held({VIP: 60_000})
+        mistyped = Address(VIP.address, 24, "peer0")
+        held = await desk.held({mistyped: 60_000})
+        assert "dev eth0" in ip("route", "get", "192.168.0.12")
+        assert held is not None
+        assert "subnet 192.168.0.0/24 on another interface" in held.failed[mistyped]
+
+    async def test_default_route_without_a_gateway_is_no_subnet(self, desk: Desk) -> None:
+        """PPPoE and WireGuard have such routes."""
+        ip("addr", "add", "203.0.113.7/32", "dev", "peer0")
+        ip("route", "add", "default", "dev", "peer0")
+        assert await desk.held({VIP: 60_000}) == Held(frozenset({VIP}), {})
+
     async def test_address_of_the_node_is_refused(self, desk: Desk) -> None:
         ip("addr", "add", "192.168.0.123/24", "dev", "eth0")
         ip("addr", "add", "192.168.0.124/32", "dev", "lo")

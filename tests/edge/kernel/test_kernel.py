@@ -215,9 +215,12 @@ def test_promote_secondaries_is_read_per_interface(kernel: Kernel) -> None:
 
 @pytest.mark.parametrize("address", ["10.0.0.1", "fd00::1"])
 def test_local_addresses(kernel: Kernel, address: str) -> None:
-    assert not kernel.is_local(address)
+    def is_local() -> bool:
+        return (route := kernel.route(address)) is not None and route.local
+
+    assert not is_local()
     ip("addr", "add", f"{address}/{128 if ':' in address else 32}", "dev", "lo", *(["nodad"] if ":" in address else []))
-    wait(lambda: kernel.is_local(address), "its route")  # the kernel adds the route of an IPv6 address a little later
+    wait(is_local, "its route")  # the kernel adds the route of an IPv6 address a little later
 
 
 def test_events_caused_by_the_socket_are_recognized(kernel: Kernel) -> None:

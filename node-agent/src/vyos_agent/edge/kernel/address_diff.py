@@ -151,6 +151,25 @@ def alone(entry: Entry) -> Entry:
     return dataclasses.replace(entry, prefix=entry.ip.max_prefixlen)
 
 
+def conflict(new: Entry, others: Collection[Entry], own: Collection[Entry], *, in_vrf: bool) -> str | None:
+    """Return why a new address must not be added beside the node's `others`, or None.
+
+    Its route must not attract the traffic to a subnet of another interface, which would cut the node off from it.
+    """
+    if any(e.address == new.address for e in others):
+        return f"this node has {new.address} already, on another interface: remove it there"
+    if in_vrf or new == alone(new):
+        return None
+    for other in others:
+        inside = new.ip in other.network and new.prefix >= other.prefix
+        if inside and other.index != new.index and not _ours(other, own):
+            return (
+                f"this node has the subnet {other.network} on another interface: correct the address's interface, or "
+                "give that interface an address of its own in the subnet"
+            )
+    return None
+
+
 def put(vip: Address, entry: Entry, life_s: int, *, new: bool) -> Put:
     """Return the request that adds (`new`) or renews an address."""
     return Put(entry, life_s, new, _broadcast(vip, entry))

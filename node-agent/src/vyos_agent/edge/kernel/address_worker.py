@@ -320,12 +320,18 @@ class AddressKeeper(threading.Thread):
         links = {name: kernel.link(name) for name in names}
         indexes = {link.index for link in links.values() if link is not None} | {e.index for e in slot.own}
         found = address_diff.place(wanted, scope, slot.own, Seen(links, {i: kernel.addresses(i) for i in indexes}))
-        local = [v for v in found.absent if v.scoped == v.address and kernel.is_local(v.address)]
-        existing = without_harmless_copies(kernel.addresses()) if local else []
-        for vip in local:
-            ours = {*found.surplus, *found.replaced.get(vip, ())}
-            if any(e.address == vip.address and e not in ours for e in existing):
-                found.failed[vip] = f"this node has {vip.address} already, on another interface: remove it there"
+        routes = {v: route for v in found.absent if v.scoped == v.address and (route := kernel.route(v.address))}
+        existing = without_harmless_copies(kernel.addresses()) if any(r.local for r in routes.values()) else []
+        for vip, route in routes.items():
+            new, link = found.absent[vip], links[vip.interface or ""]
+            others: Collection[Entry] = ()
+            if route.local:
+                ours = {*found.surplus, *found.replaced.get(vip, ())}
+                others = [e for e in existing if e not in ours]
+            elif route.index != new.index and new != address_diff.alone(new):
+                others = kernel.addresses(route.index)
+            if problem := address_diff.conflict(new, others, slot.own, in_vrf=link is not None and link.has_master):
+                found.failed[vip] = problem
                 del found.absent[vip]
         return found
 

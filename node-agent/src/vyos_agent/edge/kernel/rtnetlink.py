@@ -50,6 +50,8 @@ class Link:
     up: bool
     promotes: bool
     """Whether secondary addresses survive the removal of the primary address of their subnet."""
+    has_master: bool = False
+    """Whether it belongs to another device, such as a VRF with its own routing table."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -79,6 +81,16 @@ class Entry:
     def network(self) -> ipaddress.IPv4Network | ipaddress.IPv6Network:
         """The subnet of the address."""
         return ipaddress.ip_network(f"{self.address}/{self.prefix}", strict=False)
+
+
+@dataclasses.dataclass(frozen=True, slots=True)
+class Route:
+    """Where the kernel sends packets to one address."""
+
+    local: bool
+    """Whether the kernel accepts them as its own."""
+    index: int
+    """The outgoing interface."""
 
 
 def place(vip: Address, link: Link | None) -> tuple[str, int]:
@@ -132,15 +144,15 @@ class Kernel:
             raise
         return [entry for answer in answers if (entry := _entry(answer)) is not None and index in (0, entry.index)]
 
-    def is_local(self, address: str) -> bool:
-        """Return whether the kernel accepts packets to this address as its own. Raises OSError."""
+    def route(self, address: str) -> Route | None:
+        """Return the route of packets to this address, or None if there is none. Raises OSError."""
         try:
             answer = self._socket.get(_route_request(address))
         except OSError as error:
             if error.errno in (errno.ENETUNREACH, errno.EHOSTUNREACH, errno.EACCES, errno.EINVAL):
-                return False  # no route, or an unreachable, prohibit or blackhole route
+                return None  # no route, or an unreachable, prohibit or blackhole route
             raise
-        return _is_local_route(answer)
+        return _route(answer)
 
     def put(self, puts: Sequence[Put]) -> list[OSError | None]:
         """Add or renew addresses in one batch. Returns the kernel's refusal, or None, for each."""
@@ -209,9 +221,9 @@ def _route_request(address: str) -> bytes:
 
 
 @functools.lru_cache(maxsize=4096)
-def _is_local_route(answer: bytes) -> bool:
+def _route(answer: bytes) -> Route:
     with decoded(rtmsg(), answer) as route:
-        return bool(route["type"] == rtnl.rt_type["local"])
+        return Route(route["type"] == rtnl.rt_type["local"], route.get_attr("RTA_OIF") or 0)
 
 
 def _address(kind: int, flags: int, entry: Entry, *attributes: tuple[str, object]) -> bytes:
@@ -260,6 +272,7 @@ def _link(answer: bytes) -> Link:
             type=kind,
             up=link["flags"] & READY == READY,
             promotes=bool(inet and inet["promote_secondaries"]),
+            has_master=bool(link.get_attr("IFLA_MASTER")),
         )
 
 
