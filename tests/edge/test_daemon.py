@@ -4,9 +4,12 @@ from __future__ import annotations
 
 import asyncio
 import errno
+import importlib
 import os
 import socket
+import sys
 import threading
+import types
 from collections.abc import AsyncIterator
 from pathlib import Path
 from typing import Any
@@ -38,7 +41,7 @@ from vyos_agent.edge.telemetry.history import History
 from vyos_agent.edge.telemetry.report import ClusterReporter
 from vyos_agent.edge.transport.staged_heartbeats import StagedHeartbeats
 from vyos_api import control_protocol as protocol
-from vyos_api.node_config import Address, NodeConfig
+from vyos_api.node_config import Address, Check, NodeConfig, TcpProbe
 from vyos_api.runtime.backoff import Backoff
 from vyos_api.states_and_reasons import Serving
 
@@ -632,6 +635,31 @@ async def test_slow_disk_does_not_delay_other_clusters(desk: Desk, monkeypatch: 
     await desk.configure(first(), second())
     assert readers
     assert threading.current_thread() not in readers
+
+
+@pytest.mark.parametrize(
+    ("module", "change"),
+    [
+        ("vyos_agent.edge.checks.checks", {"checks": (Check("web", TcpProbe("::1", 9), 1000, 500, 1, 1),)}),
+        ("vyos_agent.edge.host.units", {"units": ("web.service",)}),
+    ],
+)
+async def test_optional_code_is_loaded_outside_the_event_loop(
+    desk: Desk, monkeypatch: pytest.MonkeyPatch, module: str, change: dict[str, Any]
+) -> None:
+    """An import reads the disk, which would delay the heartbeats of all clusters."""
+    importlib.import_module(module)
+    monkeypatch.delitem(sys.modules, module)
+    monkeypatch.delattr(module)
+    importers: dict[str, threading.Thread] = {}
+
+    def find_spec(name: str, *_: object) -> None:
+        importers[name] = threading.current_thread()
+
+    monkeypatch.setattr(sys, "meta_path", [types.SimpleNamespace(find_spec=find_spec), *sys.meta_path])
+    await desk.configure(first(groups=(values.group(**change),)))
+    await until(lambda: module in importers)
+    assert importers[module] is not threading.current_thread()
 
 
 async def test_cluster_that_cannot_stop_does_not_affect_others(

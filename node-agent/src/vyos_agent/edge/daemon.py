@@ -32,6 +32,7 @@ from vyos_agent.edge.kernel.rtnetlink import Link
 from vyos_agent.edge.lan.announcer import Announcer
 from vyos_agent.edge.lan.prober import Prober
 from vyos_agent.edge.monitors.monitors import Monitors
+from vyos_agent.edge.process import lazy_modules
 from vyos_agent.edge.process.clock import now
 from vyos_agent.edge.process.cluster_lock import ClusterLocked
 from vyos_agent.edge.process.realtime import ProcessTuning
@@ -233,6 +234,10 @@ class Daemon:
                 configure_request.apart(item, other)
         except ConfigError as error:
             return str(error)
+        if any(group.checks for group in item.config.groups):
+            await lazy_modules.load(lazy_modules.CHECKS)
+        if any(group.units for group in item.config.groups):
+            await lazy_modules.load(lazy_modules.UNITS)
         running = self._clusters.get(cluster_id)
         same = running is not None and (running.item.config, running.item.keys) == (item.config, item.keys)
         if running is not None:

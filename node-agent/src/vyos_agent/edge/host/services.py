@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING
 
 from vyos_agent.core.events import Served
 from vyos_agent.core.model import Config
+from vyos_agent.edge.process import lazy_modules
 from vyos_agent.edge.process.clock import now
 from vyos_agent.release_plan import Calls
 from vyos_api.host_units import HostUnits
@@ -200,12 +201,14 @@ class HostServices:
 
     async def run(self, argv: list[str], environment: dict[str, str], limit_s: float) -> str:
         """Run an executable on the host (`hooks.Executor`)."""
+        await lazy_modules.load(lazy_modules.HOST_COMMAND)
         from vyos_agent.edge.host import host_command
 
         return await host_command.run(self.connection(), argv, environment, limit_s)
 
     async def run_quietly(self, argv: list[str], environment: dict[str, str], limit_s: float) -> str | None:
         """Run an executable on the host without output (`hooks.Executor`)."""
+        await lazy_modules.load(lazy_modules.HOST_COMMAND)
         from vyos_agent.edge.host import host_command
 
         return await host_command.run_quietly(self.connection(), argv, environment, limit_s)
