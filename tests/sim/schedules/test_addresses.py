@@ -12,7 +12,7 @@ from sim.world import World
 from vyos_agent.core.events import Forced
 from vyos_agent.core.model import Group
 from vyos_api.node_config import Address
-from vyos_api.states_and_reasons import Force, State
+from vyos_api.states_and_reasons import Force, Quorum, State
 
 HANDED_MS = 20 + 2 + 2 * 3 + 5
 """20 ms after the new owner reported that it holds the address, plus the frame's delay and two netlink calls."""
@@ -159,6 +159,35 @@ def test_late_member_does_not_claim_a_renamed_group_by_its_former_name(numbered:
         reconfigure(world, name, groups=(group("renamed", members="abc"),), generation=2 if numbered else 1)
     world.run(world.hosts["a"].config.init_dead_ms + 3 * D)
     assert world.overlap_ms(since) == world.without_holder_ms(since) == 0, transcript(world)
+
+
+def test_member_that_was_off_does_not_claim_a_renamed_group_by_its_former_name() -> None:
+    world = cluster("abc", check=False)  # the invariants expect every member to have the change by now
+    world.hosts["c"].power_off()
+    world.run(D)
+    since = world.now
+    for name in "ab":
+        reconfigure(world, name, groups=(group("renamed", members="abc"),))
+    world.run(5 * D)
+    world.hosts["c"].start()
+    world.run(7 * D)
+    assert world.overlap_ms(since) == 0, transcript(world)
+    reconfigure(world, "c", groups=(group("renamed", members="abc"),))
+    world.run(2 * D)
+    assert reported(world) == [[("renamed", "a")]] * 3
+
+
+def test_minority_does_not_keep_the_addresses_of_a_group_that_comes_back() -> None:
+    world = cluster("abc", check=False, quorum=Quorum.MAJORITY)
+    since, former = world.now, world.hosts["a"].config.groups
+    reconfigure(world, "a", groups=(group("renamed", members="abc"),))
+    world.run(K)
+    for name in "abc":
+        reconfigure(world, name, groups=former, generation=3)
+    world.partition("a", "bc")
+    world.run(7 * D)
+    assert world.holders() == {"b"}
+    assert world.overlap_ms(since) == 0, transcript(world)
 
 
 @pytest.mark.parametrize("after_ms", [0, 2, K, 2 * D])

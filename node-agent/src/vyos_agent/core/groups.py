@@ -17,7 +17,7 @@ from vyos_agent.core.ownership.relocation import Relocated, relocated
 from vyos_agent.core.ownership.summary import Summary
 from vyos_agent.core.snapshot import GroupSnapshot, LocalHealth, NodeSnapshot, view
 from vyos_api.node_config import Address
-from vyos_api.states_and_reasons import OWNING, Reason
+from vyos_api.states_and_reasons import OWNING, Quorum, Reason
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -79,7 +79,7 @@ class Groups:
             held = [v for v in machine.group.vips if v not in machine.pending_config.vips and v.scoped not in withheld]
             moved = relocated((*held, *machine.relocated), machine.group.name, config)
             own = {v.scoped for group in config.groups if group.name == machine.group.name for v in group.vips}
-            if machine.state not in OWNING:  # an address that comes back needs an owner again
+            if machine.state not in OWNING and config.quorum is Quorum.NONE:  # [SKEW-12]
                 moved |= {vip: machine.group.name for vip in machine.relocated if vip.scoped in own}
             starts = {vip: Relocated(new, now, config.generation, numbered) for vip, new in moved.items()}
             machine.relocate(starts, own=own)

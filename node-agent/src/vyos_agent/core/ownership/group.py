@@ -571,8 +571,8 @@ class GroupMachine:
         """Apply a new configuration of this group. New addresses wait until every living member has it."""
         known = (*self.group.vips, *self.relocated)
         self.pending_config.learn(known, group.vips, now if running else None)
-        back = {v.scoped for v in group.vips if self.state in OWNING}
-        self.relocated = {v: r for v, r in self.relocated.items() if v.scoped not in back}
+        back = {v.scoped for v in group.vips}
+        self.relocated = {v: r for v, r in self.relocated.items() if v.scoped not in back or r.group == group.name}
         self.group = group
         self.rank = group.members.index(self.me) if self.me in group.members else -1
         if self.rank < 0:
@@ -589,8 +589,9 @@ class GroupMachine:
         """Keep addresses that a new configuration moves to other groups, until those groups' owners have them.
 
         `moved`: the new group of each address, with a timer that starts now. `own`: the addresses that stay in this
-        group, or come back to it; `reconfigure` gives those back to an owner. An address that was already moving keeps
-        its timer unless its new group changes. It is given up when no group names it (docs/protocol.md [SKEW-10]).
+        group, or come back to it; `reconfigure` takes those back, unless they are in `moved`. An address that was
+        already moving keeps its timer unless its new group changes. It is given up when no group names it
+        (docs/protocol.md [SKEW-10]).
         """
         owns = self.state in OWNING and self.state is not State.SUSPENDED
         before = self.relocated

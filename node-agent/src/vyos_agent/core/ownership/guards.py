@@ -182,11 +182,11 @@ def _must_not_give(m: GroupMachine, target: Standing | None, snap: GroupSnapshot
 
 
 def _yielding(m: GroupMachine, snap: GroupSnapshot) -> None:
-    if _is_swept(m, snap, excluding=_held_for_other_claims(m, snap)):
+    if _is_swept(m, snap, excluding=_held_for_other_groups(m, snap)):
         m.released(snap.now)
 
 
-def _held_for_other_claims(m: GroupMachine, snap: GroupSnapshot) -> frozenset[Address]:
+def _held_for_other_groups(m: GroupMachine, snap: GroupSnapshot) -> frozenset[Address]:
     """Return the addresses that may stay in the kernel although this member has released the group ([SKEW-12])."""
     groups = snap.node.config.groups
     if m.group in groups:
@@ -197,9 +197,11 @@ def _held_for_other_claims(m: GroupMachine, snap: GroupSnapshot) -> frozenset[Ad
 
 
 def _may_be_claimed(m: GroupMachine, snap: GroupSnapshot) -> bool:
-    """Whether a living member may still have this removed group in its configuration."""
+    """Whether another member may still have this removed group in its configuration."""
+    node = snap.node
+    absent = any(member in node.names for member in (node.dead | node.left).intersection(m.group.member_ids))
     states = {s.entry.state for s in snap.view.standings.values() if s.peer.names(m.group.id)}
-    return snap.now < m.since_ms + snap.node.config.dead_ms or not states <= {State.NONE, State.YIELDING}
+    return absent or snap.now < m.since_ms + node.config.dead_ms or not states <= {State.NONE, State.YIELDING}
 
 
 def _none(m: GroupMachine, snap: GroupSnapshot) -> None:
