@@ -223,7 +223,7 @@ bins: deps ## install Kubernetes and helm, and build etcd, once per machine
 
 .PHONY: down
 down: ## remove what an interrupted demo or test left behind
-	@for number in 0 $(GROUNDS); do GROUND_NUMBER=$$number $(GROUND) down; done
+	@for number in 0 1 2 3; do GROUND_NUMBER=$$number $(GROUND) down; done
 	@[ ! -x $(BIN)/python ] || PYTHONPATH=tests $(BIN)/python -m testbed.kind down
 
 .PHONY: clean

@@ -451,6 +451,14 @@ class TestRealKernel:
         assert held is not None
         assert "subnet 192.168.0.0/24 on another interface" in held.failed[mistyped]
 
+    async def test_port_of_a_bridge_is_refused_for_the_subnet_of_the_bridge(self, desk: Desk) -> None:
+        ip("link", "add", "br0", "up", "type", "bridge")
+        ip("link", "set", "eth0", "master", "br0")
+        ip("addr", "add", "192.168.0.11/24", "dev", "br0")
+        held = await desk.held({VIP: 60_000})
+        assert held is not None
+        assert "subnet 192.168.0.0/24 on another interface" in held.failed[VIP]
+
     async def test_default_route_without_a_gateway_is_no_subnet(self, desk: Desk) -> None:
         """PPPoE and WireGuard have such routes."""
         ip("addr", "add", "203.0.113.7/32", "dev", "peer0")

@@ -154,7 +154,7 @@ def alone(entry: Entry) -> Entry:
 def conflict(new: Entry, others: Collection[Entry], own: Collection[Entry], *, in_vrf: bool) -> str | None:
     """Return why a new address must not be added beside the node's `others`, or None.
 
-    Its route must not attract the traffic to a subnet of another interface, which would cut the node off from it.
+    Its route must not replace the route to a subnet on another interface, which would cut the node off from it.
     """
     if any(e.address == new.address for e in others):
         return f"this node has {new.address} already, on another interface: remove it there"
@@ -164,8 +164,8 @@ def conflict(new: Entry, others: Collection[Entry], own: Collection[Entry], *, i
         inside = new.ip in other.network and new.prefix >= other.prefix
         if inside and other.index != new.index and not _ours(other, own):
             return (
-                f"this node has the subnet {other.network} on another interface: correct the address's interface, or "
-                "give that interface an address of its own in the subnet"
+                f"this node has the subnet {other.network} on another interface: correct the address's interface, "
+                "use a host prefix (/32, /128), or give its interface a permanent address in that subnet"
             )
     return None
 

@@ -330,7 +330,7 @@ class AddressKeeper(threading.Thread):
                 others = [e for e in existing if e not in ours]
             elif route.index != new.index and new != address_diff.alone(new):
                 others = kernel.addresses(route.index)
-            if problem := address_diff.conflict(new, others, slot.own, in_vrf=link is not None and link.has_master):
+            if problem := address_diff.conflict(new, others, slot.own, in_vrf=link is not None and link.in_vrf):
                 found.failed[vip] = problem
                 del found.absent[vip]
         return found

@@ -50,8 +50,8 @@ class Link:
     up: bool
     promotes: bool
     """Whether secondary addresses survive the removal of the primary address of their subnet."""
-    has_master: bool = False
-    """Whether it belongs to another device, such as a VRF with its own routing table."""
+    in_vrf: bool = False
+    """Whether it belongs to a VRF, which has its own routing table."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -272,7 +272,8 @@ def _link(answer: bytes) -> Link:
             type=kind,
             up=link["flags"] & READY == READY,
             promotes=bool(inet and inet["promote_secondaries"]),
-            has_master=bool(link.get_attr("IFLA_MASTER")),
+            in_vrf=bool(link.get_attr("IFLA_MASTER"))
+            and link.get_nested("IFLA_LINKINFO", "IFLA_INFO_SLAVE_KIND") == "vrf",
         )
 
 

@@ -44,7 +44,7 @@ PACKET_OUTGOING = 4
 """Packet type of this host's own frames (linux/if_packet.h)."""
 
 _closer = concurrent.futures.ThreadPoolExecutor(1, "listeners", realtime.use_worker_priority)
-"""Its thread starts with the first listener. The interpreter ends it at exit, and a restart uses a new process."""
+"""Closes sockets outside the event loop. Its thread starts with the first listener, and ends with the process."""
 
 
 class NeighborReply(NamedTuple):
