@@ -34,7 +34,7 @@ demo: setup ## show a failover: three routers, the chart and a VyosCluster; remo
 
 .PHONY: test
 test: deps setup bins ## run all tests except the long ones; includes `make check` and the end-to-end tests
-	@echo "end-to-end tests: about 10 minutes. They mostly wait, so the other tests run in parallel,"
+	@echo "end-to-end tests: about 8 minutes. They mostly wait, so the other tests run in parallel,"
 	@echo "and print their output when they have finished (until then: build/test-others.log)"
 	@$(MAKE) --no-print-directory -j2 test-e2e test-others
 
@@ -47,8 +47,8 @@ test-others: setup
 	MAKEFLAGS= $(MAKE) --no-print-directory check test-local >build/test-others.log 2>&1 || code=$$?; \
 	cat build/test-others.log; exit $$code
 test-local: setup
-	@# two in parallel: they often wait, and each has its own API server and namespaces
-	$(PYTEST) -q -n 2 --dist loadfile --durations=10 -m "$(LOCAL)"
+	@# four in parallel: they mostly wait, and each has its own API server and namespaces
+	$(PYTEST) -q -n 4 --dist loadfile --durations=20 -m "$(LOCAL)"
 
 .PHONY: setup
 setup: .venv/.ready ## create .venv with all dependencies
