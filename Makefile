@@ -42,6 +42,7 @@ test: deps setup bins ## run all tests except the long ones; includes `make chec
 test-e2e: setup
 	@$(GROUND) build
 	$(PYTEST) $(ON_GROUNDS) --durations=20 -m "$(E2E)" tests/e2e tests/release
+	@$(GROUND) check-cache
 test-others: setup
 	@mkdir -p build; code=0; \
 	MAKEFLAGS= $(MAKE) --no-print-directory check test-local >build/test-others.log 2>&1 || code=$$?; \

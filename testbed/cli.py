@@ -33,6 +33,11 @@ class Commands:
         """Build everything that `up` needs, unless it is in the cache."""
         lifecycle.build()
 
+    def check_cache(self) -> None:
+        """Fail if a build has left a mount in the cache. Run it when no build is running."""
+        if left := lifecycle.build_mounts():
+            raise GroundError(f"a build has left mounts behind; unmount them: {' '.join(left)}")
+
     def up(self) -> None:
         """Start three routers, a control plane and a client, and wait until the nodes are Ready."""
         lifecycle.up()

@@ -54,6 +54,12 @@ def traces() -> list[str]:
     return found + ([f"folder: {STATE}"] if STATE.exists() else [])
 
 
+def build_mounts() -> list[str]:
+    """Return the mount points in the cache, except the nodes' disks. There are none unless a build is running."""
+    points = (line.split()[1] for line in Path("/proc/self/mounts").read_text().splitlines())
+    return [point for point in points if point.startswith(f"{cache()}/") and "-nodes/" not in point]
+
+
 def check() -> None:
     """Raise GroundError if the testbed cannot run on this machine. The message says how to fix it."""
     if os.geteuid() != 0:
