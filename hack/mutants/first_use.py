@@ -96,11 +96,11 @@ FIRST_USE = (
         "sim/test_random.py::test_invariants_hold_in_scenarios_that_failed_before",
     ),
     Mutant(
-        "owner-never-reported",
-        "a first owner is reported when both the kernel and the LAN have answered, in any order",
+        "owner-vanishes-from-report",
+        "a first owner stays in the report when an address that another host had becomes free",
         "Node._take_in",
         "each.addresses_answered(self._address_plan.held or frozenset())",
         "pass",
-        "sim/schedules/test_first_claim.py::test_owner_is_reported_if_the_kernel_answers_before_the_lan",
+        "sim/schedules/test_first_claim.py::test_owner_stays_reported_when_its_only_address_becomes_free",
     ),
 )

@@ -183,3 +183,16 @@ def test_owner_is_reported_if_the_kernel_answers_before_the_lan() -> None:
         node = world.hosts[owner].node
         assert node is not None
         assert node.report().groups[0].owner == owner, transcript(world)
+
+
+def test_owner_stays_reported_when_its_only_address_becomes_free() -> None:
+    world = cluster("ab", settle=False, asks_first=True)
+    world.strangers.add(VIP)
+    world.run(2 * D + INIT)
+    world.strangers.clear()
+    node = world.hosts["a"].node
+    assert node is not None
+    for _ in range(10_500):
+        assert node.report().groups[0].owner == "a", transcript(world)
+        world.run(1)
+    assert world.holders() == {"a"}
