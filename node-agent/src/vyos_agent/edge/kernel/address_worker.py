@@ -14,6 +14,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import dataclasses
+import functools
 import logging
 import queue
 import threading
@@ -319,7 +320,8 @@ class AddressKeeper(threading.Thread):
         names = {v.interface for v in (*wanted, *scope, *slot.placed) if v.interface is not None}
         links = {name: kernel.link(name) for name in names}
         indexes = {link.index for link in links.values() if link is not None} | {e.index for e in slot.own}
-        found = address_diff.place(wanted, scope, slot.own, Seen(links, {i: kernel.addresses(i) for i in indexes}))
+        entries_of = functools.cache(kernel.addresses)
+        found = address_diff.place(wanted, scope, slot.own, Seen(links, {i: entries_of(i) for i in indexes}))
         routes = {v: route for v in found.absent if v.scoped == v.address and (route := kernel.route(v.address))}
         existing = without_harmless_copies(kernel.addresses()) if any(r.local for r in routes.values()) else []
         for vip, route in routes.items():
@@ -329,7 +331,7 @@ class AddressKeeper(threading.Thread):
                 ours = {*found.surplus, *found.replaced.get(vip, ())}
                 others = [e for e in existing if e not in ours]
             elif route.index != new.index and new != address_diff.alone(new):
-                others = kernel.addresses(route.index)
+                others = entries_of(route.index)
             if problem := address_diff.conflict(new, others, slot.own, in_vrf=link is not None and link.in_vrf):
                 found.failed[vip] = problem
                 del found.absent[vip]
