@@ -46,7 +46,14 @@ async def test_slow_batch_lets_other_timers_run_and_reports_its_lag() -> None:
 
 @pytest.mark.parametrize(
     ("keepalives_ms", "sizes"),
-    [([1000], []), ([1000, 500], []), ([10] * 3, []), ([100] * 15, [10, 5]), ([5000] * 4 * BATCH_MAX, [BATCH_MAX] * 4)],
+    [
+        ([1000], []),
+        ([1000, 500], []),
+        ([10] * 3, []),
+        ([100] * 15, [10, 5]),
+        ([1000] * 4 * BATCH_MAX, [BATCH_MAX] * 4),
+        ([5000] * 25, [10, 10, 5]),
+    ],
 )
 async def test_batches_have_one_interval_and_a_limited_size(keepalives_ms: list[int], sizes: list[int]) -> None:
     phases_ms = TimerWheel(lambda lag_ms: None).phases(keepalives_ms)

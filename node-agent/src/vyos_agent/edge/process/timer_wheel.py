@@ -18,6 +18,8 @@ BATCH_MAX = 25
 """Clusters with the same phase. At up to 0.4 ms for each, the last one is late by half of `realtime.LATE_MS`."""
 MS_PER_CLUSTER = 10
 """A batch has at most one cluster for each 10 ms of its keepalive interval, so that it takes about 2 % of it."""
+SLOW_MS, SLOW_BATCH_MAX = 2_000, 10
+"""From this keepalive interval on, wake-ups are rare, so smaller batches cost little and reduce the lag."""
 
 Callback = Callable[[], None]
 
@@ -52,7 +54,8 @@ class TimerWheel:
         totals, seen = collections.Counter(keepalives_ms), collections.Counter[int]()
         found: list[int | None] = []
         for interval_ms in keepalives_ms:
-            size = min(BATCH_MAX, interval_ms // MS_PER_CLUSTER, totals[interval_ms])
+            most = BATCH_MAX if interval_ms < SLOW_MS else SLOW_BATCH_MAX
+            size = min(most, interval_ms // MS_PER_CLUSTER, totals[interval_ms])
             if size < 2:
                 found.append(None)
                 continue
