@@ -53,7 +53,7 @@ BELIEF = (
         "denied-by-a-frame-without-the-group",
         "a report that no member claims the group counts only in a frame that names the group",
         "_relayed",
-        "reporter.named_in.get(group, 0) <= relay.sequence - reporter.parts",
+        "not reporter.names(group, relay.sequence)",
         "False",
         "spec/test_relay.py::test_reports_of_members_without_the_group_do_not_count",
     ),

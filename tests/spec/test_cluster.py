@@ -17,7 +17,7 @@ from vyos_api import lease_timing
 from vyos_api.states_and_reasons import Reason, State
 
 MINUTE_MS = 60_000
-SEEDS = (0, 1, 2, 3, 6, 14, 16)
+SEEDS = (0, 1, 2, 3, 6, 10, 14, 16)
 """Seeds of small clusters with many kinds of faults. They cover most of the state table within seconds."""
 
 

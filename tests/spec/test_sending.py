@@ -136,3 +136,26 @@ def test_alignment_never_delays_a_frame(phase_ms: int) -> None:
     sent_ms = lab.run(6 * K).when("frame")
     assert max(after - before for before, after in itertools.pairwise(sent_ms)) <= K
     assert [(at_ms - phase_ms) % K for at_ms in sent_ms[-4:]] == [0] * 4
+
+
+@pytest.mark.rule("SEND-6")
+@pytest.mark.parametrize("offset_ms", [K // 2 + 1, K - 1])
+def test_member_of_a_pair_sends_together_with_its_peer(offset_ms: int) -> None:
+    lab, (peer,) = owning()
+    peer.stop_sending()
+    lab.run(K)
+    lab.run(lab.sent_beats[-1][0] + K + offset_ms - lab.now)
+    since_ms = lab.now
+    peer.keep_sending()
+    lab.run(3 * K)
+    assert [at_ms - since_ms for at_ms, _ in lab.sent_beats if at_ms >= since_ms] == [0, K, 2 * K, 3 * K]
+
+
+@pytest.mark.rule("SEND-6")
+@pytest.mark.parametrize(("peers", "gap_ms"), [("b", K // 2 + 10), ("bc", K)])
+def test_peer_that_sends_often_at_most_doubles_the_frames(peers: str, gap_ms: int) -> None:
+    lab, (peer, *_) = owning(names=peers)
+    peer.keep_sending(every_ms=10)
+    since_ms = lab.run(K).now
+    sent_ms = [at_ms for at_ms in lab.run(6 * K).when("frame") if at_ms > since_ms]
+    assert {after - before for before, after in itertools.pairwise(sent_ms)} == {gap_ms}

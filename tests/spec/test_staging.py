@@ -67,7 +67,7 @@ def test_frames_use_both_ports_until_every_member_has_changed() -> None:
     learns(peer)
     peer.link = 0
     lab.run(3 * K)
-    stopped = both_ways(lab, at)[-1]
+    stopped = both_ways(lab, since)[-1]
     assert stopped <= at + 2 * K
     assert lab.run(D).node.staging.over
     assert both_ways(lab, stopped + 1) == []

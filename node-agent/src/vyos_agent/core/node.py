@@ -253,6 +253,8 @@ class Node:
             self.revision += 1
         if drop in (Drop.UNPROVED, Drop.OWN_NAME) or (drop is None and (beat.answer_please or before != after)):
             self._answers.ask(frame.at_ms)
+        if drop is None and self._joins_peer(frame.at_ms):
+            self._next_beat_ms = min(self._next_beat_ms, frame.at_ms)
         if drop is Drop.NEVER_SENT:
             self._ending = Ending.ROLLED_BACK
         duplicate = self._peers.duplicate
@@ -261,6 +263,11 @@ class Node:
             self._peers.incarnation,
         ):
             self._ending = Ending.TWIN
+
+    def _joins_peer(self, at_ms: int) -> bool:
+        """Whether the next frame follows the peer's at once, so that one wake-up serves both ([SEND-6])."""
+        free = self._phase_ms is None and not (self._quorum.votes or self.config.former)
+        return free and len(self._peers.members) == 1 and 2 * (at_ms - self._beat_ms) > self.config.keepalive_ms
 
     def _note_held(self, held: Held, now: int) -> None:
         before, first = self._address_plan.held or frozenset(), self._address_plan.held is None
@@ -313,7 +320,7 @@ class Node:
         awaits_ack = self._groups.awaits_ack or self._quorum.votes or bool(self.config.former)
         if peers.changed or peers.revised or awaits_ack or not self._stall_guard.awake:
             return False
-        return now < self.deadline <= min(self._answers.due_ms, peers.judge_ms, self._decide_ms)
+        return now < self.deadline <= min(self._next_beat_ms, self._answers.due_ms, peers.judge_ms, self._decide_ms)
 
     def _fall_asleep(self, now: int, *, spare_linked: bool) -> None:
         """Listen before any further claim. `spare_linked`: only the heartbeat links were down."""

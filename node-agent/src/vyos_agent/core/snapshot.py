@@ -273,8 +273,8 @@ def _relayed(
         peer = peers.table.get(about)
         if not is_newer(peer, relay.entry) or not _lately(peer, reporter, relay, now):
             continue
-        if reporter.named_in.get(group, 0) <= relay.sequence - reporter.parts:
-            continue  # that frame does not name the group
+        if not reporter.names(group, relay.sequence):
+            continue
         if reported.claim_owner == about:
             heard = claims.get(about)
             same_life = peer is None or peer.incarnation == relay.entry.incarnation

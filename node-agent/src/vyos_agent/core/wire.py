@@ -95,7 +95,7 @@ class PeerEntry(msgspec.Struct, frozen=True):
     """What the sender promises to this peer about its votes (`membership.promises`); 0 without a quorum."""
 
 
-class GroupEntry(msgspec.Struct, frozen=True):
+class GroupEntry(msgspec.Struct, frozen=True, cache_hash=True):
     """The sender's state in one group, and the strongest claim that it heard from another member."""
 
     group: GroupId

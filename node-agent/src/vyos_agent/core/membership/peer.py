@@ -55,6 +55,15 @@ class RelayedFrame:
     """The sequence of the frame with the report. Its group entries may follow in a later part of that frame."""
 
 
+@dataclasses.dataclass(frozen=True, slots=True)
+class KnownPart:
+    """The group entries in one part of a peer's frame. At rest, every frame repeats them."""
+
+    entries: tuple[wire.GroupEntry, ...]
+    kept: tuple[GroupId, ...]
+    """The groups whose entries are in `Peer.groups`."""
+
+
 @dataclasses.dataclass(slots=True)
 class Peer:
     """Everything that this node knows about one other member."""
@@ -90,6 +99,8 @@ class Peer:
     named_in: dict[GroupId, int] = dataclasses.field(default_factory=dict)
     """The sequence of the newest part that named each group. A member that was removed from a group no longer names it,
     so its last entry is out of date."""
+    known_parts: dict[int, KnownPart] = dataclasses.field(default_factory=dict)
+    """By number, the parts that were received since `groups` last changed. A repetition needs no comparison."""
     relayed_alive_ms: int = FOREVER_AGO
     """When another member received the newest frame of this incarnation, as that member reports."""
     parts: int = 1
@@ -115,9 +126,12 @@ class Peer:
         """Whether it has not finished listening in some group."""
         return any(entry.state is State.LISTENING for entry in self.groups.values())
 
-    def names(self, group: GroupId) -> bool:
-        """Whether the member still names a group in its frames. `groups` keeps the last entry of a removed one."""
-        return self.named_in.get(group, 0) > self.whole - self.parts
+    def names(self, group: GroupId, sequence: int | None = None) -> bool:
+        """Whether the member names a group in the frame with this sequence, by default its newest complete one.
+
+        `groups` keeps the last entry of a removed group.
+        """
+        return self.named_in.get(group, 0) > (self.whole if sequence is None else sequence) - self.parts
 
 
 def is_newer(about: Peer | None, entry: wire.PeerEntry) -> bool:

@@ -17,6 +17,7 @@ from vyos_agent.core.membership.peer import (
     FOREVER_AGO,
     DuplicateMember,
     FormerClaim,
+    KnownPart,
     LastFrame,
     Peer,
     RelayedFrame,
@@ -72,6 +73,7 @@ class Peers:
         for peer in self.table.values():
             peer.groups = {g: e for g, e in peer.groups.items() if g in groups or g not in self.groups_since_ms}
             peer.named_in = {g: sequence for g, sequence in peer.named_in.items() if g in peer.groups}
+            peer.known_parts.clear()
         self.groups_since_ms = {g: self.groups_since_ms.get(g, now) for g in groups}
         self.members = members - {self.me}
         for member in self.members.difference(self.table):
@@ -169,12 +171,16 @@ class Peers:
         peer.relayed_alive_ms = FOREVER_AGO
         peer.groups, peer.named_in, peer.newer_frames, peer.links, peer.heard_on = {}, {}, {}, {}, frozenset()
         peer.parts_in_order = peer.whole = 0
+        peer.known_parts.clear()
         peer.unproved.clear()
         peer.promises.forget()
 
     def _accept(self, peer: Peer, beat: wire.Beat, at_ms: int, acked: int) -> None:
-        news = [e for e in beat.groups if (known := peer.groups.get(e.group)) is not e and known != e]
-        if news or (peer.generation, peer.dead_ms, peer.leaving) != (beat.generation, beat.dead_ms, beat.leaving):
+        part = peer.known_parts.get(beat.part)
+        if part is None or part.entries != beat.groups:
+            part = peer.known_parts[beat.part] = self._note_groups(peer, beat.groups)
+        peer.named_in |= dict.fromkeys(part.kept, beat.sequence)
+        if (peer.generation, peer.dead_ms, peer.leaving) != (beat.generation, beat.dead_ms, beat.leaving):
             self.changed = True
         self.judge_ms = min(self.judge_ms, at_ms + beat.dead_ms if beat.dead_ms == peer.dead_ms else at_ms)
         self._note_part(peer, beat, acked)
@@ -197,20 +203,22 @@ class Peers:
             peer.newer_frames = {m: relay for m, relay in peer.newer_frames.items() if m in best}
         for listed in best.values():
             self._relay(peer, listed, at_ms, beat.sequence)
-        if news:
-            self._note_groups(peer, news)
-        peer.named_in |= {e.group: beat.sequence for e in beat.groups if e.group in peer.groups}
 
-    def _note_groups(self, peer: Peer, news: list[wire.GroupEntry]) -> None:
+    def _note_groups(self, peer: Peer, entries: tuple[wire.GroupEntry, ...]) -> KnownPart:
         """Note the entries that differ from those in the peer's earlier frames."""
         listening = peer.listening
-        for entry in news:
+        for entry in entries:
+            if entry == peer.groups.get(entry.group):
+                continue
+            self.changed = True
+            peer.known_parts.clear()
             if entry.group not in self.groups_since_ms and len(peer.groups) >= GROUPS_MAX:
                 continue
             peer.groups[entry.group] = entry
             if entry.state is not State.LISTENING:
                 peer.former_claims.pop(entry.group, None)
         self.revised |= peer.listening != listening
+        return KnownPart(entries, tuple(e.group for e in entries if e.group in peer.groups))
 
     def _note_part(self, peer: Peer, beat: wire.Beat, acked: int) -> None:
         """Note one part of a frame. An acknowledgement counts once all parts have arrived in order."""

@@ -168,7 +168,7 @@ class QuorumRule:
             return False
         if promises.pledged <= machine.authority.floor:
             return False  # it has not heard this claim
-        if peer.named_in.get(machine.group.id, 0) <= peer.whole - peer.parts:
+        if not peer.names(machine.group.id):
             return False  # its newest frame does not name the group
         gives = entry.handover is Handover.GO and entry.target == self._me
         continues = machine.authority.votes_ms.get(peer.id, 0) > now
