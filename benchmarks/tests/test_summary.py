@@ -27,3 +27,15 @@ def test_the_newest_run_counts_and_values_of_other_runs_are_marked() -> None:
     text = page(row("vyoscluster", 22, started="2"), row("vyoscluster", 11), row("ucarp", 100))
     assert "| 22 (n = 2)  | 100 (n = 2) † |" in text
     assert "11" not in text
+
+
+def test_cpu_time_is_the_median_of_the_runs_of_the_newest_version() -> None:
+    size = {"system": "vyoscluster", "setting": "A", "clusters": 1, "groups": 1, "role": "owner"}
+    rest = size | {"memory_kib": 1, "loop_lag_ms": None, "run": "make bench", "machine": ""}
+    runs = [("old", 99), ("new", 20), ("new", 10), ("new", 60)]
+    rows: list[Row] = [
+        rest | {"started": str(number), "versions": {"vyoscluster": version}, "cpu_ms_per_s": cpu}
+        for number, (version, cpu) in enumerate(runs)
+    ]
+    assert "| 20 (10 to 60, n = 3) |" in page(*rows)
+    assert page(*map(dict, summary.newest(rows)), *rows) == page(*rows), "publishing twice must not count a run twice"

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import statistics
 from collections.abc import Iterable, Iterator, Sequence
 
 from benchmarks.failover.results import table
@@ -34,9 +35,19 @@ def publish() -> None:
 
 
 def newest(rows: Iterable[Row]) -> list[Row]:
-    """Return the newest row of each measurement, except those of standbys and those without a valid trial."""
+    """Return the newest row of each measurement, except those of standbys and those without a valid trial.
+
+    A run measures the CPU time at rest only once. `cpu_runs` has its value in each run of the same versions.
+    """
     usable = sorted((r for r in rows if r.get("role") != "standby" and r.get("n") != 0), key=lambda r: r["started"])
-    found = {tuple((field in r, r.get(field)) for field in KEY): r for r in usable}
+    found: dict[tuple[object, ...], Row] = {}
+    for row in usable:
+        key = tuple((field in row, row.get(field)) for field in KEY)
+        before = found.get(key, {})
+        if "cpu_ms_per_s" in row:
+            earlier = before["cpu_runs"] if before.get("versions") == row["versions"] else {}
+            row = {**row, "cpu_runs": earlier | row.get("cpu_runs", {row["started"]: row["cpu_ms_per_s"]})}
+        found[key] = row
     return [found[key] for key in sorted(found)]
 
 
@@ -47,10 +58,11 @@ def paragraphs(rows: Sequence[Row]) -> Iterator[str]:
     faults = [r for r in rows if "fault" in r]
     both = [{**r, "share": 100 * r["both_n"] / r["n"]} for r in faults if r["fault"] in ("kill", "oom", "freeze")]
     rest = [{**r, "memory_mib": r["memory_kib"] / 1024} for r in rows if "role" in r]
+    cpu = [{**r, "cpu": statistics.median(r["cpu_runs"].values())} for r in rest]
     trial, size = ("fault", "setting"), ("setting", "clusters", "groups")
     yield from _compare("Outage for the client in milliseconds, median:", faults, trial, "median_ms")
     yield from _compare("Percentage of trials in which both routers had the address:", both, trial, "share")
-    yield from _compare("CPU time of the owner at rest, in milliseconds per second:", rest, size, "cpu_ms_per_s")
+    yield from _compare("CPU time of the owner at rest, in milliseconds per second, median of runs:", cpu, size, "cpu")
     yield from _compare("Memory of the owner in MiB; ours includes the guardian:", rest, size, "memory_mib")
     if starts := [r for r in rest if r["loop_lag_ms"] is not None]:
         yield "Time from hearing the last cluster until our daemon owns all groups, and the lag of its event loop:"
@@ -79,6 +91,8 @@ def _compare(title: str, rows: Sequence[Row], key: Sequence[str], field: str) ->
 def _cell(row: Row, ours: Row, field: str) -> str:
     links = f", {row['links']} links" if row.get("links", 1) > 1 else ""
     trials = f" (n = {table.trials(row)}{links})" if "n" in row else ""
+    if field == "cpu" and len(runs := row["cpu_runs"].values()) > 1:
+        trials = f" ({number(min(runs))} to {number(max(runs))}, n = {len(runs)})"
     return number(row[field]) + trials + ("" if row["started"] == ours["started"] else " †")
 
 
