@@ -2,6 +2,7 @@
 
 import contextlib
 import os
+import re
 import shutil
 import signal
 import time
@@ -56,8 +57,9 @@ def traces() -> list[str]:
 
 def build_mounts() -> list[str]:
     """Return the mount points in the cache, except the nodes' disks. There are none unless a build is running."""
-    points = (line.split()[1] for line in Path("/proc/self/mounts").read_text().splitlines())
-    return [point for point in points if point.startswith(f"{cache()}/") and "-nodes/" not in point]
+    lines = Path("/proc/self/mounts").read_text().splitlines()
+    points = (line.split()[1].replace(r"\040", " ") for line in lines)
+    return [point for point in points if re.match(rf"{re.escape(str(cache()))}/(?![^/]*-nodes/)", point)]
 
 
 def check() -> None:
