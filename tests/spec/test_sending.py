@@ -6,8 +6,10 @@ import dataclasses
 import itertools
 
 import pytest
+from msgspec import structs
 
-from spec.lab import KEY, D, K, Lab, config, group, owner, owning
+from spec.lab import CLUSTER_ID, KEY, D, K, Lab, config, group, owner, owning
+from vyos_agent.core import wire
 from vyos_agent.core.effects import Stopped
 from vyos_agent.core.events import Aligned, Configured, Stopping
 from vyos_agent.core.model import Drop, Ending, Keyring
@@ -159,3 +161,28 @@ def test_peer_that_sends_often_at_most_doubles_the_frames(peers: str, gap_ms: in
     since_ms = lab.run(K).now
     sent_ms = [at_ms for at_ms in lab.run(6 * K).when("frame") if at_ms > since_ms]
     assert {after - before for before, after in itertools.pairwise(sent_ms)} == {gap_ms}
+
+
+@pytest.mark.rule("SEND-6")
+@pytest.mark.parametrize("case", ["late reply", "late copy", "aligned", "former link"])
+def test_frames_that_do_not_shorten_the_interval(case: str) -> None:
+    lab, (peer,) = owning(config_=config(interfaces=("eth0", "eth1")))
+    peer.stop_sending()
+    if case == "aligned":
+        lab.feed(Aligned(0))
+    if case == "former link":
+        lab.feed(Configured(dataclasses.replace(lab.node.config, former=("eth1",))))
+    lab.run(K)
+    lab.run(lab.sent_beats[-1][0] + K - lab.now)
+    beat = peer.beat()  # a prompt reply
+    lab.run(3 * K // 4)
+    if case != "late reply":
+        beat = peer.beat()
+    if case == "late copy":
+        lab.hear(wire.seal(beat, CLUSTER_ID, RING))
+        lab.run(3 * K // 4)
+        beat = structs.replace(beat, link=1)
+    count = len(lab.sent)
+    lab.hear(wire.seal(beat, CLUSTER_ID, RING), lab.node.config.interfaces[beat.link])
+    assert not lab.node.drops.keys() - {Drop.UNPROVED}
+    assert len(lab.sent) == count

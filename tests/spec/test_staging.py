@@ -64,6 +64,7 @@ def test_frames_use_both_ports_until_every_member_has_changed() -> None:
     assert lab.peer("b") == "Alive"
     assert not lab.node.staging.over
     at = lab.now
+    assert sent[-1] >= at - K
     learns(peer)
     peer.link = 0
     lab.run(3 * K)

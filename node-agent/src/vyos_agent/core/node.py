@@ -244,6 +244,7 @@ class Node:
             return
         peer = self._peers.table.get(beat.sender)
         before = (peer.believed, peer.incarnation, peer.leaving) if peer else None
+        newest = peer.newest if peer else 0
         drop = self._peers.take(beat, frame.at_ms, self._link_of(frame.interface), dead_ms=self.config.dead_ms)
         if drop is not None:
             self.drops[drop] += 1
@@ -253,7 +254,7 @@ class Node:
             self.revision += 1
         if drop in (Drop.UNPROVED, Drop.OWN_NAME) or (drop is None and (beat.answer_please or before != after)):
             self._answers.ask(frame.at_ms)
-        if drop is None and self._joins_peer(frame.at_ms):
+        if drop is None and beat.sequence > newest and self._joins_peer(beat, frame.at_ms):
             self._next_beat_ms = min(self._next_beat_ms, frame.at_ms)
         if drop is Drop.NEVER_SENT:
             self._ending = Ending.ROLLED_BACK
@@ -264,10 +265,13 @@ class Node:
         ):
             self._ending = Ending.TWIN
 
-    def _joins_peer(self, at_ms: int) -> bool:
+    def _joins_peer(self, beat: wire.Beat, at_ms: int) -> bool:
         """Whether the next frame follows the peer's at once, so that one wake-up serves both ([SEND-6])."""
-        free = self._phase_ms is None and not (self._quorum.votes or self.config.former)
-        return free and len(self._peers.members) == 1 and 2 * (at_ms - self._beat_ms) > self.config.keepalive_ms
+        if len(self._peers.members) != 1 or self._phase_ms is not None or self._quorum.votes or self.config.former:
+            return False
+        half_ms = self.config.keepalive_ms // 2
+        # A frame that followed this node's is not followed. Otherwise, the round trip would become the interval.
+        return at_ms - self._beat_ms > half_ms and all(entry.age_ms > half_ms for entry in beat.peers)
 
     def _note_held(self, held: Held, now: int) -> None:
         before, first = self._address_plan.held or frozenset(), self._address_plan.held is None
