@@ -45,5 +45,6 @@ def _download(directory: Path) -> Path:
     options = {"Etc::SourceList": "sources.list", "Etc::SourceParts": "none", "State::Lists": "lists", "Cache": ""}
     apt = ["env", "-C", str(directory), "apt-get", *(f"-oDir::{key}={directory / to}" for key, to in options.items())]
     run(*apt, "update", "--error-on=any")
-    run(*apt, "source", "--download-only", "--tar-only", "keepalived")
+    # Without --only-source, apt looks for the version of the installed package.
+    run(*apt, "source", "--only-source", "--download-only", "--tar-only", "keepalived")
     return next(directory.glob("keepalived_*.orig.tar.?z"))
