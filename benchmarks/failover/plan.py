@@ -65,6 +65,11 @@ class Rest:
     separate: bool = False
     """Whether each group is a cluster, or a VRRP instance, of its own."""
 
+    @property
+    def loud(self) -> bool:
+        """Whether it disturbs other lanes: at 10 ms, ten VRRP instances may keep both CPUs busy before they settle."""
+        return self.system in VRRP3 and self.setting == "C"
+
     def __str__(self) -> str:
         return f"{self.system} {self.setting} at rest, {self.groups} {'clusters' if self.separate else 'groups'}"
 
@@ -116,8 +121,11 @@ def jobs(counts: Mapping[str, int], limits: Limits) -> list[Job]:
 
 def parts(rests: Sequence[Rest], todo: Sequence[Job], lanes: int) -> list[tuple[list[Work], int]]:
     """Return groups of jobs, each with its number of lanes. The jobs that disturb others come last, one at a time."""
-    quiet, loud = [job for job in todo if not job.loud], [job for job in todo if job.loud]
-    found: list[tuple[list[Work], int]] = [([*rests], min(REST_LANES, lanes)), ([*quiet], lanes), ([*loud], 1)]
+    found: list[tuple[list[Work], int]] = [
+        ([rest for rest in rests if not rest.loud], min(REST_LANES, lanes)),
+        ([job for job in todo if not job.loud], lanes),
+        ([*(job for job in todo if job.loud), *(rest for rest in rests if rest.loud)], 1),
+    ]
     return [(jobs, at_once) for jobs, at_once in found if jobs]
 
 
