@@ -12,7 +12,7 @@ import pytest
 
 from benchmarks.failover import idle_cost
 from benchmarks.failover.environment import oom
-from benchmarks.failover.environment.lan import VIP, Lan, lan
+from benchmarks.failover.environment.lan import NODES, VIP, Lan, Watcher, lan
 from benchmarks.failover.environment.probe import Prober
 from benchmarks.failover.results import rows
 from benchmarks.failover.session import Session, session
@@ -100,3 +100,16 @@ def test_nothing_is_left(tmp_path: Path) -> None:
         places = list(wires.places.values())
     assert not set(places) & set(os.listdir("/run/netns"))
     assert not any(Path(f"/proc/{pid}").exists() for pid in pids)
+
+
+def test_late_watcher_sees_no_overlap_behind_a_queued_renewal(wires: Lan) -> None:
+    late = Watcher({node: wires.places[node] for node in NODES})
+    for node, verb in (("r1", "add"), ("r1", "replace"), ("r1", "del"), ("r2", "add"), ("r2", "del")):
+        netns.ip("addr", verb, f"{VIP}/32", "dev", "eth0", netns=wires.places[node])
+    late.start()
+    try:
+        wait(lambda: len(late.changes) == 4, 10, "the watcher to read all changes")
+    finally:
+        late.stop()
+    at_ns = {(change.node, change.holds): change.at_ns for change in late.changes}
+    assert at_ns["r1", False] <= at_ns["r2", True]

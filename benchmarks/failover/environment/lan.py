@@ -71,9 +71,14 @@ class Watcher(threading.Thread):
         while not self._over.is_set():
             ready, _, _ = select.select(list(self._socks), [], [], 0.2)
             at_ns = time.time_ns()
-            for sock in ready:
-                for message in split(sock.recv(RECEIVE_BYTES)):
-                    self._take(self._socks[sock], message, at_ns)
+            # Events have no timestamps. All queued ones get the same time, so that reading them creates no overlap.
+            queued = []
+            while ready:
+                queued += [(self._socks[sock], sock.recv(RECEIVE_BYTES)) for sock in ready]
+                ready, _, _ = select.select(list(self._socks), [], [], 0)
+            for node, data in queued:
+                for message in split(data):
+                    self._take(node, message, at_ns)
 
     def stop(self) -> None:
         self._over.set()
