@@ -108,7 +108,7 @@ def test_late_watcher_sees_no_overlap_behind_a_queued_renewal(wires: Lan) -> Non
         netns.ip("addr", verb, f"{VIP}/32", "dev", "eth0", netns=wires.places[node])
     late.start()
     try:
-        wait(lambda: len(late.changes) == 4, 10, "the watcher to read all changes")
+        wait(lambda: len(late.changes) == 4, "the watcher to read all changes")
     finally:
         late.stop()
     at_ns = {(change.node, change.holds): change.at_ns for change in late.changes}
