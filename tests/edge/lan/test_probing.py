@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import asyncio
+import contextlib
 import dataclasses
 import ipaddress
 import secrets
@@ -272,11 +274,12 @@ async def test_carrier_loss_does_not_reopen_sockets(desk: Desk, lan: Lan) -> Non
     """
     for_sending = packet_sockets()
     desk.follows(VIP)
+    await until(lambda: packet_sockets() - for_sending)
     before = packet_sockets() - for_sending
-    assert before
     assert lan.link is not None
     lan.link = dataclasses.replace(lan.link, up=False)
     desk.follows(VIP, owner="r3")
+    await asyncio.sleep(2 * prober.GRAIN_MS / 1000)  # the prober's timer is due earlier
     assert packet_sockets() - for_sending == before
     lan.link = dataclasses.replace(lan.link, index=lan.link.index + 1)
     desk.follows(VIP, owner="r2")
@@ -351,6 +354,43 @@ async def test_address_of_a_living_member_is_not_in_use(desk: Desk, lan: Lan) ->
     lan.has(lan.owner, VIP, VIP6)
     assert await desk.prober.strangers(desk.watch, [VIP, VIP6], ["r2", "r3"]) == {}
     assert (await desk.prober.strangers(desk.watch, [VIP, VIP6], ["r3"])).keys() == {VIP, VIP6}
+
+
+@pytest.mark.rule("ELECT-17")
+async def test_address_in_use_on_an_interface_with_an_alternative_name(desk: Desk, lan: Lan) -> None:
+    desk.other_links["uplink"] = lan.link
+    vip = Address(VIP.address, VIP.prefix, "uplink")
+    lan.has(lan.rival, vip)
+    assert (await desk.prober.strangers(desk.watch, [vip])).keys() == {vip}
+
+
+@pytest.mark.rule("ELECT-17")
+@pytest.mark.parametrize("together", [True, False], ids=["one cluster", "a cluster each"])
+async def test_hundreds_of_addresses_in_use_are_detected_with_one_listener(
+    desk: Desk, lan: Lan, together: bool
+) -> None:
+    vips = [Address(f"10.0.{n // 200}.{n % 200 + 1}", 32, "eth0") for n in range(400)]
+    ip("route", "add", "local", "10.0.0.0/23", "dev", "lo", netns=lan.rival)
+    ip("link", "set", "lo", "up", netns=lan.rival)
+    before = packet_sockets()
+    parts = [vips] if together else [[vip] for vip in vips]
+    checks = asyncio.gather(*(desk.prober.strangers(desk.watch, part, ["r2"]) for part in parts))
+    await asyncio.sleep(0)
+    assert len(packet_sockets() - before) == len(neighbours.KINDS)
+    assert {vip for found in await checks for vip in found} == set(vips)
+    await until(lambda: packet_sockets() == before)
+
+
+@pytest.mark.rule("ELECT-17")
+async def test_answer_from_before_the_check_does_not_count(desk: Desk, lan: Lan) -> None:
+    desk.follows(VIP)
+    lan.has(lan.owner, VIP)
+    await desk.rounds(1)
+    assert lan.link is not None
+    with contextlib.closing(NeighborQuery()) as query:
+        query.ask(ipaddress.ip_address(VIP.address), lan.link)  # the answer stays queued, because nothing is awaited
+    lan.loses(lan.owner, VIP)
+    assert await desk.prober.strangers(desk.watch, [VIP]) == {}
 
 
 async def test_probe_without_ethernet_returns_immediately(desk: Desk, lan: Lan) -> None:

@@ -29,6 +29,8 @@ ETHERNET = 14
 ARP_SENDER_MAC, ARP_SENDER_IP = ETHERNET + 8, ETHERNET + 14
 IPV6_NEXT, IPV6_BODY = ETHERNET + 6, ETHERNET + 40
 NA_TARGET, NA_OPTIONS = IPV6_BODY + 8, IPV6_BODY + 24
+KINDS = {4: announcer.ETH_P_ARP, 6: announcer.ETH_P_IPV6}
+"""The EtherType of the answers for each IP version."""
 READS_MAX = 64
 FILTERED_MAX = 256
 """Limit of addresses in the socket's filter. With more addresses, every answer is received."""
@@ -60,7 +62,7 @@ class NeighborListener:
     def __init__(self, link: Link) -> None:
         _closer.submit(_close, ())  # starts the thread now, because starting it later would block the event loop
         self.link = link
-        self._sockets = {kind: _open(kind, link.index) for kind in (announcer.ETH_P_ARP, announcer.ETH_P_IPV6)}
+        self._sockets = {kind: _open(kind, link.index) for kind in KINDS.values()}
         self._wanted: frozenset[IpAddress] = frozenset()
 
     def filenos(self) -> list[int]:
@@ -69,10 +71,9 @@ class NeighborListener:
 
     def want(self, ips: Collection[IpAddress]) -> None:
         """Listen for these addresses only; the kernel drops other packets."""
-        if self._wanted != frozenset(ips):
-            self._wanted = frozenset(ips)
-            for kind, sock in self._sockets.items():
-                socket_filter.attach(sock, _filter(kind, self._wanted))
+        before, self._wanted = self._wanted, frozenset(ips)
+        for kind in {KINDS[ip.version] for ip in before ^ self._wanted}:
+            socket_filter.attach(self._sockets[kind], _filter(kind, self._wanted))
 
     def hear(self) -> Iterator[NeighborReply]:
         """Return the answers that have arrived. Never blocks."""

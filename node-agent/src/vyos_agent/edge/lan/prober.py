@@ -9,6 +9,7 @@ other hosts.
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import dataclasses
 import enum
 import functools
@@ -16,7 +17,7 @@ import ipaddress
 import itertools
 import logging
 import random
-from collections.abc import Callable, Collection, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterator, Mapping, Set
 
 from vyos_agent.edge.kernel.rtnetlink import IpAddress, Link
 from vyos_agent.edge.lan.listener import NeighborListener, NeighborQuery, NeighborReply, own_macs
@@ -49,6 +50,9 @@ SHARED_MS = 2_000
 """Routine checks begin at multiples of this time, so that many addresses need few wake-ups."""
 BATCH_SIZE = 16
 """Addresses that share a random delay, for the same reason. Their answers fit into the listener's receive buffer."""
+
+Target = tuple[str, IpAddress]
+"""An interface's name, and an address on its LAN."""
 
 
 class WrongAnswer(enum.StrEnum):
@@ -141,6 +145,14 @@ class ClusterProbes:
         self.set({})
 
 
+@dataclasses.dataclass(slots=True)
+class AnswerRecord:
+    """The MACs that have answered for one address, and the number of calls of `Prober.strangers` that wait for them."""
+
+    users: int = 0
+    macs: set[bytes] = dataclasses.field(default_factory=set)
+
+
 class Prober:
     """Checks the addresses of all clusters, in the event loop's thread. There is one per daemon."""
 
@@ -153,15 +165,18 @@ class Prober:
         self._probes: list[AddressProbe] = []
         self._awaited: dict[str, dict[IpAddress, list[AddressProbe]]] = {}
         """The checks that an answer concerns, by its interface and address."""
+        self._records: dict[Target, AnswerRecord] = {}
         self._listeners: dict[str, NeighborListener] = {}
+        self._listen_timer: asyncio.TimerHandle | None = None
         self._logged: set[str] = set()
         self._first_jitter = _jitter()
         self._timer: asyncio.TimerHandle | None = None
 
     def close(self) -> None:
         """Stop all checks and close the sockets."""
-        if self._timer is not None:
-            self._timer.cancel()
+        for timer in (self._timer, self._listen_timer):
+            if timer is not None:
+                timer.cancel()
         for name in list(self._listeners):
             self._stop_listening(name)
         self._probes.clear()
@@ -180,7 +195,7 @@ class Prober:
                 probe.verdict, probe.misses = None, 0
                 probe.next_ms = at_ms + FIRST_MS + int(next(self._first_jitter) * FIRST_MS)
         self._probes = [p for p in self._probes if p.watch is not watch] + list(watch.probes.values())
-        self._listen()
+        self._listen_soon()
         self._arm()
 
     def report(self, watch: ClusterProbes, strangers: Mapping[Address, bytes]) -> None:
@@ -196,33 +211,56 @@ class Prober:
         """Return those of the addresses that another host has, and its MAC.
 
         `living`: members whose answers are ignored. Their frames say what they own, so any other address that they have
-        is left over from an earlier incarnation. Raises OSError if no socket can be opened.
+        is left over from an earlier incarnation.
         """
-        links = {vip: link for vip in vips if (link := self._look(vip.interface)) is not None and link.up}
-        listeners: list[NeighborListener] = []
-        replies: list[tuple[int, NeighborReply]] = []
-        asked: list[tuple[IpAddress, Link, bool]] = []
-        beacons: set[IpAddress] = set()
-        try:
-            for name, link in {vip.interface or "": link for vip, link in links.items()}.items():
-                own = {ipaddress.ip_address(vip.address) for vip in links if vip.interface == name}
-                known = {ipaddress.ip_address(text) for m in living if (text := watch.beacon(m, name)) is not None}
-                listeners.append(NeighborListener(link))
-                listeners[-1].want(own | known)
-                asked += [*((ip, link, True) for ip in own), *((ip, link, False) for ip in known - own)]
-                beacons |= known
+        names = {vip.interface for vip in vips}
+        links = {name: link for name in names if name and (link := self._look(name)) is not None and link.up}
+        own = {(v.interface, ipaddress.ip_address(v.address)): v for v in vips if v.interface in links}
+        beacons = {
+            (name, ipaddress.ip_address(text))
+            for name in links
+            for member in living
+            if (text := watch.beacon(member, name)) is not None
+        }
+        asked = [*own, *beacons - own.keys()]
+        with self._recording(asked) as macs:
             for _ in range(PROBES):
-                if not any([self._query.ask(ip, link, duplicate=mine) for ip, link, mine in asked]):
-                    break  # no request could be sent
+                sent = False
+                for name, ip in asked:
+                    sent |= self._query.ask(ip, links[name], duplicate=(name, ip) in own)
+                    self._hear(name)  # hundreds of answers would not fit into the receive buffer
+                if not sent:
+                    break
                 await asyncio.sleep(PROBE_GAP_MS / 1000)
-            for listener in listeners:
-                replies += [(listener.link.index, reply) for reply in listener.hear()]
+            for name in links:
+                self._hear(name)
+        members = {mac for target in beacons for mac in macs[target]}
+        if any(macs[target] - members for target in own):
+            members |= own_macs()
+        return {vip: min(others) for target, vip in own.items() if (others := macs[target] - members)}
+
+    @contextlib.contextmanager
+    def _recording(self, targets: Collection[Target]) -> Iterator[dict[Target, Set[bytes]]]:
+        """Record the MACs that answer for these addresses from now on.
+
+        The listeners are those of the routine checks. Opening one takes about 2 ms, too long for hundreds of clusters.
+        """
+        names = {name for name, _ in targets}
+        for name in names:
+            self._hear(name)
+        for target in targets:
+            self._records.setdefault(target, AnswerRecord()).users += 1
+        try:
+            ready = {n for n in names if n in self._listeners and self._listeners[n].fits(self._look(n))}
+            if not all(name in ready and ip in self._awaited[name] for name, ip in targets):
+                self._listen()
+            yield {target: self._records[target].macs for target in targets}
         finally:
-            for listener in listeners:
-                listener.close()
-        members = {reply.mac for _, reply in replies if reply.ip in beacons} | own_macs() if replies else set()
-        macs = {(index, str(reply.ip)): reply.mac for index, reply in replies if reply.mac not in members}
-        return {vip: mac for vip, link in links.items() if (mac := macs.get((link.index, vip.address))) is not None}
+            for target in targets:
+                self._records[target].users -= 1
+                if not self._records[target].users:
+                    del self._records[target]
+            self._listen_soon()
 
     # -- timer
 
@@ -297,9 +335,19 @@ class Prober:
 
     # -- listeners
 
+    def _listen_soon(self) -> None:
+        """Update the listeners once for many changes, because it takes about 1 ms for 200 addresses."""
+        if self._listen_timer is None:
+            self._listen_timer = self._loop.call_later(GRAIN_MS / 1000, self._listen)
+
     def _listen(self) -> None:
         """Listen on each interface that has addresses to check, and on no other."""
+        if self._listen_timer is not None:
+            self._listen_timer.cancel()
+            self._listen_timer = None
         wanted: dict[str, dict[IpAddress, list[AddressProbe]]] = {}
+        for name, address in self._records:
+            wanted.setdefault(name, {})[address] = []
         for probe in self._probes:
             for ip in (probe.ip, probe.beacon if probe.begun_ms is not None else None):
                 if ip is not None:
@@ -337,12 +385,17 @@ class Prober:
         listener.close()
 
     def _hear(self, name: str) -> None:
-        listener = self._listeners[name]
+        listener = self._listeners.get(name)
+        if listener is None:
+            return
         # Read the MACs once for all queued replies, because a node can have hundreds of interfaces.
         ours = functools.cache(own_macs)
         for reply in listener.hear():
+            if (record := self._records.get((name, reply.ip))) is not None:
+                _note(record.macs, reply.mac)
             for probe in self._awaited[name].get(reply.ip, ()):
-                self._take(probe, reply, listener.link, ours)
+                if probe.watch.probes.get(probe.vip) is probe:  # the listener may not be updated yet
+                    self._take(probe, reply, listener.link, ours)
 
     def _take(
         self, probe: AddressProbe, reply: NeighborReply, link: Link, ours: Callable[[], Collection[bytes]]

@@ -7,7 +7,6 @@ announces its address again.
 from __future__ import annotations
 
 import asyncio
-import logging
 from collections.abc import Callable, Collection, Mapping
 
 from vyos_agent.core.model import Config
@@ -16,10 +15,7 @@ from vyos_agent.edge.lan.announcer import Announcer
 from vyos_agent.edge.lan.prober import ClusterProbes, Part, Prober
 from vyos_agent.edge.process.clock import now
 from vyos_api.node_config import Address
-from vyos_api.runtime.log_format import About
 from vyos_api.states_and_reasons import AWAY, OWNING, State
-
-logger = logging.getLogger(__name__)
 
 GAP_MS = 10_000
 """The shortest interval between such announcements, so that two nodes do not react to each other in a fast loop."""
@@ -42,7 +38,6 @@ class Ownership:
     ) -> None:
         """`on_conflict(vip, mac)` is called when another node claims an address of this node, at most once per GAP_MS.
         The other functions are those of `ClusterProbes`."""
-        self._name = name
         self._prober = prober
         self._on_conflict = on_conflict
         self._asking: set[asyncio.Task[None]] = set()
@@ -80,12 +75,7 @@ class Ownership:
     async def _ask(self, vips: Collection[Address], answered: Callable[[Mapping[Address, bytes]], None]) -> None:
         peers = self._node.report().peers if self._node is not None else ()
         living = [peer.name for peer in peers if peer.state not in AWAY]
-        found: Mapping[Address, bytes] = {}
-        try:
-            found = await self._prober.strangers(self._watch, vips, living)
-        except OSError as error:
-            About(logger, self._name).warning("cannot ask who has its addresses: %s", error)
-        answered(found)
+        answered(await self._prober.strangers(self._watch, vips, living))
 
     @property
     def answers(self) -> dict[str, str]:
