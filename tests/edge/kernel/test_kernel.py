@@ -165,7 +165,7 @@ def test_renewal_is_encoded_once(kernel: Kernel, monkeypatch: pytest.MonkeyPatch
 
 
 def test_netlink_messages_leave_no_reference_cycles(kernel: Kernel) -> None:
-    """No message is left to the garbage collector, which runs only every 5 s: a message of pyroute2 takes 15 KiB."""
+    """No message is left to the garbage collector: a message of pyroute2 takes 15 KiB."""
     eth0 = index(kernel)
     gc.collect()
     gc.disable()

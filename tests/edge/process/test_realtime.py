@@ -6,6 +6,7 @@ import asyncio
 import gc
 import os
 import time
+import weakref
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -28,10 +29,10 @@ def tuning(monkeypatch: pytest.MonkeyPatch) -> Iterator[ProcessTuning]:
     monkeypatch.setattr(module, "_lock_memory", lambda *_: False)
     monkeypatch.setattr(module, "_set_priority", lambda *_: False)
     monkeypatch.setattr(module, "YOUNG_S", 0.05)
-    made = ProcessTuning()
+    made, before = ProcessTuning(), gc.get_threshold()
     yield made
     made.end()
-    assert gc.isenabled()
+    assert gc.get_threshold() == before
 
 
 async def test_event_loop_lag_is_measured(tuning: ProcessTuning) -> None:
@@ -45,24 +46,27 @@ async def test_event_loop_lag_is_measured(tuning: ProcessTuning) -> None:
     assert reported.loop_late > before.loop_late
 
 
-async def test_garbage_is_collected_only_by_a_timer(tuning: ProcessTuning) -> None:
+async def test_garbage_is_collected_by_a_timer(tuning: ProcessTuning) -> None:
     class Ring:
-        alive = 0
-
         def __init__(self) -> None:
             self.me = self
-            Ring.alive += 1
 
         def __del__(self) -> None:
-            Ring.alive -= 1
+            time.sleep(0.002)
 
     tuning.begin()
-    assert not gc.isenabled()
-    for _ in range(5000):
-        Ring()
-    assert Ring.alive == 5000, "no garbage may be collected while the event loop is busy"
-    await until(lambda: Ring.alive == 0)
-    assert tuning.report().collect_ms > 0
+    ring = weakref.ref(Ring())
+    await until(lambda: ring() is None)
+    assert tuning.report().collect_ms >= 2
+
+
+async def test_many_new_objects_are_collected_in_small_steps(tuning: ProcessTuning) -> None:
+    """Neither a large young generation nor a full collection may stop the event loop."""
+    tuning.begin()
+    full = gc.get_stats()[2]["collections"]
+    kept: list[list[None]] = [[] for _ in range(300_000)]
+    assert len(gc.get_objects(0)) + len(gc.get_objects(1)) < 3 * module.THRESHOLDS[0] < len(kept)
+    assert gc.get_stats()[2]["collections"] == full
 
 
 def process(router: Router) -> dict[str, Any]:

@@ -276,7 +276,6 @@ class Daemon:
             return "the agent failed to start it and tries again; see the agent's log"
         About(logger, item.config.cluster).info("serving generation %d as %s", item.config.generation, self.node)
         self._align()
-        self.tuning.collect_young()
         return None
 
     async def _leave(self, cluster_id: bytes) -> None:

@@ -91,6 +91,7 @@ async def _run(options: argparse.Namespace, item: Item | None, plans: ReleasePla
     _start(daemon)
     reloading: asyncio.Task[None] | None = None
     try:
+        daemon.tuning.begin()
         if control is not None:
             await _listen(control)
         if item is None:
@@ -98,7 +99,6 @@ async def _run(options: argparse.Namespace, item: Item | None, plans: ReleasePla
         else:
             await daemon.configure(Orders((item,), ()))
         reloading = loop.create_task(_reload(options, daemon, reload_asked))
-        daemon.tuning.begin()
         await asyncio.wait([leaving.asked, daemon.broken], return_when=asyncio.FIRST_COMPLETED)
         if daemon.broken.done():
             logger.critical(

@@ -77,7 +77,7 @@ def decoded(message: Any, data: bytes) -> Iterator[Any]:
 def _free(message: Any) -> None:
     """Break the reference cycles in a pyroute2 message and its attributes.
 
-    Otherwise, a thousand addresses leave 15 MiB to the garbage collector, which this process runs only every 5 s.
+    Otherwise, a thousand addresses leave 15 MiB to the garbage collector, whose full collections are rare here.
     """
     message.chain, message.parent = [], None
     for attribute in message.get("attrs", ()):

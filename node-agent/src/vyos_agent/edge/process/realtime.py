@@ -38,10 +38,13 @@ YOUNG_S, OLD_EVERY = 5.0, 60
 """The young generations are collected every 5 s, all generations every 5 minutes if the heap has grown."""
 GROWTH = 1.02
 """By which factor it must have grown. A full collection stops the event loop, for longer with each cluster."""
+THRESHOLDS = 1_000, 0, 2**31 - 1
+"""For `gc.set_threshold`. The interpreter also collects the young generations after 1,000 additional objects, which
+takes about 1 ms; those of 200 new clusters at once would take 15 ms. It never starts a full collection."""
 
 
 class ProcessTuning:
-    """Scheduling, memory and garbage collection of this process. Call `begin` after start-up and `end` at its end."""
+    """Scheduling, memory and garbage collection of this process. Call `begin` first and `end` last."""
 
     def __init__(self) -> None:
         self.memory_locked = False
@@ -53,25 +56,31 @@ class ProcessTuning:
         self._collections = 0
         self._blocks = 0
         self._late_s = 0.0
-        self._worst_gc_ms = 0.0
+        self._gc_began_s = self._worst_gc_ms = 0.0
+        self._thresholds = gc.get_threshold()
 
     def begin(self) -> None:
-        """Apply what the limits allow, start measuring, and exempt all existing objects from garbage collection."""
+        """Apply what the limits allow, start measuring, and exempt all existing objects from garbage collection.
+
+        This takes 10 to 20 ms, so no cluster may be running yet.
+        """
         self.memory_locked = _lock_memory()
         self.real_time = _set_priority(LOOP_PRIORITY, WORKER_PRIORITY)
         said = f"memory is {'' if self.memory_locked else 'not '}locked, scheduling is "
         logger.info("%s%s", said, "real-time (round robin)" if self.real_time else "ordinary")
         gc.collect()
         gc.freeze()
-        gc.disable()
+        gc.set_threshold(*THRESHOLDS)
+        gc.callbacks.append(self._time_collection)
         self._collect_later()
 
     def end(self) -> None:
         """Stop measuring and return garbage collection to the interpreter."""
         if self._timer is not None:
             self._timer.cancel()
+            gc.callbacks.remove(self._time_collection)
         gc.unfreeze()
-        gc.enable()
+        gc.set_threshold(*self._thresholds)
 
     def report(self) -> Process:
         """Return the `process` part of the report."""
@@ -91,21 +100,21 @@ class ProcessTuning:
             self.late += now_s - lag_ms / 1000 > self._late_s  # one stall delays many timers, but counts once
             self._late_s = now_s
 
-    def collect_young(self) -> None:
-        """Collect garbage after the start of a cluster. One collection for hundreds would delay their heartbeats."""
-        gc.collect(1)
-
     def _collect(self, due_s: float) -> None:
         self._collections += 1
-        before_s = time.monotonic()
         self._lags_ms.append(0.0)
-        self.note_lag((before_s - due_s) * 1000)
+        self.note_lag((time.monotonic() - due_s) * 1000)
         gc.collect(1)
         if self._collections % OLD_EVERY == 0 and sys.getallocatedblocks() > GROWTH * self._blocks:
             gc.collect()
             self._blocks = sys.getallocatedblocks()
-        self._worst_gc_ms = max(self._worst_gc_ms, (time.monotonic() - before_s) * 1000)
         self._collect_later()
+
+    def _time_collection(self, phase: str, _: object) -> None:
+        if phase == "start":
+            self._gc_began_s = time.monotonic()
+        else:
+            self._worst_gc_ms = max(self._worst_gc_ms, (time.monotonic() - self._gc_began_s) * 1000)
 
     def _collect_later(self) -> None:
         due_s = time.monotonic() + YOUNG_S
