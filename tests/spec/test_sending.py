@@ -13,7 +13,7 @@ from vyos_agent.core import wire
 from vyos_agent.core.effects import Stopped
 from vyos_agent.core.events import Aligned, Configured, Stopping
 from vyos_agent.core.model import Drop, Ending, Keyring
-from vyos_api.states_and_reasons import State
+from vyos_api.states_and_reasons import Quorum, State
 
 RING = Keyring(1, {1: KEY})
 
@@ -164,7 +164,7 @@ def test_peer_that_sends_often_at_most_doubles_the_frames(peers: str, gap_ms: in
 
 
 @pytest.mark.rule("SEND-6")
-@pytest.mark.parametrize("case", ["late reply", "late copy", "aligned", "former link"])
+@pytest.mark.parametrize("case", ["late reply", "late copy", "aligned", "former link", "quorum"])
 def test_frames_that_do_not_shorten_the_interval(case: str) -> None:
     lab, (peer,) = owning(config_=config(interfaces=("eth0", "eth1")))
     peer.stop_sending()
@@ -172,6 +172,8 @@ def test_frames_that_do_not_shorten_the_interval(case: str) -> None:
         lab.feed(Aligned(0))
     if case == "former link":
         lab.feed(Configured(dataclasses.replace(lab.node.config, former=("eth1",))))
+    if case == "quorum":
+        lab.feed(Configured(dataclasses.replace(lab.node.config, quorum=Quorum.MAJORITY)))
     lab.run(K)
     lab.run(lab.sent_beats[-1][0] + K - lab.now)
     beat = peer.beat()  # a prompt reply
@@ -182,7 +184,6 @@ def test_frames_that_do_not_shorten_the_interval(case: str) -> None:
         lab.hear(wire.seal(beat, CLUSTER_ID, RING))
         lab.run(3 * K // 4)
         beat = structs.replace(beat, link=1)
-    count = len(lab.sent)
+    count, drops = len(lab.sent), dict(lab.node.drops)
     lab.hear(wire.seal(beat, CLUSTER_ID, RING), lab.node.config.interfaces[beat.link])
-    assert not lab.node.drops.keys() - {Drop.UNPROVED}
-    assert len(lab.sent) == count
+    assert (len(lab.sent), lab.node.drops) == (count, drops)
