@@ -44,9 +44,8 @@ def traces() -> list[str]:
     """Return everything on this machine that belongs to a testbed. After `down`, the list is empty."""
     found = [f"network: {name}" for name in network.leftovers()]
     found += [f"cgroup: {path}" for path in cgroups.leftovers()]
-    for mount in Path("/proc/self/mounts").read_text().splitlines():
-        if any(word in mount for word in (str(STATE), str(nodes.disks()), f"/run/netns/{netns('')}")):
-            found.append(f"mount: {mount}")
+    places = (str(STATE), str(nodes.disks()), f"/run/netns/{netns('')}")
+    found += [f"mount: {point}" for point in _mount_points() if point.startswith(places)]
     for process in Path("/proc").glob("[0-9]*"):
         with contextlib.suppress(OSError):  # the process has ended in the meantime
             line = (process / "cmdline").read_bytes().replace(b"\0", b" ").decode(errors="replace")
@@ -57,9 +56,12 @@ def traces() -> list[str]:
 
 def build_mounts() -> list[str]:
     """Return the mount points in the cache, except the nodes' disks. There are none unless a build is running."""
-    lines = Path("/proc/self/mounts").read_text().splitlines()
-    points = (line.split()[1].replace(r"\040", " ") for line in lines)
-    return [point for point in points if re.match(rf"{re.escape(str(cache()))}/(?![^/]*-nodes/)", point)]
+    pattern = rf"{re.escape(str(cache()))}/(?![^/]*{nodes.DISKS_SUFFIX}/)"
+    return [point for point in _mount_points() if re.match(pattern, point)]
+
+
+def _mount_points() -> list[str]:
+    return [line.split()[1].replace(r"\040", " ") for line in Path("/proc/self/mounts").read_text().splitlines()]
 
 
 def check() -> None:

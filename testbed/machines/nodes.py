@@ -15,13 +15,15 @@ from testbed.programs.bins import bins
 from testbed.shell import GroundError, children, run, wait
 from testbed.tree import node_tree
 
+DISKS_SUFFIX = "-nodes"
+"""Ends the name of each testbed's directory of disks."""
 _UNITS = ("containerd", "kubelet", "kube-proxy", "ssh")
 _PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin:/opt/k8s"
 
 
 def disks() -> Path:
     """Return the directory with the disks of this testbed's nodes."""
-    return cache() / f"{layout.PREFIX}-nodes"
+    return cache() / f"{layout.PREFIX}{DISKS_SUFFIX}"
 
 
 def disk(node: str) -> Path:
