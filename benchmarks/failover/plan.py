@@ -21,9 +21,10 @@ run ends only with its last job."""
 BENCH_N, DEFAULTS_N = {"A": 4, "B": 12, "C": 12, "D3": 20}, {"default": 5}
 """Number of trials of each fault, by setting."""
 VRRP3 = ("keepalived-v3", "keepalived-newest")
-LOUD = {(system, "C", Fault.FREEZE) for system in VRRP3}
-"""Systems, settings and faults that disturb other lanes. At 10 ms, a thawed keepalived and the new owner send
-advertisements as fast as they can for a second or two. In other lanes, up to 14 probes were then over 20 ms late."""
+LOUD = {(system, "C") for system in VRRP3}
+"""Systems and settings that disturb other lanes after a freeze, and while several instances start. At 10 ms, two
+keepalived masters send advertisements as fast as they can. In other lanes, up to 14 probes were then over 20 ms late.
+"""
 GROUPS = (1, 10, 32)
 """Numbers of groups for which the costs at rest are measured."""
 CLUSTERS = (1, 10, 50, 200)
@@ -67,8 +68,8 @@ class Rest:
 
     @property
     def loud(self) -> bool:
-        """Whether it disturbs other lanes: at 10 ms, ten VRRP instances may keep both CPUs busy before they settle."""
-        return self.system in VRRP3 and self.setting == "C"
+        """Whether it disturbs other lanes."""
+        return (self.system, self.setting) in LOUD
 
     def __str__(self) -> str:
         return f"{self.system} {self.setting} at rest, {self.groups} {'clusters' if self.separate else 'groups'}"
@@ -168,7 +169,7 @@ def _rounds(system: str, setting: str, trials: Mapping[Fault, int]) -> Iterator[
     size = LONG_ROUND if SETTINGS[setting].dead_ms > LONG_MS else ROUND
     for number in range(math.ceil(max(trials.values()) / size)):
         wanted = [(fault, min(size, n - number * size)) for fault, n in trials.items() if n > number * size]
-        loud = [one for one in wanted if one[0] in STORMS or (system, setting, one[0]) in LOUD]
+        loud = [one for one in wanted if one[0] in STORMS or (one[0] is Fault.FREEZE and (system, setting) in LOUD)]
         cuts = [one for one in wanted if one[0] is Fault.LINK_CUT and SYSTEMS[system].second_link]
         for links, part in ((1, [one for one in wanted if one not in loud]), (1, loud), (2, cuts)):
             if part:

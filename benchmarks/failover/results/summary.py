@@ -55,10 +55,10 @@ def paragraphs(rows: Sequence[Row]) -> Iterator[str]:
     """Return the generated section of the page."""
     yield "## Newest results"
     yield f"Lower is better. Values within {LEVEL:.0%} are level. A value with † is from another run than ours."
-    faults = [r for r in rows if "fault" in r]
+    faults = [{**r, "detail": _trials(r)} for r in rows if "fault" in r]
     both = [{**r, "share": 100 * r["both_n"] / r["n"]} for r in faults if r["fault"] in ("kill", "oom", "freeze")]
     rest = [{**r, "memory_mib": r["memory_kib"] / 1024} for r in rows if "role" in r]
-    cpu = [{**r, "cpu": statistics.median(r["cpu_runs"].values())} for r in rest]
+    cpu = [{**r, "cpu": statistics.median(r["cpu_runs"].values()), "detail": _runs(r)} for r in rest]
     trial, size = ("fault", "setting"), ("setting", "clusters", "groups")
     yield from _compare("Outage for the client in milliseconds, median:", faults, trial, "median_ms")
     yield from _compare("Percentage of trials in which both routers had the address:", both, trial, "share")
@@ -89,11 +89,17 @@ def _compare(title: str, rows: Sequence[Row], key: Sequence[str], field: str) ->
 
 
 def _cell(row: Row, ours: Row, field: str) -> str:
-    links = f", {row['links']} links" if row.get("links", 1) > 1 else ""
-    trials = f" (n = {table.trials(row)}{links})" if "n" in row else ""
-    if field == "cpu" and len(runs := row["cpu_runs"].values()) > 1:
-        trials = f" ({number(min(runs))} to {number(max(runs))}, n = {len(runs)})"
-    return number(row[field]) + trials + ("" if row["started"] == ours["started"] else " †")
+    detail = f" ({row['detail']})" if row.get("detail") else ""
+    return number(row[field]) + detail + ("" if row["started"] == ours["started"] else " †")
+
+
+def _trials(row: Row) -> str:
+    return f"n = {table.trials(row)}" + (f", {row['links']} links" if row.get("links", 1) > 1 else "")
+
+
+def _runs(row: Row) -> str:
+    runs = row["cpu_runs"].values()
+    return f"{number(min(runs))} to {number(max(runs))}, n = {len(runs)}" if len(runs) > 1 else ""
 
 
 def _verdict(ours: float, others: dict[str, float]) -> str:
