@@ -5,19 +5,23 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import dataclasses
+import errno
 import ipaddress
 import secrets
 import socket
+import threading
 import time
 from collections.abc import AsyncIterator, Iterator
+from unittest import mock
 
 import pytest
 
 from edge.support import wire
 from edge.support.observing import packet_sockets
-from edge.support.waiting import until
+from edge.support.waiting import until, wait
 from testbed import netns
 from testbed.netns import ip
+from vyos_agent.edge import socket_filter
 from vyos_agent.edge.kernel.rtnetlink import Kernel, Link
 from vyos_agent.edge.lan import announcer, prober
 from vyos_agent.edge.lan import listener as neighbours
@@ -274,8 +278,8 @@ async def test_carrier_loss_does_not_reopen_sockets(desk: Desk, lan: Lan) -> Non
     """
     for_sending = packet_sockets()
     desk.follows(VIP)
-    await until(lambda: packet_sockets() - for_sending)
     before = packet_sockets() - for_sending
+    assert before
     assert lan.link is not None
     lan.link = dataclasses.replace(lan.link, up=False)
     desk.follows(VIP, owner="r3")
@@ -391,6 +395,34 @@ async def test_answer_from_before_the_check_does_not_count(desk: Desk, lan: Lan)
         query.ask(ipaddress.ip_address(VIP.address), lan.link)  # the answer stays queued, because nothing is awaited
     lan.loses(lan.owner, VIP)
     assert await desk.prober.strangers(desk.watch, [VIP]) == {}
+
+
+@pytest.mark.rule("ELECT-17")
+async def test_address_in_use_is_detected_after_the_interface_has_returned(desk: Desk, lan: Lan) -> None:
+    lan.has(lan.rival, VIP)
+    desk.follows(VIP)
+    ip("link", "set", "eth0", "down", "name", "away")
+    ip("link", "set", "away", "netns", lan.owner)
+    ip("link", "set", "away", "netns", str(threading.get_native_id()), netns=lan.owner)
+    ip("link", "set", "away", "name", "eth0")
+    ip("link", "set", "eth0", "up")
+    assert lan.link is not None
+    assert socket.if_nametoindex("eth0") == lan.link.index
+    wait(lambda: "state forwarding" in netns.run("bridge", "link", "show", "dev", "p0"), "the bridge to forward")
+    assert (await desk.prober.strangers(desk.watch, [VIP])).keys() == {VIP}
+
+
+@pytest.mark.rule("ELECT-17")
+async def test_refused_filter_skips_one_check_with_a_warning(
+    desk: Desk, lan: Lan, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    lan.has(lan.rival, VIP)
+    desk.follows(FREE)
+    with monkeypatch.context() as patch:
+        patch.setattr(socket_filter, "attach", mock.Mock(side_effect=OSError(errno.ENOMEM, "no memory")))
+        assert await desk.prober.strangers(desk.watch, [VIP]) == {}
+    assert "eth0: cannot check whether its addresses are in use" in caplog.text
+    assert (await desk.prober.strangers(desk.watch, [VIP])).keys() == {VIP}
 
 
 async def test_probe_without_ethernet_returns_immediately(desk: Desk, lan: Lan) -> None:

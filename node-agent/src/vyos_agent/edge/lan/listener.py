@@ -70,7 +70,7 @@ class NeighborListener:
         return [sock.fileno() for sock in self._sockets.values()]
 
     def want(self, ips: Collection[IpAddress]) -> None:
-        """Listen for these addresses only; the kernel drops other packets."""
+        """Listen for these addresses only; the kernel drops other packets. After an OSError, close the listener."""
         before, self._wanted = self._wanted, frozenset(ips)
         for kind in {KINDS[ip.version] for ip in before ^ self._wanted}:
             socket_filter.attach(self._sockets[kind], _filter(kind, self._wanted))
@@ -90,7 +90,10 @@ class NeighborListener:
     def fits(self, link: Link | None) -> bool:
         """Return whether the sockets still match the interface. A change of carrier does not matter."""
         mine = self.link
-        return link is not None and (link.index, link.name, link.mac) == (mine.index, mine.name, mine.mac)
+        if link is None or (link.index, link.name, link.mac) != (mine.index, mine.name, mine.mac):
+            return False
+        # The kernel unbinds the sockets when their interface is removed, even if it returns with the same index.
+        return bool(self._sockets[announcer.ETH_P_ARP].getsockname()[0])
 
     def close(self) -> None:
         """Close the sockets in a thread, because the kernel takes 8 to 15 ms for each (synchronize_net)."""

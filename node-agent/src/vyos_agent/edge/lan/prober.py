@@ -33,6 +33,8 @@ FIRST_MS = 2_000
 """Delay after a change of owner. By then, announcements have been sent and handovers have ended."""
 HEARD_MAX = 16
 """Limit of MACs recorded per address and round. Two are already a conflict, and an attacker can forge any number."""
+RECORDED_MAX = 256
+"""The same limit before first use. The MACs of members count here, and a member may answer on many interfaces."""
 AGAIN_MS = 3_000
 """Delay before a failed check is repeated (a lost frame is no failure), and between an owner's checks in a conflict."""
 ASK_GAP_MS = 300
@@ -195,7 +197,10 @@ class Prober:
                 probe.verdict, probe.misses = None, 0
                 probe.next_ms = at_ms + FIRST_MS + int(next(self._first_jitter) * FIRST_MS)
         self._probes = [p for p in self._probes if p.watch is not watch] + list(watch.probes.values())
-        self._listen_soon()
+        if all(probe.interface in self._listeners for probe in watch.probes.values()):
+            self._listen_soon()
+        else:
+            self._listen()  # opening the listeners of many clusters together would delay the event loop
         self._arm()
 
     def report(self, watch: ClusterProbes, strangers: Mapping[Address, bytes]) -> None:
@@ -224,6 +229,8 @@ class Prober:
         }
         asked = [*own, *beacons - own.keys()]
         with self._recording(asked) as macs:
+            for name in links.keys() - self._listeners.keys():
+                About(logger, watch.name).warning("%s: cannot check whether its addresses are in use", name)
             for _ in range(PROBES):
                 sent = False
                 for name, ip in asked:
@@ -358,22 +365,21 @@ class Prober:
         ]:
             self._stop_listening(name)
         for name, ips in wanted.items():
-            listener = self._listeners.get(name) or self._open(name)
-            if listener is not None:
-                listener.want(ips)
+            try:
+                if (listener := self._listeners.get(name) or self._open(name)) is not None:
+                    listener.want(ips)
+            except OSError as error:
+                if name in self._listeners:
+                    self._stop_listening(name)
+                if name not in self._logged:
+                    self._logged.add(name)
+                    logger.warning("%s: cannot check who answers for addresses: %s (logged once)", name, error.strerror)
 
     def _open(self, name: str) -> NeighborListener | None:
         link = self._look(name)
         if link is None:
             return None
-        try:
-            listener = NeighborListener(link)
-        except OSError as error:
-            if name not in self._logged:
-                self._logged.add(name)
-                logger.warning("%s: cannot check who answers for addresses: %s (logged once)", name, error.strerror)
-            return None
-        self._listeners[name] = listener
+        listener = self._listeners[name] = NeighborListener(link)
         for fd in listener.filenos():
             self._loop.add_reader(fd, self._hear, name)
         return listener
@@ -392,7 +398,7 @@ class Prober:
         ours = functools.cache(own_macs)
         for reply in listener.hear():
             if (record := self._records.get((name, reply.ip))) is not None:
-                _note(record.macs, reply.mac)
+                _note(record.macs, reply.mac, RECORDED_MAX)
             for probe in self._awaited[name].get(reply.ip, ()):
                 if probe.watch.probes.get(probe.vip) is probe:  # the listener may not be updated yet
                     self._take(probe, reply, listener.link, ours)
@@ -424,6 +430,6 @@ def _jitter() -> Iterator[float]:
         yield from itertools.repeat(random.random(), BATCH_SIZE)
 
 
-def _note(macs: set[bytes], mac: bytes) -> None:
-    if len(macs) < HEARD_MAX:
+def _note(macs: set[bytes], mac: bytes, limit: int = HEARD_MAX) -> None:
+    if len(macs) < limit:
         macs.add(mac)
