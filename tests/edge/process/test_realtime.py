@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import gc
 import os
+import sys
 import time
 import weakref
 from collections.abc import Iterator
@@ -67,6 +68,19 @@ async def test_many_new_objects_are_collected_in_small_steps(tuning: ProcessTuni
     kept: list[list[None]] = [[] for _ in range(300_000)]
     assert len(gc.get_objects(0)) + len(gc.get_objects(1)) < 3 * module.THRESHOLDS[0] < len(kept)
     assert gc.get_stats()[2]["collections"] == full
+
+
+async def test_full_collection_follows_only_growth_after_the_start(
+    tuning: ProcessTuning, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(module, "OLD_EVERY", 1)
+    tuning.begin()
+    full = gc.get_stats()[2]["collections"]
+    kept = [object() for _ in range(sys.getallocatedblocks() // 10)]
+    await asyncio.sleep(3 * module.YOUNG_S)
+    assert gc.get_stats()[2]["collections"] == full
+    kept += [object() for _ in kept]
+    await until(lambda: gc.get_stats()[2]["collections"] > full)
 
 
 def process(router: Router) -> dict[str, Any]:

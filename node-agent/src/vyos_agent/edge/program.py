@@ -99,6 +99,7 @@ async def _run(options: argparse.Namespace, item: Item | None, plans: ReleasePla
         else:
             await daemon.configure(Orders((item,), ()))
         reloading = loop.create_task(_reload(options, daemon, reload_asked))
+        daemon.tuning.started()
         await asyncio.wait([leaving.asked, daemon.broken], return_when=asyncio.FIRST_COMPLETED)
         if daemon.broken.done():
             logger.critical(

@@ -37,7 +37,7 @@ WINDOW = 12
 YOUNG_S, OLD_EVERY = 5.0, 60
 """The young generations are collected every 5 s, all generations every 5 minutes if the heap has grown."""
 GROWTH = 1.02
-"""By which factor it must have grown. A full collection stops the event loop, for longer with each cluster."""
+"""By which factor it must have grown. A full collection stops the event loop for 0.2 ms per cluster."""
 THRESHOLDS = 1_000, 0, 2**31 - 1
 """For `gc.set_threshold`. The interpreter also collects the young generations after 1,000 additional objects, which
 takes about 1 ms; those of 200 new clusters at once would take 15 ms. It never starts a full collection."""
@@ -74,6 +74,10 @@ class ProcessTuning:
         gc.callbacks.append(self._time_collection)
         self._collect_later()
 
+    def started(self) -> None:
+        """Exempt the first clusters and the modules that they loaded from garbage collection, too."""
+        gc.freeze()
+
     def end(self) -> None:
         """Stop measuring and return garbage collection to the interpreter."""
         if self._timer is not None:
@@ -105,7 +109,9 @@ class ProcessTuning:
         self._lags_ms.append(0.0)
         self.note_lag((time.monotonic() - due_s) * 1000)
         gc.collect(1)
-        if self._collections % OLD_EVERY == 0 and sys.getallocatedblocks() > GROWTH * self._blocks:
+        if self._collections == OLD_EVERY:  # until now, the heap has grown because clusters have started
+            self._blocks = sys.getallocatedblocks()
+        elif self._collections % OLD_EVERY == 0 and sys.getallocatedblocks() > GROWTH * self._blocks:
             gc.collect()
             self._blocks = sys.getallocatedblocks()
         self._collect_later()
