@@ -36,7 +36,7 @@ from vyos_agent.edge.kernel.address_worker import AddressKeeper
 from vyos_agent.edge.kernel.link_monitor import Links
 from vyos_agent.edge.process import cluster_lock
 from vyos_agent.edge.process.state_store import StateStore
-from vyos_agent.edge.telemetry.counters import GapHistograms, TransitionCounter
+from vyos_agent.edge.telemetry.counters import TransitionCounter
 from vyos_agent.edge.telemetry.history import History
 from vyos_agent.edge.telemetry.report import ClusterReporter
 from vyos_agent.edge.transport.staged_heartbeats import StagedHeartbeats
@@ -605,14 +605,13 @@ async def test_failing_observers_do_not_stop_a_cluster(
     desk: Desk, monkeypatch: pytest.MonkeyPatch, started: list[Cluster]
 ) -> None:
     def fault(*_: object) -> None:
-        raise KeyError("a histogram")
+        raise KeyError("a counter")
 
     for observer in (GroupHooks, TransitionCounter, History):
         monkeypatch.setattr(observer, "decided", fault)
     for method in ("held", "announced", "verified"):
         monkeypatch.setattr(History, method, fault)
     monkeypatch.setattr(Cluster, "_log", fault)
-    monkeypatch.setattr(GapHistograms, "heard", fault)
     await desk.configure(first())
     await desk.owns("edge")
     (cluster,) = started

@@ -49,9 +49,6 @@ class Ports:
     def prepare(self, leave: Leave | None) -> None:
         self.leave = leave
 
-    def heard(self, frames: tuple[Frame, ...]) -> None:
-        self.done.append(f"heard {len(frames)}")
-
     def send(self, datagrams: Mapping[str, tuple[bytes, ...]]) -> bool:
         self.done.append("send")
         self.sent.append(datagrams)
@@ -123,7 +120,7 @@ async def test_guardian_releases_the_addresses_just_before_the_sockets_are_read(
     r.end()
 
 
-async def test_received_frames_are_reported_after_all_actions(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_turn_begins_with_the_queued_frames() -> None:
     ports = Ports()
     r = runner(ports)
     r.turn()
@@ -131,8 +128,7 @@ async def test_received_frames_are_reported_after_all_actions(monkeypatch: pytes
     ports.frames = (Frame(b"none of ours", "eth0", now()),)
     r.turn()
     assert ports.done[0] == "drain"
-    assert ports.done[-1] == "heard 1", "received frames must be reported after all urgent actions"
-    assert r.node.drops.total() == 1, "the node must already have judged the frame"
+    assert r.node.drops.total() == 1
     r.end()
 
 
@@ -204,7 +200,7 @@ async def test_internal_error_stops_the_runner_and_is_reported(monkeypatch: pyte
     assert isinstance(ports.error, AssertionError)
 
 
-@pytest.mark.parametrize("observer", ["decided", "changed", "heard"])
+@pytest.mark.parametrize("observer", ["decided", "changed"])
 async def test_failing_observer_does_not_stop_the_runner(
     observer: str, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:

@@ -131,14 +131,6 @@ def test_frame_is_decoded_as_encoded(beat: wire.Beat) -> None:
     assert wire.unseal(wire.seal(beat, CLUSTER_ID, RING), CLUSTER_ID, RING) == beat
 
 
-def test_frame_label() -> None:
-    data = good(part=1, parts=2)
-    beat = a_beat()
-    assert wire.label(data) == wire.Label(beat.sender, beat.incarnation, beat.sequence, 1)
-    assert wire.label(data[: wire.FRAME_MIN]) == wire.label(data)
-    assert wire.label(data[: wire.FRAME_MIN - 1]) is None
-
-
 def test_frame_can_be_sealed_again_for_another_link_and_key() -> None:
     again = wire.reseal(good(), 3, 9, frames.NEW)
     assert wire.opens(again, 9, frames.NEW)

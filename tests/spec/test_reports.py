@@ -7,7 +7,6 @@ import pytest
 from spec.lab import VIP, D, K, Lab, config, group, owning
 from spec.scenes import LIST, MONITORS, UNITS
 from vyos_agent.core.events import Monitored, Served
-from vyos_agent.core.model import MemberId
 from vyos_agent.core.report import CandidateReport
 from vyos_api.node_config import Address
 from vyos_api.states_and_reasons import Serving, State
@@ -97,15 +96,13 @@ def test_frame_on_an_unconfigured_interface_counts_for_no_link() -> None:
     assert lab.node.report().peers[0].links == ("eth0",)
 
 
-def test_time_and_sequence_of_the_last_frame() -> None:
+def test_time_of_the_last_frame() -> None:
     lab, (b, c) = owning(names="bc")
     b.stop_sending().send_frame()
     at = lab.now
     assert not lab.node.alone
     assert lab.node.last_heard_ms("b") == at
     assert lab.node.last_heard_ms("stranger") is None
-    assert lab.node.newest_frame(b.id) == (b.incarnation, b.sequence)
-    assert lab.node.newest_frame(MemberId(1)) is None
     b.leaving = True
     b.send_frame()
     assert not lab.node.alone, "c is alive"

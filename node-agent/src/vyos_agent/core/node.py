@@ -41,6 +41,7 @@ from vyos_agent.core.groups import Groups
 from vyos_agent.core.leave import Leave
 from vyos_agent.core.lifecycle import GracefulLeave, StallGuard
 from vyos_agent.core.membership.early_frames import Answers
+from vyos_agent.core.membership.gaps import Gaps
 from vyos_agent.core.membership.path_change import Staging
 from vyos_agent.core.membership.peer import FOREVER_AGO
 from vyos_agent.core.membership.peers import Peers
@@ -154,10 +155,9 @@ class Node:
         found = self._peers.table.get(MemberId(wire_id(member)))
         return None if found is None or found.last_ms == FOREVER_AGO else found.last_ms
 
-    def newest_frame(self, member: MemberId) -> tuple[int, int] | None:
-        """Return the incarnation and sequence of a member's newest valid frame; None: the member is unknown."""
-        found = self._peers.table.get(member)
-        return None if found is None else (found.incarnation, found.newest)
+    def gaps(self) -> dict[str, Gaps]:
+        """Return the gaps between the heartbeats of each other member, by name. The values change with each frame."""
+        return {self._names[member]: self._peers.table[member].gaps for member in self._peers.members}
 
     @property
     def relocated(self) -> frozenset[Address]:

@@ -272,23 +272,6 @@ def unseal(data: bytes, cluster_id: bytes, keyring: Keyring) -> Beat | Drop:
     return _decode(body)
 
 
-class Label(msgspec.Struct, frozen=True):
-    """The sender, incarnation and sequence that a frame states."""
-
-    sender: MemberId
-    incarnation: int
-    sequence: int
-    part: int
-
-
-def label(data: bytes) -> Label | None:
-    """Read the label of a frame without verifying it; None: it is too short."""
-    if len(data) < FRAME_MIN:
-        return None
-    (_, _, _, _, _, part, _, _, _, _, sender, incarnation, sequence, *_) = _HEADER.unpack_from(data)
-    return Label(MemberId(sender), incarnation, sequence, part)
-
-
 def _decode(body: bytes) -> Beat | Drop:
     (_, _, _, flags, link, part, parts, peer_count, group_count, _, *numbers) = _HEADER.unpack_from(body)
     sender, incarnation, sequence, dead_ms, keepalive_ms, generation = numbers

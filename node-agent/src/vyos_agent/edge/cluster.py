@@ -57,7 +57,6 @@ from vyos_agent.edge.process.state_store import StateStore
 from vyos_agent.edge.process.timer_wheel import TimerWheel
 from vyos_agent.edge.runner import Runner, Task
 from vyos_agent.edge.telemetry import counters, status
-from vyos_agent.edge.telemetry.counters import GapHistograms
 from vyos_agent.edge.telemetry.history import History, MoveContext
 from vyos_agent.edge.telemetry.report import ClusterReporter, Facts
 from vyos_agent.edge.transport.link_state import LinkStates
@@ -154,7 +153,6 @@ class Cluster:
         self._failed: dict[Address, str] = {}
         self._report: control_protocol.ClusterReport | None = None
         self._transitions = counters.TransitionCounter()
-        self._gaps = GapHistograms()
         self._history = History()
         self._since_wall_ms = wall_ms()
         self._release = PreparedRelease(shared.plans, item.config.cluster)
@@ -291,7 +289,7 @@ class Cluster:
         if self._runner is None:
             return None
         report, errors = self._runner.node.report(), self._heartbeats.errors
-        return counters.cluster(self.item.config, report, self._transitions, errors, self._gaps)
+        return counters.cluster(self.item.config, report, self._transitions, errors, self._runner.node.gaps())
 
     def status(self) -> control_protocol.ClusterStatus | None:
         """Return the report and what explains it, or None if the cluster is not running."""
@@ -373,10 +371,8 @@ class Cluster:
 
     def _configure_parts(self) -> list[Served]:
         """Configure what depends on the core's configuration. Returns the new states of host services."""
-        core = self.item.core
         self._configure_fence()
-        self._gaps.configure(name for name in core.members if name != core.me)
-        return self._services.configure(core)
+        return self._services.configure(self.item.core)
 
     def _configure_fence(self) -> None:
         self._fence.configure(self.item.core, wanted=self.item.config.fence == "Nftables")
@@ -418,15 +414,6 @@ class Cluster:
         """Return the frames that have arrived."""
         return self._heartbeats.drain(at_ms)
 
-    def heard(self, frames: tuple[Frame, ...]) -> None:
-        """Measure the intervals between the frames that the core accepted."""
-        if self._runner is None:
-            return
-        if self._heartbeats.changing and self._runner.node.staging.over:
-            self._loop.call_soon(self._forget_former)
-        if frames:
-            self._gaps.heard(frames, self._runner.node.newest_frame)
-
     def released(self) -> bool:
         """Return whether the guardian has released the addresses and the core has not processed this yet."""
         released = self._release.look()
@@ -436,8 +423,10 @@ class Cluster:
         return released
 
     def ran(self, run_by_ms: int) -> None:
-        """Let the guardian release the addresses if there is no other turn before `run_by_ms`."""
+        """End a turn. The guardian releases the addresses if there is no other turn before `run_by_ms`."""
         self._release.ran(run_by_ms)
+        if self._heartbeats.changing and self._runner is not None and self._runner.node.staging.over:
+            self._loop.call_soon(self._forget_former)
 
     def prepare(self, leave: Leave | None) -> None:
         """Replace what the guardian does if this process dies."""

@@ -34,14 +34,11 @@ class Ports(Protocol):
     def drain(self, at_ms: int) -> tuple[Frame, ...]:
         """Return the frames that have arrived."""
 
-    def heard(self, frames: tuple[Frame, ...]) -> None:
-        """Handle the frames that the node has processed. Called at the end of a turn."""
-
     def released(self) -> bool:
         """Return whether the guardian has released the addresses and the core has not processed this yet."""
 
     def ran(self, run_by_ms: int) -> None:
-        """Notify the guardian, which releases the addresses if there is no other turn before `run_by_ms`."""
+        """End a turn. The guardian releases the addresses if there is no other turn before `run_by_ms`."""
 
     def prepare(self, leave: Leave | None) -> None:
         """Replace what the guardian does if this process dies. With None, it does nothing."""
@@ -102,7 +99,6 @@ class Runner:
             if self._armed_ms != self.node.deadline:
                 self._arm(self.node.deadline)
             self._ports.ran(self.node.run_by_ms)
-            self.observe(self._ports.heard, frames)
         except Exception as error:  # an error in one cluster must not end the others
             self.end()
             self._ports.crashed(error)

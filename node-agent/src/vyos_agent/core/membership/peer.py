@@ -6,6 +6,7 @@ import bisect
 import dataclasses
 
 from vyos_agent.core import wire
+from vyos_agent.core.membership.gaps import Gaps
 from vyos_agent.core.membership.promises import Promises
 from vyos_agent.core.model import GroupId, MemberId
 from vyos_api.states_and_reasons import State
@@ -120,6 +121,7 @@ class Peer:
     unproved: dict[int, LastFrame] = dataclasses.field(default_factory=dict)
     """Other incarnations of this member that were heard since one was last believed, by incarnation."""
     promises: Promises = dataclasses.field(default_factory=Promises)
+    gaps: Gaps = dataclasses.field(default_factory=Gaps)
 
     @property
     def listening(self) -> bool:

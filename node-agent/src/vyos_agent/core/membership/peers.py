@@ -115,6 +115,7 @@ class Peers:
             self._believe(peer, beat, at_ms)
         self._accept(peer, beat, at_ms, acked)
         self._note_promise(peer, beat, entry, acked)
+        peer.gaps.note(beat, at_ms)
         if acked or beat.parts == 1:  # a part that does not name this node cannot be dated
             peer.last_ms = at_ms
         self._note_link(peer, beat, at_ms, link)

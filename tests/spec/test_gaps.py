@@ -1,4 +1,4 @@
-"""Gaps between a peer's heartbeats, measured with the real core: only accepted heartbeats of the peer count."""
+"""Gaps between a peer's heartbeats: only accepted heartbeats of the peer count."""
 
 from __future__ import annotations
 
@@ -8,9 +8,9 @@ from msgspec import structs
 
 from spec.lab import CLUSTER_ID, KEY, D, K, Lab, ScriptedPeer, config, group, member
 from vyos_agent.core import wire
-from vyos_agent.core.events import Frame, Woke
+from vyos_agent.core.events import Configured, Frame, Woke
+from vyos_agent.core.membership.gaps import BOUNDS_MS
 from vyos_agent.core.model import Keyring
-from vyos_agent.edge.telemetry.counters import BOUNDS_MS, GapHistograms
 from vyos_api.limits import MEMBERS
 from vyos_api.models import v1alpha1
 from vyos_api.schema.durations import Duration
@@ -18,40 +18,27 @@ from vyos_api.schema.field_types import DurationField
 
 
 class Receiver(Lab):
-    """A node with the counter of heartbeat gaps that the daemon attaches to it."""
+    """A node whose gaps can be read."""
 
     def __init__(self, *peers: str, **fields: Any) -> None:
-        self.gaps = GapHistograms()
-        self.gaps.configure(peers or ("b",))
         super().__init__(config(groups=[group(members=("a", *(peers or ("b",))))], **fields))
-
-    def hear(self, data: bytes, interface: str | None = None, *, age_ms: int = 0) -> None:
-        self.turn(Frame(data, interface or self.heard_on, self.now - age_ms))
-
-    def turn(self, *frames: Frame) -> None:
-        self.feed(Woke(frames))
-        self.gaps.heard(frames, self.node.newest_frame)
 
     def counted(self, name: str = "b") -> dict[int | None, int]:
         """Return the counts that are not 0, by upper bound in ms. None is the bucket above the last bound."""
-        counts = self.gaps.report().peers[name].counts
+        counts = self.node.gaps()[name].counts
         return {bound: n for bound, n in zip((*BOUNDS_MS, None), counts, strict=True) if n}
 
     def sum_ms(self) -> int:
-        return self.gaps.report().peers["b"].sum_ms
+        return self.node.gaps()["b"].sum_ms
 
 
 def living_peer(receiver: Receiver) -> ScriptedPeer:
-    """Return the peer b, which is alive. It has just sent a heartbeat, and no gap has been counted yet."""
+    """Return the peer b, which is alive. Its first accepted heartbeat has just arrived."""
     b = receiver.scripted_peer("b")
     b.send_frame()
     receiver.run(K)
     b.send_frame()
     assert receiver.peer("b") == "Alive"
-    receiver.gaps = GapHistograms()
-    receiver.gaps.configure(["b"])
-    receiver.run(K)
-    b.send_frame()
     assert receiver.counted() == {}, "the first heartbeat must not count as a gap"
     return b
 
@@ -73,7 +60,7 @@ def test_frames_read_late_have_their_reception_time() -> None:
     b = living_peer(receiver)
     first, second = b.sealed(), b.sealed()
     receiver.run(2 * K + 300)
-    receiver.turn(Frame(first, "eth0", receiver.now - K - 300), Frame(second, "eth0", receiver.now - 300))
+    receiver.feed(Woke((Frame(first, "eth0", receiver.now - K - 300), Frame(second, "eth0", receiver.now - 300))))
     assert receiver.counted() == {750: 2}
 
 
@@ -82,7 +69,6 @@ def test_refused_frame_does_not_end_a_gap() -> None:
     b = living_peer(receiver)
     receiver.run(K)
     recorded = b.send_frame()
-    before = receiver.gaps.report()
     receiver.run(K // 2)
     other = Keyring(1, {1: bytes(32)})
     receiver.hear(recorded)
@@ -93,9 +79,7 @@ def test_refused_frame_does_not_end_a_gap() -> None:
     receiver.hear(b.sealed(incarnation=0xDEAD, peers=()))
     receiver.hear(b.sealed(incarnation=0xDEAD, sequence=1, peers=()))
     receiver.hear(b.sealed(sender=member("stranger")))
-    for length in (0, 8, 30, 40, 50):
-        receiver.gaps.heard([Frame(recorded[:length], "eth0", receiver.now)], receiver.node.newest_frame)
-    assert receiver.gaps.report() == before
+    assert (receiver.counted(), receiver.sum_ms()) == ({750: 1}, K)
     receiver.run(K // 2)
     receiver.hear(held_back)
     assert receiver.counted() == {750: 2}, "the accepted frame's gap must count from the last accepted heartbeat"
@@ -135,11 +119,10 @@ def test_interruption_is_a_gap_but_a_restart_is_not() -> None:
     for _ in range(3):
         again.send_frame()
         receiver.run(K)
-    assert receiver.node.newest_frame(again.id) == (0xB999, again.sequence)
     assert receiver.counted() == {750: 2, None: 1}, "the time between two incarnations must not count as a gap"
 
 
-def test_gaps_of_removed_peers_are_deleted() -> None:
+def test_gaps_of_removed_peers_are_not_reported() -> None:
     receiver = Receiver("b", "c")
     both = [receiver.scripted_peer(name) for name in "bc"]
     for _ in range(4):
@@ -148,12 +131,10 @@ def test_gaps_of_removed_peers_are_deleted() -> None:
         receiver.run(K)
     counted = receiver.counted("b")
     assert counted.keys() == receiver.counted("c").keys() == {750}
-    receiver.gaps.configure(["b", "d"])
-    assert receiver.gaps.report().peers.keys() == {"b", "d"}
+    receiver.feed(Configured(config(groups=[group(members="abd")], generation=2)))
+    assert receiver.node.gaps().keys() == {"b", "d"}
     assert receiver.counted("b") == counted
     assert receiver.counted("d") == {}
-    receiver.gaps.configure(["b", "c"])
-    assert receiver.counted("c") == {}
 
 
 def test_bucket_bounds_cover_the_valid_intervals() -> None:
