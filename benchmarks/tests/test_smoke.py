@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import concurrent.futures
+import contextlib
 import multiprocessing
 import os
 from collections import Counter
@@ -87,6 +89,24 @@ def test_the_client_has_real_time_priority(wires: Lan) -> None:
         assert len(prober.finish().answers) > 0
     finally:
         prober.close()
+
+
+def test_the_last_reply_is_never_read_half_written(wires: Lan) -> None:
+    netns.ip("addr", "add", f"{VIP}/23", "dev", "eth0", netns=wires.places["r1"])
+    with contextlib.closing(Prober(wires.places["c"])) as prober:
+        prober.begin()
+        wait(lambda: prober.last()[1] == "r1", "the first reply")
+        (process,), cpus = multiprocessing.active_children(), sorted(os.sched_getaffinity(0))
+        assert process.pid is not None
+        os.sched_setaffinity(process.pid, cpus[:1])  # on one CPU, the client would never be interrupted
+
+        def read() -> set[str]:
+            os.sched_setaffinity(0, cpus[-1:])
+            return {prober.last()[1] for _ in range(2_000_000)}
+
+        with concurrent.futures.ThreadPoolExecutor(1) as thread:
+            assert thread.submit(read).result() == {"r1"}
+        prober.finish()
 
 
 def test_nothing_is_left(tmp_path: Path) -> None:

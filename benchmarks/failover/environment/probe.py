@@ -42,8 +42,11 @@ ECHO_REQUEST, ECHO_REPLY = 8, 0
 UDP, VRRP = 17, 112
 HEARTBEAT_PORT = 694
 """UDP port of heartbeat and of our daemon. VRRP and ucarp (CARP) share IP protocol 112."""
-SHARED = struct.Struct("=qi?")
-"""Shared memory: the time and the router of the last reply, and whether to stop."""
+LAST, STOP = 0, 1
+"""The words of the shared memory: the last reply, and whether to stop. Each is written in one step, which
+`struct.pack_into` does not do: it writes zeros first."""
+ROUTER_CODES = 4
+"""The word LAST is the time of the reply in nanoseconds, rounded down to a multiple of this, plus the router."""
 
 
 @dataclasses.dataclass(slots=True)
@@ -65,7 +68,7 @@ class Prober:
     """The client process, which is used for several trials."""
 
     def __init__(self, place: str) -> None:
-        self._shared = mmap.mmap(-1, SHARED.size)
+        self._shared = memoryview(mmap.mmap(-1, 16)).cast("q")
         here, there = multiprocessing.Pipe()
         context = multiprocessing.get_context("fork")
         self._process = context.Process(target=self._main, args=(place, there), daemon=True)
@@ -75,17 +78,18 @@ class Prober:
 
     def begin(self) -> None:
         """Start to send requests."""
-        SHARED.pack_into(self._shared, 0, 0, 0, False)
+        self._shared[LAST] = self._shared[STOP] = 0
         self._pipe.send(True)
 
     def last(self) -> tuple[int, str]:
         """Return the time and the router of the last reply."""
-        at_ns, who, _ = SHARED.unpack_from(self._shared, 0)
+        at_ns = self._shared[LAST]
+        who = at_ns % ROUTER_CODES
         return at_ns, NODES[who - 1] if who else ""
 
     def finish(self) -> Seen:
         """Stop, and return what was received."""
-        self._shared[SHARED.size - 1] = 1
+        self._shared[STOP] = 1
         seen = self._pipe.recv()
         if not isinstance(seen, Seen):
             raise RuntimeError(f"the prober failed: {seen}")
@@ -128,7 +132,7 @@ class _Sockets:
         self.heard.bind(("eth0", ETH_P_ALL))
         self.heard.setblocking(False)
 
-    def probe(self, shared: mmap.mmap) -> Seen:
+    def probe(self, shared: memoryview) -> Seen:
         routers = {bytes.fromhex(mac(n).replace(":", "")): i for i, n in enumerate(NODES, 1)}
         target = socket.inet_aton(VIP)
         ident = os.getpid() & 0xFFFF
@@ -137,7 +141,7 @@ class _Sockets:
         stalls, at_ns = 0, time.monotonic_ns()
         end_ns = at_ns + LONGEST_S * 1_000_000_000
         with self.out, self.heard:
-            while at_ns < end_ns and not shared[SHARED.size - 1]:
+            while at_ns < end_ns and not shared[STOP]:
                 packet = _echo(ident, len(sent))
                 sent.append(time.time_ns())
                 with contextlib.suppress(OSError):  # no reply to ARP, or no buffer space: counts as a lost request
@@ -146,7 +150,7 @@ class _Sockets:
                     if data[12:14] == ETH_P_IP and data[23] == 1 and data[26:30] == target and data[34] == ECHO_REPLY:
                         who = routers.get(data[6:12], 0)
                         answers.append((when, ECHO.unpack_from(data, 34)[5], who))
-                        SHARED.pack_into(shared, 0, when, who, shared[SHARED.size - 1] != 0)
+                        shared[LAST] = when - when % ROUTER_CODES + who
                     else:
                         others.append((when, data))
                 at_ns += EVERY_NS
