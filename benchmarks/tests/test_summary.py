@@ -37,5 +37,6 @@ def test_cpu_time_is_the_median_of_the_runs_of_the_newest_version() -> None:
         rest | {"started": str(number), "versions": {"vyoscluster": version}, "cpu_ms_per_s": cpu}
         for number, (version, cpu) in enumerate(runs)
     ]
+    rows[2]["versions"] |= {"ucarp": "1"}  # other systems in a run do not matter
     assert "| 20 (10 to 60, n = 3) |" in page(*rows)
     assert page(*map(dict, summary.newest(rows)), *rows) == page(*rows), "publishing twice must not count a run twice"

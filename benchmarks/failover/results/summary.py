@@ -37,7 +37,8 @@ def publish() -> None:
 def newest(rows: Iterable[Row]) -> list[Row]:
     """Return the newest row of each measurement, except those of standbys and those without a valid trial.
 
-    A run measures the CPU time at rest only once. `cpu_runs` has its value in each run of the same versions.
+    A run measures the CPU time at rest only once. `cpu_runs` has its value in each run of the same versions
+    of this system and ours.
     """
     usable = sorted((r for r in rows if r.get("role") != "standby" and r.get("n") != 0), key=lambda r: r["started"])
     found: dict[tuple[object, ...], Row] = {}
@@ -45,7 +46,8 @@ def newest(rows: Iterable[Row]) -> list[Row]:
         key = tuple((field in row, row.get(field)) for field in KEY)
         before = found.get(key, {})
         if "cpu_ms_per_s" in row:
-            earlier = before["cpu_runs"] if before.get("versions") == row["versions"] else {}
+            same = all(before.get("versions", {}).get(s) == row["versions"].get(s) for s in (OURS, row["system"]))
+            earlier = before.get("cpu_runs", {}) if same else {}
             row = {**row, "cpu_runs": earlier | row.get("cpu_runs", {row["started"]: row["cpu_ms_per_s"]})}
         found[key] = row
     return [found[key] for key in sorted(found)]
