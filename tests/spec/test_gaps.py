@@ -122,7 +122,7 @@ def test_interruption_is_a_gap_but_a_restart_is_not() -> None:
     assert receiver.counted() == {750: 2, None: 1}, "the time between two incarnations must not count as a gap"
 
 
-def test_gaps_of_removed_peers_are_not_reported() -> None:
+def test_gaps_of_removed_peers_are_deleted() -> None:
     receiver = Receiver("b", "c")
     both = [receiver.scripted_peer(name) for name in "bc"]
     for _ in range(4):
@@ -135,6 +135,8 @@ def test_gaps_of_removed_peers_are_not_reported() -> None:
     assert receiver.node.gaps().keys() == {"b", "d"}
     assert receiver.counted("b") == counted
     assert receiver.counted("d") == {}
+    receiver.feed(Configured(config(groups=[group(members="abc")], generation=3)))
+    assert receiver.counted("c") == {}
 
 
 def test_bucket_bounds_cover_the_valid_intervals() -> None:

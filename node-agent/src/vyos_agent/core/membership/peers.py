@@ -13,6 +13,7 @@ import operator
 import msgspec
 
 from vyos_agent.core import wire
+from vyos_agent.core.membership.gaps import Gaps
 from vyos_agent.core.membership.peer import (
     FOREVER_AGO,
     DuplicateMember,
@@ -75,6 +76,8 @@ class Peers:
             peer.named_in = {g: sequence for g, sequence in peer.named_in.items() if g in peer.groups}
             peer.known_parts.clear()
         self.groups_since_ms = {g: self.groups_since_ms.get(g, now) for g in groups}
+        for member in (members - self.members) & self.table.keys():
+            self.table[member].gaps = Gaps()
         self.members = members - {self.me}
         for member in self.members.difference(self.table):
             self.table[member] = Peer(id=member, since_ms=now)
