@@ -45,7 +45,7 @@ def traces() -> list[str]:
     found = [f"network: {name}" for name in network.leftovers()]
     found += [f"cgroup: {path}" for path in cgroups.leftovers()]
     places = (str(STATE), str(nodes.disks()), f"/run/netns/{netns('')}")
-    found += [f"mount: {point}" for point in _mount_points() if point.startswith(places)]
+    found += [f"mount: {mount}" for mount in _mounts() if any(place in mount for place in places)]
     for process in Path("/proc").glob("[0-9]*"):
         with contextlib.suppress(OSError):  # the process has ended in the meantime
             line = (process / "cmdline").read_bytes().replace(b"\0", b" ").decode(errors="replace")
@@ -57,11 +57,12 @@ def traces() -> list[str]:
 def build_mounts() -> list[str]:
     """Return the mount points in the cache, except the nodes' disks. There are none unless a build is running."""
     pattern = rf"{re.escape(str(cache()))}/(?![^/]*{nodes.DISKS_SUFFIX}/)"
-    return [point for point in _mount_points() if re.match(pattern, point)]
+    points = (mount.split()[1].replace(r"\040", " ") for mount in _mounts())
+    return [point for point in points if re.match(pattern, point)]
 
 
-def _mount_points() -> list[str]:
-    return [line.split()[1].replace(r"\040", " ") for line in Path("/proc/self/mounts").read_text().splitlines()]
+def _mounts() -> list[str]:
+    return Path("/proc/self/mounts").read_text().splitlines()
 
 
 def check() -> None:
