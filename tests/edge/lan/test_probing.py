@@ -283,7 +283,7 @@ async def test_carrier_loss_does_not_reopen_sockets(desk: Desk, lan: Lan) -> Non
     assert lan.link is not None
     lan.link = dataclasses.replace(lan.link, up=False)
     desk.follows(VIP, owner="r3")
-    await asyncio.sleep(2 * prober.GRAIN_MS / 1000)  # the prober's timer is due earlier
+    await asyncio.sleep(2 * prober.GRAIN_MS / 1000)  # the deferred update of the listeners runs first
     assert packet_sockets() - for_sending == before
     lan.link = dataclasses.replace(lan.link, index=lan.link.index + 1)
     desk.follows(VIP, owner="r2")
@@ -379,7 +379,7 @@ async def test_hundreds_of_addresses_in_use_are_detected_with_one_listener(
     before = packet_sockets()
     parts = [vips] if together else [[vip] for vip in vips]
     checks = asyncio.gather(*(desk.prober.strangers(desk.watch, part, ["r2"]) for part in parts))
-    await asyncio.sleep(0)
+    await asyncio.sleep(0)  # one turn of the event loop, in which every check starts
     assert len(packet_sockets() - before) == len(neighbours.KINDS)
     assert {vip for found in await checks for vip in found} == set(vips)
     await until(lambda: packet_sockets() == before)

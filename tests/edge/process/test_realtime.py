@@ -53,7 +53,7 @@ async def test_garbage_is_collected_by_a_timer(tuning: ProcessTuning) -> None:
             self.me = self
 
         def __del__(self) -> None:
-            time.sleep(0.002)
+            time.sleep(0.002)  # makes the collection long enough to measure
 
     tuning.begin()
     ring = weakref.ref(Ring())
@@ -77,7 +77,7 @@ async def test_full_collection_follows_only_growth_after_the_start(
     tuning.begin()
     full = gc.get_stats()[2]["collections"]
     kept = [object() for _ in range(sys.getallocatedblocks() // 10)]
-    await asyncio.sleep(3 * module.YOUNG_S)
+    await asyncio.sleep(3 * module.YOUNG_S)  # the timer runs first; no event shows that it skipped the collection
     assert gc.get_stats()[2]["collections"] == full
     kept += [object() for _ in kept]
     await until(lambda: gc.get_stats()[2]["collections"] > full)
