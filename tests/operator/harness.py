@@ -20,6 +20,7 @@ from typing import Any, TypeVar
 
 from testbed.apiserver import CLUSTERS, ApiServer, Refused
 from vyos_api import names
+from vyos_operator import metrics
 
 T = TypeVar("T")
 Json = dict[str, Any]
@@ -345,6 +346,11 @@ class Operator:
                 return answer.status, answer.read().decode()
         except urllib.error.HTTPError as error:
             return error.code, error.read().decode()
+
+    def wait_for_reconciliation(self) -> None:
+        """Wait until this operator is the leader and has finished its first reconciliation."""
+        until(lambda: self.logged("this operator is the leader"), "the operator to lead")
+        until(lambda: f"{metrics.SECONDS}_count 0.0" not in self.metrics(), "the first reconciliation")
 
     def stop(self) -> float:
         """Stop the operator with SIGTERM, and return how many seconds that took."""

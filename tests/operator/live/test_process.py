@@ -18,6 +18,7 @@ import pytest
 from testbed.apiserver import ApiServer
 from testbed.apiserver import apiserver as run_apiserver
 from vyos_operator.__main__ import POLL_S
+from vyos_operator.plan import REPORTED_S
 
 from .. import harness
 from ..conftest import ROOT, settled
@@ -73,13 +74,18 @@ def test_idle_operator_sends_no_writes(api: Api, run_operator: Run, make: Make) 
 def test_restart_writes_nothing_and_repeats_no_event(api: Api, run_operator: Run, make: Make) -> None:
     with run_operator() as operator:
         agents = create_working_cluster(api, make)
-        agents.owns("node2", "cluster", 2, "PeerDead")
+        # The status may change REPORTED_S after a move. That time is over, so the speed of the restart has no effect.
+        agents.owns("node2", "cluster", 2, "PeerDead", since=ago(REPORTED_S))
+        agents.says("node1", 1, {"cluster": ("Standby", "node2")})
+        agents.says("node2", 1, {"cluster": ("Owner", "node2")})
         until(lambda: any(e["reason"] == "PeerDead" for e in api.events("edge")), "the Event")
+        until(lambda: api.cluster("edge")["status"]["owners"] == "cluster=node2", "the new owner")
+        api.says("edge", "Available", "True", "Available")
         before = settled(api)
         operator.stop()
         assert operator.logged("stopped")
     with run_operator() as operator:
-        until(lambda: operator.logged("all watches are complete"), "the second run to be ready")
+        operator.wait_for_reconciliation()
         assert settled(api) == before
         # ... and it works: it sees new changes, and makes up for missed ones
         agents.owns("node1", "cluster", 3, "Failback")
@@ -89,7 +95,7 @@ def test_restart_writes_nothing_and_repeats_no_event(api: Api, run_operator: Run
     agents.owns("node2", "cluster", 4, "PeerLeft")
     agents.owns("node1", "cluster", 5, "Failback", since=ago(3600))
     with run_operator() as operator:
-        until(lambda: operator.logged("all watches are complete"), "the third run to be ready")
+        operator.wait_for_reconciliation()
         until(lambda: api.cluster("edge")["status"]["owners"] == "cluster=node1", "the status to catch up")
         settled(api)
     notes = [e["note"] for e in api.events("edge") if "epoch 5" in e["note"]]
@@ -106,7 +112,7 @@ def test_key_rotation_continues_after_the_operator_is_killed(api: Api, run_opera
         operator.process.wait()
 
     def wait_for_start(operator: Operator) -> None:
-        until(lambda: operator.logged("all watches are complete"), "the next run to be ready")
+        operator.wait_for_reconciliation()
         settled(api)
 
     api.psk("turning", psk="turning-one")
