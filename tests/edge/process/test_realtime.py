@@ -70,6 +70,17 @@ async def test_many_new_objects_are_collected_in_small_steps(tuning: ProcessTuni
     assert gc.get_stats()[2]["collections"] == full
 
 
+async def test_objects_of_the_first_clusters_are_not_scanned_again(tuning: ProcessTuning) -> None:
+    tuning.begin()
+    first: list[None] = []
+    assert any(each is first for each in gc.get_objects())
+    tuning.started()
+    later: list[None] = []
+    scanned = {id(each) for each in gc.get_objects()}
+    assert id(first) not in scanned
+    assert id(later) in scanned
+
+
 async def test_full_collection_follows_only_growth_after_the_start(
     tuning: ProcessTuning, monkeypatch: pytest.MonkeyPatch
 ) -> None:
