@@ -43,7 +43,7 @@ class Ports:
     def released(self) -> bool:
         return False
 
-    def ran(self, run_by_ms: int) -> None:
+    def end_turn(self, run_by_ms: int) -> None:
         self.run_by_ms = run_by_ms
 
     def prepare(self, leave: Leave | None) -> None:

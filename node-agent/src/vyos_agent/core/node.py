@@ -246,18 +246,21 @@ class Node:
         before = (peer.believed, peer.incarnation, peer.leaving) if peer else None
         newest = peer.newest if peer else 0
         drop = self._peers.take(beat, frame.at_ms, self._link_of(frame.interface), dead_ms=self.config.dead_ms)
-        if drop is not None:
-            self.drops[drop] += 1
         peer = self._peers.table.get(beat.sender)
         after = (peer.believed, peer.incarnation, peer.leaving) if peer else None
         if before != after:
             self.revision += 1
-        if drop in (Drop.UNPROVED, Drop.OWN_NAME) or (drop is None and (beat.answer_please or before != after)):
-            self._answers.ask(frame.at_ms)
-        if drop is None and beat.sequence > newest and self._joins_peer(beat, frame.at_ms):
-            self._next_beat_ms = min(self._next_beat_ms, frame.at_ms)
-        if drop is Drop.NEVER_SENT:
-            self._ending = Ending.ROLLED_BACK
+        if drop is None:
+            if beat.answer_please or before != after:
+                self._answers.ask(frame.at_ms)
+            if beat.sequence > newest and self._joins_peer(beat, frame.at_ms):
+                self._next_beat_ms = min(self._next_beat_ms, frame.at_ms)
+        else:
+            self.drops[drop] += 1
+            if drop in (Drop.UNPROVED, Drop.OWN_NAME):
+                self._answers.ask(frame.at_ms)
+            if drop is Drop.NEVER_SENT:
+                self._ending = Ending.ROLLED_BACK
         duplicate = self._peers.duplicate
         if duplicate is not None and (duplicate.settled, duplicate.incarnation) > (
             self._listened,

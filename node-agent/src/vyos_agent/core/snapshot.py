@@ -25,7 +25,8 @@ class LocalHealth:
 
     def __init__(self) -> None:
         self._links: dict[LinkName, bool] = {}
-        self._carries: dict[LinkName, bool] = {}
+        self._mute: set[LinkName] = set()
+        """The interfaces that cannot send a heartbeat."""
         self.occupied: frozenset[str] = frozenset()
         """Addresses of the cluster that are permanently configured on this machine."""
         self.monitors: Mapping[str, bool] = {}
@@ -34,11 +35,14 @@ class LocalHealth:
     def see_link(self, interface: LinkName, *, up: bool, carries: bool | None = None) -> None:
         """Note an interface's carrier. `carries`: whether it can send a heartbeat; None: it can if it is up."""
         self._links[interface] = up
-        self._carries[interface] = up if carries is None else carries
+        if carries or (carries is None and up):
+            self._mute.discard(interface)
+        else:
+            self._mute.add(interface)
 
     def carries(self, interfaces: Iterable[LinkName]) -> bool:
         """Whether one of these interfaces can send a heartbeat."""
-        return any(self._carries.get(name, True) for name in interfaces)
+        return not self._mute.issuperset(interfaces)
 
     def occupies(self, group: Group) -> bool:
         """Whether one of the group's addresses is permanently configured on this machine."""

@@ -36,6 +36,8 @@ AGE_MS_MAX = 0xFFFF
 LOW_32 = 0xFFFFFFFF
 
 _HEADER = struct.Struct("!4s8B16sIQQIIQ")
+_FLAGS_AND_SEQUENCE = struct.Struct("!6sB33sQ16s")
+"""The header as these two fields and the bytes around them."""
 _PEER = struct.Struct("!IQIHBB")
 _GROUP = struct.Struct("!I7sBBBBHBII7sB")
 FRAME_MIN = _HEADER.size + TAG_BYTES
@@ -177,7 +179,7 @@ def split(beat: Beat) -> tuple[Beat, ...]:
 
 def seal(beat: Beat, cluster_id: bytes, keyring: Keyring) -> bytes:
     """Encode one part, and seal it with the sending key."""
-    header = _HEADER.pack(
+    body = _HEADER.pack(
         MAGIC,
         VERSION,
         keyring.send_id,
@@ -195,12 +197,13 @@ def seal(beat: Beat, cluster_id: bytes, keyring: Keyring) -> bytes:
         beat.keepalive_ms,
         beat.generation,
     )
-    peers = [_PEER.pack(p.member, p.incarnation, p.sequence & LOW_32, p.age_ms, p.state, p.votes) for p in beat.peers]
-    body = b"".join((header, *peers, _pack_groups(beat.groups)))
+    for p in beat.peers:
+        body += _PEER.pack(p.member, p.incarnation, p.sequence & LOW_32, p.age_ms, p.state, p.votes)
+    body += _pack_groups(beat.groups)
     return body + _tag(keyring.keys[keyring.send_id], body)
 
 
-def _tag(key: bytes, body: bytes | bytearray) -> bytes:
+def _tag(key: bytes, body: bytes) -> bytes:
     state = _keyed(key).copy()
     state.update(body)
     return state.digest()
@@ -231,13 +234,12 @@ def leave_frame(data: bytes, released: frozenset[GroupId], key: bytes) -> bytes:
     members.
     """
     groups_at = _HEADER.size + data[10] * _PEER.size
-    body = bytearray(data[:groups_at])
-    body[6] = _LEAVING
-    body[40:48] = (int.from_bytes(body[40:48], "big") + LEAVE_AHEAD).to_bytes(8, "big")
+    before, _, between, sequence, after = _FLAGS_AND_SEQUENCE.unpack_from(data)
+    body = _FLAGS_AND_SEQUENCE.pack(before, _LEAVING, between, sequence + LEAVE_AHEAD, after)
     for at in range(_HEADER.size, groups_at, _PEER.size):
-        body[at + 18 : at + 20] = _SILENT
+        body += data[at : at + 18] + _SILENT
     body += _released(data[groups_at:-TAG_BYTES], released)
-    return bytes(body) + _tag(key, body)
+    return body + _tag(key, body)
 
 
 @functools.lru_cache(CACHED_FRAMES)

@@ -146,6 +146,7 @@ class Cluster:
         )
         self._hooks = GroupHooks(shared.hooks, item.config.cluster, self._hold_again)
         self._fence = Fence(item.uid, item.config.cluster, shared.executor, shared.links.get, self._report_changed)
+        self._fenced = False
         self._grants = Grants()
         self._services = shared.services.open(
             item.config.cluster, item.uid, self._turn, self.crashed, self._report_changed
@@ -375,7 +376,8 @@ class Cluster:
         return self._services.configure(self.item.core)
 
     def _configure_fence(self) -> None:
-        self._fence.configure(self.item.core, wanted=self.item.config.fence == "Nftables")
+        self._fenced = self.item.config.fence == "Nftables"
+        self._fence.configure(self.item.core, wanted=self._fenced)
 
     def _hold_again(self, vips: frozenset[Address]) -> None:
         """Add addresses that waited for a hook, with the rest of their lifetime.
@@ -422,8 +424,8 @@ class Cluster:
             About(logger, self.item.config.cluster).warning(text)
         return released
 
-    def ran(self, run_by_ms: int) -> None:
-        """End a turn. The guardian releases the addresses if there is no other turn before `run_by_ms`."""
+    def end_turn(self, run_by_ms: int) -> None:
+        """Postpone the guardian's release to `run_by_ms`, and close former endpoints that are no longer needed."""
         self._release.ran(run_by_ms)
         if self._heartbeats.changing and self._runner is not None and self._runner.node.staging.over:
             self._loop.call_soon(self._forget_former)
@@ -468,8 +470,9 @@ class Cluster:
     def _hold(self, lifetimes_ms: Mapping[Address, int], at_ms: int) -> None:
         assert self._slot is not None
         self._grants.hold(lifetimes_ms, at_ms)
-        # Include the addresses that wait for a hook, because they are added soon.
-        self._fence.renew(vip for vip, life_ms in lifetimes_ms.items() if life_ms)
+        if self._fenced:
+            # Include the addresses that wait for a hook, because they are added soon.
+            self._fence.renew(vip for vip, life_ms in lifetimes_ms.items() if life_ms)
         gap_ms = renewal_gap_ms(self.item.core.dead_ms)
         self._shared.keeper.hold(self._slot, self._hooks.ready(lifetimes_ms), at_ms, gap_ms=gap_ms)
 

@@ -37,7 +37,7 @@ class Ports(Protocol):
     def released(self) -> bool:
         """Return whether the guardian has released the addresses and the core has not processed this yet."""
 
-    def ran(self, run_by_ms: int) -> None:
+    def end_turn(self, run_by_ms: int) -> None:
         """End a turn. The guardian releases the addresses if there is no other turn before `run_by_ms`."""
 
     def prepare(self, leave: Leave | None) -> None:
@@ -98,7 +98,7 @@ class Runner:
                 self.observe(self._ports.changed)
             if self._armed_ms != self.node.deadline:
                 self._arm(self.node.deadline)
-            self._ports.ran(self.node.run_by_ms)
+            self._ports.end_turn(self.node.run_by_ms)
         except Exception as error:  # an error in one cluster must not end the others
             self.end()
             self._ports.crashed(error)

@@ -180,8 +180,8 @@ class SentLog:
         self._sequences.append(newest)
         self._sent_ms.append(now)
         self._dead_ms.append(dead_ms)
-        old = bisect.bisect_left(self._sent_ms, now - KEPT_MS)
-        if old >= SPARE:
+        if len(self._sent_ms) >= SPARE and self._sent_ms[SPARE - 1] < now - KEPT_MS:
+            old = bisect.bisect_left(self._sent_ms, now - KEPT_MS)
             self._forgotten = self._sequences[old - 1]
             del self._sequences[:old], self._sent_ms[:old], self._dead_ms[:old]
 

@@ -372,14 +372,14 @@ class Peers:
         Of incarnations that are not believed, only those heard within the last dead interval are listed. An older
         acknowledgement proves nothing.
         """
-        listed = [
-            _entry(p.id, p.listed, now, alive=p.believed and p.listed.sequence == p.newest)
-            for p in self.table.values()
-            if p.listed is not None
-        ]
-        if votes:
-            listed = [self._promise(entry, votes) for entry in listed]
-        others = [(p.id, h) for p in self.table.values() for h in p.unproved.values()]
+        listed: list[wire.PeerEntry] = []
+        others: list[tuple[MemberId, LastFrame]] = []
+        for p in self.table.values():
+            if p.listed is not None:
+                entry = _entry(p.id, p.listed, now, alive=p.believed and p.listed.sequence == p.newest)
+                listed.append(self._promise(entry, votes) if votes else entry)
+            if p.unproved:
+                others += [(p.id, heard) for heard in p.unproved.values()]
         if self._other_life is not None:
             others.append((self.me, self._other_life))
         if others:
