@@ -23,7 +23,8 @@ from vyos_cluster.lab.namespaces import RUN, Lab
 pytestmark = pytest.mark.netns
 DEMO = Path(__file__).resolve().parents[2] / "examples/demo.yaml"
 COMMAND = (sys.executable, "-P", "-m", "vyos_cluster", "lab")
-PATIENCE_S = 30.0
+PATIENCE_S = 60.0
+"""Three Python processes start one after the other: the command, a daemon, and the reader of its manifest."""
 
 
 class Up:
@@ -102,6 +103,18 @@ def test_killed_owner_fails_over_and_returns_as_standby(up: Callable[[], Up]) ->
     assert lab.play("down").returncode == 0
     assert lab.process.wait(PATIENCE_S) == 0
     assert gone(lab.name)
+
+
+def test_daemon_that_ends_at_its_start_is_reported_with_its_log(up: Callable[[], Up]) -> None:
+    lab = up()
+    lab.says("node1 owns")
+    assert lab.play("kill", "node2").returncode == 0
+    lab.says("the daemon of node2 has stopped")
+    (Lab(lab.name).directory / "cluster.yaml").unlink()
+    failed = lab.play("start", "node2")
+    assert failed.returncode == 1
+    assert failed.stderr.startswith("vyos-cluster lab: the daemon of node2 has ended; the end of its log:")
+    assert "cluster.yaml: cannot be read" in failed.stderr
 
 
 def test_simulate_predicts_the_failover(up: Callable[[], Up]) -> None:

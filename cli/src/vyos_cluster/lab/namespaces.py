@@ -25,8 +25,8 @@ from vyos_cluster.lab.layout import Lan, Layout
 from vyos_cluster.output.diagnostics import CommandError
 
 RUN = Path("/run/vyos-cluster-lab")
-START_S = 15.0
-"""Timeout for the start of a daemon on a busy machine."""
+START_S = 60.0
+"""Timeout for the start of a daemon that is still running. It allows as long for reading its manifest."""
 END_S = 3.0
 """Time for a daemon to leave its clusters before it is killed."""
 POLL_S = 0.05
@@ -93,10 +93,9 @@ class Lab:
         for address, interface in layout.routes:
             number = next(i for i, lan in enumerate(layout.lans) if lan.interface == interface)
             _ip(self.lan, "route", "add", address, "dev", f"br{number}")
-        for router in layout.routers:
-            self.start(router, wait=False)
-        for router in layout.routers:
-            self._await(router)
+        daemons = {router: self._launch(router) for router in layout.routers}
+        for router, daemon in daemons.items():
+            self._await(router, daemon)
 
     def _wire(self, number: int, lan: Lan) -> None:
         bridge = f"br{number}"
@@ -122,8 +121,11 @@ class Lab:
 
     # -- control
 
-    def start(self, router: str, *, wait: bool = True) -> None:
+    def start(self, router: str) -> None:
         """Start the router's daemon. Raises CommandError if it is already running or does not come up."""
+        self._await(router, self._launch(router))
+
+    def _launch(self, router: str) -> subprocess.Popen[bytes]:
         number = self._router(router)
         if self.pids(router):
             raise CommandError(f"the daemon of {router} is already running")
@@ -135,22 +137,22 @@ class Lab:
         for peer in self._wires()["peers"][router]:
             command += ["--peer", peer]
         with (here / "log").open("ab") as log:
-            subprocess.Popen(
+            return subprocess.Popen(
                 ["ip", "netns", "exec", self.place(router), *command],
                 stdin=subprocess.DEVNULL,
                 stdout=log,
                 stderr=log,
                 start_new_session=True,  # Ctrl-C must not reach the daemons: the lab stops them
             )
-        if wait:
-            self._await(router)
 
-    def _await(self, router: str) -> None:
+    def _await(self, router: str, daemon: subprocess.Popen[bytes]) -> None:
         end = time.monotonic() + START_S
         while self.report(router) is None:
-            if time.monotonic() > end:
+            ended = daemon.poll() is not None
+            if ended or time.monotonic() > end:
                 log = (self.directory / f"r{self._router(router)}" / "log").read_text(errors="replace")
-                raise CommandError(f"the daemon of {router} does not answer; the end of its log:\n{log[-2000:]}")
+                problem = "has ended" if ended else "does not answer"
+                raise CommandError(f"the daemon of {router} {problem}; the end of its log:\n{log[-2000:]}")
             time.sleep(POLL_S)
 
     def kill(self, router: str) -> None:
