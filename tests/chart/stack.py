@@ -42,7 +42,7 @@ CLUSTER = {
         "keepaliveInterval": "200ms",
         "deadInterval": "3s",
         "monitorDeadInterval": "3s",
-        "initDeadInterval": "4s",
+        "initDeadInterval": "1h",  # r1 must claim, even if r2 is configured long before it
         "preSharedSecret": {"secretKeyRef": {"name": NAME, "key": "secret"}},
         "groups": [{"name": "g", "primary": "r1", "secondaries": ["r2"], "services": ["192.168.0.123/24/eth0"]}],
     },

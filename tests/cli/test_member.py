@@ -46,7 +46,9 @@ def routers(tmp_path: Path) -> Iterator[Lan]:
 
 def start(found: Lan, name: str, **changes: Any) -> None:
     group = values.group("cluster", monitors=(GATEWAY,))
-    config = values.config(name, group, keepalive_ms=300, dead_ms=2500, init_dead_ms=20_000, **changes)
+    config = values.config(
+        name, group, keepalive_ms=300, dead_ms=2500, init_dead_ms=values.UNTIL_ALL_ARE_HEARD_MS, **changes
+    )
     found[name].start()
     found[name].configure(values.order(config))
 

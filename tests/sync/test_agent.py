@@ -145,8 +145,8 @@ class TestConfigure:
     async def test_unchanged_objects_cause_no_requests(self, api: FakeApi, daemon: Daemon) -> None:
         api.add(config())
         async with daemon.life(), running(api, daemon):
-            await until(lambda: daemon.requests)
-            await asyncio.sleep(PAUSE_S)
+            await until(lambda: daemon.requests and len(api.applied) >= 2)
+            await asyncio.sleep(PAUSE_S)  # for a request too many
             assert len(daemon.requests) == 1
             assert len(api.applied) == 2, "the public key, and the report"
 

@@ -63,7 +63,8 @@ def units(host: Host) -> None:
     host.service("bad", "Type=oneshot", "ExecStart=/bin/sh -c 'exit 7'")
     host.service("slow", "Type=oneshot", "RemainAfterExit=yes", "ExecStart=/bin/sleep 1000")
     # One process only: on cgroup v1, a user's systemd does not notice when a unit's last child ends, and would wait
-    host.service("stubborn", "ExecStart=/bin/sh -c 'trap \"\" TERM; exec sleep 3600'", "TimeoutStopSec=60")
+    stubborn = f'trap "" TERM; touch {host.directory / "trapped"}; exec sleep 3600'
+    host.service("stubborn", f"ExecStart=/bin/sh -c '{stubborn}'", "TimeoutStopSec=60")
     host.service("brief", "ExecStart=/bin/sleep 0.3")
     host.ctl("mask", "--runtime", "masked.service")
 
@@ -174,7 +175,7 @@ async def test_start_is_cancelled_when_the_group_is_lost(host: Host) -> None:
 @pytest.mark.parametrize("desk", [["stubborn.service"]], indirect=True)
 async def test_unit_that_does_not_stop_is_killed(desk: Desk, host: Host) -> None:
     await desk.run("stubborn.service")
-    await asyncio.sleep(0.3)
+    await until((host.directory / "trapped").exists)
     at = time.monotonic()
     desk.serve()
     await desk.until(Serving.STOPPED)

@@ -154,9 +154,9 @@ def test_no_first_claim_of_an_address_that_a_member_has_permanently(
     text = f"{address}/{prefix}/eth0"
     with routers(tmp_path) as found:
         found[member].ip("addr", "add", f"{address}/{prefix}", "dev", device)
-        configure(found, addresses=(text,))
-        stays_unclaimed(found, address)
         other = found["r1" if member == "r2" else "r2"]
+        configure(found, member, other.name, addresses=(text,))  # alone, the other member would claim after INIT
+        stays_unclaimed(found, address)
         cure = f"{text}: {device} has it permanently: remove it there, or take it out of the cluster"
         assert occupied(found[member]) == [cure]
         assert occupied(other) == []
@@ -221,7 +221,7 @@ def test_address_that_kube_proxy_has_added_to_every_node_is_claimed_and_moves(
 def test_no_first_claim_in_ipvs_mode_without_strict_arp(tmp_path: Path) -> None:
     with routers(tmp_path) as found:
         imitate_ipvs(found["r2"], VIP, strict_arp=False)
-        configure(found)
+        configure(found, "r2", "r1")  # alone, r1 would claim after INIT
         stays_unclaimed(found)
         (message,) = occupied(found["r2"])
         assert "set strictARP in kube-proxy" in message

@@ -102,10 +102,10 @@ def test_link_local_address_on_two_interfaces_can_have_two_owners(tmp_path: Path
         return [[name for name, text in shown.items() if f" {link} " in text] for link in ("eth0", "eth1")]
 
     with lan(tmp_path, "r1", "r2", links=2) as found:
+        times = {"keepalive_ms": K, "dead_ms": D, "init_dead_ms": values.UNTIL_ALL_ARE_HEARD_MS}
         for router in found.routers.values():
-            config = values.config(router.name, *groups, keepalive_ms=K, dead_ms=D, init_dead_ms=4000, fence="Nftables")
             router.start()
-            router.configure(values.order(config))
+            router.configure(values.order(values.config(router.name, *groups, fence="Nftables", **times)))
         wait(lambda: held() == [["r1"], ["r2"]], "one owner on each interface")
         found.all_hear_all()
         os.kill(found["r2"].daemon, signal.SIGKILL)
@@ -114,7 +114,7 @@ def test_link_local_address_on_two_interfaces_can_have_two_owners(tmp_path: Path
         assert process is not None
         process.wait(START_S)
         found["r2"].start()
-        found["r2"].configure(values.order(values.config("r2", *groups, keepalive_ms=K, dead_ms=D, init_dead_ms=4000)))
+        found["r2"].configure(values.order(values.config("r2", *groups, **times)))
         found.all_hear_all()
         found["r1"].ask("force", to="Standby", group="a")
         wait(lambda: held() == [["r2"], ["r1"]], "group a to move alone")

@@ -296,6 +296,7 @@ def test_fence_silences_a_frozen_owner(routers: Lan, tmp_path: Path) -> None:
     routers.held_by("r1")
     for router in routers.routers.values():
         wait(lambda r=router: "fence is up" in r.log, "the fence")  # type: ignore[misc]
+    routers.all_hear_all()
     mac = routers["r1"].exec("cat", "/sys/class/net/eth0/address").strip()
     routers.bridge("neigh", "replace", VIP, "lladdr", mac, "dev", "br0", "nud", "permanent")
     answers: list[float] = []

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from edge.scenarios.test_lan import VIP, D, K
-from edge.support.lan import Lan, lan
+from edge.support.lan import START_S, Lan, lan
 from edge.support.waiting import wait
 from vyos_agent.edge import fence
 
@@ -17,7 +17,7 @@ pytestmark = pytest.mark.netns
 
 GATEWAY = "192.168.0.1"
 LATE_S = 10.0
-"""Time for a separate process to read the file. It is much shorter than the monitors' initial dead interval."""
+"""Time for an applied edit to take effect. It is much shorter than the monitors' initial dead interval."""
 MANIFEST = f"""
 apiVersion: cluster.vyos.io/v1alpha1
 kind: VyosCluster
@@ -57,9 +57,12 @@ def alone(tmp_path: Path, file: Path) -> Iterator[Lan]:
 
 
 def edit(found: Lan, file: Path, old: str, new: str) -> None:
+    """Edit the manifest, and wait until the daemon has applied it. A separate process reads the file."""
     assert MANIFEST.count(old) == 1
     file.write_text(MANIFEST.replace(old, new))
+    before = found["r1"].log.count(" applied")
     found["r1"].send(signal.SIGHUP)
+    wait(lambda: found["r1"].log.count(" applied") > before, "the edit to be applied", START_S)
 
 
 @pytest.mark.skipif(not Path(fence.NFT).exists(), reason="there is no nft")

@@ -13,6 +13,8 @@ from vyos_api.node_config import Address, Announcements, Group, Key, KeySet, Nod
 
 UID = "6a1f8f9e-3b0d-4b5e-9d57-6a1a8b1d2c3e"
 SECRET = bytes(range(32))
+UNTIL_ALL_ARE_HEARD_MS = 3_600_000
+"""An init dead interval that no test outlasts. The first claims then wait for all members, however late they start."""
 
 
 def address(text: str) -> Address:

@@ -89,7 +89,7 @@ def test_clean_stop_of_the_leader_causes_no_pause(api: Api, pair: tuple[Operator
     make("edge")
     api.says("edge", "Accepted", "True", "Accepted")
     assert holder(api) == "first"
-    assert second.logged("standby: first is the leader")
+    until(lambda: second.logged("standby: first is the leader"), "the second operator to read the Lease")
     assert not leads(second)
     assert not second.logged("written"), "a standby must not write"
     assert first.stop() < BUSY_S
