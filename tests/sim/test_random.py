@@ -65,10 +65,25 @@ quiet none
 +11 cordon b 586
 quiet settled
 """
+PAUSED_DURING_A_SLOW_CALL = """\
+scenario 27/4/fast
++375 move-address g1 g7
+quiet none
++38 pause a 926
+quiet placed
++0 slow-netlink a 400 1784
++0 monitors a 192.0.2.3 1896
++0 move-address g1 g2
++0 pause a 7408
+quiet settled
+"""
+"""The call ends after the pause, and only then are the addresses removed that the member has given up ([SKEW-10])."""
 
 
 @pytest.mark.parametrize(
-    "transcript", [TWO_CHANGES_AT_ONCE, RESTORED_WITH_A_PERMANENT_ADDRESS], ids=["two changes at once", "restored"]
+    "transcript",
+    [TWO_CHANGES_AT_ONCE, RESTORED_WITH_A_PERMANENT_ADDRESS, PAUSED_DURING_A_SLOW_CALL],
+    ids=["two changes at once", "restored", "paused during a slow call"],
 )
 def test_invariants_hold_in_schedules_that_failed_before(transcript: str) -> None:
     outcome = episode.play(*episode.read(transcript))

@@ -80,7 +80,13 @@ def slow_netlink(driver: Driver, name: str, most_ms: str, for_ms: str) -> bool:
         machine.netlink_ms = None
 
     def slow_time_over() -> None:
-        machine.netlink_bounds_ms.remove(int(most_ms))
+        world = driver.world
+        # A slow call does not continue while the machine is paused.
+        if machine.clock.paused or world.now < machine.resumed_ms + int(most_ms):
+            world.at(world.now + int(most_ms), slow_time_over)
+        else:
+            machine.netlink_bounds_ms.remove(int(most_ms))
+            world.recalculate()
 
     driver.end_later(int(for_ms), over)
     driver.end_later(int(for_ms) + SLOW_TIME_KEPT_MS, slow_time_over)
