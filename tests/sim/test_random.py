@@ -78,12 +78,20 @@ quiet placed
 quiet settled
 """
 """The call ends after the pause, and only then are the addresses removed that the member has given up ([SKEW-10])."""
+OWNER_KNOWN_ONLY_BY_RELAY = """\
+scenario 27/35/lan/fast
++150 suspend b 10919
+quiet none
++60 kill a 1598
+quiet placed
+"""
+"""The restarted member cannot know that the owner lacks an address of a stranger (docs/protocol.md, section 24)."""
 
 
 @pytest.mark.parametrize(
     "transcript",
-    [TWO_CHANGES_AT_ONCE, RESTORED_WITH_A_PERMANENT_ADDRESS, PAUSED_DURING_A_SLOW_CALL],
-    ids=["two changes at once", "restored", "paused during a slow call"],
+    [TWO_CHANGES_AT_ONCE, RESTORED_WITH_A_PERMANENT_ADDRESS, PAUSED_DURING_A_SLOW_CALL, OWNER_KNOWN_ONLY_BY_RELAY],
+    ids=["two changes at once", "restored", "paused during a slow call", "owner known only by relay"],
 )
 def test_invariants_hold_in_schedules_that_failed_before(transcript: str) -> None:
     outcome = episode.play(*episode.read(transcript))

@@ -16,7 +16,7 @@ from sim.machine.services import RETRY_MS
 from sim.network import NEVER_MS
 from vyos_agent.core.ownership.relocation import UNNUMBERED_MS
 from vyos_api.node_config import Address
-from vyos_api.states_and_reasons import State
+from vyos_api.states_and_reasons import OWNING, State
 
 if typing.TYPE_CHECKING:
     from sim.machine.host import Host
@@ -36,6 +36,15 @@ def gives_up(world: World, host: Host, vip: Address) -> bool:
 def was_unnamed(world: World, host: Host, vip: Address) -> bool:
     """Return whether the host removes the address because a configuration just now had it in no group."""
     return _is_recent(world, host, world.history.unnamed_ms.get((vip, host.name)))
+
+
+def never_heard_former_owner(host: Host, group: str) -> bool:
+    """Return whether the host took over from an owner that it knew only through other members (section 24)."""
+    claims = [d for _, d in host.decisions if d.group == group and d.before not in OWNING and d.after in OWNING]
+    former = claims[-1].peer if claims else None
+    if former is None or former == host.name or host.node is None:
+        return False
+    return host.node.last_heard_ms(former) is None
 
 
 def missed_move(world: World, vip: Address, x: str, y: str) -> bool:

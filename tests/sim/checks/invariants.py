@@ -11,7 +11,7 @@ import typing
 from collections.abc import Iterable, Mapping
 
 from sim.checks import bounds, expected
-from sim.checks.excuses import Excuses, gives_up, missed_move, was_unnamed
+from sim.checks.excuses import Excuses, gives_up, missed_move, never_heard_former_owner, was_unnamed
 from sim.checks.frame_checks import Broken, FrameChecks
 from sim.checks.history import BACKOFF_MS
 from sim.checks.quiet_times import NEVER
@@ -308,7 +308,7 @@ class Invariants:
             return
         holders = world.holders(vip)
         if holders and vip in world.strangers and world.hosts[min(holders)].config.asks_first:
-            self._is_not_taken_from_another_host(vip, holders)
+            self._is_not_taken_from_another_host(vip, name, holders)
         held_last = self._alone.get(vip)
         self._alone[vip] = holders or held_last
         if len(holders) == 1 and holders != held_last and all(world.hosts[h].runs for h in before):
@@ -347,8 +347,10 @@ class Invariants:
         edited = world.now - world.edited_ms.get(vip, -NEVER) <= giver.config.init_dead_ms + bounds.of(world).placed_ms
         return edited and any(world.quiet.same_ms >= g.at_ms - bounds.of(world).keepalive_ms for g in recent)
 
-    def _is_not_taken_from_another_host(self, vip: Address, holders: set[str]) -> None:
+    def _is_not_taken_from_another_host(self, vip: Address, name: str, holders: set[str]) -> None:
         """An address that no member has held stays with the host that has it."""
+        if all(never_heard_former_owner(self._world.hosts[holder], name) for holder in holders):
+            return
         if not any(held for _, held in list(self._world.history.spans[vip])[:-1]):
             self._fail(
                 "a stranger keeps its address",
