@@ -86,12 +86,27 @@ quiet none
 quiet placed
 """
 """The restarted member cannot know that the owner lacks an address of a stranger (docs/protocol.md, section 24)."""
+OWNER_HEARD_ONLY_AFTER_ITS_RESTART = """\
+scenario 27/35/lan/fast
++54 kill c 901
+quiet none
++150 suspend b 10919
+quiet none
++60 kill a 1598
+quiet placed
+"""
+"""The same, although c hears the next incarnation of the owner."""
 
 
 @pytest.mark.parametrize(
     "transcript",
-    [TWO_CHANGES_AT_ONCE, RESTORED_WITH_A_PERMANENT_ADDRESS, PAUSED_DURING_A_SLOW_CALL, OWNER_KNOWN_ONLY_BY_RELAY],
-    ids=["two changes at once", "restored", "paused during a slow call", "owner known only by relay"],
+    [
+        pytest.param(TWO_CHANGES_AT_ONCE, id="two changes at once"),
+        pytest.param(RESTORED_WITH_A_PERMANENT_ADDRESS, id="restored"),
+        pytest.param(PAUSED_DURING_A_SLOW_CALL, id="paused during a slow call"),
+        pytest.param(OWNER_KNOWN_ONLY_BY_RELAY, id="owner known only by relay"),
+        pytest.param(OWNER_HEARD_ONLY_AFTER_ITS_RESTART, id="owner heard only after its restart"),
+    ],
 )
 def test_invariants_hold_in_schedules_that_failed_before(transcript: str) -> None:
     outcome = episode.play(*episode.read(transcript))

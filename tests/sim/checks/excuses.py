@@ -38,13 +38,15 @@ def was_unnamed(world: World, host: Host, vip: Address) -> bool:
     return _is_recent(world, host, world.history.unnamed_ms.get((vip, host.name)))
 
 
-def never_heard_former_owner(host: Host, group: str) -> bool:
+def never_heard_former_owner(world: World, host: Host, group: str) -> bool:
     """Return whether the host took over from an owner that it knew only through other members (section 24)."""
     claims = [d for _, d in host.decisions if d.group == group and d.before not in OWNING and d.after in OWNING]
     former = claims[-1].peer if claims else None
     if former is None or former == host.name or host.node is None:
         return False
-    return host.node.last_heard_ms(former) is None
+    down = world.history.downs.get(former)
+    started_later = down is not None and down.at_ms <= world.history.started_ms[host.name] <= world.hosts[former].up_ms
+    return started_later or host.node.last_heard_ms(former) is None
 
 
 def missed_move(world: World, vip: Address, x: str, y: str) -> bool:

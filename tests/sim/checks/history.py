@@ -75,6 +75,8 @@ class History:
         """When a host that held the address received a configuration without it, by (address, host)."""
         self.configured_ms: dict[str, int] = {}
         """When each host last received a configuration."""
+        self.started_ms: dict[str, int] = {}
+        """When each host's daemon last started."""
         self._kept: dict[str, frozenset[Address]] = {}
         self.downs: dict[str, Down] = {}
         self.failed_ms: dict[tuple[str, str], list[int]] = collections.defaultdict(list)
@@ -91,6 +93,7 @@ class History:
     # -- facts
 
     def started(self, host: Host) -> None:
+        self.started_ms[host.name] = self._world.now
         self._failing -= {(host.name, group.name) for group in host.config.groups}
         for states in self.states.values():
             states.pop(host.name, None)

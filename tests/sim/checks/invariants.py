@@ -349,7 +349,7 @@ class Invariants:
 
     def _is_not_taken_from_another_host(self, vip: Address, name: str, holders: set[str]) -> None:
         """An address that no member has held stays with the host that has it."""
-        if all(never_heard_former_owner(self._world.hosts[holder], name) for holder in holders):
+        if all(never_heard_former_owner(self._world, self._world.hosts[holder], name) for holder in holders):
             return
         if not any(held for _, held in list(self._world.history.spans[vip])[:-1]):
             self._fail(
