@@ -120,6 +120,19 @@ async def test_waiting_claim_does_not_affect_other_addresses(
     )
 
 
+async def test_group_is_released_while_its_address_waits(
+    desk: Desk, end: Callable[[], None], caplog: pytest.LogCaptureFixture
+) -> None:
+    """The kernel never had the address, but the member stays in Yielding until its absence is confirmed."""
+    caplog.set_level("INFO")
+    await desk.configure(order("slow"))
+    await until(lambda: "Standby -> Owner" in caplog.text)
+    await desk.configure()
+    end()
+    await until(lambda: "no longer served" in caplog.text)
+    assert "Yielding -> Standby" in caplog.text
+
+
 async def test_removal_of_another_group_keeps_the_lifetime_of_a_waiting_address(
     desk: Desk, end: Callable[[], None], monkeypatch: pytest.MonkeyPatch
 ) -> None:

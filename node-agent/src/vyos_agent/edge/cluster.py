@@ -469,12 +469,13 @@ class Cluster:
 
     def _hold(self, lifetimes_ms: Mapping[Address, int], at_ms: int) -> None:
         assert self._slot is not None
-        self._grants.hold(lifetimes_ms, at_ms)
+        # The core waits until a removal is confirmed, even of an address that waited for a hook and was never added.
+        removes = self._grants.hold(lifetimes_ms, at_ms)
         if self._fenced:
             # Include the addresses that wait for a hook, because they are added soon.
             self._fence.renew(vip for vip, life_ms in lifetimes_ms.items() if life_ms)
         gap_ms = renewal_gap_ms(self.item.core.dead_ms)
-        self._shared.keeper.hold(self._slot, self._hooks.ready(lifetimes_ms), at_ms, gap_ms=gap_ms)
+        self._shared.keeper.hold(self._slot, self._hooks.ready(lifetimes_ms), at_ms, gap_ms=gap_ms, confirm=removes)
 
     def _lan_answered(self, vips: tuple[Address, ...], strangers: Mapping[Address, bytes]) -> None:
         known = self._in_use

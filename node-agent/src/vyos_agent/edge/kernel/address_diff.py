@@ -68,11 +68,14 @@ class Grants:
         self._lifetimes_ms: Mapping[Address, int] = {}
         self._at_ms = 0
 
-    def hold(self, lifetimes_ms: Mapping[Address, int], at_ms: int) -> None:
-        """Record a Hold."""
+    def hold(self, lifetimes_ms: Mapping[Address, int], at_ms: int) -> bool:
+        """Record a Hold. Returns whether it removes an address of the previous one."""
+        removes = False
         if lifetimes_ms is not self._lifetimes_ms:
             self._before = self.by_address()
+            removes = not self._before.keys() <= lifetimes_ms.keys()
         self._lifetimes_ms, self._at_ms = lifetimes_ms, at_ms
+        return removes
 
     def by_address(self) -> dict[Address, Grant]:
         """Return the grants."""

@@ -125,13 +125,15 @@ class AddressKeeper(threading.Thread):
             self._end_rest(slot)
             slot.scope, slot.verify = scope, True
 
-    def hold(self, slot: Slot, lifetimes_ms: Mapping[Address, int], at_ms: int, *, gap_ms: int = 0) -> None:
-        """Carry out a Hold. The slot's `answer` is called in the event loop if the result has changed.
+    def hold(
+        self, slot: Slot, lifetimes_ms: Mapping[Address, int], at_ms: int, *, gap_ms: int = 0, confirm: bool = False
+    ) -> None:
+        """Carry out a Hold. The slot's `answer` is called in the event loop if the result has changed, or `confirm`.
 
         A Hold that only repeats the last one within `gap_ms` is skipped (`address_diff.renewal_gap_ms`).
         """
         with self._lock:
-            if slot.renewals and lifetimes_ms == slot.lifetimes_ms:
+            if slot.renewals and lifetimes_ms == slot.lifetimes_ms and not confirm:
                 if at_ms - slot.hold_ms >= gap_ms:
                     self._queue_renewal(slot, at_ms)
                 return
@@ -144,7 +146,7 @@ class AddressKeeper(threading.Thread):
                 vip: granted(old.get(vip) or forms.get(vip.scoped), life_ms, at_ms)
                 for vip, life_ms in lifetimes_ms.items()
             }
-            if slot.wanted is None or not same:
+            if slot.wanted is None or not same or confirm:
                 slot.level += 1
                 slot.reported = None
             slot.wanted = wanted
