@@ -146,7 +146,6 @@ class Cluster:
         )
         self._hooks = GroupHooks(shared.hooks, item.config.cluster, self._hold_again)
         self._fence = Fence(item.uid, item.config.cluster, shared.executor, shared.links.get, self._report_changed)
-        self._fenced = False
         self._grants = Grants()
         self._services = shared.services.open(
             item.config.cluster, item.uid, self._turn, self.crashed, self._report_changed
@@ -376,8 +375,7 @@ class Cluster:
         return self._services.configure(self.item.core)
 
     def _configure_fence(self) -> None:
-        self._fenced = self.item.config.fence == "Nftables"
-        self._fence.configure(self.item.core, wanted=self._fenced)
+        self._fence.configure(self.item.core, wanted=self.item.config.fence == "Nftables")
 
     def _hold_again(self, vips: frozenset[Address]) -> None:
         """Add addresses that waited for a hook, with the rest of their lifetime.
@@ -471,9 +469,8 @@ class Cluster:
         assert self._slot is not None
         # The core waits until a removal is confirmed, even of an address that waited for a hook and was never added.
         removes = self._grants.hold(lifetimes_ms, at_ms)
-        if self._fenced:
-            # Include the addresses that wait for a hook, because they are added soon.
-            self._fence.renew(vip for vip, life_ms in lifetimes_ms.items() if life_ms)
+        # Include the addresses that wait for a hook, because they are added soon.
+        self._fence.renew(vip for vip, life_ms in lifetimes_ms.items() if life_ms)
         gap_ms = renewal_gap_ms(self.item.core.dead_ms)
         self._shared.keeper.hold(self._slot, self._hooks.ready(lifetimes_ms), at_ms, gap_ms=gap_ms, confirm=removes)
 
