@@ -349,9 +349,10 @@ class Invariants:
 
     def _is_not_taken_from_another_host(self, vip: Address, name: str, holders: set[str]) -> None:
         """An address that no member has held stays with the host that has it."""
-        if all(never_heard_former_owner(self._world, self._world.hosts[holder], name) for holder in holders):
+        world = self._world
+        if any(held for _, held in list(world.history.spans[vip])[:-1]):
             return
-        if not any(held for _, held in list(self._world.history.spans[vip])[:-1]):
+        if not all(never_heard_former_owner(world, world.hosts[holder], name) for holder in holders):
             self._fail(
                 "a stranger keeps its address",
                 "an owner does not add an address that no member has held while another host answers for it",
