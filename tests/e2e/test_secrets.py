@@ -58,12 +58,15 @@ def test_secrets_do_not_leak_into_logs_objects_or_command_lines(product: Product
             product.apply(secret(SECRETS[1]))
             product.wait_condition("hidden", "Accepted")
             before = restarts(product, "node2")
+            # `logs --previous` is not reliable: the kubelet deletes that log if it collects garbage during the restart.
+            killed = ground.kubectl("logs", f"-n{AGENTS_NAMESPACE}", product.agent("node2"), "-c=heartbeat")
+            assert killed
             ground.fault.kill("node2", "heartbeat")
             ground.wait(lambda: restarts(product, "node2") > before, 60, "the kubelet to start heartbeat again")
             product.wait_rollout()
             uid = ground.get("vyoscluster", "hidden")["metadata"]["uid"]
             derived = [heartbeat_key(s.encode(), uid) for s in SECRETS]
-            places = {**objects(product), **logs(product), **command_lines()}
+            places = {**objects(product), **logs(product), **command_lines(), "node2's former log": killed.encode()}
             secrets = ground.get("secrets", f"-n{AGENTS_NAMESPACE}")
             data = [base64.b64decode(v) for item in secrets["items"] for v in item.get("data", {}).values()]
             stored = b"\n".join([json.dumps(secrets).encode(), *data])
@@ -106,8 +109,6 @@ def logs(product: Product) -> dict[str, bytes]:
     for node in ROUTERS:
         pod = (f"-n{AGENTS_NAMESPACE}", product.agent(node))
         found[f"{node}'s logs"] = kubectl("logs", *pod, "--all-containers", "--tail=-1").encode()
-    before = kubectl("logs", f"-n{AGENTS_NAMESPACE}", product.agent("node2"), "-c=heartbeat", "--previous")
-    assert before
     for node in ROUTERS:
         journal = product.ground.exec(node, "journalctl", "--no-pager", "--boot", timeout_s=60)
         assert journal
@@ -115,7 +116,7 @@ def logs(product: Product) -> dict[str, bytes]:
     plane = daemons.log_file("any").parent
     found |= {f"the control plane's {log.name}": log.read_bytes() for log in plane.glob("*.log")}
     assert any("apiserver" in name for name in found)
-    return found | {"node2's heartbeat before": before.encode()}
+    return found
 
 
 def command_lines() -> dict[str, bytes]:
