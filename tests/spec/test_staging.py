@@ -119,6 +119,18 @@ def test_some_frames_are_sent_only_to_the_new_port() -> None:
     assert both_ways(lab, at), "an answer is sent to both ports"
 
 
+def test_proving_frames_end_when_the_change_is_reverted() -> None:
+    lab, peer = late()
+    lab.run(2 * K)
+    peer.hears, peer.link = None, 0
+    lab.feed(Configured(dataclasses.replace(lab.node.config, generation=3, interfaces=("eth0",), former=())))
+    since = lab.now
+    lab.run(D)
+    peer.send_frame(answer_please=True)
+    lab.run(D)
+    assert [at for at, beat in lab.sent_beats if at > since and beat.answer_please] == []
+
+
 @pytest.mark.rule("SKEW-9")
 def test_answers_do_not_hide_every_proving_frame() -> None:
     """The peer's frames cross the proving ones, and ask for an answer, as those of an owner that needs votes do."""

@@ -63,7 +63,7 @@ class Staging:
         self._proved.clear()
         self._since_ms = self._missed_ms = now
         self._proof_ms = now - config.keepalive_ms
-        self.due_ms = NEVER_MS
+        self.due_ms, self._asks = NEVER_MS, False
         self.speaks, self.over = bool(config.former), not config.former
 
     def look(self, peers: Peers, now: int) -> None:
