@@ -216,9 +216,19 @@ def renew_clients() -> None:
     for name in outdated:
         daemons.end(name)
     _start_controllers()
-    for node in NODES:
-        if outdated and daemons.started_ticks(f"power-{node}") < born:
-            nodes.execute(node, "systemctl", "restart", "kubelet")
+    restarted = [node for node in NODES if outdated and daemons.started_ticks(f"power-{node}") < born]
+    for node in restarted:
+        nodes.execute(node, "systemctl", "restart", "kubelet")
+    wait(lambda: all(map(_serves_pods, restarted)), 60, "the restarted kubelets to know their pods", every_s=0.2)
+
+
+def _serves_pods(node: str) -> bool:
+    """Return True if the kubelet answers and knows all pods of its node, as `kubectl logs` and `exec` require."""
+    with contextlib.suppress(GroundError):
+        known = {pod["metadata"]["uid"] for pod in api_server().get(f"/api/v1/nodes/{node}/proxy/pods")["items"] or ()}
+        pods = api_server().get("/api/v1/pods", fieldSelector=f"spec.nodeName={node}")["items"]
+        return all(pod["metadata"]["uid"] in known for pod in pods)
+    return False
 
 
 def revive_api_server() -> None:

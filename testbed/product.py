@@ -82,7 +82,16 @@ class Release:
         """Wait until the operator and the agents run with the chart's current settings."""
         self._kubernetes.kubectl(f"-n{NAMESPACE}", "rollout", "status", OPERATOR, timeout_s=90)
         self._kubernetes.kubectl(f"-n{AGENTS_NAMESPACE}", "rollout", "status", f"daemonset/{AGENT}", timeout_s=90)
-        self._kubernetes.wait(self._restarted, 90, "all containers to be ready again")
+        self._kubernetes.wait(lambda: self._replaced() and self._restarted(), 90, "all containers to be ready again")
+
+    def _replaced(self) -> bool:
+        """Return whether all deleted agents have successors. `rollout status` counts a terminating pod as available."""
+        agents = self._kubernetes.read(f"/apis/apps/v1/namespaces/{AGENTS_NAMESPACE}/daemonsets/{AGENT}")
+        pods = self._kubernetes.read(f"/api/v1/namespaces/{AGENTS_NAMESPACE}/pods")["items"]
+        running = [
+            p for p in pods if p["status"].get("phase") == "Running" and "deletionTimestamp" not in p["metadata"]
+        ]
+        return len(running) >= int(agents["status"]["desiredNumberScheduled"])
 
     def _restarted(self) -> bool:
         """Return whether all containers are ready, and have started since their node was switched on.

@@ -59,7 +59,8 @@ def pytest_collection() -> Generator[None, object, object]:
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     """Exclude fixtures from the time limit of a test, because the first build of the programs takes minutes."""
     for item in items:
-        if any(item.get_closest_marker(name) for name in ("apiserver", "e2e", "e2e_long")):
+        builds = any(item.get_closest_marker(name) for name in ("apiserver", "e2e", "e2e_long"))
+        if builds and not item.get_closest_marker("timeout"):  # only the closest marker counts
             item.add_marker(pytest.mark.timeout(func_only=True))
 
 
