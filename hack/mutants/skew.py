@@ -149,8 +149,8 @@ SKEW = (
     Mutant(
         "proofs-instead-of-frames",
         "a frame that is sent only to the new endpoints is an additional frame",
-        "Node._speak",
-        "if self.staging.proving:\n    return",
+        "Node._frame",
+        "if self.staging.proving:\n    return send",
         "pass",
         _STAGING + "test_some_frames_are_sent_only_to_the_new_port",
     ),

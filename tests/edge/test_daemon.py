@@ -39,6 +39,7 @@ from vyos_agent.edge.process.state_store import StateStore
 from vyos_agent.edge.telemetry.counters import TransitionCounter
 from vyos_agent.edge.telemetry.history import History
 from vyos_agent.edge.telemetry.report import ClusterReporter
+from vyos_agent.edge.transport.heartbeats import Heartbeats
 from vyos_agent.edge.transport.staged_heartbeats import StagedHeartbeats
 from vyos_api import control_protocol as protocol
 from vyos_api.node_config import Address, Check, NodeConfig, TcpProbe
@@ -94,6 +95,14 @@ async def test_configure_request_replaces_the_set_of_clusters(desk: Desk, starte
     assert list(await desk.clusters()) == ["second"]
     assert "192.168.0.123" not in shown()
     assert "192.168.0.200/32" in shown()
+
+
+async def test_core_decides_whether_frames_are_deferred(desk: Desk) -> None:
+    with mock.patch.object(Heartbeats, "defer") as defer:
+        assert await desk.configure(first()) == []
+        defer.assert_called_with(False)
+        with mock.patch.object(Node, "frames_can_wait", return_value=True):
+            await until(lambda: defer.call_args == mock.call(True))
 
 
 async def test_refused_configuration_keeps_the_previous_one(desk: Desk) -> None:

@@ -11,7 +11,7 @@ from edge.support import values
 from edge.support.observing import instances
 from edge.support.waiting import until
 from vyos_agent.core import wire
-from vyos_agent.core.effects import Announce, Decided, Hold
+from vyos_agent.core.effects import Announce, Decided
 from vyos_agent.core.events import Event, Frame, Held, Occupied, Stopping
 from vyos_agent.core.leave import Leave
 from vyos_agent.core.model import Ending
@@ -43,7 +43,7 @@ class Ports:
     def released(self) -> bool:
         return False
 
-    def end_turn(self, run_by_ms: int) -> None:
+    def end_turn(self, run_by_ms: int, frames_can_wait: bool) -> None:
         self.run_by_ms = run_by_ms
 
     def prepare(self, leave: Leave | None) -> None:
@@ -54,10 +54,12 @@ class Ports:
         self.sent.append(datagrams)
         return self.accepts
 
+    def hold(self, lifetimes_ms: Mapping[Address, int], at_ms: int) -> None:
+        self.done.append("Hold")
+        self.holds.append(lifetimes_ms)
+
     def perform(self, effect: Task, at_ms: int) -> None:
         self.done.append(type(effect).__name__)
-        if isinstance(effect, Hold):
-            self.holds.append(effect.lifetimes_ms)
 
     def decided(self, decision: Decided) -> None:
         self.done.append("decided")

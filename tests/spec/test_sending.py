@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import dataclasses
 import itertools
+from typing import Any
 
 import pytest
 from msgspec import structs
@@ -187,3 +188,30 @@ def test_frames_that_do_not_shorten_the_interval(case: str) -> None:
     count, drops = len(lab.sent), dict(lab.node.drops)
     lab.hear(wire.seal(beat, CLUSTER_ID, RING), lab.node.config.interfaces[beat.link])
     assert (len(lab.sent), lab.node.drops) == (count, drops)
+
+
+@pytest.mark.rule("SEND-7")
+@pytest.mark.parametrize(
+    "case", ["at rest", "longer interval", "standby", "dead peer", "quorum", "former link", "late", "leaving"]
+)
+def test_frames_wait_only_at_an_owner_at_rest_with_the_shortest_interval(case: str) -> None:
+    lab, (peer,) = owning(config_=config(interfaces=("eth0", "eth1")))
+    changes: dict[str, dict[str, Any]] = {
+        "longer interval": {"keepalive_ms": 11},
+        "quorum": {"quorum": Quorum.MAJORITY},
+        "former link": {"former": ("eth1",)},
+    }
+    if case == "standby":
+        peer.set_state(State.OWNER, epoch=2)
+    lab.feed(Configured(dataclasses.replace(lab.node.config, **{"keepalive_ms": 10} | changes.get(case, {}))))
+    lab.run(2 * K)
+    if case == "dead peer":
+        peer.stop_sending()
+        lab.run(2 * D)
+    if case == "late":
+        lab.stall(2 * D)
+        assert lab.run(K).state() is State.OWNER, "it is acknowledged, but judges no peer yet"
+    if case == "leaving":
+        lab.feed(Stopping())
+    assert lab.node.frames_can_wait(lab.now) is (case == "at rest")
+    assert lab.node.deadline <= lab.now + lab.node.config.keepalive_ms

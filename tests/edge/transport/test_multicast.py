@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import dataclasses
 import random
@@ -9,20 +10,25 @@ import secrets
 import socket
 import struct
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 
 import pytest
 
-from edge.support.waiting import wait
+from edge.support import values
+from edge.support.fakes import ETH0
+from edge.support.waiting import until, wait
 from testbed import netns
 from testbed.netns import ip
 from vyos_agent import guardian
 from vyos_agent.core import wire
 from vyos_agent.core.events import Frame
+from vyos_agent.edge.kernel.rtnetlink import Link
 from vyos_agent.edge.process.clock import now
 from vyos_agent.edge.transport import datagrams as framing
 from vyos_agent.edge.transport.endpoints import Endpoints
+from vyos_agent.edge.transport.heartbeats import Heartbeats
 from vyos_agent.edge.transport.multicast import Multicast, open_socket
+from vyos_agent.edge.transport.unicast import Unicast
 
 pytestmark = [pytest.mark.netns, pytest.mark.usefixtures("own_netns")]
 
@@ -85,6 +91,19 @@ def take(m: Multicast, count: int = 1) -> list[Frame]:
     found: list[Frame] = []
     wait(lambda: found.extend(m.drain(now())) or len(found) >= count, f"{count} frames")
     return found
+
+
+class Links:
+    """The interface eth0 of this namespace."""
+
+    def get(self, name: str) -> Link:
+        return dataclasses.replace(ETH0, index=socket.if_nametoindex(name))
+
+    async def run(self, work: Callable[[], socket.socket]) -> socket.socket:
+        return work()
+
+    def soon(self, work: Callable[[], None]) -> None:
+        work()
 
 
 def arrived(pair: Pair) -> None:
@@ -234,3 +253,29 @@ class TestFailures:
         assert [f.data for f in take(pair.far[A])] == [data], (
             "the buffer must have room, because the kernel filters out the flood"
         )
+
+
+@pytest.mark.parametrize("end", ["not wanted", "backlog", "new configuration"])
+async def test_deferred_frames_wait_in_their_socket(pair: Pair, end: str) -> None:
+    item, woken = values.item(), asyncio.Event()
+    item = dataclasses.replace(item, core=dataclasses.replace(item.core, cluster_id=A))
+    endpoints = dataclasses.replace(pair.endpoints, interfaces=("eth0",))
+    heartbeats = Heartbeats(item, endpoints, Links(), Unicast(), woken.set)  # type: ignore[arg-type]
+    await heartbeats.apply(item, endpoints)
+    heartbeats.listen()
+    heartbeats.defer(True)
+    count = framing.FRAMES_MAX + 1 if end == "backlog" else 1
+    assert pair.far[A].send({"peer0": [frame() for _ in range(count)]})
+    take(pair.near[A], count)  # the kernel delivers them to both sockets
+    await asyncio.sleep(0.01)  # the event loop checks its sockets once
+    assert not woken.is_set()
+    if end == "new configuration":
+        heartbeats.listen()
+    elif end == "backlog":
+        assert len(heartbeats.drain(now())) == framing.FRAMES_MAX
+        heartbeats.defer(True)
+    else:
+        heartbeats.defer(False)
+    await until(woken.is_set)
+    assert len(heartbeats.drain(now())) == 1
+    await heartbeats.close()

@@ -316,8 +316,9 @@ class Host:
         return room
 
     def readable(self) -> None:
-        """React to a datagram in a socket."""
-        self.turn()
+        """React to a datagram in a socket, unless it can wait for the next turn."""
+        if self.node is None or not self.node.frames_can_wait(self.now):
+            self.turn()
 
     def feed(self, event: events.Event) -> None:
         """Give the daemon an event. A frozen daemon processes it when it wakes."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from sim.build import VIP, group
-from sim.cluster import D, K, cluster, moves, reasons, transcript
+from sim.cluster import D, K, cluster, hand_over, moves, reasons, transcript
 from vyos_api.states_and_reasons import Reason, State
 
 
@@ -186,6 +186,24 @@ def test_sub_second_failover() -> None:
     world.run(4_000)
     assert world.overlap_ms(since) <= 1_000 + 1_100
     assert world.holders() == {"a"}
+
+
+@pytest.mark.parametrize("seed", range(4))
+def test_owner_that_defers_frames_moves_its_group_without_a_gap(seed: int) -> None:
+    """A planned move and the end of a partition, with the shortest intervals: docs/protocol.md [SEND-7]."""
+    world = cluster("ab", seed=seed, keepalive_ms=10, dead_ms=30, init_dead_ms=100, delay_ms=(0, 1))
+    world.run(2_000)
+    assert [h.name for h in world.hosts.values() if h.node is not None and h.node.frames_can_wait(h.now)] == ["a"]
+    since = world.now
+    hand_over(world, "force standby")
+    world.run(2_000)
+    assert (world.holders(), world.without_holder_ms(since)) == ({"b"}, 0)
+    world.cut = {("a", "b"), ("b", "a")}
+    world.run(2_000)
+    assert world.owners() == {"a", "b"}
+    world.heal()
+    world.run(10 + 5)  # the next frame, and its answers
+    assert len(world.owners()) == 1, transcript(world)
 
 
 def test_services_of_a_killed_agent_run_until_its_restart() -> None:

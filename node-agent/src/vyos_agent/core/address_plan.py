@@ -7,7 +7,8 @@ shortest lifetime in the batch. Each group decides by itself which addresses it 
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
-from typing import NamedTuple
+
+import msgspec
 
 from vyos_agent.core.addresses.lease import AddressLease
 from vyos_agent.core.effects import Announce, Hold
@@ -19,7 +20,7 @@ from vyos_api.lease_timing import LIFETIME_MIN_MS
 from vyos_api.node_config import Address
 
 
-class _Renewal(NamedTuple):
+class _Renewal(msgspec.Struct, frozen=True):
     """A renewal, and what it was computed from."""
 
     summary: Summary

@@ -3,7 +3,7 @@
 The daemon calls `step(event, now)` for each event, and carries out the returned effects in order. It also calls `step`
 at `deadline` if no event comes before. Every step has the same order: process the event, check for a stall, judge the
 peers, decide, send, renew the addresses ([SLEEP-1]). Frames only update what is known. Decisions follow when all queued
-frames are processed.
+frames are processed. At rest, a step skips the parts that would do nothing.
 """
 
 from __future__ import annotations
@@ -59,6 +59,8 @@ SEQUENCE_MAX = wire.LOW_32 - 256
 lists contain only the low half of a sequence, so a replay from before an overflow would count as fresh."""
 FORMER_MAX = 256
 """How many epochs of removed groups are kept. A group that is added again continues from its epoch."""
+READ_DELAY_MS = 10
+"""How long received frames may wait for the owner's next frame ([SEND-7]). It is the gap between two answers."""
 
 
 class Node:
@@ -89,6 +91,9 @@ class Node:
         self._phase_ms: int | None = None
         self._answers = Answers(now)
         self._decide_ms = now
+        self._rest_until_ms = now
+        """Until then, this node only repeats its frame and its renewal, unless an event or a frame changes anything."""
+        self._may_defer = False
         self._groups = Groups(self._health)
         self._first = True
         self._configure(config, now)
@@ -106,8 +111,8 @@ class Node:
         if self._ending is not None:
             self.deadline = NEVER_MS
             return self._end(self._ending)
-        if not changed and self._is_idle(now):
-            return ()
+        if not (changed or late or self._peers.changed or self._peers.revised) and now < self._rest_end_ms():
+            return self._rest(now)
         changed |= self._judge(now) or late
         confirmed = (changed or self._quorum.votes) and self._count_votes(event, now)
         self.staging.look(self._peers, now)
@@ -120,6 +125,7 @@ class Node:
         self._act(now, out, looked=looked)
         if self._quorum.votes and (question := self._quorum.ask(self._groups.all, self._peers, self.config, now)):
             out.append(question)
+        self._plan_rest(now)
         self.deadline = self._next_deadline(now)
         return tuple(out)
 
@@ -139,11 +145,12 @@ class Node:
     @property
     def run_by_ms(self) -> int:
         """When the guardian must release the addresses if this process has not run until then ([GUARD-5])."""
-        by_ms, lease_end_ms = (
-            self._beat_ms + leaving.stall_limit_ms(self.config.dead_ms),
-            self._address_plan.lease.end_ms,
-        )
+        by_ms, lease_end_ms = self._beat_ms + self._stall_limit_ms, self._address_plan.lease.end_ms
         return min(by_ms, lease_end_ms) if lease_end_ms > self.deadline else by_ms
+
+    def frames_can_wait(self, now: int) -> bool:
+        """Whether frames that arrive before `deadline` need no step of their own ([SEND-7])."""
+        return self._may_defer and now < self._rest_until_ms
 
     @property
     def alone(self) -> bool:
@@ -301,6 +308,7 @@ class Node:
         before = self.config
         self.config, self._configured_ms = config, now
         self.revision += 1
+        self._stall_limit_ms = leaving.stall_limit_ms(config.dead_ms)
         self.staging.configure(config, now)
         self._names = {MemberId(wire_id(m)): m for m in config.members}
         self._peers.configure(frozenset(self._names), now, frozenset(g.id for g in config.groups))
@@ -320,14 +328,6 @@ class Node:
         slept_ms = event.slept_ms if isinstance(event, Woke) else 0
         slipped = self._stall_guard.is_late(now - self.deadline, slept_ms, self.config.dead_ms)
         return slipped or self._address_plan.lapsed(self._groups.all, now + slept_ms)
-
-    def _is_idle(self, now: int) -> bool:
-        """Whether nothing is due, and the received frames only repeat earlier ones. Then the step has no effect."""
-        peers = self._peers
-        awaits_ack = self._groups.awaits_ack or self._quorum.votes or bool(self.config.former)
-        if peers.changed or peers.revised or awaits_ack or not self._stall_guard.awake:
-            return False
-        return now < self.deadline <= min(self._next_beat_ms, self._answers.due_ms, peers.judge_ms, self._decide_ms)
 
     def _fall_asleep(self, now: int, *, spare_linked: bool) -> None:
         """Listen before any further claim. `spare_linked`: only the heartbeat links were down."""
@@ -361,14 +361,35 @@ class Node:
         if self._quorum.look(self._peers, self.config, now, slept=slept, machines=self._groups.all):
             self._answers.ask(now)
         self.revision += self._quorum.revised(self._peers, now)
-        return self._recount(now)
+        return self._quorum.in_force and self._recount(now)
 
     def _recount(self, now: int) -> bool:
-        if not self._quorum.in_force:
-            return False
         confirmed = self._quorum.count(self._groups.all, self._peers, now)
         self._groups.summarize()
         return confirmed
+
+    # -- rest
+
+    def _plan_rest(self, now: int) -> None:
+        """Begin to rest, unless even a frame that repeats an earlier one could change a decision."""
+        waits = self._groups.awaits_ack or self._quorum.votes or self.config.former or not self._stall_guard.awake
+        self._rest_until_ms = now if waits or self._graceful_leave.begun else min(self._timeouts_ms())
+        fast = self.config.keepalive_ms <= READ_DELAY_MS
+        self._may_defer = fast and self._groups.summary.owns_all and self._peers.all_members_believed()
+
+    def _rest_end_ms(self) -> int:
+        """Return when something other than the next frame is due at rest."""
+        end_ms = min(self._rest_until_ms, self._answers.due_ms, self._peers.judge_ms)
+        return min(end_ms, self._address_plan.lease.top_up_ms()) if self._groups.summary.renews else end_ms
+
+    def _rest(self, now: int) -> tuple[Effect, ...]:
+        """Send the next frame if it is due. The received frames have only repeated earlier ones."""
+        if now < self.deadline <= self._next_beat_ms and self.deadline <= self._rest_end_ms():
+            return ()
+        self._peers.judge(now, awake=True, ahead_ms=self.config.keepalive_ms)
+        out = (self._frame(now),) if now >= self._next_beat_ms else ()
+        self.deadline = self._next_deadline(now)
+        return out
 
     # -- decisions
 
@@ -439,23 +460,28 @@ class Node:
         wants_answer = (waits and not answer) or self._quorum.wants_answer(
             self._groups.all, self._peers, self.config, now
         )
+        leaving, votes = self._graceful_leave.begun, self._quorum.promise(now)
+        first = self._peers.sent.newest + 1
+        out.append(self._frame(now, leaving=leaving, answer_please=wants_answer, votes=votes))
+        self.staging.sent(first, self._peers.sent.newest, now, proof=self.staging.proving)
+
+    def _frame(self, now: int, *, leaving: bool = False, answer_please: bool = False, votes: int = 0) -> Send:
+        """Return the next frame, and schedule the one after it."""
         send, newest = frame_builder.frame(
             self.config,
             self._peers,
             self._groups.entries.values(),
             now,
-            leaving=self._graceful_leave.begun,
-            answer_please=wants_answer,
+            leaving=leaving,
+            answer_please=answer_please,
             former=self.staging.speaks and not self.staging.proving,
-            votes=self._quorum.promise(now),
+            votes=votes,
         )
         if newest > SEQUENCE_MAX:
             self._ending = Ending.ROLLED_BACK
-        self.staging.sent(self._peers.sent.newest + 1, newest, now, proof=self.staging.proving)
         self._peers.sent.sent(newest, now, self.config.dead_ms)
-        out.append(send)
         if self.staging.proving:
-            return
+            return send
         self._beat_ms = now
         gap_ms = self.config.keepalive_ms
         if self._groups.summary.fast_frames:
@@ -463,6 +489,7 @@ class Node:
         elif self._phase_ms is not None and not self._quorum.votes:  # voters follow the owner's frames instead
             gap_ms -= (now - self._phase_ms) % gap_ms
         self._next_beat_ms = now + gap_ms
+        return send
 
     def _sent(self, accepted: bool, now: int) -> tuple[Effect, ...]:
         """Renew the addresses after a frame. If no interface accepted it, this requires that no peer is living."""
@@ -470,17 +497,18 @@ class Node:
             self.staging.proving = False
             return ()
         if accepted != self._contact.accepted:
-            self._contact.accepted, self._decide_ms = accepted, now + 1
+            self._contact.accepted, self._decide_ms, self._rest_until_ms = accepted, now + 1, now
         if accepted:
             self._address_plan.lease.frame_sent(now, self.config.dead_ms)
         elif self._peers.living():
             return ()
-        self._recount(now)
-        out: list[Effect] = [*self._renewal(now)]
-        # Announcements that waited for this renewal, after a stall or a restart, are due now.
-        out += self._announcement(now) if out else ()
+        if self._quorum.in_force:
+            self._recount(now)
+        out: tuple[Effect, ...] = self._renewal(now)
+        if out and now >= self._rest_until_ms:
+            out += self._announcement(now)  # it may have waited for this renewal, after a stall or a restart
         self.deadline = self._next_deadline(now)
-        return tuple(out)
+        return out
 
     def _renewal(self, now: int) -> tuple[Hold, ...]:
         hold = self._address_plan.renewal(self._groups.all, self._groups.summary, self.config, now)
@@ -528,19 +556,23 @@ class Node:
     # -- deadlines
 
     def _next_deadline(self, now: int) -> int:
-        due = [self._next_beat_ms, self._decide_ms, self._answers.due_ms, self.staging.due_ms]
-        due += self._stall_guard.due_ms(self.config.dead_ms)
-        due += self._graceful_leave.due_ms()
-        due += self._quorum.due_ms(self.config)
+        if now < (end_ms := self._rest_end_ms()):
+            return min(end_ms, self._next_beat_ms)
+        due = [self._next_beat_ms, self._answers.due_ms, *self._timeouts_ms()]
         if self._stall_guard.awake:
             due.append(self._peers.judge_ms)
         if self._address_plan.lease.end_ms and self._groups.summary.renews:
             due.append(self._address_plan.lease.top_up_ms())
-        if not self._listened:
-            due.append(self._started_ms + self.config.init_dead_ms)
-        due += self._groups.summary.announce_ms
         first_ms = min(due)
         return first_ms if first_ms > now else min(d for d in due if d > now)
+
+    def _timeouts_ms(self) -> list[int]:
+        """Return the deadlines that do not move at rest. Some may have passed."""
+        due = [self._decide_ms, self.staging.due_ms, *self._groups.summary.announce_ms]
+        due += self._stall_guard.due_ms(self.config.dead_ms)
+        due += self._graceful_leave.due_ms()
+        due += self._quorum.due_ms(self.config)
+        return due if self._listened else [*due, self._started_ms + self.config.init_dead_ms]
 
     def _link_of(self, interface: LinkName) -> int:
         return self.config.interfaces.index(interface) if interface in self.config.interfaces else -1

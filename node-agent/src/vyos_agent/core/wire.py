@@ -40,7 +40,8 @@ _FLAGS_AND_SEQUENCE = struct.Struct("!6sB33sQ16s")
 """The header as these two fields and the bytes around them."""
 _PEER = struct.Struct("!IQIHBB")
 _GROUP = struct.Struct("!I7sBBBBHBII7sB")
-FRAME_MIN = _HEADER.size + TAG_BYTES
+_HEADER_BYTES, _PEER_BYTES, _GROUP_BYTES = _HEADER.size, _PEER.size, _GROUP.size
+FRAME_MIN = _HEADER_BYTES + TAG_BYTES
 CACHED_ENTRIES = 4096
 """How many encoded and decoded group entries are cached, because members repeat them in every frame. The largest
 cluster has 2,048. Only authentic frames reach the cache."""
@@ -154,13 +155,13 @@ class Beat(msgspec.Struct, frozen=True):
 def split(beat: Beat) -> tuple[Beat, ...]:
     """Split a frame into parts: the peers in order, then the groups. Each part has a sequence of its own ([WIRE-9])."""
     room = FRAME_MAX - FRAME_MIN
-    if len(beat.peers) * _PEER.size + len(beat.groups) * _GROUP.size <= room:
+    if len(beat.peers) * _PEER_BYTES + len(beat.groups) * _GROUP_BYTES <= room:
         return (beat,)
     slices: list[tuple[list[PeerEntry], list[GroupEntry]]] = [([], [])]
     left = room
     entries: list[PeerEntry | GroupEntry] = [*beat.peers, *beat.groups]
     for entry in entries:
-        size = _PEER.size if isinstance(entry, PeerEntry) else _GROUP.size
+        size = _PEER_BYTES if isinstance(entry, PeerEntry) else _GROUP_BYTES
         if size > left:
             slices.append(([], []))
             left = room
@@ -233,10 +234,10 @@ def leave_frame(data: bytes, released: frozenset[GroupId], key: bytes) -> bytes:
     The new frame acknowledges the same frames, claims none of the `released` groups, and reports nothing about other
     members.
     """
-    groups_at = _HEADER.size + data[10] * _PEER.size
+    groups_at = _HEADER_BYTES + data[10] * _PEER_BYTES
     before, _, between, sequence, after = _FLAGS_AND_SEQUENCE.unpack_from(data)
     body = _FLAGS_AND_SEQUENCE.pack(before, _LEAVING, between, sequence + LEAVE_AHEAD, after)
-    for at in range(_HEADER.size, groups_at, _PEER.size):
+    for at in range(_HEADER_BYTES, groups_at, _PEER_BYTES):
         body += data[at : at + 18] + _SILENT
     body += _released(data[groups_at:-TAG_BYTES], released)
     return body + _tag(key, body)
@@ -245,7 +246,7 @@ def leave_frame(data: bytes, released: frozenset[GroupId], key: bytes) -> bytes:
 @functools.lru_cache(CACHED_FRAMES)
 def _released(entries: bytes, released: frozenset[GroupId]) -> bytes:
     body = bytearray(entries)
-    for at in range(0, len(body), _GROUP.size):
+    for at in range(0, len(body), _GROUP_BYTES):
         if int.from_bytes(body[at : at + 4], "big") in released:
             body[at + 11] = _STANDBY
             body[at + 13] &= _STOPPED
@@ -277,15 +278,15 @@ def unseal(data: bytes, cluster_id: bytes, keyring: Keyring) -> Beat | Drop:
 def _decode(body: bytes) -> Beat | Drop:
     (_, _, _, flags, link, part, parts, peer_count, group_count, _, *numbers) = _HEADER.unpack_from(body)
     sender, incarnation, sequence, dead_ms, keepalive_ms, generation = numbers
-    groups_at = _HEADER.size + peer_count * _PEER.size
-    if len(body) != groups_at + group_count * _GROUP.size:
+    groups_at = _HEADER_BYTES + peer_count * _PEER_BYTES
+    if len(body) != groups_at + group_count * _GROUP_BYTES:
         return Drop.MALFORMED
     sane = part < parts and sender and sequence and 0 < 2 * keepalive_ms < dead_ms <= DEAD_MS_MAX
     if not sane or flags & ~(_LEAVING | _ANSWER):
         return Drop.MALFORMED
     peers: list[PeerEntry] = []
-    for member, life, low, age_ms, state, votes in _PEER.iter_unpack(body[_HEADER.size : groups_at]):
-        if not member or state > PeerState.ALIVE:
+    for member, life, low, age_ms, state, votes in _PEER.iter_unpack(body[_HEADER_BYTES:groups_at]):
+        if not member or state >= len(_PEER_STATES):
             return Drop.MALFORMED
         peers.append(PeerEntry(member, life, low, age_ms, _PEER_STATES[state], votes))
     groups = _unpack_groups(body[groups_at:])
@@ -316,8 +317,8 @@ def _pack_groups(groups: tuple[GroupEntry, ...]) -> bytes:
 @functools.lru_cache(CACHED_FRAMES)
 def _unpack_groups(data: bytes) -> tuple[GroupEntry, ...] | None:
     groups: list[GroupEntry] = []
-    for at in range(0, len(data), _GROUP.size):
-        entry = _unpack_group(data[at : at + _GROUP.size])
+    for at in range(0, len(data), _GROUP_BYTES):
+        entry = _unpack_group(data[at : at + _GROUP_BYTES])
         if entry is None:
             return None
         groups.append(entry)

@@ -13,7 +13,7 @@ import secrets
 from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING, assert_never
 
-from vyos_agent.core.effects import Announce, AskLan, AskWitness, Decided, Hold, Persist, Serve
+from vyos_agent.core.effects import Announce, AskLan, AskWitness, Decided, Persist, Serve
 from vyos_agent.core.events import (
     Aligned,
     Checked,
@@ -422,9 +422,13 @@ class Cluster:
             About(logger, self.item.config.cluster).warning(text)
         return released
 
-    def end_turn(self, run_by_ms: int) -> None:
-        """Postpone the guardian's release to `run_by_ms`, and close former endpoints that are no longer needed."""
+    def end_turn(self, run_by_ms: int, frames_can_wait: bool) -> None:
+        """Postpone the guardian's release to `run_by_ms`, and close former endpoints that are no longer needed.
+
+        `frames_can_wait`: frames that arrive need not begin a turn.
+        """
         self._release.ran(run_by_ms)
+        self._heartbeats.current.defer(frames_can_wait)
         if self._heartbeats.changing and self._runner is not None and self._runner.node.staging.over:
             self._loop.call_soon(self._forget_former)
 
@@ -434,8 +438,10 @@ class Cluster:
             self._release.cancel()
         else:
             calls = self._services.prepared_end(leave.groups)
-            kept = [rtnetlink.place(vip, self._shared.links.get(vip.interface)) for vip in leave.kept]
-            self._release.prepare(self._heartbeats.prepared(leave.datagrams), kept, calls)
+            self._release.prepare(self._heartbeats.prepared(leave.datagrams), map(self._place, leave.kept), calls)
+
+    def _place(self, vip: Address) -> tuple[str, int]:
+        return rtnetlink.place(vip, self._shared.links.get(vip.interface))
 
     def send(self, datagrams: Mapping[LinkName, tuple[bytes, ...]]) -> bool:
         """Send datagrams. Returns whether the kernel accepted any."""
@@ -448,8 +454,6 @@ class Cluster:
     def perform(self, effect: Task, at_ms: int) -> None:
         """Begin to carry out an effect. Its result follows as an event."""
         match effect:
-            case Hold():
-                self._hold(effect.lifetimes_ms, at_ms)
             case Serve(running):
                 self._services.serve(running)
             case Announce(vips):
@@ -465,12 +469,13 @@ class Cluster:
             case _:
                 assert_never(effect)
 
-    def _hold(self, lifetimes_ms: Mapping[Address, int], at_ms: int) -> None:
+    def hold(self, lifetimes_ms: Mapping[Address, int], at_ms: int) -> None:
+        """Begin to carry out a Hold. A change of the addresses follows as an event."""
         assert self._slot is not None
         # The core waits until a removal is confirmed, even of an address that waited for a hook and was never added.
         removes = self._grants.hold(lifetimes_ms, at_ms)
-        # Include the addresses that wait for a hook, because they are added soon.
-        self._fence.renew(vip for vip, life_ms in lifetimes_ms.items() if life_ms)
+        # All addresses with a lifetime, also those that wait for a hook, because they are added soon.
+        self._fence.renew(filter(lifetimes_ms.get, lifetimes_ms))
         gap_ms = renewal_gap_ms(self.item.core.dead_ms)
         self._shared.keeper.hold(self._slot, self._hooks.ready(lifetimes_ms), at_ms, gap_ms=gap_ms, confirm=removes)
 

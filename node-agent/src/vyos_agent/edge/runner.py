@@ -17,6 +17,7 @@ from vyos_agent.core.model import Ending, LinkName
 from vyos_agent.core.node import Node
 from vyos_agent.edge.process.clock import now
 from vyos_agent.edge.process.timer_wheel import TimerWheel
+from vyos_api.node_config import Address
 
 logger = logging.getLogger(__name__)
 
@@ -24,7 +25,7 @@ COMPLAIN_MS = 60_000
 """Shortest interval between two log lines about failed observers."""
 
 
-Task = Hold | Serve | Announce | AskLan | Persist | AskWitness
+Task = Serve | Announce | AskLan | Persist | AskWitness
 """An effect that other parts of the daemon carry out."""
 
 
@@ -37,14 +38,20 @@ class Ports(Protocol):
     def released(self) -> bool:
         """Return whether the guardian has released the addresses and the core has not processed this yet."""
 
-    def end_turn(self, run_by_ms: int) -> None:
-        """End a turn. The guardian releases the addresses if there is no other turn before `run_by_ms`."""
+    def end_turn(self, run_by_ms: int, frames_can_wait: bool) -> None:
+        """End a turn. The guardian releases the addresses if there is no other turn before `run_by_ms`.
+
+        `frames_can_wait`: frames that arrive need not begin a turn.
+        """
 
     def prepare(self, leave: Leave | None) -> None:
         """Replace what the guardian does if this process dies. With None, it does nothing."""
 
     def send(self, datagrams: Mapping[LinkName, tuple[bytes, ...]]) -> bool:
         """Send datagrams. Returns whether the kernel accepted any."""
+
+    def hold(self, lifetimes_ms: Mapping[Address, int], at_ms: int) -> None:
+        """Begin to carry out a Hold. A change of the addresses follows as an event."""
 
     def perform(self, effect: Task, at_ms: int) -> None:
         """Begin to carry out an effect. Its result follows as an event."""
@@ -98,7 +105,7 @@ class Runner:
                 self.observe(self._ports.changed)
             if self._armed_ms != self.node.deadline:
                 self._arm(self.node.deadline)
-            self._ports.end_turn(self.node.run_by_ms)
+            self._ports.end_turn(self.node.run_by_ms, self.node.frames_can_wait(at_ms))
         except Exception as error:  # an error in one cluster must not end the others
             self.end()
             self._ports.crashed(error)
@@ -130,6 +137,8 @@ class Runner:
                 if not self.node.staging.proving:  # such a frame is sent only to some of the members
                     self._ports.prepare(self.node.leave(effect))
                 self._step(Sent(self._ports.send(effect.datagrams)), at_ms)
+            case Hold():
+                self._ports.hold(effect.lifetimes_ms, at_ms)
             case Decided():
                 self.observe(self._ports.decided, effect)
             case Stopped(ending):

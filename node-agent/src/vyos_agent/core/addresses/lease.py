@@ -37,7 +37,7 @@ class AddressLease:
 
     def life_ms(self, *, dead_ms: int, keepalive_ms: int) -> int:
         """Return the lifetime that an address may get now."""
-        return lifetime_ms(dead_ms=min(self._dead_ms, default=dead_ms), keepalive_ms=keepalive_ms)
+        return lifetime_ms(dead_ms=min(self._dead_ms) if self._dead_ms else dead_ms, keepalive_ms=keepalive_ms)
 
     def renew(self, now: int, life_ms: int, write_by_ms: int = NEVER_MS) -> None:
         """Start a new lease, as long as the shortest lifetime that an address got."""

@@ -5,6 +5,8 @@ from __future__ import annotations
 import bisect
 import dataclasses
 
+import msgspec
+
 from vyos_agent.core import wire
 from vyos_agent.core.membership.gaps import Gaps
 from vyos_agent.core.membership.promises import Promises
@@ -16,8 +18,7 @@ HALF = 1 << 31
 """Two serial numbers can be ordered only if they differ by less than half their range (RFC 1982)."""
 
 
-@dataclasses.dataclass(slots=True)
-class LastFrame:
+class LastFrame(msgspec.Struct, frozen=True):
     """The newest frame received from one incarnation of a peer, whether it is believed or not."""
 
     incarnation: int
@@ -196,6 +197,8 @@ class SentLog:
 
     def at_ms(self, sequence: int) -> int | None:
         """Return when a sequence was sent; None: too long ago, or never."""
+        if sequence == self.newest and self._sent_ms:
+            return self._sent_ms[-1]
         index = self._index(sequence)
         return None if index is None else self._sent_ms[index]
 

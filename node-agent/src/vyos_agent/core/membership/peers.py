@@ -99,7 +99,7 @@ class Peers:
         if beat.sender == self.me:
             self._note_duplicate(beat, at_ms, acked, dead_ms)
             return Drop.OWN_NAME
-        peer = self._admit(beat.sender, at_ms)
+        peer = self.table.get(beat.sender) or self._admit(beat.sender, at_ms)
         if peer is None:
             return Drop.TABLE_FULL
         if peer.believed and beat.incarnation == peer.incarnation:
@@ -200,6 +200,8 @@ class Peers:
         peer.listed = LastFrame(beat.incarnation, beat.sequence, at_ms, acked)
         best: dict[MemberId, wire.PeerEntry] = {}
         for listed in beat.peers:
+            if listed.member == self.me:
+                continue
             self._note_evidence(listed, at_ms)
             if listed.member not in best or listed.state is wire.PeerState.ALIVE:
                 best[listed.member] = listed
@@ -252,7 +254,7 @@ class Peers:
         about = self.table.get(entry.member)
         if entry.member == reporter.id:  # another incarnation of the reporter itself
             return
-        if entry.member != self.me and is_newer(about, entry):
+        if is_newer(about, entry):
             reporter.newer_frames[entry.member] = RelayedFrame(entry, at_ms, sequence)
             self.changed = True
         elif reporter.newer_frames.pop(entry.member, None) is not None:
@@ -293,13 +295,12 @@ class Peers:
             ]
 
     def _admit(self, sender: MemberId, at_ms: int) -> Peer | None:
-        peer = self.table.get(sender)
-        if peer is None:
-            if len(self.table.keys() - self.members) >= STRANGERS_MAX:
-                self._forget_strangers()
-            if len(self.table.keys() - self.members) < STRANGERS_MAX:
-                peer = self.table[sender] = Peer(id=sender, since_ms=at_ms)
-        return peer
+        """Add a sender outside the configuration to the table. Returns None if it is full."""
+        if len(self.table.keys() - self.members) >= STRANGERS_MAX:
+            self._forget_strangers()
+        if len(self.table.keys() - self.members) < STRANGERS_MAX:
+            self.table[sender] = Peer(id=sender, since_ms=at_ms)
+        return self.table.get(sender)
 
     def _forget_strangers(self) -> None:
         strangers = [p for p in self.table.values() if p.id not in self.members and not p.believed]

@@ -18,6 +18,7 @@ from vyos_agent.edge.config.configure_request import Item
 from vyos_agent.edge.kernel.link_monitor import Links
 from vyos_agent.edge.kernel.rtnetlink import Link
 from vyos_agent.edge.transport import unicast
+from vyos_agent.edge.transport.datagrams import FRAMES_MAX
 from vyos_agent.edge.transport.endpoints import Endpoints
 from vyos_agent.edge.transport.multicast import Multicast, open_socket
 from vyos_agent.edge.transport.unicast import Unicast
@@ -42,7 +43,7 @@ class Heartbeats:
         self._unicast = hub.open(item.core.cluster_id, item.config.cluster, self._frames_came)
         self.unicast_accepted = True
         """Whether the kernel accepted the latest unicast frame for at least one member."""
-        self._listening = False
+        self._listening = self._deferred = self._backlog = False
         self._opening = asyncio.Lock()
         self._tasks: set[asyncio.Task[None]] = set()
         self._retry: asyncio.TimerHandle | None = None
@@ -66,11 +67,19 @@ class Heartbeats:
 
     def listen(self) -> None:
         """Call `wake` whenever frames arrive."""
-        self._listening = True
+        self._listening, self._deferred = True, False
         for name in self._multicast.interfaces:
             self._listen(name)
         for name in self.endpoints.interfaces:  # one may have been replaced while the sockets were opened
             self.link_changed(name, self._links.get(name))
+
+    def defer(self, wanted: bool) -> None:
+        """Set whether multicast frames wait for the next `drain` instead of calling `wake`. A backlog never waits."""
+        deferred = wanted and not self._backlog
+        if deferred != self._deferred:
+            self._deferred = deferred
+            for name in self._multicast.interfaces:
+                self._listen(name)
 
     async def close(self) -> None:
         """Close every socket."""
@@ -87,7 +96,8 @@ class Heartbeats:
     def drain(self, at_ms: int) -> tuple[Frame, ...]:
         """Return the frames that have arrived, oldest first."""
         found = self._multicast.drain(at_ms)
-        straight = self._unicast.drain(at_ms)
+        self._backlog = len(found) == FRAMES_MAX
+        straight = self._unicast.drain(at_ms) if self.endpoints.unicast else ()
         return tuple(sorted(found + straight, key=lambda f: f.at_ms)) if straight else found
 
     def send(self, datagrams: Mapping[LinkName, tuple[bytes, ...]]) -> bool:
@@ -140,7 +150,10 @@ class Heartbeats:
             self._wake()
 
     def _listen(self, interface: str) -> None:
-        self._loop.add_reader(self._multicast.fileno(interface), self._wake)
+        if self._deferred:
+            self._loop.remove_reader(self._multicast.fileno(interface))
+        else:
+            self._loop.add_reader(self._multicast.fileno(interface), self._wake)
 
     def _drop(self, interface: str) -> None:
         fd = self._multicast.fileno(interface)

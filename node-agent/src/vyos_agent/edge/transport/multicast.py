@@ -147,12 +147,13 @@ class Multicast:
 
     def source(self, member: str, interface: str) -> str | None:
         """Return the address that a member's frames come from on an interface (not authenticated)."""
-        return self._sources.get((interface, _sender(member)))
+        address = self._sources.get((interface, _sender(member)))
+        return None if address is None else address.partition("%")[0]
 
     def _note(self, link: LinkName, data: bytes, address: str) -> None:
         sender = data[SENDER]
         if sender in self._members:
-            self._sources[link, sender] = address.partition("%")[0]
+            self._sources[link, sender] = address
 
 
 @functools.lru_cache(PLANS_MAX)
