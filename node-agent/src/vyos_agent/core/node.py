@@ -40,7 +40,7 @@ from vyos_agent.core.events import (
 from vyos_agent.core.groups import Groups
 from vyos_agent.core.leave import Leave
 from vyos_agent.core.lifecycle import GracefulLeave, StallGuard
-from vyos_agent.core.membership.early_frames import Answers
+from vyos_agent.core.membership.early_frames import ANSWER_GAP_MS, Answers
 from vyos_agent.core.membership.gaps import Gaps
 from vyos_agent.core.membership.path_change import Staging
 from vyos_agent.core.membership.peer import FOREVER_AGO
@@ -59,8 +59,8 @@ SEQUENCE_MAX = wire.LOW_32 - 256
 lists contain only the low half of a sequence, so a replay from before an overflow would count as fresh."""
 FORMER_MAX = 256
 """How many epochs of removed groups are kept. A group that is added again continues from its epoch."""
-READ_DELAY_MS = 10
-"""How long received frames may wait for the owner's next frame ([SEND-7]). It is the gap between two answers."""
+READ_DELAY_MS = ANSWER_GAP_MS
+"""How long received frames may wait for the owner's next frame ([SEND-7]): as long as an answer may wait."""
 
 
 class Node:
