@@ -17,7 +17,7 @@ import yaml
 from testbed.api import Cluster, Ground
 from testbed.apiserver import CLUSTERS
 from testbed.containers.images import VERSION
-from testbed.shell import GroundError
+from testbed.shell import GroundError, say
 
 ROOT = Path(__file__).resolve().parents[1]
 CHART = ROOT / "charts/vyos-cluster"
@@ -55,6 +55,12 @@ class Release:
         """Return whether a namespace of the release exists."""
         found = self._kubernetes.read("/api/v1/namespaces")["items"]
         return any(each["metadata"]["name"] in (NAMESPACE, AGENTS_NAMESPACE) for each in found)
+
+    def install_if_missing(self) -> None:
+        """Install the chart at first use, or after a test has uninstalled it."""
+        if not self.installed():
+            say("helm install")
+            self.install()
 
     def upgrade(self, *more: str) -> None:
         """Upgrade the installed release to the chart and images of these sources, and wait until everything runs."""
@@ -137,6 +143,10 @@ class Release:
     def agent_report(self, node: str) -> Manifest:
         """Return the report of a node's heartbeat daemon."""
         return dict(self.ask(node, {"op": "report"})["report"])
+
+    def wait_no_clusters(self, node: str) -> None:
+        """Wait until a node's heartbeat daemon has left all clusters. Deleting a cluster does not wait for that."""
+        self._kubernetes.wait(lambda: not self.agent_report(node)["clusters"], 30, f"{node} to leave all clusters")
 
     # -- clusters
 

@@ -20,7 +20,7 @@ from testbed.apiserver import ApiServer
 from testbed.apiserver import apiserver as run_apiserver
 from testbed.machines import nodes
 from testbed.product import AGENTS_NAMESPACE, NAMESPACE, OPERATORS, Product
-from testbed.shell import GroundError, say
+from testbed.shell import GroundError
 
 # `make test` uses fixed seeds, so that its results are reproducible. `make
 # explore` (hack/explore.py) uses new seeds.
@@ -105,14 +105,8 @@ def release(ground: Ground, request: pytest.FixtureRequest) -> Product:
     """
     product = Product(ground)
     with _on_terminal(request):
-        _install_if_missing(product)
+        product.install_if_missing()
     return product
-
-
-def _install_if_missing(product: Product) -> None:
-    if not product.installed():
-        say("helm install")
-        product.install()
 
 
 @pytest.fixture
@@ -121,7 +115,7 @@ def product(release: Product, request: pytest.FixtureRequest) -> Iterator[Produc
 
     A test may have uninstalled the release.
     """
-    _install_if_missing(release)
+    release.install_if_missing()
     yield release
     if request.node.stash.get(FAILED, False):
         _print_diagnostics(release)

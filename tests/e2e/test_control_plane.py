@@ -108,7 +108,7 @@ def test_deleting_a_cluster_removes_its_addresses_and_objects(product: Product) 
         ground.wait(lambda: not ground.holders(VIP), 30, f"{VIP} to go")
         ground.wait(lambda: not ground.get(*children)["items"], 30, "its objects to go")
         for node in PAIR:
-            ground.wait(lambda node=node: not product.agent_report(node)["clusters"], 30, f"{node} to leave it")  # type: ignore[misc]
+            product.wait_no_clusters(node)
 
 
 def test_operator_restores_deleted_objects_without_moving_groups(product: Product, holders: Holders) -> None:

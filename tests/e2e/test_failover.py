@@ -183,9 +183,8 @@ def test_frozen_agent_loses_its_address_before_the_takeover(product: Product, ho
 
 
 def test_no_router_holds_an_address_outside_any_cluster(product: Product) -> None:
-    """Deleting a cluster does not wait for its members, so they may still serve the previous test's cluster."""
     for node in NODES:
-        product.ground.wait(lambda node=node: not product.agent_report(node)["clusters"], 30, f"{node} to leave")  # type: ignore[misc]
+        product.wait_no_clusters(node)  # it may still serve the cluster of an earlier test
     for node in NODES:
         assert VIP not in product.ground.exec(node, "ip", "-brief", "address")
 

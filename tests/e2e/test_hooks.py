@@ -48,8 +48,7 @@ def hooks(release: Product) -> Iterator[None]:
 
     The agents look for a new before-acquire every 5 s (docs/hooks.md), and log when they find it.
     """
-    if not release.installed():  # an earlier test may have uninstalled it
-        release.install()
+    release.install_if_missing()
     exec_ = release.ground.exec
     for node in PAIR:
         for event in EVENTS:

@@ -157,7 +157,7 @@ def test_steps_at_rest_skip_nothing_that_has_an_effect(seed: str, monkeypatch: p
         return effects
 
     monkeypatch.setattr(Node, "step", recorded)
-    rests = mock.Mock(wraps=Node._rest)  # noqa: SLF001
+    rests = mock.Mock(wraps=Node._rest)  # noqa: SLF001 (the shortcut must have no visible effect)
     monkeypatch.setattr(Node, "_rest", lambda node, now: rests(node, now))
     for at_rest in (True, False):
         runs.append([])
