@@ -114,15 +114,15 @@ class Faults:
 
     def pause(self, node: str, container: str) -> None:
         """Pause a container on NODE. CONTAINER is its name in the pod."""
-        nodes.tasks(node, "pause", container)
+        nodes.freeze_container(node, container, frozen=True)
 
     def resume(self, node: str, container: str) -> None:
         """Resume a paused container on NODE."""
-        nodes.tasks(node, "resume", container)
+        nodes.freeze_container(node, container, frozen=False)
 
     def kill(self, node: str, container: str, signal_name: str = "KILL") -> None:
         """Send a signal (default: KILL) to the first process of a container on NODE. The kubelet restarts it."""
-        nodes.tasks(node, "kill", container, "--signal", f"SIG{signal_name.removeprefix('SIG')}")
+        nodes.signal_container(node, container, f"SIG{signal_name.removeprefix('SIG')}")
 
 
 def _ports(machine: str, interface: str = "") -> list[str]:

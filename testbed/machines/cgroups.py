@@ -77,6 +77,13 @@ def of_commands(node: str) -> str:
     return f"{node}/commands"
 
 
+def of_container(node: str, container_id: str) -> str | None:
+    """Return the cgroup of a container on a node, or None if the container has no processes."""
+    top = HIERARCHIES[0] / GROUP
+    names = (str(folder.relative_to(top)) for folder in _tree(top / node) if container_id in folder.name)
+    return next(filter(members, names), None)
+
+
 def members(name: str) -> list[int]:
     """Return the PIDs of a cgroup and of all cgroups below it."""
     pids: set[int] = set()
@@ -92,6 +99,14 @@ def freeze(name: str, frozen: bool) -> None:
     """Freeze or thaw all processes of a cgroup."""
     file, thawed, stopped = _FREEZER
     (HIERARCHIES[0] / GROUP / name / file).write_text(stopped if frozen else thawed)
+
+
+def thaw_all(name: str) -> None:
+    """Thaw a cgroup and all cgroups below it."""
+    file, thawed, _ = _FREEZER
+    for folder in reversed(_tree(HIERARCHIES[0] / GROUP / name)):
+        with contextlib.suppress(OSError):  # the cgroup was removed in the meantime
+            (folder / file).write_text(thawed)
 
 
 def is_frozen(name: str) -> bool:
@@ -112,10 +127,7 @@ def end(name: str) -> None:
                 os.kill(pid, signal.SIGKILL)
         # A frozen task (of a hanging node or a paused container) dies only after it is thawed. Kill first, then thaw,
         # so that no process runs again for a moment.
-        file, thawed, _ = _FREEZER
-        for folder in reversed(_tree(HIERARCHIES[0] / GROUP / name)):
-            with contextlib.suppress(OSError):  # the cgroup was removed in the meantime
-                (folder / file).write_text(thawed)
+        thaw_all(name)
         if time.monotonic() > deadline:
             raise GroundError(f"these processes of {GROUP}/{name} did not end after SIGKILL: {pids}")
         time.sleep(0.02)

@@ -84,16 +84,13 @@ def revive(node: str) -> None:
     if not daemons.alive(f"power-{check(node)}"):
         power_on(node)
         return
-    cgroups.freeze(node, frozen=False)
-    wait(lambda: _resumed(node), 60, f"{node} to respond")
+    cgroups.thaw_all(node)
+    wait(lambda: _units_started(node), 60, f"{node} to respond")
 
 
-def _resumed(node: str) -> bool:
+def _units_started(node: str) -> bool:
     try:
         execute(node, "systemctl", "start", *_UNITS)
-        for line in _ctr(node, "tasks", "ls").splitlines()[1:]:
-            if line.split()[2] == "PAUSED":
-                _ctr(node, "tasks", "resume", line.split()[0])
     except GroundError:  # the node is booting
         return False
     return True
@@ -147,18 +144,29 @@ def import_image(node: str, archive: Path) -> None:
 
 def container(node: str, name: str) -> str:
     """Return the ID of the running or paused container with this name in its pod."""
-    query = f'labels."io.kubernetes.container.name"=={name}'
-    ids = set(_ctr(node, "containers", "ls", "-q", query).split())
-    for line in _ctr(node, "tasks", "ls").splitlines()[1:]:
-        task, _, state = line.split()
-        if task in ids and state in ("RUNNING", "PAUSED"):
-            return task
+    return _find_container(node, name)[0]
+
+
+def freeze_container(node: str, name: str, frozen: bool) -> None:
+    """Freeze or thaw all processes of a container.
+
+    This does not use `ctr tasks pause`. If an exec probe starts at that moment, its `runc init` is frozen too, and the
+    pod's shim waits for it. The shim then answers no request for minutes, not even `ctr tasks resume`.
+    """
+    cgroups.freeze(_find_container(node, name)[1], frozen)
+
+
+def signal_container(node: str, name: str, signal_name: str) -> None:
+    """Send a signal, such as SIGKILL, to the first process of a container through containerd, without Kubernetes."""
+    _ctr(node, "tasks", "kill", "--signal", signal_name, container(node, name))
+
+
+def _find_container(node: str, name: str) -> tuple[str, str]:
+    """Return the ID and the cgroup of the container with this name that has processes, without a call to its shim."""
+    for container_id in _ctr(node, "containers", "ls", "-q", f'labels."io.kubernetes.container.name"=={name}').split():
+        if cgroup := cgroups.of_container(node, container_id):
+            return container_id, cgroup
     raise GroundError(f"no container {name!r} runs on {node}")
-
-
-def tasks(node: str, action: str, name: str, *options: str) -> None:
-    """Pause, resume or kill a container through containerd, without Kubernetes."""
-    _ctr(node, "tasks", action, *options, container(node, name))
 
 
 def _ctr(node: str, *words: str) -> str:

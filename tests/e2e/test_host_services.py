@@ -35,7 +35,7 @@ def restart_ssh(product: Product) -> Iterator[None]:
     product.ground.mend()
     product.wait_rollout()
     for node in PAIR:
-        product.ground.wait(lambda node=node: not product.agent_report(node)["clusters"], 30, f"{node} to serve none")  # type: ignore[misc]
+        product.wait_no_clusters(node)
     for node in PAIR:
         product.ground.exec(node, "systemctl", "start", UNIT)
 
