@@ -174,9 +174,10 @@ def move_pod(product: Product, owner: str, other: str) -> None:
     ground.wait(lambda: ask(ground, PORTS["web"]) == answer, 30, f"an answer of {answer}")
     cause = f"Service default/web has no ready pod on {other}: "
     ground.wait(lambda: cause in product.condition(CLUSTER, "Degraded").get("message", ""), 30, f"Degraded: {cause}")
+    product.wait_owner(CLUSTER, "cluster", owner)
 
 
-@pytest.mark.timeout(300, func_only=True)
+@pytest.mark.timeout(scaled(300), func_only=True)
 def test_group_follows_the_pod_of_a_service_with_local_traffic_policy(
     product: Product, web: None, tmp_path: Path
 ) -> None:

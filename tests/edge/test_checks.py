@@ -261,6 +261,30 @@ async def test_check_follows_a_server_that_stops_and_restarts(desk: Desk) -> Non
     assert desk.problem() == ""
 
 
+@pytest.mark.parametrize(
+    ("results", "reported"),
+    [
+        (["refused", "refused", "503", "503", "503"], ["refused", "503"]),
+        (["refused", "refused", "503", "refused", "503", "refused"], ["refused"]),
+        (["refused", "refused", "503", "", "503"], ["refused"]),
+        (["", "refused", "", "refused"], [""]),
+    ],
+)
+async def test_failed_check_reports_a_new_cause_that_lasts(results: list[str], reported: list[str]) -> None:
+    left: list[str | None] = [*results, None]  # when None is taken, all results have been processed
+    found: list[str] = []
+
+    async def probe() -> str | None:
+        return left.pop(0) if left else None
+
+    spec = check(TcpProbe(LOCAL, 1), interval_ms=1)
+    scheduled = scheduled_module.ScheduledCheck("edge/cluster", spec, lambda: found.append(scheduled.problem))
+    scheduled.start(spec, probe, 0)
+    await until(lambda: not left)
+    scheduled.stop()
+    assert found == reported
+
+
 async def test_hanging_server_fails_the_check(desk: Desk) -> None:
     async def hangs(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         await asyncio.sleep(60)

@@ -29,6 +29,8 @@ class ScheduledCheck:
         self.spec = spec
         self.problem = ""
         """Why the check fails; "" if it does not."""
+        self._result = ""
+        """The result of the latest run."""
         self._name = name
         self._on_change = on_change
         self._verdict = CheckVerdict(spec.fall, spec.rise)
@@ -106,8 +108,13 @@ class ScheduledCheck:
             running.cancel()
 
     def _see(self, problem: str | None) -> None:
-        """Process the result of a run."""
-        if problem is None or not self._verdict.see(not problem, now()):
+        """Process the result of a run. A failed check reports another cause after two runs in a row with it."""
+        if problem is None:
+            return
+        repeated, self._result = problem == self._result, problem
+        # A cause that differs in each run is not reported, because each report is a write to the status.
+        new_cause = repeated and self.passes is False and problem not in ("", self.problem)
+        if not (self._verdict.see(not problem, now()) or new_cause):
             return
         before, self.problem = self.problem, problem
         if problem:
