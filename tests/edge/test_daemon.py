@@ -30,6 +30,7 @@ from vyos_agent.edge import daemon
 from vyos_agent.edge.cluster import Cluster
 from vyos_agent.edge.control.handlers import handlers
 from vyos_agent.edge.control.server import RequestError
+from vyos_agent.edge.fence import Fence
 from vyos_agent.edge.host.hooks import GroupHooks
 from vyos_agent.edge.host.services import HostServices
 from vyos_agent.edge.kernel.address_worker import AddressKeeper
@@ -103,6 +104,16 @@ async def test_core_decides_whether_frames_are_deferred(desk: Desk) -> None:
         defer.assert_called_with(False)
         with mock.patch.object(Node, "frames_can_wait", return_value=True):
             await until(lambda: defer.call_args == mock.call(True))
+
+
+async def test_fence_is_renewed_between_renewals_of_the_addresses(desk: Desk) -> None:
+    with (
+        mock.patch.object(Fence, "configure"),
+        mock.patch.object(Fence, "renew") as fence_renewals,
+        mock.patch.object(AddressKeeper, "hold", autospec=True, side_effect=AddressKeeper.hold) as holds,
+    ):
+        assert await desk.configure(first(fence="Nftables", dead_ms=300)) == []
+        await until(lambda: fence_renewals.call_count > holds.call_count + 2)
 
 
 async def test_refused_configuration_keeps_the_previous_one(desk: Desk) -> None:

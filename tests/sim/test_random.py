@@ -158,7 +158,7 @@ def test_steps_at_rest_skip_nothing_that_has_an_effect(seed: str, monkeypatch: p
 
     monkeypatch.setattr(Node, "step", recorded)
     rests = mock.Mock(wraps=Node._rest)  # noqa: SLF001 (the shortcut must have no visible effect)
-    monkeypatch.setattr(Node, "_rest", lambda node, now: rests(node, now))
+    monkeypatch.setattr(Node, "_rest", lambda *arguments: rests(*arguments))
     for at_rest in (True, False):
         runs.append([])
         assert episode.play(Scenario.drawn(seed), until_ms=100_000).broken is None

@@ -10,8 +10,8 @@ import pytest
 
 from spec.lab import INCARNATION, INIT, VIP, D, K, Lab, config, group, owner, owning
 from spec.scenes import given
-from vyos_agent.core.effects import Announce, Hold, Send
-from vyos_agent.core.events import Configured, Stopping
+from vyos_agent.core.effects import Announce, Hold, RenewFence, Send
+from vyos_agent.core.events import Configured, Held, Stopping
 from vyos_api import lease_timing
 from vyos_api.node_config import Address
 from vyos_api.states_and_reasons import Reason, State
@@ -99,6 +99,61 @@ def test_lifetimes_are_renewed_between_frames_if_needed() -> None:
     at = alone.now
     alone.run(20_000)
     assert max(when for when, _ in alone.lives_ms()) > at + 19_000, "no living member could take over"
+
+
+def _resting(dead_ms: int = 30, *, fenced: bool = False) -> Lab:
+    """Return an owner with a keepalive interval of 10 ms that has just renewed its address."""
+    lab, _ = owning(config_=config(keepalive_ms=10, dead_ms=dead_ms, fenced=fenced))
+    lab.run(1_000)
+    while lab.lives_ms()[-1][0] != lab.now:
+        lab.run(1)
+    return lab
+
+
+@pytest.mark.rule("LEASE-10")
+@pytest.mark.parametrize(("dead_ms", "gap_ms"), [(30, 250), (500, 100), (600, 10)])
+def test_renewals_are_skipped_only_with_very_short_intervals(dead_ms: int, gap_ms: int) -> None:
+    lab = _resting(dead_ms)
+    at = lab.now
+    lab.run(2_000)
+    renewals = [when for when, _ in lab.lives_ms() if when >= at]
+    assert {b - a for a, b in itertools.pairwise(renewals)} == {gap_ms}
+
+
+@pytest.mark.rule("LEASE-10")
+@pytest.mark.parametrize("fenced", [False, True])
+def test_fence_is_renewed_after_every_accepted_frame(fenced: bool) -> None:
+    lab = _resting(fenced=fenced)
+    at = lab.now
+    lab.run(1_000)
+    frames = {when for when, _ in lab.sent_beats if when > at}
+    skipped = frames - {when for when, _ in lab.lives_ms()}
+    lab.accepts = False
+    lab.run(20)
+    assert len(skipped) > 90
+    assert {when for when, e in lab.did if when > at and e == RenewFence((VIP,))} == (skipped if fenced else set())
+
+
+@pytest.mark.rule("LEASE-10")
+@pytest.mark.parametrize("cause", ["removed", "configured"])
+def test_needed_renewal_is_not_skipped(cause: str) -> None:
+    lab = _resting()
+    lab.run(20)
+    at = lab.now
+    lab.feed(Held(frozenset(), {}) if cause == "removed" else Configured(lab.node.config))
+    lab.run(10)
+    assert lab.lives_ms()[-1][0] >= at
+
+
+@pytest.mark.rule("LEASE-10")
+def test_renewal_is_repeated_until_the_kernel_holds_the_address() -> None:
+    lab = _resting()
+    lab.netlink_ms = 100
+    lab.run(20)
+    at = lab.now
+    lab.feed(Held(frozenset(), {}))
+    lab.run(50)
+    assert len([when for when, _ in lab.lives_ms() if when >= at]) >= 5
 
 
 @pytest.mark.rule("LEASE-5")

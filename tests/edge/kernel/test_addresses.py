@@ -14,7 +14,7 @@ from edge.support.waiting import TIMEOUT_S, until
 from testbed.netns import ip, run, veth
 from vyos_agent.core.events import Held
 from vyos_agent.edge.kernel import address_worker
-from vyos_agent.edge.kernel.address_diff import Grant, renewal_gap_ms
+from vyos_agent.edge.kernel.address_diff import Grant
 from vyos_agent.edge.kernel.address_worker import AddressKeeper, Slot
 from vyos_agent.edge.kernel.link_monitor import Links
 from vyos_agent.edge.kernel.rtnetlink import Entry, Kernel
@@ -524,33 +524,3 @@ class TestRealKernel:
         vip = Address("192.168.0.125", 24, "the-lan-of-this-router")
         assert await desk.held({vip: 60_000}) == Held(frozenset({vip}), {})
         assert "192.168.0.125/24" in addresses()
-
-
-@pytest.mark.parametrize(("dead_ms", "writes"), [(30, 4), (500, 10), (600, 20)])
-async def test_renewals_are_skipped_only_with_very_short_intervals(
-    kernel: FakeKernel, dead_ms: int, writes: int
-) -> None:
-    at_ms = 0
-    async with at_work(lambda: kernel, lambda: at_ms) as desk:
-        for at_ms in range(0, 1000, 50):
-            desk.keeper.hold(desk.slot, {VIP: 1000}, at_ms, gap_ms=renewal_gap_ms(dead_ms))
-            await desk.idle()
-    assert len(kernel.puts) == writes
-
-
-@pytest.mark.parametrize("cause", ["gate", "removed", "lifetime"])
-async def test_needed_renewal_is_not_skipped(kernel: FakeKernel, cause: str) -> None:
-    at_ms = 0
-    async with at_work(lambda: kernel, lambda: at_ms) as desk:
-        await desk.held({VIP: 1000})
-        desk.open_gate = cause != "gate"
-        await desk.held({VIP: 2000 if cause == "lifetime" else 1000})
-        desk.open_gate, at_ms = True, 10
-        if cause == "removed":
-            kernel.held.clear()
-            desk.keeper.check(None)
-            await desk.idle()
-        kernel.puts.clear()
-        desk.keeper.hold(desk.slot, {VIP: 1000}, at_ms, gap_ms=250)
-        await desk.idle()
-    assert [put.life_s for (put,) in kernel.puts] == [1]

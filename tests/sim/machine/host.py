@@ -454,6 +454,8 @@ class Host:
                 self._work.appendleft((events.Sent(any(sent)), at_ms))
             case effects.Hold(lifetimes):
                 self.keeper.hold(lifetimes, at_ms)
+            case effects.RenewFence():
+                raise AssertionError("the simulator has no fence")
             case effects.Serve(running):
                 self.services.serve(running)
             case effects.Announce(vips):

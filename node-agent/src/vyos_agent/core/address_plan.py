@@ -10,9 +10,10 @@ from collections.abc import Iterable, Mapping
 
 import msgspec
 
-from vyos_agent.core.addresses.lease import AddressLease
-from vyos_agent.core.effects import Announce, Hold
+from vyos_agent.core.addresses.lease import AddressLease, renewal_gap_ms
+from vyos_agent.core.effects import Announce, Hold, RenewFence
 from vyos_agent.core.events import Held
+from vyos_agent.core.groups import Groups
 from vyos_agent.core.model import Config
 from vyos_agent.core.ownership.group import GroupMachine
 from vyos_agent.core.ownership.summary import Summary
@@ -26,6 +27,7 @@ class _Renewal(msgspec.Struct, frozen=True):
     summary: Summary
     life_ms: int
     hold: Hold
+    fence: RenewFence
     shortest_ms: int
     write_by_ms: int
 
@@ -45,6 +47,8 @@ class AddressPlan:
 
     def answer(self, held: Held) -> None:
         """Record the kernel's answer."""
+        if held.vips != self.held:
+            self.lease.outdate()
         self.held, self.failed = held.vips, held.failed
         self._possible = frozenset()
 
@@ -72,18 +76,27 @@ class AddressPlan:
         if self._asked is None or self.held is None or not self._asked - wanted:
             return None
         self._asked = wanted
+        self.lease.outdate()
         return Hold(dict.fromkeys(wanted, 0))
 
-    def renewal(self, machines: Iterable[GroupMachine], summary: Summary, config: Config, now: int) -> Hold | None:
-        """Return a request that renews every address that this node may renew; None: there are none."""
+    def renewal(self, groups: Groups, config: Config, now: int) -> tuple[Hold | RenewFence, ...]:
+        """Return a request that renews every address that this node may renew, unless none needs it ([LEASE-10])."""
+        summary, last = groups.summary, self._last
         if not summary.renews:
-            return None
+            return ()
+        if last is not None and now < self.lease.fresh_until_ms:
+            before = last.hold
+            if last.summary is not summary:
+                last = self._last = self._renewal(groups.all, summary, last.life_ms, now)
+            if last.hold is before or last.hold == before:
+                return (last.fence,) if config.fenced else ()
         life_ms = self.lease.life_ms(dead_ms=config.dead_ms, keepalive_ms=config.keepalive_ms)
-        last = self._last
         if last is None or last.summary is not summary or last.life_ms != life_ms:
-            last = self._last = self._renewal(machines, summary, life_ms, now)
-        self.lease.renew(now, last.shortest_ms, last.write_by_ms)
-        return last.hold
+            last = self._last = self._renewal(groups.all, summary, life_ms, now)
+        gap_ms = renewal_gap_ms(config.dead_ms)
+        complete = gap_ms and self.held is not None and self.held.issuperset(last.fence.vips)
+        self.lease.renew(now, last.shortest_ms, last.write_by_ms, gap_ms if complete else 0)
+        return (last.hold,)
 
     def _renewal(self, machines: Iterable[GroupMachine], summary: Summary, life_ms: int, now: int) -> _Renewal:
         owned = [m for m in machines if m.renewed]
@@ -96,7 +109,7 @@ class AddressPlan:
         self._possible |= lives_ms.keys() - (self.held or frozenset())
         self._asked = _wanted(machines)
         hold = Hold({v: lives_ms.get(v, 0) for v in self._asked})
-        return _Renewal(summary, life_ms, hold, min(lives_ms.values()), write_by_ms)
+        return _Renewal(summary, life_ms, hold, RenewFence(tuple(lives_ms)), min(lives_ms.values()), write_by_ms)
 
     def announcement(self, machines: Iterable[GroupMachine], config: Config, now: int) -> Announce | None:
         """Return the announcement that is due now. Addresses that are not ready yet stay due."""

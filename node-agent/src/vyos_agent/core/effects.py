@@ -33,6 +33,13 @@ class Hold:
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
+class RenewFence:
+    """Let these addresses pass the fence for longer, as a `Hold` does, although their lifetimes are not renewed yet."""
+
+    vips: tuple[Address, ...]
+
+
+@dataclasses.dataclass(frozen=True, slots=True)
 class Serve:
     """The host services that must run, by group; a group's other services must be stopped. Answered by `Served`.
 
@@ -98,4 +105,4 @@ class AskWitness:
     """This member's generation. If there is a newer one, the vote must not be granted ([QUORUM-12])."""
 
 
-Effect = Send | Hold | Serve | Announce | AskLan | Persist | Decided | Stopped | AskWitness
+Effect = Send | Hold | RenewFence | Serve | Announce | AskLan | Persist | Decided | Stopped | AskWitness

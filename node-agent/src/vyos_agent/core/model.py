@@ -138,6 +138,8 @@ class Config:
     """Whether an owner needs the votes of other members."""
     asks_first: bool = False
     """Whether an owner asks the LAN before it adds an address that no member has held (conflictPolicy: Refuse)."""
+    fenced: bool = False
+    """Whether the addresses have a fence, which must be renewed after every frame (fence: Nftables)."""
 
     @property
     def monitors(self) -> tuple[str, ...]:

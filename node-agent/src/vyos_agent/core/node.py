@@ -111,8 +111,9 @@ class Node:
         if self._ending is not None:
             self.deadline = NEVER_MS
             return self._end(self._ending)
-        if not (changed or late or self._peers.changed or self._peers.revised) and now < self._rest_end_ms():
-            return self._rest(now)
+        quiet = not (changed or late or self._peers.changed or self._peers.revised)
+        if quiet and now < (end_ms := self._rest_end_ms()):
+            return self._rest(now, end_ms)
         changed |= self._judge(now) or late
         confirmed = (changed or self._quorum.votes) and self._count_votes(event, now)
         self.staging.look(self._peers, now)
@@ -309,6 +310,7 @@ class Node:
         self.config, self._configured_ms = config, now
         self.revision += 1
         self._stall_limit_ms = leaving.stall_limit_ms(config.dead_ms)
+        self._address_plan.lease.outdate()
         self.staging.configure(config, now)
         self._names = {MemberId(wire_id(m)): m for m in config.members}
         self._peers.configure(frozenset(self._names), now, frozenset(g.id for g in config.groups))
@@ -382,9 +384,9 @@ class Node:
         end_ms = min(self._rest_until_ms, self._answers.due_ms, self._peers.judge_ms)
         return min(end_ms, self._address_plan.lease.top_up_ms()) if self._groups.summary.renews else end_ms
 
-    def _rest(self, now: int) -> tuple[Effect, ...]:
+    def _rest(self, now: int, end_ms: int) -> tuple[Effect, ...]:
         """Send the next frame if it is due. The received frames have only repeated earlier ones."""
-        if now < self.deadline <= self._next_beat_ms and self.deadline <= self._rest_end_ms():
+        if now < self.deadline <= self._next_beat_ms and self.deadline <= end_ms:
             return ()
         self._peers.judge(now, awake=True, ahead_ms=self.config.keepalive_ms)
         out = (self._frame(now),) if now >= self._next_beat_ms else ()
@@ -504,15 +506,13 @@ class Node:
             return ()
         if self._quorum.in_force:
             self._recount(now)
-        out: tuple[Effect, ...] = self._renewal(now)
+        out: tuple[Effect, ...] = self._address_plan.renewal(self._groups, self.config, now)
+        if not out and now < self._rest_until_ms:
+            return ()
         if out and now >= self._rest_until_ms:
             out += self._announcement(now)  # it may have waited for this renewal, after a stall or a restart
         self.deadline = self._next_deadline(now)
         return out
-
-    def _renewal(self, now: int) -> tuple[Hold, ...]:
-        hold = self._address_plan.renewal(self._groups.all, self._groups.summary, self.config, now)
-        return () if hold is None else (hold,)
 
     def _announcement(self, now: int) -> tuple[Announce, ...]:
         if now < min(self._groups.summary.announce_ms):
@@ -528,7 +528,7 @@ class Node:
         if removal is not None:
             out.insert(0, removal)  # before the frame that reports the release
         elif 0 < lease.top_up_ms() <= now and lease.may_top_up(now, self.config.keepalive_ms, not self._peers.living()):
-            out += self._renewal(now)
+            out += self._address_plan.renewal(self._groups, self.config, now)
         out += self._announcement(now)
         serving = self._groups.serving() if looked else self._serving
         if serving != self._serving:

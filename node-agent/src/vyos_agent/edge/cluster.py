@@ -13,7 +13,7 @@ import secrets
 from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING, assert_never
 
-from vyos_agent.core.effects import Announce, AskLan, AskWitness, Decided, Persist, Serve
+from vyos_agent.core.effects import Announce, AskLan, AskWitness, Decided, Persist, RenewFence, Serve
 from vyos_agent.core.events import (
     Aligned,
     Checked,
@@ -41,7 +41,7 @@ from vyos_agent.edge.fence import Fence
 from vyos_agent.edge.host.hooks import Executor, GroupHooks, Hooks
 from vyos_agent.edge.host.services import HostServices
 from vyos_agent.edge.kernel import kube_proxy, rtnetlink
-from vyos_agent.edge.kernel.address_diff import Grants, renewal_gap_ms
+from vyos_agent.edge.kernel.address_diff import Grants
 from vyos_agent.edge.kernel.address_worker import AddressKeeper, Slot
 from vyos_agent.edge.kernel.link_monitor import Links
 from vyos_agent.edge.kernel.node_addresses import NodeAddresses
@@ -375,7 +375,7 @@ class Cluster:
         return self._services.configure(self.item.core)
 
     def _configure_fence(self) -> None:
-        self._fence.configure(self.item.core, wanted=self.item.config.fence == "Nftables")
+        self._fence.configure(self.item.core, wanted=self.item.core.fenced)
 
     def _hold_again(self, vips: frozenset[Address]) -> None:
         """Add addresses that waited for a hook, with the rest of their lifetime.
@@ -454,6 +454,8 @@ class Cluster:
     def perform(self, effect: Task, at_ms: int) -> None:
         """Begin to carry out an effect. Its result follows as an event."""
         match effect:
+            case RenewFence(vips):
+                self._fence.renew(vips)
             case Serve(running):
                 self._services.serve(running)
             case Announce(vips):
@@ -476,8 +478,7 @@ class Cluster:
         removes = self._grants.hold(lifetimes_ms, at_ms)
         # All addresses with a lifetime, also those that wait for a hook, because they are added soon.
         self._fence.renew(filter(lifetimes_ms.get, lifetimes_ms))
-        gap_ms = renewal_gap_ms(self.item.core.dead_ms)
-        self._shared.keeper.hold(self._slot, self._hooks.ready(lifetimes_ms), at_ms, gap_ms=gap_ms, confirm=removes)
+        self._shared.keeper.hold(self._slot, self._hooks.ready(lifetimes_ms), at_ms, confirm=removes)
 
     def _lan_answered(self, vips: tuple[Address, ...], strangers: Mapping[Address, bytes]) -> None:
         known = self._in_use

@@ -69,7 +69,7 @@ class Wanted:
 
 class Fence:
     """The fence of one cluster. Call `configure` when the configuration or an interface changes, and `renew` with each
-    Hold."""
+    Hold and RenewFence."""
 
     def __init__(
         self,

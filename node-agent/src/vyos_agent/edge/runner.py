@@ -10,7 +10,19 @@ import logging
 from collections.abc import Callable, Mapping
 from typing import Protocol
 
-from vyos_agent.core.effects import Announce, AskLan, AskWitness, Decided, Effect, Hold, Persist, Send, Serve, Stopped
+from vyos_agent.core.effects import (
+    Announce,
+    AskLan,
+    AskWitness,
+    Decided,
+    Effect,
+    Hold,
+    Persist,
+    RenewFence,
+    Send,
+    Serve,
+    Stopped,
+)
 from vyos_agent.core.events import Event, Frame, Sent, Woke
 from vyos_agent.core.leave import Leave
 from vyos_agent.core.model import Ending, LinkName
@@ -25,7 +37,7 @@ COMPLAIN_MS = 60_000
 """Shortest interval between two log lines about failed observers."""
 
 
-Task = Serve | Announce | AskLan | Persist | AskWitness
+Task = RenewFence | Serve | Announce | AskLan | Persist | AskWitness
 """An effect that other parts of the daemon carry out."""
 
 

@@ -16,6 +16,16 @@ from vyos_api.node_config import Address
 FRAMES_REMEMBERED = 3
 """How many frames count for the lifetime: a peer that lost the two newest ones still judges by the third
 ([LEASE-2])."""
+RENEWAL_GAP_MAX_MS = 250
+"""A quarter of the shortest lifetime, so that the rest of it covers a stall of the thread that calls the kernel."""
+
+
+def renewal_gap_ms(dead_ms: int) -> int:
+    """Return for how long after a renewal an equal one is unnecessary ([LEASE-10]).
+
+    With very short intervals, even the shortest lifetime lasts much longer than the peers wait for this member.
+    """
+    return max(0, min(RENEWAL_GAP_MAX_MS, LIFETIME_MIN_MS - TOP_UP_MS - dead_ms))
 
 
 class AddressLease:
@@ -28,6 +38,8 @@ class AddressLease:
         self.write_by_ms = NEVER_MS
         """Until when an address may be added or renewed. With a quorum rule, even the shortest lifetime must end before
         the votes."""
+        self.fresh_until_ms = 0
+        """Until when the last renewal need not be repeated ([LEASE-10]); 0: the next renewal is needed."""
         self._frame_ms = 0
 
     def frame_sent(self, now: int, dead_ms: int) -> None:
@@ -39,13 +51,18 @@ class AddressLease:
         """Return the lifetime that an address may get now."""
         return lifetime_ms(dead_ms=min(self._dead_ms) if self._dead_ms else dead_ms, keepalive_ms=keepalive_ms)
 
-    def renew(self, now: int, life_ms: int, write_by_ms: int = NEVER_MS) -> None:
-        """Start a new lease, as long as the shortest lifetime that an address got."""
+    def renew(self, now: int, life_ms: int, write_by_ms: int = NEVER_MS, gap_ms: int = 0) -> None:
+        """Start a new lease, as long as the shortest lifetime that an address got. It is fresh for `gap_ms`."""
         self.end_ms, self.write_by_ms = now + life_ms, write_by_ms
+        self.fresh_until_ms = now + gap_ms
+
+    def outdate(self) -> None:
+        """Let the next renewal take place, even if it repeats the last one."""
+        self.fresh_until_ms = 0
 
     def lapse(self) -> None:
         """End the lease: nothing may be added, renewed or announced until the next renewal."""
-        self.end_ms = 0
+        self.end_ms = self.fresh_until_ms = 0
 
     def top_up_ms(self) -> int:
         """Return when the addresses must be renewed if no frame is sent before."""

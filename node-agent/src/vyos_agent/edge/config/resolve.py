@@ -50,6 +50,7 @@ def resolve(config: NodeConfig, keys: KeySet) -> Config:
         standby=config.standby,
         quorum=Quorum(config.quorum),
         asks_first=config.conflict_policy == "Refuse",
+        fenced=config.fence == "Nftables",
     )
 
 

@@ -13,14 +13,11 @@ from collections.abc import Collection, Mapping
 
 from vyos_agent.edge.kernel import rtnetlink
 from vyos_agent.edge.kernel.rtnetlink import Entry, Link, Put
-from vyos_api.lease_timing import LIFETIME_MIN_MS, TOP_UP_MS
 from vyos_api.node_config import Address
 
 SLIP_MS = 100
 """After a longer netlink call, the gate is checked again, because the node may have lost its authority to hold
 addresses (docs/protocol.md, section 13)."""
-RENEWAL_GAP_MAX_MS = 250
-"""Less than TOP_UP_MS, so that the kernel still has an address when the core renews it between two frames."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -43,14 +40,6 @@ class Grant:
         if not self.due:
             return (self.life_ms - late_ms) // 1000
         return max(1, (self.life_ms - (late_ms if late_ms > SLIP_MS else 0)) // 1000)
-
-
-def renewal_gap_ms(dead_ms: int) -> int:
-    """Return for how long after a renewal the next ones are unnecessary (docs/protocol.md, section 13).
-
-    With very short intervals, even the shortest lifetime lasts much longer than the peers wait for this member.
-    """
-    return max(0, min(RENEWAL_GAP_MAX_MS, LIFETIME_MIN_MS - TOP_UP_MS - dead_ms))
 
 
 def granted(old: Grant | None, life_ms: int, at_ms: int) -> Grant:

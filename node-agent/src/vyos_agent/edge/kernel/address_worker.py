@@ -125,17 +125,11 @@ class AddressKeeper(threading.Thread):
             self._end_rest(slot)
             slot.scope, slot.verify = scope, True
 
-    def hold(
-        self, slot: Slot, lifetimes_ms: Mapping[Address, int], at_ms: int, *, gap_ms: int = 0, confirm: bool = False
-    ) -> None:
-        """Carry out a Hold. The slot's `answer` is called in the event loop if the result has changed, or `confirm`.
-
-        A Hold that only repeats the last one within `gap_ms` is skipped (`address_diff.renewal_gap_ms`).
-        """
+    def hold(self, slot: Slot, lifetimes_ms: Mapping[Address, int], at_ms: int, *, confirm: bool = False) -> None:
+        """Carry out a Hold. The slot's `answer` is called in the event loop if the result has changed, or `confirm`."""
         with self._lock:
             if slot.renewals and lifetimes_ms == slot.lifetimes_ms and not confirm:
-                if at_ms - slot.hold_ms >= gap_ms:
-                    self._queue_renewal(slot, at_ms)
+                self._queue_renewal(slot, at_ms)
                 return
             self._end_rest(slot)
             slot.lifetimes_ms, slot.hold_ms = lifetimes_ms, at_ms
