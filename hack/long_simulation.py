@@ -164,7 +164,9 @@ def failed(outcome: Outcome, folder: pathlib.Path) -> int:
     path = folder / f"failed-{outcome.seed.replace('/', '-')}.txt"
     comment = "".join(f"# {line}\n" for line in str(short.broken).splitlines())
     path.write_text(comment + episode.write(short.seed, short.bursts))
-    print(f"{path.read_text()}\nrun it again: python -m hack.long_simulation --replay {path}")
+    print(
+        f"{path.read_text()}\nrun it again: PYTHONPATH=tests {sys.executable} -m hack.long_simulation --replay {path}"
+    )
     return 1
 
 
