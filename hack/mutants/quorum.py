@@ -57,6 +57,14 @@ QUORUM = (
         _SPEC + "test_address_lifetimes_end_before_the_votes",
     ),
     Mutant(
+        "claims-a-group-that-the-voters-lack",
+        "a group is claimed only if a quorum knows it",
+        "QuorumRule._contact_ms",
+        "p.names(group)",
+        "True",
+        _SIM + "test_new_group_is_not_claimed_before_a_quorum_knows_it",
+    ),
+    Mutant(
         "votes-of-members-that-heard-no-claim",
         "only a member that has heard a claim votes for it",
         "QuorumRule._supports",

@@ -263,6 +263,20 @@ def test_rolling_restart_hands_the_group_over() -> None:
     assert world.without_holder_ms(since) == 0, transcript(world)
 
 
+@pytest.mark.parametrize("quorum", [Quorum.MAJORITY, Quorum.WITNESS])
+def test_new_group_is_not_claimed_before_a_quorum_knows_it(quorum: Quorum) -> None:
+    """The claim would get no vote, and would be given up and repeated every second, each time with a new epoch."""
+    world = voting("ab", quorum)
+    groups = (*world.hosts["a"].config.groups, group("new", vip=SECOND))
+    since = world.now
+    reconfigure(world, "a", groups=groups)
+    world.run(4 * D)
+    assert not moves(world, since), transcript(world)
+    reconfigure(world, "b", groups=groups)
+    world.run(D)
+    assert [(name, reason) for _, name, reason in moves(world, since)] == [("a", Reason.FIRST_CLAIM)]
+
+
 # -- the list of members
 
 

@@ -423,6 +423,9 @@ class Node:
             voting=self._quorum.votes,
             quorum_needed=self._quorum.in_force,
             quorum_possible=self._quorum.possible(self._peers, now),
+            without_voters=frozenset(
+                g.id for g in self.config.groups if not self._quorum.possible(self._peers, now, g.id)
+            ),
         )
 
     def _decide(self, now: int, out: list[Effect]) -> bool:

@@ -120,6 +120,8 @@ class NodeSnapshot:
     """Whether an owner needs votes already."""
     quorum_possible: bool = True
     """Whether a new claim of this member could get enough votes."""
+    without_voters: frozenset[GroupId] = frozenset()
+    """The groups for which it could not. A member has no vote in a group that its configuration lacks."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)

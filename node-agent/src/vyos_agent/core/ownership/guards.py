@@ -92,7 +92,7 @@ def _standby(m: GroupMachine, snap: GroupSnapshot) -> None:
     place = m.owner_tracker.place(snap, since=m.candidate_since)
     if snap.now - since_ms < election.wait_ms(place, snap.node.config.keepalive_ms):
         return
-    if snap.node.quorum_possible and not m.ballot.binds(snap.now):
+    if m.group.id not in snap.node.without_voters and not m.ballot.binds(snap.now):
         m.take_over(snap)
     else:
         m.await_quorum(lacks=True)

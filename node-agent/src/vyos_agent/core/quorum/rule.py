@@ -10,7 +10,7 @@ from vyos_agent.core.effects import AskWitness
 from vyos_agent.core.membership.peer import VOTE_DRIFT, Peer
 from vyos_agent.core.membership.peers import Peers
 from vyos_agent.core.membership.promises import FREE, GRANT_S, JOINT, PROMISED
-from vyos_agent.core.model import NEVER_MS, NOBODY, Config, MemberId
+from vyos_agent.core.model import NEVER_MS, NOBODY, Config, GroupId, MemberId
 from vyos_agent.core.ownership.group import GroupMachine
 from vyos_agent.core.ownership.handover import RESEND_MS
 from vyos_agent.core.quorum.authority import GIVEN_MS
@@ -192,16 +192,22 @@ class QuorumRule:
         """Record a release for lack of votes. Only members that acknowledge a later frame can support a new claim."""
         self._lost = peers.sent.newest
 
-    def possible(self, peers: Peers, now: int) -> bool:
-        """Whether a new claim of this member could get a quorum."""
-        return not self.in_force or self._contact_ms(peers, self._grant_ms(peers), new=True) >= now + LIFETIME_MIN_MS
+    def possible(self, peers: Peers, now: int, group: GroupId | None = None) -> bool:
+        """Whether a new claim of this member could get a quorum. With `group`, only members that know it count."""
+        if not self.in_force:
+            return True
+        return self._contact_ms(peers, self._grant_ms(peers), new=True, group=group) >= now + LIFETIME_MIN_MS
 
-    def _contact_ms(self, peers: Peers, witness_ms: int, *, new: bool = False) -> int:
-        """Return until when a quorum is in contact with this member. `new`: it must be able to vote for a new claim."""
+    def _contact_ms(self, peers: Peers, witness_ms: int, *, new: bool = False, group: GroupId | None = None) -> int:
+        """Return until when a quorum is in contact with this member.
+
+        `new`: it must be able to vote for a new claim. `group`: its members must name this group in their frames.
+        """
         votes_ms = {
             p.id: peers.sent.vote_end_ms(p.promises.pledged) - QUORUM_MARGIN_MS
             for p in peers.living()
             if not new or (self._may_count(p) and p.promises.pledged > self._lost)
+            if group is None or p.names(group)
         }
         votes_ms[self._me] = NEVER_MS if self._free or not new else 0
         return min((voters.until_ms(votes_ms, witness_ms) for voters in self._electorates()), default=NEVER_MS)
