@@ -46,8 +46,8 @@ LONG_MS = 20_000
 """A dead interval for tests whose renewals may be late on a busy machine."""
 
 
-def core(*vips: Address, keepalive_ms: int = K, dead_ms: int = D) -> Config:
-    built = values.item("r1", keepalive_ms=keepalive_ms, dead_ms=dead_ms).core
+def core(*vips: Address, keepalive_ms: int = K, dead_ms: int = D, fence: str = "Nftables") -> Config:
+    built = values.item("r1", keepalive_ms=keepalive_ms, dead_ms=dead_ms, fence=fence).core
     return dataclasses.replace(built, groups=(dataclasses.replace(built.groups[0], vips=vips or (VIP, VIP6)),))
 
 
@@ -83,7 +83,7 @@ class Desk:
         self.changes += 1
 
     async def up(self, *vips: Address, **intervals: int) -> None:
-        self.fence.configure(core(*vips, **intervals), wanted=True)
+        self.fence.configure(core(*vips, **intervals))
         await until(applied)
         assert self.fence.problem == ""
 
@@ -218,7 +218,7 @@ async def test_configuration_change_does_not_interrupt_renewed_addresses(desk: D
 
 async def test_fence_is_removed_when_disabled(desk: Desk) -> None:
     await desk.up()
-    desk.fence.configure(core(), wanted=False)
+    desk.fence.configure(core(fence="None"))
     await until(applied)
     assert await desk.answers(VIP.address)
     assert "vyos-cluster" not in netns.run(module.NFT, "list", "tables")
@@ -226,7 +226,7 @@ async def test_fence_is_removed_when_disabled(desk: Desk) -> None:
 
 async def test_renewal_packets_do_not_leave_the_node(desk: Desk) -> None:
     before = received(desk.far)
-    desk.fence.configure(core(dead_ms=LONG_MS), wanted=True)
+    desk.fence.configure(core(dead_ms=LONG_MS))
     for _ in range(50):
         desk.fence.renew([VIP, VIP6])
     await until(applied)
@@ -265,7 +265,7 @@ async def test_renewal_is_not_repeated_after_the_address_is_released(monkeypatch
 
     fence = Fence("uid-1", "edge", Slow(), lambda name: None, lambda: None, lambda: now_ms[0])  # type: ignore[arg-type]
     monkeypatch.setattr(fence, "_send", sent.append)
-    fence.configure(core(), wanted=True)
+    fence.configure(core())
     await until(applied)
     assert sent == [VIP6]
     await fence.close()
@@ -295,7 +295,7 @@ async def test_missing_nft_is_reported(
 ) -> None:
     monkeypatch.setattr(module, "NFT", "/missing/nft")
     monkeypatch.setattr(module, "AGAIN_S", 0.1)
-    desk.fence.configure(core(), wanted=True)
+    desk.fence.configure(core())
     await until(lambda: desk.fence.problem)
     assert desk.fence.problem == "nft: cannot be run: No such file or directory"
     assert desk.changes == 1
@@ -328,7 +328,7 @@ async def test_fence_without_a_free_file_descriptor_is_tried_again(desk: Desk, m
     monkeypatch.setattr(module, "AGAIN_S", 0.1)
     with monkeypatch.context() as patch:
         patch.setattr(socket, "socket", full)
-        desk.fence.configure(core(), wanted=True)
+        desk.fence.configure(core())
         await until(lambda: desk.fence.problem)
         desk.fence.renew([VIP])
     assert desk.fence.problem == "nft: Too many open files"
@@ -344,7 +344,7 @@ async def test_interface_name_that_nft_cannot_quote_is_reported(desk: Desk, name
     """
     assert desk.link is not None
     desk.link = dataclasses.replace(desk.link, name=name)
-    desk.fence.configure(core(), wanted=True)
+    desk.fence.configure(core())
     await until(lambda: desk.fence.problem)
     assert desk.fence.problem == f"nft: it cannot take the interface name {name!r}: rename the interface"
 

@@ -331,7 +331,7 @@ class Cluster:
         self._heartbeats.link_changed(name, link)
         self._link_states.update()
         self._report_changed()  # an interface that is down may have been missing before
-        self._configure_fence()
+        self._fence.configure(self.item.core)
 
     def addresses_changed(self) -> None:
         """Handle a change of the node's own addresses."""
@@ -371,11 +371,8 @@ class Cluster:
 
     def _configure_parts(self) -> list[Served]:
         """Configure what depends on the core's configuration. Returns the new states of host services."""
-        self._configure_fence()
+        self._fence.configure(self.item.core)
         return self._services.configure(self.item.core)
-
-    def _configure_fence(self) -> None:
-        self._fence.configure(self.item.core, wanted=self.item.core.fenced)
 
     def _hold_again(self, vips: frozenset[Address]) -> None:
         """Add addresses that waited for a hook, with the rest of their lifetime.

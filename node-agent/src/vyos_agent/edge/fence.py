@@ -97,14 +97,14 @@ class Fence:
         self._task: asyncio.Task[None] | None = None
         self._moved = asyncio.Event()
 
-    def configure(self, core: Config, *, wanted: bool) -> None:
-        """Fence the addresses of this member's groups, or remove the fence."""
+    def configure(self, core: Config) -> None:
+        """Fence the addresses of this member's groups, or remove the fence unless `core.fenced`."""
         mine = [v for g in core.groups if core.me in g.members for v in g.vips if v.interface is not None]
         self._keepalive_ms = core.keepalive_ms
         life = life_ms(dead_ms=core.dead_ms, keepalive_ms=core.keepalive_ms)
         links = frozenset(link for vip in mine if (link := self._look(vip.interface)) is not None)
         found = frozenset((link.index, link.name) for link in links)
-        self._wanted = Wanted(frozenset(mine), found, life) if wanted and mine else None
+        self._wanted = Wanted(frozenset(mine), found, life) if core.fenced and mine else None
         if self._wanted != self._loaded or self._task is not None:
             self._begin()
 

@@ -51,7 +51,7 @@ class AddressLease:
         """Return the lifetime that an address may get now."""
         return lifetime_ms(dead_ms=min(self._dead_ms) if self._dead_ms else dead_ms, keepalive_ms=keepalive_ms)
 
-    def renew(self, now: int, life_ms: int, write_by_ms: int = NEVER_MS, gap_ms: int = 0) -> None:
+    def renew(self, now: int, life_ms: int, write_by_ms: int, gap_ms: int) -> None:
         """Start a new lease, as long as the shortest lifetime that an address got. It is fresh for `gap_ms`."""
         self.end_ms, self.write_by_ms = now + life_ms, write_by_ms
         self.fresh_until_ms = now + gap_ms
