@@ -524,3 +524,21 @@ class TestRealKernel:
         vip = Address("192.168.0.125", 24, "the-lan-of-this-router")
         assert await desk.held({vip: 60_000}) == Held(frozenset({vip}), {})
         assert "192.168.0.125/24" in addresses()
+
+
+@pytest.mark.parametrize("cause", ["gate", "removed", "lifetime"])
+async def test_renewal_is_written_after_a_change(kernel: FakeKernel, cause: str) -> None:
+    at_ms = 0
+    async with at_work(lambda: kernel, lambda: at_ms) as desk:
+        await desk.held({VIP: 1000})
+        desk.open_gate = cause != "gate"
+        await desk.held({VIP: 2000 if cause == "lifetime" else 1000})
+        desk.open_gate, at_ms = True, 10
+        if cause == "removed":
+            kernel.held.clear()
+            desk.keeper.check(None)
+            await desk.idle()
+        kernel.puts.clear()
+        desk.keeper.hold(desk.slot, {VIP: 1000}, at_ms)
+        await desk.idle()
+    assert [put.life_s for (put,) in kernel.puts] == [1]

@@ -260,7 +260,13 @@ async def test_deferred_frames_wait_in_their_socket(pair: Pair, end: str) -> Non
     item, woken = values.item(), asyncio.Event()
     item = dataclasses.replace(item, core=dataclasses.replace(item.core, cluster_id=A))
     endpoints = dataclasses.replace(pair.endpoints, interfaces=("eth0",))
-    heartbeats = Heartbeats(item, endpoints, Links(), Unicast(), woken.set)  # type: ignore[arg-type]  # fake Links
+    heartbeats = Heartbeats(
+        item,
+        endpoints,
+        Links(),  # type: ignore[arg-type]  # a fake without netlink
+        Unicast(),
+        woken.set,
+    )
     await heartbeats.apply(item, endpoints)
     heartbeats.listen()
     heartbeats.defer(True)
