@@ -205,6 +205,13 @@ def _start_controllers() -> None:
     _start("kube-scheduler", controlplane.kube_scheduler(admin))
 
 
+def restart_controller_manager() -> None:
+    """Let the garbage collector learn of new CRDs now. It looks for them only every 30 s, and until then deletes no
+    objects that their resources own."""
+    daemons.end("kube-controller-manager")
+    _start_controllers()
+
+
 def renew_clients() -> None:
     """Restart the controllers and kubelets that are older than the API server.
 

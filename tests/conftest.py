@@ -106,6 +106,7 @@ def release(ground: Ground, request: pytest.FixtureRequest) -> Product:
     product = Product(ground)
     with _on_terminal(request):
         product.install_if_missing()
+    lifecycle.restart_controller_manager()
     return product
 
 
