@@ -112,11 +112,6 @@ async def _operate(
         mark_all()  # a former leader, which may be this process, may not have completed its work
         await queue.run(lambda name: metrics.timed(_reconcile(name, store, api, queue)))
 
-    async def work() -> None:
-        await audit.complete()
-        liveness.ready()
-        await election.lead(lead)
-
     async def resync() -> None:
         while True:
             await asyncio.sleep(found.resync_s)
@@ -134,11 +129,13 @@ async def _operate(
         raise RuntimeError("kopf has stopped watching")
 
     async with asyncio.TaskGroup() as group:
-        # Started before kopf, which cancels all later tasks when it stops. `work` must be able to release its Lease
-        for coroutine in (work(), resync(), audit.run()):
+        for coroutine in (resync(), audit.run(), *map(watch, watches)):
             group.create_task(coroutine)
-        for namespace in watches:
-            group.create_task(watch(namespace))
+        # This is not a task of the group, so that it releases the Lease before kopf stops. kopf then cancels all tasks
+        # that were created after its start, including the one in which aiohttp sends the body of a request.
+        await audit.complete()
+        liveness.ready()
+        await election.lead(lead)
 
 
 async def _reconcile(name: str, store: Store, api: KubeClient, queue: WorkQueue) -> None:

@@ -50,6 +50,8 @@ class Operator:
     def __init__(self, server: Server, name: str) -> None:
         self.server = server
         self.network = "works"
+        self.late_s: float | None = None
+        """If set, a cancelled write still reaches the server after this time."""
         self.began_s: list[float] = []
         self.ended_s: list[float] = []
         self.election = Election(self, "vyos-cluster", name)
@@ -60,7 +62,12 @@ class Operator:
 
     async def replace_namespaced_lease(self, name: str, namespace: str, body: Any) -> None:
         sent = copy.deepcopy(body)
-        await self._request(lambda: self.server.replace(sent))
+        try:
+            await self._request(lambda: self.server.replace(sent))
+        except asyncio.CancelledError:
+            if self.late_s is not None:
+                asyncio.get_running_loop().call_later(self.late_s, self.server.replace, sent)
+            raise
 
     async def _request(self, served: Any) -> Any:
         if self.network == "refuses":
@@ -145,6 +152,39 @@ def test_clean_stop_releases_the_lease() -> None:
         assert not server.lease.spec.holder_identity
 
     run(main())
+
+
+@pytest.mark.parametrize(
+    ("stop_s", "late_s"),
+    [
+        pytest.param(1.5 * ANSWER_S, 0.0, id="first write"),
+        pytest.param(RETRY_S + 3.5 * ANSWER_S, 0.0, id="renewal"),
+        pytest.param(RETRY_S + 3.5 * ANSWER_S, 1.5 * ANSWER_S, id="renewal that conflicts with the release"),
+    ],
+)
+def test_stop_during_a_write_releases_the_lease(stop_s: float, late_s: float) -> None:
+    async def main() -> None:
+        server = Server()
+        only = Operator(server, "only")
+        only.late_s = late_s
+        await asyncio.sleep(stop_s)
+        await only.stop()
+        await asyncio.sleep(1)
+        assert not server.lease.spec.holder_identity
+
+    run(main())
+
+
+@pytest.mark.parametrize(("network", "error"), [("hangs", "TimeoutError"), ("refuses", "ClientConnectionError")])
+def test_failed_release_is_logged(network: str, error: str, caplog: pytest.LogCaptureFixture) -> None:
+    async def main() -> None:
+        only = Operator(Server(), "only")
+        await asyncio.sleep(1)
+        only.network = network
+        await only.stop()
+
+    run(main())
+    assert f"cannot release the Lease ({error}); a standby takes over within 17 s" in caplog.messages
 
 
 def test_leader_continues_after_an_outage() -> None:

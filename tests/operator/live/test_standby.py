@@ -36,6 +36,17 @@ Election._attempt = attempt
 runpy.run_module("vyos_operator", run_name="__main__")
 """
 """An operator that is always the leader."""
+SLOW_BODIES = """
+import asyncio, runpy
+from aiohttp import ClientRequest
+write = ClientRequest.write_bytes
+async def write_later(*arguments):
+    await asyncio.sleep(0.5)
+    await write(*arguments)
+ClientRequest.write_bytes = write_later
+runpy.run_module("vyos_operator", run_name="__main__")
+"""
+"""An operator that sends the body of each request late. aiohttp sends it in a separate task."""
 
 
 @contextmanager
@@ -96,6 +107,13 @@ def test_clean_stop_of_the_leader_causes_no_pause(api: Api, pair: tuple[Operator
     assert edit(api, make, 124) < election.RETRY_S + BUSY_S
     assert leads(second)
     assert holder(api) == "second"
+
+
+def test_stop_of_kopf_does_not_cancel_the_release(api: Api, account: Path, tmp_path: Path) -> None:
+    """When kopf stops, it cancels all tasks that were created after its start, including those of other libraries."""
+    with running(account, tmp_path, "first", "-c", SLOW_BODIES) as only:
+        until(lambda: leads(only), "the operator to lead")
+    assert holder(api) == ""
 
 
 def test_killed_leader_is_replaced(api: Api, pair: tuple[Operator, Operator], make: Make) -> None:

@@ -11,6 +11,7 @@ import contextlib
 import logging
 import math
 from collections.abc import Callable, Coroutine
+from http import HTTPStatus
 from typing import Any
 
 import aiohttp
@@ -101,18 +102,36 @@ class Election:
         return False
 
     async def _release(self) -> None:
-        """Give up the Lease, so that another operator takes it at its next attempt."""
-        if not self.leading:
-            return
-        self._until_s = -math.inf
-        with contextlib.suppress(client.ApiException, aiohttp.ClientError, OSError):
-            async with asyncio.timeout(ATTEMPT_S):
-                await self._lock.get(LEASE, self._lock.namespace)
-                lease = self._lock.lease_reference
-                if lease and lease.spec and lease.spec.holder_identity == self._identity:
-                    lease.spec.holder_identity = ""
-                    await self._lock.api_instance.replace_namespaced_lease(LEASE, self._lock.namespace, lease)
-                    self._say("released the Lease")
+        """Give up the Lease, so that another operator takes it at its next attempt.
+
+        A standby also checks the Lease, because its last attempt may have acquired it before it was cancelled.
+        """
+        was_leading, self._until_s = self.leading, -math.inf
+        try:
+            # In a task that is being cancelled, `asyncio.timeout` of Python 3.11.2 does not raise TimeoutError.
+            await asyncio.wait_for(self._clear_holder(), ATTEMPT_S)
+        except (client.ApiException, aiohttp.ClientError, OSError) as error:
+            if was_leading:
+                cause = f"status {error.status}" if isinstance(error, client.ApiException) else type(error).__name__
+                text = f"cannot release the Lease ({cause}); a standby takes over within {LEASE_S + RETRY_S} s"
+                self._say(text, logging.WARNING)
+
+    async def _clear_holder(self) -> None:
+        """Remove this process from the Lease. A cancelled renewal can still arrive, and cause a conflict."""
+        leases, namespace = self._lock.api_instance, self._lock.namespace
+        while True:
+            lease = await leases.read_namespaced_lease(LEASE, namespace)
+            if not lease.spec or lease.spec.holder_identity != self._identity:
+                return
+            lease.spec.holder_identity = ""
+            try:
+                await leases.replace_namespaced_lease(LEASE, namespace, lease)
+            except client.ApiException as error:
+                if error.status != HTTPStatus.CONFLICT:
+                    raise
+            else:
+                self._say("released the Lease")
+                return
 
     def _say(self, text: str, level: int = logging.INFO) -> None:
         """Log a message, unless it repeats the previous one."""
