@@ -17,7 +17,7 @@ from dbus_fast.aio import MessageBus
 
 from edge.support import hosts
 from edge.support.observing import instances
-from edge.support.waiting import until, wait
+from edge.support.waiting import TIMEOUT_S, until, wait
 from vyos_agent import guardian
 from vyos_agent.edge.host import systemd
 from vyos_agent.edge.host.service_lease import ServiceLease
@@ -160,6 +160,16 @@ async def test_pending_call_ends_with_the_connection(buses: list[MessageBus], de
     client.disconnect()
     with pytest.raises(SystemdUnreachable):
         await asyncio.wait_for(call, 30)
+
+
+async def test_close_right_after_the_answer_to_hello(buses: list[MessageBus], address: str) -> None:
+    """dbus-fast then closes its socket, but still reports a connection, and never its end."""
+    client = Systemd(address, lambda _: None, lambda _: None)
+    client.start()
+    async with asyncio.timeout(TIMEOUT_S):
+        while not (buses and buses[0].unique_name):  # noqa: ASYNC110 - this must run before `connect` continues
+            await asyncio.sleep(0)
+        await client.close()
 
 
 async def test_missing_bus(tmp_path: Path) -> None:

@@ -296,17 +296,17 @@ class Systemd:
 @contextlib.asynccontextmanager
 async def _connected(address: str, heard: Callable[[Message], None]) -> AsyncIterator[MessageBus]:
     """Connect and subscribe to systemd's signals; the connection is closed at the end."""
-    bus = MessageBus(bus_address=address)
+    bus = None  # until `connect` returns: if that is cancelled, it closes the socket, but may not reset `connected`
     try:
         async with asyncio.timeout(CALL_S):
-            await bus.connect()
+            bus = await MessageBus(bus_address=address).connect()
             bus.add_message_handler(heard)
             await _asked(bus, Message(SYSTEMD, PATH, MANAGER, "Subscribe"))
             rule = f"type='signal',sender='{BUS}',member='NameOwnerChanged',arg0='{SYSTEMD}'"
             await _asked(bus, Message(BUS, BUS_PATH, BUS, "AddMatch", signature="s", body=[rule]))
         yield bus
     finally:
-        if bus.connected:
+        if bus is not None and bus.connected:
             bus.disconnect()
             with contextlib.suppress(Exception):
                 await asyncio.shield(_end(bus))
