@@ -32,6 +32,8 @@ class ReportRevision:
                     await self._moved.wait()
             except TimeoutError:
                 pass
+        if self._looking:  # the caller reads the state now, so the revision must include the latest change
+            self._look()
 
     def _look(self) -> None:
         self._looking = False
