@@ -30,6 +30,7 @@ _HEADER = struct.Struct("!BBHHH")  # type, code, checksum, identifier, sequence 
 _ICMP = {4: (socket.AF_INET, socket.IPPROTO_ICMP), 6: (socket.AF_INET6, socket.IPPROTO_ICMPV6)}
 _identifiers = itertools.count(os.getpid())  # to distinguish the replies of different probes
 _LATE_S = 0.5  # how long to wait for the last replies
+_BATCH_S = 0.02  # replies have the kernel's time stamp; a wake-up for each would take CPU time from the routers
 _LATE_MAX_S = 60.0  # the longest time that a reply waits for this process
 _SO_RCVBUFFORCE = 33  # asm-generic/socket.h
 _RECEIVE_BYTES = 16 << 20  # about 20,000 replies; the default of 212,992 bytes is full after 0.3 s at one per ms
@@ -57,14 +58,12 @@ class Probe:
         self._version = ipaddress.ip_address(address).version
         family, protocol = _ICMP[self._version]
         self._socket = socket_in(netns("client"), family, socket.SOCK_RAW, protocol)
-        self._socket.settimeout(0.1)
+        # Sending must not block: while ARP gets no reply, packets fill the socket's buffer
+        self._socket.setblocking(False)
         self._socket.setsockopt(socket.SOL_SOCKET, _SO_RCVBUFFORCE, _RECEIVE_BYTES)
         stamp_packets(self._socket)
         if self._version == 4:
             self._socket.setsockopt(socket.IPPROTO_IP, socket.IP_TTL, hops)
-        # Sending must not block: while ARP gets no reply, packets fill the socket's buffer
-        self._out = self._socket.dup()
-        self._out.setblocking(False)
         self._stop = threading.Event()
         self._identifier = next(_identifiers) & 0xFFFF
         self._sender = threading.Thread(target=self._send, name=f"probe-{address}", daemon=True)
@@ -82,7 +81,7 @@ class Probe:
         self.stop()
 
     def stop(self) -> None:
-        """Stop sending, wait for the last replies, and close the sockets. A second call does nothing."""
+        """Stop sending, wait for the last replies, and close the socket. A second call does nothing."""
         self._stop.set()
         self._sender.join()
         end = time.monotonic() + _LATE_S
@@ -90,7 +89,6 @@ class Probe:
             time.sleep(0.01)
         self._ended.set()
         self._receiver.join()
-        self._out.close()
         self._socket.close()
 
     @property
@@ -141,19 +139,20 @@ class Probe:
             sample = Sample(time.monotonic())
             self.samples.append(sample)  # before sending, because the reply may arrive during the call
             with contextlib.suppress(OSError):  # no ARP reply or no route: counts as a lost probe
-                self._out.sendto(packet, (self.address, 0))
+                self._socket.sendto(packet, (self.address, 0))
             # On a busy machine, this thread may wait for a CPU during the call. This must not count as a gap.
             sample.sent_s = time.monotonic()
             # Probes that were missed meanwhile are not sent in a burst, because that would overflow the kernel's queues
             due_s = max(due_s + self.interval_ms / 1000, sample.sent_s)
-            self._stop.wait(due_s - sample.sent_s)
+            time.sleep(due_s - sample.sent_s)
 
     def _receive(self) -> None:
         be_prompt()
         while not self._ended.is_set():
             try:
                 packet, control, _, _ = self._socket.recvmsg(2048, 64)
-            except TimeoutError:
+            except BlockingIOError:
+                time.sleep(_BATCH_S)
                 continue
             except OSError:  # an ICMP error for an earlier probe
                 continue
