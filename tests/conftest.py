@@ -140,7 +140,7 @@ def _print_diagnostics(product: Product) -> None:
     looks = [
         ("get", "vyosclusters", "-oyaml"),
         ("get", "pods", "-A", "-owide"),
-        ("get", "events", "-A", "--sort-by=.lastTimestamp"),
+        ("get", "events", "-A", "--sort-by=.metadata.creationTimestamp"),
         ("logs", f"-n{NAMESPACE}", OPERATORS, "--prefix", "--tail=60"),
     ]
     pods = ("get", "pods", f"-n{AGENTS_NAMESPACE}", "-oname")

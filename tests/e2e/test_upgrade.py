@@ -5,20 +5,54 @@ The test prints the longest interruption. Its limit is what a person might notic
 
 from __future__ import annotations
 
+import json
 import time
+from collections.abc import Collection
 
 import pytest
 
 from e2e.watch import Holders
-from testbed.product import AGENT, AGENTS_NAMESPACE, Product, group, manifest
+from testbed.product import AGENT, AGENTS_NAMESPACE, Manifest, Product, group, manifest
+from testbed.shell import GroundError
 
 pytestmark = pytest.mark.e2e
 
 VIP, SECOND = "192.168.0.123", "192.168.0.124"
 THREE = ("node1", "node2", "node3")
-PROBE_MS = 1
+PODS = f"/api/v1/namespaces/{AGENTS_NAMESPACE}/pods"
+PROBE_MS = 10
+"""Probes have real-time priority, so a shorter interval delays the pods. test_release_upgrade.py uses 1 ms."""
 NOTICEABLE_MS = 500
 """Maximum interruption of a planned move, as in test_handover.py."""
+
+
+def pods_since(product: Product, version: str) -> dict[str, Manifest]:
+    """Return the last state of each agent's pod that has changed since a resourceVersion, including deleted pods."""
+    changes = product.ground.api.request("GET", f"{PODS}?watch=true&resourceVersion={version}&timeoutSeconds=1")
+    pods = (json.loads(line)["object"] for line in changes.splitlines())
+    return {pod["metadata"]["name"]: pod for pod in pods}
+
+
+def wait_ended(product: Product, version: str, names: Collection[str]) -> list[Manifest]:
+    """Return the final state of these deleted pods."""
+
+    def ended() -> list[Manifest] | None:
+        pods = pods_since(product, version)
+        found = [pods[name] for name in names if name in pods and pods[name]["status"]["phase"] != "Running"]
+        return found if len(found) == len(names) else None
+
+    return product.ground.wait(ended, 30, "the former pods to end")
+
+
+def timeline(pod: Manifest) -> str:
+    """Return when a pod was created and became ready, and when its containers started and ended."""
+    status = pod["status"]
+    parts = [f"{pod['spec'].get('nodeName')}: created {pod['metadata']['creationTimestamp']}"]
+    parts += [
+        f"Ready={c['status']} {c['lastTransitionTime']}" for c in status.get("conditions", ()) if c["type"] == "Ready"
+    ]
+    parts += [f"{each['name']} {each['state']}" for each in status.get("containerStatuses", ())]
+    return ", ".join(parts)
 
 
 def test_rolling_restart_of_agents_does_not_interrupt_clients(
@@ -31,17 +65,24 @@ def test_rolling_restart_of_agents_does_not_interrupt_clients(
     ]
     with product.cluster(manifest("rolling", *groups)) as name:
         before = {node: product.agent(node) for node in THREE}
+        version = ground.read(PODS)["metadata"]["resourceVersion"]
         for address in (VIP, SECOND):
             holders.watch(address)
         with ground.probe(VIP, interval_ms=PROBE_MS) as first, ground.probe(SECOND, interval_ms=PROBE_MS) as second:
             time.sleep(0.5)
             at = time.monotonic()
             ground.kubectl(f"-n{AGENTS_NAMESPACE}", "rollout", "restart", f"daemonset/{AGENT}")
-            product.wait_rollout()
+            try:
+                product.wait_rollout()
+            except GroundError as error:
+                lines = map(timeline, pods_since(product, version).values())
+                pytest.fail("\n".join([str(error), *lines]), pytrace=False)
             took_s = time.monotonic() - at
             product.wait_owner(name, "a", "node1")
             time.sleep(1)
         assert all(product.agent(node) != pod for node, pod in before.items()), "every agent must have been replaced"
+        for pod in wait_ended(product, version, before.values()):  # it fails if it is killed after its grace period
+            assert pod["status"]["phase"] == "Succeeded", timeline(pod)
         for address, probe in ((VIP, first), (SECOND, second)):
             assert probe.longest_gap_ms < NOTICEABLE_MS, (address, probe, holders.history(address))
             assert holders.without_holder_ms(address) < NOTICEABLE_MS, holders.history(address)
