@@ -21,6 +21,7 @@ from sync.fakes import Daemon
 from sync.proxy import Proxy, proxy
 from testbed.apiserver import CLUSTERS, ApiServer, Refused
 from testbed.instruments.refusing import refusing
+from vyos_agent.kube_sync.status.status_entries import StatusEntry
 from vyos_api import names, node_config, node_config_render
 from vyos_api.keys import sealed_keys
 from vyos_api.models.v1alpha1 import VyosCluster
@@ -260,11 +261,17 @@ async def test_edit_and_new_key_reach_the_daemon(operator: Operator, node: Any) 
         await shows(lambda: operator.node("node1").get("configGeneration") == 2)
 
 
+async def own_and_publish(operator: Operator, agent: Agent) -> None:
+    """Make node1 the owner, and wait for both of its entries. A late node entry could reach a recreated cluster."""
+    await agent.daemon.own("edge", "g1", epoch=7)
+    await shows(lambda: operator.group().get("epoch") == 7)
+    await shows(lambda: operator.node("node1").get("groups") == [{"name": "g1", "state": "Owner", "owner": "node1"}])
+
+
 async def test_recreated_cluster_replaces_the_deleted_one(operator: Operator, node: Any) -> None:
     await asyncio.to_thread(operator.create)
     async with node() as agent:
-        await agent.daemon.own("edge", "g1", epoch=7)
-        await shows(lambda: operator.group().get("epoch") == 7)
+        await own_and_publish(operator, agent)
         first = operator.show()["metadata"]["uid"]
         await asyncio.to_thread(operator.delete)
         await asyncio.to_thread(operator.apply, CLUSTER)
@@ -282,13 +289,27 @@ async def test_recreated_cluster_replaces_the_deleted_one(operator: Operator, no
 async def test_change_before_the_agent_sees_the_recreated_cluster(operator: Operator, node: Any) -> None:
     await asyncio.to_thread(operator.create)
     async with node() as agent:
-        await agent.daemon.own("edge", "g1", epoch=7)
-        await shows(lambda: operator.group().get("epoch") == 7)
+        await own_and_publish(operator, agent)
         await asyncio.to_thread(operator.api.request, "DELETE", f"{CLUSTERS}/edge")
         await asyncio.to_thread(operator.apply, CLUSTER)
         await agent.daemon.own("edge", "g1", epoch=9)  # its ConfigMap still belongs to the deleted cluster
         await asyncio.sleep(1)
         assert operator.status() == NOT_WRITTEN
+
+
+async def test_late_node_entry_in_a_recreated_cluster_is_replaced(operator: Operator, node: Any) -> None:
+    await asyncio.to_thread(operator.create)
+    async with node() as agent:
+        await own_and_publish(operator, agent)
+        late = StatusEntry(names.node_manager("node1"), "nodes", operator.node("node1"))
+        await asyncio.to_thread(operator.delete)
+        await asyncio.to_thread(operator.apply, CLUSTER)
+        path = f"{CLUSTERS}/edge/status?fieldManager={late.manager}&force=true"
+        body = late.document("edge", "")
+        await asyncio.to_thread(operator.api.request, "PATCH", path, body, "application/apply-patch+yaml")
+        assert operator.node("node1") == late.value
+        await asyncio.to_thread(operator.follow)
+        await shows(lambda: operator.node("node1") != late.value)
 
 
 async def test_agent_recovers_from_an_api_server_outage(operator: Operator, node: Any) -> None:

@@ -56,7 +56,8 @@ class StatusEntry:
         """Return the body of the server-side apply request.
 
         For a group, the request fails if the cluster has changed: a new cluster of the same name would keep the entry
-        permanently. Members write their own node entries at the same time, so these requests must not conflict.
+        permanently. Members write their own node entries at the same time, so these requests must not conflict. A
+        `uid` would not help: the API server ignores it in requests to the status of a custom resource.
         """
         metadata = {"name": cluster, **({"resourceVersion": version} if self.field == "groups" else {})}
         return {
