@@ -84,8 +84,10 @@ def test_the_client_has_real_time_priority(wires: Lan) -> None:
         prober.begin()
         wait(lambda: prober.last()[1] == "r1", "the first reply")
         (process,) = multiprocessing.active_children()
-        threads = [int(task.name) for task in Path(f"/proc/{process.pid}/task").iterdir()]
-        assert {os.sched_getscheduler(thread) & ~os.SCHED_RESET_ON_FORK for thread in threads} == {os.SCHED_RR}
+        assert process.pid is not None
+        # The kernel still lists a joined thread until that thread gets a processor to exit
+        wait(lambda: len(os.listdir(f"/proc/{process.pid}/task")) == 1, "the thread that created the sockets to exit")
+        assert os.sched_getscheduler(process.pid) & ~os.SCHED_RESET_ON_FORK == os.SCHED_RR
         assert len(prober.finish().answers) > 0
     finally:
         prober.close()
