@@ -115,6 +115,14 @@ class ApiServer:
         """
         return json.loads(self.request("GET", f"{path}?{urllib.parse.urlencode(query)}"))
 
+    def changes(self, path: str, since: str) -> list[Any]:
+        """Return the watch events of a collection since a resourceVersion. Takes a second. Raises GroundError."""
+        lines = self.request("GET", f"{path}?watch=true&resourceVersion={since}&timeoutSeconds=1").splitlines()
+        events = [json.loads(line) for line in lines]
+        if any(event["type"] == "ERROR" for event in events):
+            raise GroundError(f"watch of {path}: {events}")
+        return events
+
     def kubeconfig_as(self, user: str, *groups: str) -> Path:
         """Return a kubeconfig with a client certificate for a user. Its permissions come from RBAC."""
         name = "user-" + "".join(c if c.isalnum() else "-" for c in f"{user}-{'-'.join(groups)}")

@@ -5,7 +5,6 @@ The test prints the longest interruption. Its limit is what a person might notic
 
 from __future__ import annotations
 
-import json
 import time
 from collections.abc import Collection
 
@@ -28,8 +27,7 @@ NOTICEABLE_MS = 500
 
 def pods_since(product: Product, version: str) -> dict[str, Manifest]:
     """Return the last state of each agent's pod that has changed since a resourceVersion, including deleted pods."""
-    changes = product.ground.api.request("GET", f"{PODS}?watch=true&resourceVersion={version}&timeoutSeconds=1")
-    pods = (json.loads(line)["object"] for line in changes.splitlines())
+    pods = (event["object"] for event in product.ground.api.changes(PODS, version))
     return {pod["metadata"]["name"]: pod for pod in pods}
 
 

@@ -116,10 +116,7 @@ class Api:
 
     def history(self, path: str, since: str) -> list[Json]:
         """Return each version of the objects of a collection since a resourceVersion, except deletions."""
-        changes = self.server.request("GET", f"{path}?watch=true&resourceVersion={since}&timeoutSeconds=1")
-        events = [json.loads(line) for line in changes.splitlines()]
-        assert all(event["type"] != "ERROR" for event in events), events
-        return [event["object"] for event in events if event["type"] != "DELETED"]
+        return [event["object"] for event in self.server.changes(path, since) if event["type"] != "DELETED"]
 
     def apply(self, path: str, body: Json, manager: str = "test") -> Json:
         query = f"?fieldManager={manager}&force=true"

@@ -18,9 +18,9 @@ async def test_revision_covers_a_change_just_before_the_answer() -> None:
         return revisions.revision, state
 
     polling = asyncio.create_task(poll())
-    await asyncio.sleep(0)
+    await asyncio.sleep(0)  # one turn of the event loop, in which the poll starts to wait
     for change in ("Asking", "Owner"):
         state = change
         revisions.look_soon()
-        await asyncio.sleep(0)
+        await asyncio.sleep(0)  # the first turn wakes the poll; it continues only after the second change
     assert await polling == (3, "Owner")

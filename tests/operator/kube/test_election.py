@@ -167,9 +167,9 @@ def test_stop_during_a_write_releases_the_lease(stop_s: float, late_s: float) ->
         server = Server()
         only = Operator(server, "only")
         only.late_s = late_s
-        await asyncio.sleep(stop_s)
+        await asyncio.sleep(stop_s)  # in virtual time, until the middle of a write
         await only.stop()
-        await asyncio.sleep(1)
+        await asyncio.sleep(1)  # until the cancelled write has arrived
         assert not server.lease.spec.holder_identity
 
     run(main())
