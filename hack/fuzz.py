@@ -23,7 +23,7 @@ import time
 from collections.abc import Iterator
 from pathlib import Path
 
-from spec import frames as made
+from protocol import frames as made
 from vyos_agent.core import wire
 from vyos_agent.core.model import Drop, Keyring
 from vyos_api.limits import EPOCH_MAX
@@ -142,7 +142,7 @@ def check(data: bytes, genuine: bool) -> str:
     return "accepted"
 
 
-def _sane(beat: wire.Beat, data: bytes) -> None:
+def _sane(beat: wire.Frame, data: bytes) -> None:
     """Check that an accepted frame is within the limits and encodes to the same bytes."""
     assert 0 not in (beat.sender, beat.sequence), data.hex()
     assert beat.part < beat.parts, data.hex()

@@ -11,7 +11,7 @@ from collections.abc import Sequence
 
 from benchmarks.failover import lanes, large, plan, soak
 from benchmarks.failover.environment import machine
-from benchmarks.failover.environment.lan import VIPS
+from benchmarks.failover.environment.lan import SHARED_ADDRESSES
 from benchmarks.failover.plan import Limits, Work
 from benchmarks.failover.results import pages, summary, table
 from benchmarks.failover.results.rows import Row
@@ -108,7 +108,15 @@ def _parse(argv: Sequence[str] | None) -> argparse.Namespace:
     add("--faults", nargs="+", default=(), choices=[fault.value for fault in Fault])
     add("--n", type=int, help="trials for each system, setting and fault; 0: only the costs at rest")
     add("--groups", nargs="+", default=(), type=int, choices=range(1, GROUPS + 1), metavar="N", help="at rest")
-    add("--clusters", nargs="+", default=(), type=int, choices=range(1, len(VIPS) + 1), metavar="N", help="at rest")
+    add(
+        "--clusters",
+        nargs="+",
+        default=(),
+        type=int,
+        choices=range(1, len(SHARED_ADDRESSES) + 1),
+        metavar="N",
+        help="at rest",
+    )
     add("--members", nargs="+", default=plan.LARGE_MEMBERS, type=int, choices=plan.LARGE_MEMBERS, help="large")
     add("--lanes", type=int, help=f"number of parallel lanes (default: {LANES}, bench-defaults: {DEFAULTS_LANES})")
     add("--rest-minutes", type=int, help=f"soak: minutes at rest (default: {soak.REST_MINUTES})")

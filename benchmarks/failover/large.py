@@ -13,7 +13,7 @@ from pathlib import Path
 
 from benchmarks.failover import cost
 from benchmarks.failover.environment.cage import Cage
-from benchmarks.failover.environment.lan import ROUTERS, VIPS, Lan, lan, mac
+from benchmarks.failover.environment.lan import ROUTERS, SHARED_ADDRESSES, Lan, lan, mac
 from benchmarks.failover.environment.storm import ETH_P_IP
 from benchmarks.failover.idle_cost import CALM_S, HEADERS_BYTES
 from benchmarks.failover.plan import Large
@@ -139,8 +139,11 @@ class _BusyHost(Host):
 
 
 def _simulate(job: Large, row: Row) -> None:
-    vips = [Address(address, 23, "eth0") for address in VIPS[: job.groups]]
-    groups = [group(f"g{n}", [OWNER, *secondaries(job, n)], vip=vip, auto_failback=True) for n, vip in enumerate(vips)]
+    addresses = [Address(ip, 23, "eth0") for ip in SHARED_ADDRESSES[: job.groups]]
+    groups = [
+        group(f"g{n}", [OWNER, *secondaries(job, n)], address=address, auto_failback=True)
+        for n, address in enumerate(addresses)
+    ]
     configs = [
         config(node, groups, keepalive_ms=SETTING.keepalive_ms, dead_ms=SETTING.dead_ms, init_dead_ms=SETTING.dead_ms)
         for node in ROUTERS[: job.members]
@@ -151,15 +154,15 @@ def _simulate(job: Large, row: Row) -> None:
     world.run(SETTING.keepalive_ms)
     world.loss, world.tape = LOSS, []
     world.run(MEASURE_S * 1000)
-    if any(world.holders(vip) != {OWNER} for vip in vips):
+    if any(world.holders(address) != {OWNER} for address in addresses):
         raise GroundError(f"{OWNER} is not the only owner of all groups")
     row["bytes_per_s"] = round(sum(ETHERNET_BYTES + HEADERS_BYTES + len(data) for *_, data in world.tape) / MEASURE_S)
     last_ms = max(frame.at_ms for frame in world.network.tape if frame.source == OWNER)
     world.hosts[OWNER].power_off()
     for _ in range(SETTLE_S):
         world.run(1000)
-        changed_ms = max(world.history.spans[vip][-1][0] for vip in vips)
-        if all(len(world.holders(vip)) == 1 for vip in vips) and world.now - changed_ms > CALM_S * 1000:
+        changed_ms = max(world.history.spans[address][-1][0] for address in addresses)
+        if all(len(world.holders(address)) == 1 for address in addresses) and world.now - changed_ms > CALM_S * 1000:
             row["settled_ms"] = changed_ms - last_ms
             break
-    row["both_ms"] = max(world.overlap_ms(0, vip) for vip in vips)
+    row["both_ms"] = max(world.overlap_ms(0, address) for address in addresses)

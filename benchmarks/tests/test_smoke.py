@@ -14,7 +14,7 @@ import pytest
 
 from benchmarks.failover import idle_cost
 from benchmarks.failover.environment import oom
-from benchmarks.failover.environment.lan import NODES, VIP, Lan, Watcher, lan
+from benchmarks.failover.environment.lan import NODES, SHARED, Lan, Watcher, lan
 from benchmarks.failover.environment.probe import Prober
 from benchmarks.failover.results import rows
 from benchmarks.failover.session import Session, session
@@ -78,7 +78,7 @@ def test_the_cost_of_a_pair_at_rest(pair: Session, wires: Lan) -> None:
 
 
 def test_the_client_has_real_time_priority(wires: Lan) -> None:
-    netns.ip("addr", "add", f"{VIP}/23", "dev", "eth0", netns=wires.places["r1"])
+    netns.ip("addr", "add", f"{SHARED}/23", "dev", "eth0", netns=wires.places["r1"])
     prober = Prober(wires.places["c"])
     try:
         prober.begin()
@@ -94,7 +94,7 @@ def test_the_client_has_real_time_priority(wires: Lan) -> None:
 
 
 def test_the_last_reply_is_never_read_half_written(wires: Lan) -> None:
-    netns.ip("addr", "add", f"{VIP}/23", "dev", "eth0", netns=wires.places["r1"])
+    netns.ip("addr", "add", f"{SHARED}/23", "dev", "eth0", netns=wires.places["r1"])
     with contextlib.closing(Prober(wires.places["c"])) as prober:
         prober.begin()
         wait(lambda: prober.last()[1] == "r1", "the first reply")
@@ -127,7 +127,7 @@ def test_nothing_is_left(tmp_path: Path) -> None:
 def test_late_watcher_sees_no_overlap_behind_a_queued_renewal(wires: Lan) -> None:
     late = Watcher({node: wires.places[node] for node in NODES})
     for node, verb in (("r1", "add"), ("r1", "replace"), ("r1", "del"), ("r2", "add"), ("r2", "del")):
-        netns.ip("addr", verb, f"{VIP}/32", "dev", "eth0", netns=wires.places[node])
+        netns.ip("addr", verb, f"{SHARED}/32", "dev", "eth0", netns=wires.places[node])
     late.start()
     try:
         wait(lambda: len(late.changes) == 4, "the watcher to read all changes")

@@ -32,7 +32,7 @@ from hack.mutants.skew import SKEW
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 PACKAGES = (ROOT / "node-agent/src/vyos_agent", ROOT / "crds/src/vyos_api")
-PATTERNS = (("core/**/*.py", "guardian.py", "release_plan.py", "kube_sync/witness.py"), ("lease_timing.py",))
+PATTERNS = (("core/**/*.py", "guardian/*.py", "kube_sync/witness.py"), ("lease_timing.py",))
 CORE = {
     str(path.relative_to(package.parent)): path.read_text()
     for package, patterns in zip(PACKAGES, PATTERNS, strict=True)

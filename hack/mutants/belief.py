@@ -15,7 +15,7 @@ BELIEF = (
         "_relayed",
         "same_life or heard is None or reported.claim_epoch > heard.epoch",
         "True",
-        "spec/test_relay.py::test_report_about_another_incarnation_does_not_override_direct_frames",
+        "protocol/test_relay.py::test_report_about_another_incarnation_does_not_override_direct_frames",
     ),
     Mutant(
         "denied-by-another-configuration",
@@ -23,7 +23,7 @@ BELIEF = (
         "_relayed",
         "reporter.generation == generation",
         "True",
-        "spec/test_relay.py::test_reports_of_members_without_the_group_do_not_count",
+        "protocol/test_relay.py::test_reports_of_members_without_the_group_do_not_count",
     ),
     Mutant(
         "older-report-counts",
@@ -31,7 +31,7 @@ BELIEF = (
         "_relayed",
         "ahead(r[3].entry.sequence, peer.newest if (peer := peers.table.get(r[2])) else 0)",
         "0",
-        "spec/test_relay.py::test_newer_of_two_reports_about_a_member_counts",
+        "protocol/test_relay.py::test_newer_of_two_reports_about_a_member_counts",
     ),
     Mutant(
         "release-not-relayed",
@@ -55,7 +55,7 @@ BELIEF = (
         "_relayed",
         "not reporter.names(group, relay.sequence)",
         "False",
-        "spec/test_relay.py::test_reports_of_members_without_the_group_do_not_count",
+        "protocol/test_relay.py::test_reports_of_members_without_the_group_do_not_count",
     ),
     Mutant(
         "acknowledgement-of-an-older-frame-proves",
@@ -135,7 +135,7 @@ BELIEF = (
         "Peers.take",
         "not recent",
         "False",
-        "spec/test_cluster.py::test_withheld_frames_delay_a_takeover_by_at_most_one_dead_interval",
+        "protocol/test_cluster.py::test_withheld_frames_delay_a_takeover_by_at_most_one_dead_interval",
     ),
     Mutant(
         "relays-unbelieved-members-as-alive",
@@ -143,7 +143,7 @@ BELIEF = (
         "_note_evidence",
         "alive",
         "True",
-        "spec/test_relay.py::test_only_reports_of_living_peers_count",
+        "protocol/test_relay.py::test_only_reports_of_living_peers_count",
     ),
     Mutant(
         "clone-keeps-its-incarnation",
@@ -223,7 +223,7 @@ BELIEF = (
         "PendingConfig.ripen",
         "now if same_generation else now - init_dead_ms",
         "now",
-        "spec/test_skew.py::test_new_group_is_claimed_when_all_members_know_it",
+        "protocol/test_skew.py::test_new_group_is_claimed_when_all_members_know_it",
     ),
     Mutant(
         "a-tie-moves",
@@ -344,7 +344,7 @@ BELIEF = (
             f"Peers.{method}",
             "peer.known_parts.clear()",
             "pass",
-            "spec/test_belief.py::test_repeated_group_entries_count_again_after_a_change",
+            "protocol/test_belief.py::test_repeated_group_entries_count_again_after_a_change",
         )
         for name, method in (("restart", "_believe"), ("edit", "configure"), ("change", "_note_groups"))
     ),

@@ -29,7 +29,7 @@ CHECKS = (
         "list_hash",
         "(f'check {name}' for name in sorted(checks))",
         "()",
-        "spec/test_health_checks.py::test_checks_and_monitors_are_sent_as_one_number",
+        "protocol/test_health_checks.py::test_checks_and_monitors_are_sent_as_one_number",
     ),
     Mutant(
         "owns-with-a-failed-check",
@@ -53,6 +53,6 @@ CHECKS = (
         "CheckResults.passed",
         "passes is not False",
         "passes is True",
-        "spec/test_health_checks.py::test_check_without_a_result_counts_as_passed_but_not_ready",
+        "protocol/test_health_checks.py::test_check_without_a_result_counts_as_passed_but_not_ready",
     ),
 )

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from hack.mutants.kinds import Mutant
 
-_SPEC = "spec/test_first_use.py::"
+_PROTOCOL = "protocol/test_first_use.py::"
 
 FIRST_USE = (
     Mutant(
@@ -13,7 +13,7 @@ FIRST_USE = (
         "GroupMachine._configured",
         "v.scoped not in withheld",
         "True",
-        _SPEC + "test_first_claim_probes_the_addresses",
+        _PROTOCOL + "test_first_claim_probes_the_addresses",
     ),
     Mutant(
         "ready-without-an-answer",
@@ -21,7 +21,7 @@ FIRST_USE = (
         "GroupMachine.here",
         "not self.first_use.awaited",
         "True",
-        _SPEC + "test_first_claim_probes_the_addresses",
+        _PROTOCOL + "test_first_claim_probes_the_addresses",
     ),
     Mutant(
         "adds-an-address-in-use",
@@ -29,7 +29,7 @@ FIRST_USE = (
         "GroupMachine.lan_answered",
         "mine - {v.scoped for v in taken}",
         "mine",
-        _SPEC + "test_address_in_use_by_another_host_is_not_added",
+        _PROTOCOL + "test_address_in_use_by_another_host_is_not_added",
     ),
     Mutant(
         "probes-too-often",
@@ -37,7 +37,7 @@ FIRST_USE = (
         "FirstUse.ask",
         "min(2 * self._wait_ms, ASK_AGAIN_MAX_MS)",
         "self._wait_ms",
-        _SPEC + "test_address_in_use_by_another_host_is_not_added",
+        _PROTOCOL + "test_address_in_use_by_another_host_is_not_added",
     ),
     Mutant(
         "next-owner-adds-an-address-in-use",
@@ -45,7 +45,7 @@ FIRST_USE = (
         "GroupMachine.learn_holders",
         "(bits or 0) >> i & 1",
         "False",
-        _SPEC + "test_next_owner_does_not_add_an_address_in_use",
+        _PROTOCOL + "test_next_owner_does_not_add_an_address_in_use",
     ),
     Mutant(
         "probes-in-a-takeover",
@@ -53,7 +53,7 @@ FIRST_USE = (
         "GroupMachine.learn_holders",
         "bits is not None or self.owner_tracker.last is None",
         "False",
-        _SPEC + "test_takeover_does_not_probe_addresses",
+        _PROTOCOL + "test_takeover_does_not_probe_addresses",
     ),
     Mutant(
         "addresses-of-another-owner-probed",
@@ -61,7 +61,7 @@ FIRST_USE = (
         "GroupMachine.learn_holders",
         "standing.entry.ready",
         "False",
-        _SPEC + "test_claim_of_another_owner_shows_that_the_address_was_held",
+        _PROTOCOL + "test_claim_of_another_owner_shows_that_the_address_was_held",
     ),
     Mutant(
         "probes-after-a-restart",
@@ -69,15 +69,15 @@ FIRST_USE = (
         "Node._note_held",
         "machine.first_use.held(addresses)",
         "pass",
-        _SPEC + "test_address_that_was_too_old_to_be_adopted_is_not_probed",
+        _PROTOCOL + "test_address_that_was_too_old_to_be_adopted_is_not_probed",
     ),
     Mutant(
         "probes-a-moved-address",
         "an address that moves to another group is not probed",
         "Groups.configure",
-        "{v.scoped for v in group.vips} - used",
-        "{v.scoped for v in group.vips}",
-        _SPEC + "test_address_moved_to_another_group_is_not_probed",
+        "{v.scoped for v in group.addresses} - used",
+        "{v.scoped for v in group.addresses}",
+        _PROTOCOL + "test_address_moved_to_another_group_is_not_probed",
     ),
     Mutant(
         "adds-an-address-in-use-after-it-moved",
@@ -85,7 +85,7 @@ FIRST_USE = (
         "Groups.configure",
         "v.scoped not in withheld",
         "True",
-        _SPEC + "test_address_in_use_is_not_added_after_moving_to_another_group",
+        _PROTOCOL + "test_address_in_use_is_not_added_after_moving_to_another_group",
     ),
     Mutant(
         "adds-an-address-in-use-after-a-restart",

@@ -94,14 +94,14 @@ LEASE = (
         "_adopt_or_leave",
         "node.awake and node.acknowledged and (...)",
         "node.awake",
-        "spec/test_leases.py::test_adopted_address_is_not_renewed_before_an_acknowledgement",
+        "protocol/test_leases.py::test_adopted_address_is_not_renewed_before_an_acknowledgement",
     ),
     Mutant(
         "adopts-without-witness",
         "a restarted member adopts only addresses that the kernel still holds with time left",
         "witnessed",
-        "{vip: ... for vip in vips if ...}",
-        "{vip: left_ms.get(vip, 5_000) for vip in vips}",
+        "{address: ... for address in addresses if ...}",
+        "{address: left_ms.get(address, 5_000) for address in addresses}",
         _L + "test_state_file_of_another_node_adopts_nothing",
     ),
     Mutant(

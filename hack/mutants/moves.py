@@ -45,7 +45,7 @@ MOVES = (
         "Peers._accept",
         "peer.reconnects += 1",
         "pass",
-        "spec/test_skew.py::test_owner_announces_when_it_is_heard_again",
+        "protocol/test_skew.py::test_owner_announces_when_it_is_heard_again",
     ),
     Mutant(
         "releases-before-the-target-is-ready",
@@ -148,7 +148,7 @@ MOVES = (
         "the old owner does not wait for new addresses that the target must not add yet",
         "_signal",
         "m.here(snap)",
-        "m.here(snap) and not m.pending_config.vips",
+        "m.here(snap) and not m.pending_config.addresses",
         _H + "test_old_owner_does_not_wait_for_an_address_that_the_target_must_not_add_yet",
     ),
     Mutant(

@@ -5,7 +5,7 @@ from __future__ import annotations
 from hack.mutants.kinds import Mutant
 
 _SIM = "sim/schedules/test_quorum.py::"
-_SPEC = "spec/test_quorum.py::"
+_PROTOCOL = "protocol/test_quorum.py::"
 
 QUORUM = (
     Mutant(
@@ -22,7 +22,7 @@ QUORUM = (
         "AddressPlan._renewal",
         "m.authority.life_ms(now)",
         "life_ms",
-        _SPEC + "test_address_lifetimes_end_before_the_votes",
+        _PROTOCOL + "test_address_lifetimes_end_before_the_votes",
     ),
     Mutant(
         "kernel-delay-ignored",
@@ -30,7 +30,7 @@ QUORUM = (
         "QuorumRule._until_ms",
         "peers.sent.vote_end_ms(peer.promises.pledged) - QUORUM_MARGIN_MS",
         "peers.sent.vote_end_ms(peer.promises.pledged)",
-        _SPEC + "test_address_lifetimes_end_before_the_votes",
+        _PROTOCOL + "test_address_lifetimes_end_before_the_votes",
     ),
     Mutant(
         "writes-late",
@@ -38,7 +38,7 @@ QUORUM = (
         "AddressPlan.may_hold",
         "min(self.lease.end_ms, self.lease.write_by_ms)",
         "self.lease.end_ms",
-        _SPEC + "test_authority_ends_early_enough_for_a_late_system_call",
+        _PROTOCOL + "test_authority_ends_early_enough_for_a_late_system_call",
     ),
     Mutant(
         "counts-from-the-newest-frame",
@@ -46,7 +46,7 @@ QUORUM = (
         "SentLog.vote_end_ms",
         "self._sent_ms[index]",
         "self._sent_ms[-1]",
-        _SPEC + "test_address_lifetimes_end_before_the_votes",
+        _PROTOCOL + "test_address_lifetimes_end_before_the_votes",
     ),
     Mutant(
         "keeps-without-votes",
@@ -54,7 +54,7 @@ QUORUM = (
         "_has_no_quorum",
         "not m.authority.is_lost(snap.now)",
         "True",
-        _SPEC + "test_address_lifetimes_end_before_the_votes",
+        _PROTOCOL + "test_address_lifetimes_end_before_the_votes",
     ),
     Mutant(
         "claims-a-group-that-the-voters-lack",
@@ -70,7 +70,7 @@ QUORUM = (
         "QuorumRule._supports",
         "promises.pledged <= machine.authority.floor",
         "False",
-        _SPEC + "test_vote_counts_only_after_the_voter_heard_the_claim",
+        _PROTOCOL + "test_vote_counts_only_after_the_voter_heard_the_claim",
     ),
     Mutant(
         "votes-twice",
@@ -78,7 +78,7 @@ QUORUM = (
         "Ballot.binds",
         "self._peer is None",
         "True",
-        _SPEC + "test_vote_is_kept_until_its_owner_holds_no_address",
+        _PROTOCOL + "test_vote_is_kept_until_its_owner_holds_no_address",
     ),
     Mutant(
         "votes-again-after-a-restart",
@@ -94,7 +94,7 @@ QUORUM = (
         "QuorumRule.look",
         "slept or not before[0]",
         "not before[0]",
-        _SPEC + "test_suspension_of_the_machine_ends_all_votes",
+        _PROTOCOL + "test_suspension_of_the_machine_ends_all_votes",
     ),
     Mutant(
         "gives-and-keeps",
@@ -118,7 +118,7 @@ QUORUM = (
         "WitnessVote.answered",
         "event.request != question.request",
         "False",
-        _SPEC + "test_only_the_answer_to_the_newest_witness_request_counts",
+        _PROTOCOL + "test_only_the_answer_to_the_newest_witness_request_counts",
     ),
     Mutant(
         "asks-without-need",
@@ -150,7 +150,7 @@ QUORUM = (
         "Peers._promise",
         "peer.generation >= self.voters_since",
         "True",
-        _SPEC + "test_member_with_an_older_configuration_gets_no_vote",
+        _PROTOCOL + "test_member_with_an_older_configuration_gets_no_vote",
     ),
     Mutant(
         "forgets-a-restored-generation",
@@ -174,7 +174,7 @@ QUORUM = (
         "QuorumRule.leave",
         "len(voters.members) == LEAST_MEMBERS",
         "True",
-        _SPEC + "test_leaving_owner_releases_the_vote_of_the_witness",
+        _PROTOCOL + "test_leaving_owner_releases_the_vote_of_the_witness",
     ),
     Mutant(
         "releases-to-a-claim-without-addresses",
@@ -182,7 +182,7 @@ QUORUM = (
         "_is_beaten",
         "snap.node.quorum_needed and (not m.authority.pending)",
         "False",
-        _SPEC + "test_claim_without_addresses_does_not_depose_an_owner",
+        _PROTOCOL + "test_claim_without_addresses_does_not_depose_an_owner",
     ),
     Mutant(
         "counts-a-stopped-member-as-informed",
@@ -206,7 +206,7 @@ QUORUM = (
         "SentLog.vote_end_ms",
         "dead_ms // VOTE_DRIFT",
         "0",
-        _SPEC + "test_authority_ends_early_enough_for_a_late_system_call",
+        _PROTOCOL + "test_authority_ends_early_enough_for_a_late_system_call",
     ),
     Mutant(
         "grant-ignores-drift",
@@ -214,7 +214,7 @@ QUORUM = (
         "WitnessVote.answered",
         "question.grant_ms // VOTE_DRIFT",
         "0",
-        _SPEC + "test_grant_counts_for_less_than_its_duration",
+        _PROTOCOL + "test_grant_counts_for_less_than_its_duration",
     ),
     Mutant(
         "votes-for-itself-while-bound",
@@ -222,7 +222,7 @@ QUORUM = (
         "QuorumRule._until_ms",
         "not machine.ballot.binds(now)",
         "True",
-        _SPEC + "test_own_vote_does_not_count_while_it_is_given_to_another_member",
+        _PROTOCOL + "test_own_vote_does_not_count_while_it_is_given_to_another_member",
     ),
     Mutant(
         "free-between-two-claims",
@@ -230,7 +230,7 @@ QUORUM = (
         "_is_known",
         "max(claimed.values(), default=0) <= 1",
         "True",
-        _SPEC + "test_restarted_member_votes_early_only_with_a_single_claimant",
+        _PROTOCOL + "test_restarted_member_votes_early_only_with_a_single_claimant",
     ),
     Mutant(
         "adopts-a-given-vote",
@@ -238,7 +238,7 @@ QUORUM = (
         "GroupMachine.adopt",
         "self.adoption.owned",
         "True",
-        _SPEC + "test_adopted_address_is_a_vote_only_with_more_than_a_second_left",
+        _PROTOCOL + "test_adopted_address_is_a_vote_only_with_more_than_a_second_left",
     ),
     Mutant(
         "grant-outlives-its-holders-vote",
@@ -246,7 +246,7 @@ QUORUM = (
         "QuorumRule._until_ms",
         "min(end_ms, peer.promises.grant_ms)",
         "peer.promises.grant_ms",
-        _SPEC + "test_grant_of_another_member_ends_with_its_vote",
+        _PROTOCOL + "test_grant_of_another_member_ends_with_its_vote",
     ),
     Mutant(
         "takes-a-valid-grant",
@@ -270,7 +270,7 @@ QUORUM = (
         "QuorumRule._is_settled",
         "peers.largest_dead_ms(config.dead_ms)",
         "0",
-        _SPEC + "test_member_with_an_older_configuration_gets_no_vote",
+        _PROTOCOL + "test_member_with_an_older_configuration_gets_no_vote",
     ),
     Mutant(
         "drops-the-former-witness-early",
@@ -278,7 +278,7 @@ QUORUM = (
         "QuorumRule._is_settled",
         "grant_ms(config.dead_ms)",
         "0",
-        _SPEC + "test_former_voters_are_needed_until_an_earlier_grant_has_ended",
+        _PROTOCOL + "test_former_voters_are_needed_until_an_earlier_grant_has_ended",
     ),
     Mutant(
         "votes-for-an-outdated-claim",

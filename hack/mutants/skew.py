@@ -6,8 +6,8 @@ from hack.mutants.kinds import Mutant
 
 _S = "sim/schedules/test_skew.py::"
 _A = "sim/schedules/test_addresses.py::"
-_SETTLEMENT = "spec/test_settlement.py::"
-_STAGING = "spec/test_staging.py::"
+_SETTLEMENT = "protocol/test_settlement.py::"
+_STAGING = "protocol/test_staging.py::"
 
 SKEW = (
     Mutant(
@@ -222,7 +222,7 @@ SKEW = (
         "ready-before-it-is-added",
         "an owner does not report that it holds everything while it waits to add an address",
         "entry",
-        "not machine.pending_config.vips",
+        "not machine.pending_config.addresses",
         "True",
         _A + "test_address_moves_to_a_group_of_another_owner_without_a_gap",
     ),
@@ -296,7 +296,7 @@ SKEW = (
         "GroupMachine.reconfigure",
         "now if running else None",
         "now if running and self.state in OWNING else None",
-        "spec/test_skew.py::test_new_address_waits_for_all_members_after_a_takeover",
+        "protocol/test_skew.py::test_new_address_waits_for_all_members_after_a_takeover",
     ),
     Mutant(
         "former-owner-not-awaited",
@@ -304,7 +304,7 @@ SKEW = (
         "Groups._await_former_owners",
         "owner.peer.generation < node.config.generation",
         "False",
-        "spec/test_skew.py::test_moved_address_waits_for_the_owner_of_its_former_group",
+        "protocol/test_skew.py::test_moved_address_waits_for_the_owner_of_its_former_group",
     ),
     Mutant(
         "new-form-new-address",
@@ -326,7 +326,7 @@ SKEW = (
         "waits-for-a-held-address",
         "a member does not wait for a new address that the owner holds",
         "GroupMachine.learn_added",
-        "self.pending_config.vips.clear()",
+        "self.pending_config.addresses.clear()",
         "None",
         "sim/schedules/test_handover.py::test_target_adds_a_new_address_that_the_old_owner_has",
     ),

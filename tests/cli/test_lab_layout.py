@@ -32,7 +32,7 @@ def test_vyos_example_becomes_two_routers_on_one_lan() -> None:
     found = layout.plan((EXAMPLES / "seed.yaml").read_text())
     assert found.routers == ("node1", "node2")
     assert [lan.interface for lan in found.lans] == ["eth0"]
-    assert found.vips == {"192.168.0.123": "cluster"}
+    assert found.addresses == {"192.168.0.123": "cluster"}
     assert found.dead_ms == 20_000
 
 

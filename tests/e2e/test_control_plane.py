@@ -20,7 +20,7 @@ from vyos_api import names
 
 pytestmark = pytest.mark.e2e
 
-VIP, SECOND = "192.168.0.123", "192.168.0.124"
+SHARED, SECOND = "192.168.0.123", "192.168.0.124"
 DEAD_MS = 3000
 PAIR = ("node1", "node2")
 
@@ -36,31 +36,31 @@ def test_operator_restart_moves_no_group(product: Product, holders: Holders) -> 
     look again.
     """
     ground = product.ground
-    with product.cluster(pair("restart", VIP)) as name:
+    with product.cluster(pair("restart", SHARED)) as name:
         before = ground.get("vyoscluster", name)
-        holders.watch(VIP)
-        with ground.probe(VIP) as probe:
+        holders.watch(SHARED)
+        with ground.probe(SHARED) as probe:
             ground.kubectl(f"-n{NAMESPACE}", "rollout", "restart", OPERATOR)
             product.wait_rollout()
             time.sleep(2)
         assert probe.lost == 0, probe
-        assert holders.history(VIP) == ["0 ms: node1"]
+        assert holders.history(SHARED) == ["0 ms: node1"]
         after = ground.get("vyoscluster", name)
         assert after["status"]["groups"] == before["status"]["groups"]
 
 
 def test_failover_without_api_server_updates_status_afterwards(product: Product, holders: Holders) -> None:
     ground = product.ground
-    with product.cluster(pair("outage", VIP)) as name:
+    with product.cluster(pair("outage", SHARED)) as name:
         ground.fault.api_stop()
-        holders.watch(VIP)
-        with ground.probe(VIP) as probe:
+        holders.watch(SHARED)
+        with ground.probe(SHARED) as probe:
             time.sleep(1)
             ground.fault.power_off("node1")
-            ground.wait_holder(VIP, 10, other_than="node1")
+            ground.wait_holder(SHARED, 10, other_than="node1")
             time.sleep(1)
         assert probe.longest_gap_ms <= DEAD_MS + 1000, probe
-        assert holders.overlap_ms(VIP) == 0, holders.history(VIP)
+        assert holders.overlap_ms(SHARED) == 0, holders.history(SHARED)
         ground.fault.api_start()
         ground.wait(ground.api.ready, 30, "the API server")
         product.wait_owner(name, "g", "node2", 30)
@@ -69,7 +69,7 @@ def test_failover_without_api_server_updates_status_afterwards(product: Product,
 def test_agent_starts_from_saved_configuration_without_api_server(product: Product, holders: Holders) -> None:
     """An agent that starts without the API server uses the configuration that it saved on the node's disk."""
     ground = product.ground
-    with product.cluster(pair("kept", VIP)):
+    with product.cluster(pair("kept", SHARED)):
         ground.fault.api_stop()
         before = nodes.container("node2", "heartbeat")
         ground.fault.kill("node2", "heartbeat")
@@ -77,35 +77,35 @@ def test_agent_starts_from_saved_configuration_without_api_server(product: Produ
         time.sleep(
             2 * DEAD_MS / 1000
         )  # the agent cannot be queried without the API server; by then it must have heard node1
-        holders.watch(VIP)
+        holders.watch(SHARED)
         ground.fault.power_off("node1")
-        ground.wait_holder(VIP, 10, other_than="node1")
-        assert holders.overlap_ms(VIP) == 0, holders.history(VIP)
+        ground.wait_holder(SHARED, 10, other_than="node1")
+        assert holders.overlap_ms(SHARED) == 0, holders.history(SHARED)
 
 
 def test_adding_an_address_does_not_interrupt_existing_ones(product: Product, holders: Holders) -> None:
     ground = product.ground
-    with product.cluster(pair("edit", VIP)) as name:
-        holders.watch(VIP)
-        with ground.probe(VIP) as probe:
-            product.apply(pair("edit", VIP, SECOND))
+    with product.cluster(pair("edit", SHARED)) as name:
+        holders.watch(SHARED)
+        with ground.probe(SHARED) as probe:
+            product.apply(pair("edit", SHARED, SECOND))
             assert ground.wait_holder(SECOND, 30) == "node1"
             product.wait_condition(name, "Programmed")
             time.sleep(1)
         assert probe.lost == 0, probe
-        assert holders.history(VIP) == ["0 ms: node1"]
-        product.apply(pair("edit", VIP))
+        assert holders.history(SHARED) == ["0 ms: node1"]
+        product.apply(pair("edit", SHARED))
         ground.wait(lambda: not ground.holders(SECOND), 30, f"{SECOND} to go")
-        assert ground.holders(VIP) == {"node1"}
+        assert ground.holders(SHARED) == {"node1"}
 
 
 def test_deleting_a_cluster_removes_its_addresses_and_objects(product: Product) -> None:
     ground = product.ground
-    with product.cluster(pair("deleted", VIP)) as name:
+    with product.cluster(pair("deleted", SHARED)) as name:
         children = ("configmaps,secrets", f"-n{AGENTS_NAMESPACE}", "-lcluster.vyos.io/cluster=deleted")
         assert len(ground.get(*children)["items"]) == 3  # a configuration for each member, and the key
         product.delete(name)
-        ground.wait(lambda: not ground.holders(VIP), 30, f"{VIP} to go")
+        ground.wait(lambda: not ground.holders(SHARED), 30, f"{SHARED} to go")
         ground.wait(lambda: not ground.get(*children)["items"], 30, "its objects to go")
         for node in PAIR:
             product.wait_no_clusters(node)
@@ -114,20 +114,20 @@ def test_deleting_a_cluster_removes_its_addresses_and_objects(product: Product) 
 def test_operator_restores_deleted_objects_without_moving_groups(product: Product, holders: Holders) -> None:
     """The operator restores deleted configurations and keys. Meanwhile, the agents use the last valid ones."""
     ground = product.ground
-    with product.cluster(pair("emptied", VIP)) as name:
+    with product.cluster(pair("emptied", SHARED)) as name:
         children = ("configmaps,secrets", f"-n{AGENTS_NAMESPACE}", f"-lcluster.vyos.io/cluster={name}")
         before, groups = contents(product, *children), product.status(name)["groups"]
         assert len(before) == 3
         moves = product.ask("node1", {"op": "history", "cluster": name})["clusters"][0]["moves"]
         assert [move["kind"] for move in moves] == ["Taken"]
-        holders.watch(VIP)
-        with ground.probe(VIP) as probe:
+        holders.watch(SHARED)
+        with ground.probe(SHARED) as probe:
             time.sleep(0.5)
             ground.kubectl("delete", *children)
             ground.wait(lambda: contents(product, *children) == before, 20, "the same objects to be back")
             time.sleep(DEAD_MS / 1000 + 1)  # a member without a configuration would be considered dead by now
         assert probe.lost == 0, probe
-        assert holders.history(VIP) == ["0 ms: node1"]
+        assert holders.history(SHARED) == ["0 ms: node1"]
         assert product.status(name)["groups"] == groups, "the owner and epoch must not change"
         assert product.ask("node1", {"op": "history", "cluster": name})["clusters"][0]["moves"] == moves
         for kind in ("Programmed", "Available"):
@@ -136,9 +136,9 @@ def test_operator_restores_deleted_objects_without_moving_groups(product: Produc
 
 
 def test_invalid_spec_keeps_previous_configuration(product: Product, holders: Holders) -> None:
-    with product.cluster(pair("later", VIP)) as name:
-        holders.watch(VIP)
-        changed = pair("later", VIP)
+    with product.cluster(pair("later", SHARED)) as name:
+        holders.watch(SHARED)
+        changed = pair("later", SHARED)
         # mypy sees the values of a manifest as objects
         changed["spec"]["preSharedSecret"] = {"secretKeyRef": {"name": "missing", "key": "psk"}}  # type: ignore[index]
         product.apply(changed)
@@ -146,15 +146,15 @@ def test_invalid_spec_keeps_previous_configuration(product: Product, holders: Ho
         assert "spec.preSharedSecret" in condition["message"]
         assert "generation 1" in product.wait_condition(name, "Programmed", "False")["message"]
         time.sleep(1)
-        assert holders.history(VIP) == ["0 ms: node1"]
-        product.apply(pair("later", VIP))
+        assert holders.history(SHARED) == ["0 ms: node1"]
+        product.apply(pair("later", SHARED))
         product.wait_condition(name, "Accepted")
 
 
 def test_heartbeat_with_wrong_secret_is_ignored_and_counted(product: Product, holders: Holders, tmp_path: Path) -> None:
     """A member with a wrong secret is ignored. It runs a complete daemon on the LAN, and claims to be the primary."""
     ground = product.ground
-    with product.cluster(pair("forged", VIP)) as name:
+    with product.cluster(pair("forged", SHARED)) as name:
         found = ground.get("vyoscluster", name)
         spec = found["spec"] | {"preSharedSecret": {"value": "not the secret"}}
         metadata = {key: found["metadata"][key] for key in ("name", "uid", "generation")}
@@ -164,7 +164,7 @@ def test_heartbeat_with_wrong_secret_is_ignored_and_counted(product: Product, ho
         command = network.inside(
             layout.netns("client"), heartbeat, "--config", str(file), "--node=node1", "--state", str(tmp_path)
         )
-        holders.watch(VIP)
+        holders.watch(SHARED)
         daemon = subprocess.Popen(command, cwd=ROOT)
         try:
             for node in PAIR:
@@ -172,7 +172,7 @@ def test_heartbeat_with_wrong_secret_is_ignored_and_counted(product: Product, ho
         finally:
             daemon.terminate()
             daemon.wait(10)
-        assert holders.history(VIP) == ["0 ms: node1"]
+        assert holders.history(SHARED) == ["0 ms: node1"]
         assert product.owner(name, "g") == "node1"
 
 
@@ -180,7 +180,7 @@ def test_pre_shared_secret_is_not_readable_by_agents(product: Product) -> None:
     """The pre-shared secret is in no ConfigMap, status, Event or log, and agents have no permission to read Secrets."""
     ground = product.ground
     secret = "secret of hidden"
-    with product.cluster(pair("hidden", VIP)):
+    with product.cluster(pair("hidden", SHARED)):
         account = f"system:serviceaccount:{AGENTS_NAMESPACE}:vyos-cluster-agent"
         for namespace in (NAMESPACE, AGENTS_NAMESPACE):
             with pytest.raises(GroundError, match="no"):

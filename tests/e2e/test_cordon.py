@@ -11,7 +11,7 @@ from testbed.product import Product, group, manifest
 
 pytestmark = pytest.mark.e2e
 
-VIP, OTHER_VIP = "192.168.0.123", "192.168.0.124"
+SHARED, OTHER_SHARED = "192.168.0.123", "192.168.0.124"
 PROBE_MS = 1
 NOTICEABLE_MS = 500
 """Maximum interruption of a planned move, as in test_handover.py."""
@@ -21,20 +21,20 @@ SETTLED_S = 3
 
 def test_cordon_moves_only_clusters_with_on_cordon_standby(product: Product, holders: Holders) -> None:
     ground = product.ground
-    moving = group("g", ("node1", "node2"), f"{VIP}/24/eth0", auto_failback=True)
-    staying = group("g", ("node1", "node2"), f"{OTHER_VIP}/24/eth0", auto_failback=True)
+    moving = group("g", ("node1", "node2"), f"{SHARED}/24/eth0", auto_failback=True)
+    staying = group("g", ("node1", "node2"), f"{OTHER_SHARED}/24/eth0", auto_failback=True)
     with (
         product.cluster(manifest("moving", moving, onCordon="Standby")) as name,
         product.cluster(manifest("staying", staying)),
     ):
-        holders.watch(VIP)
-        holders.watch(OTHER_VIP)
+        holders.watch(SHARED)
+        holders.watch(OTHER_SHARED)
         try:
-            with ground.probe(VIP, interval_ms=PROBE_MS) as probe:
+            with ground.probe(SHARED, interval_ms=PROBE_MS) as probe:
                 time.sleep(0.3)
                 ground.kubectl("cordon", "node1")
-                ground.wait_holder(VIP, 20, other_than="node1")
-                ground.wait(lambda: ground.holders(VIP) == {"node2"}, 30, "node1 to release it")
+                ground.wait_holder(SHARED, 20, other_than="node1")
+                ground.wait(lambda: ground.holders(SHARED) == {"node2"}, 30, "node1 to release it")
                 time.sleep(0.5)
             assert probe.longest_gap_ms < NOTICEABLE_MS, probe
             product.wait_owner(name, "g", "node2")
@@ -42,13 +42,13 @@ def test_cordon_moves_only_clusters_with_on_cordon_standby(product: Product, hol
             assert found["reason"] == "Cordoned"
         finally:
             ground.kubectl("uncordon", "node1")
-        with ground.probe(VIP, interval_ms=PROBE_MS) as probe:
-            ground.wait_holder(VIP, 30, other_than="node2")
-            ground.wait(lambda: ground.holders(VIP) == {"node1"}, 30, "node2 to release it")
+        with ground.probe(SHARED, interval_ms=PROBE_MS) as probe:
+            ground.wait_holder(SHARED, 30, other_than="node2")
+            ground.wait(lambda: ground.holders(SHARED) == {"node1"}, 30, "node2 to release it")
             time.sleep(0.5)
         assert probe.longest_gap_ms < NOTICEABLE_MS, probe
-        assert holders.without_holder_ms(VIP) < NOTICEABLE_MS, holders.history(VIP)
-        assert holders.history(OTHER_VIP) == ["0 ms: node1"], "by default a cordon must not move the group"
+        assert holders.without_holder_ms(SHARED) < NOTICEABLE_MS, holders.history(SHARED)
+        assert holders.history(OTHER_SHARED) == ["0 ms: node1"], "by default a cordon must not move the group"
 
 
 def test_drain_moves_groups_but_does_not_evict_the_agent(product: Product, holders: Holders) -> None:
@@ -57,8 +57,8 @@ def test_drain_moves_groups_but_does_not_evict_the_agent(product: Product, holde
     The agent belongs to a DaemonSet, so it stays and continues as a standby.
     """
     ground = product.ground
-    moving = group("g", ("node1", "node2"), f"{VIP}/24/eth0")
-    staying = group("g", ("node1", "node2"), f"{OTHER_VIP}/24/eth0")
+    moving = group("g", ("node1", "node2"), f"{SHARED}/24/eth0")
+    staying = group("g", ("node1", "node2"), f"{OTHER_SHARED}/24/eth0")
     with (
         product.cluster(manifest("moving", moving, onCordon="Standby")) as name,
         product.cluster(manifest("staying", staying)) as other,
@@ -66,21 +66,21 @@ def test_drain_moves_groups_but_does_not_evict_the_agent(product: Product, holde
         agent = product.agent("node1")
         product.apply(guest("node1"))
         ground.kubectl("wait", "--for=condition=Ready", "pod/guest", "--timeout=30s")
-        for address in (VIP, OTHER_VIP):
+        for address in (SHARED, OTHER_SHARED):
             holders.watch(address)
         try:
             with (
-                ground.probe(VIP, interval_ms=PROBE_MS) as probe,
-                ground.probe(OTHER_VIP, interval_ms=PROBE_MS) as other_probe,
+                ground.probe(SHARED, interval_ms=PROBE_MS) as probe,
+                ground.probe(OTHER_SHARED, interval_ms=PROBE_MS) as other_probe,
             ):
                 time.sleep(0.3)
                 ground.kubectl("drain", "node1", "--ignore-daemonsets", "--force", "--timeout=50s")
-                ground.wait(lambda: ground.holders(VIP) == {"node2"}, 20, "node1 to give its group to node2")
+                ground.wait(lambda: ground.holders(SHARED) == {"node2"}, 20, "node1 to give its group to node2")
                 time.sleep(0.5)
             assert "guest" not in ground.kubectl("get", "pods", "-oname"), "the drain must have evicted the pod"
             assert probe.longest_gap_ms < NOTICEABLE_MS, probe
-            assert holders.without_holder_ms(VIP) < NOTICEABLE_MS, holders.history(VIP)
-            assert holders.history(OTHER_VIP) == ["0 ms: node1"], "by default a drain must not move the group"
+            assert holders.without_holder_ms(SHARED) < NOTICEABLE_MS, holders.history(SHARED)
+            assert holders.history(OTHER_SHARED) == ["0 ms: node1"], "by default a drain must not move the group"
             assert other_probe.longest_gap_ms < NOTICEABLE_MS, other_probe
             assert product.agent("node1") == agent
             product.wait_owner(name, "g", "node2")
@@ -91,7 +91,7 @@ def test_drain_moves_groups_but_does_not_evict_the_agent(product: Product, holde
             ground.kubectl("uncordon", "node1")
             ground.kubectl("delete", "pod", "guest", "--ignore-not-found", "--now")
         time.sleep(SETTLED_S)
-        assert ground.holders(VIP) == {"node2"}, "without autoFailback the group must stay"
+        assert ground.holders(SHARED) == {"node2"}, "without autoFailback the group must stay"
 
 
 def guest(node: str) -> dict[str, object]:

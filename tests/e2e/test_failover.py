@@ -12,7 +12,7 @@ from testbed.product import AGENTS_NAMESPACE, Product, group, manifest
 
 pytestmark = pytest.mark.e2e
 
-VIP = "192.168.0.123"
+SHARED = "192.168.0.123"
 DEAD_MS = 3000
 REST_S = 3
 HANDOVER_MS = 1000
@@ -23,36 +23,36 @@ THREE = ("node1", "node2", "node3")
 
 
 def test_exactly_one_router_holds_the_address(product: Product, holders: Holders) -> None:
-    with product.cluster(manifest("rest", group("g", THREE, f"{VIP}/24/eth0"))):
-        holders.watch(VIP)
-        with product.ground.probe(VIP) as probe:
+    with product.cluster(manifest("rest", group("g", THREE, f"{SHARED}/24/eth0"))):
+        holders.watch(SHARED)
+        with product.ground.probe(SHARED) as probe:
             time.sleep(REST_S)
-        assert holders.history(VIP) == ["0 ms: node1"]
+        assert holders.history(SHARED) == ["0 ms: node1"]
         assert probe.lost == 0, probe
-        assert product.ground.client_arp(VIP) == product.ground.mac("node1")
+        assert product.ground.client_arp(SHARED) == product.ground.mac("node1")
 
 
 def test_power_loss_moves_the_address_and_updates_the_status(product: Product, holders: Holders) -> None:
     ground = product.ground
-    with product.cluster(manifest("power", group("g", ("node1", "node2"), f"{VIP}/24/eth0"))) as name:
-        holders.watch(VIP)
-        with ground.probe(VIP) as probe:
+    with product.cluster(manifest("power", group("g", ("node1", "node2"), f"{SHARED}/24/eth0"))) as name:
+        holders.watch(SHARED)
+        with ground.probe(SHARED) as probe:
             time.sleep(1)
             off_s = time.monotonic()
             ground.fault.power_off("node1")
-            ground.wait_holder(VIP, other_than="node1")
+            ground.wait_holder(SHARED, other_than="node1")
             left_s = off_s + DEAD_MS / 1000 + STALE_S - time.monotonic()
             ground.wait(lambda: stale(product, name) == "node1", left_s, "node1's entry to be called stale")
             time.sleep(1)
         assert probe.longest_gap_ms <= DEAD_MS + 1000, probe
-        assert holders.overlap_ms(VIP) == 0, holders.history(VIP)
-        assert ground.holders(VIP) == {"node2"}
-        assert ground.client_arp(VIP) == ground.mac("node2")
+        assert holders.overlap_ms(SHARED) == 0, holders.history(SHARED)
+        assert ground.holders(SHARED) == {"node2"}
+        assert ground.client_arp(SHARED) == ground.mac("node2")
         product.wait_owner(name, "g", "node2")
         entry = next(g for g in product.status(name)["groups"] if g["name"] == "g")
         assert entry["reason"] == "PeerDead"
         assert entry["epoch"] == 2
-        assert entry["addresses"] == [f"{VIP}/24/eth0"]
+        assert entry["addresses"] == [f"{SHARED}/24/eth0"]
         degraded = product.wait_condition(name, "Degraded")
         assert "node1" in degraded["message"]
         ground.wait(lambda: product.status(name)["members"] == "1/2", 10, "node1 to be reported as missing")
@@ -69,84 +69,84 @@ def test_power_loss_moves_the_address_and_updates_the_status(product: Product, h
 @pytest.mark.parametrize("signal", ["pod deleted", "TERM"])
 def test_agent_hands_over_on_sigterm(product: Product, holders: Holders, signal: str) -> None:
     ground = product.ground
-    with product.cluster(manifest("term", group("g", ("node1", "node2"), f"{VIP}/24/eth0"))) as name:
-        holders.watch(VIP)
-        with ground.probe(VIP) as probe:
+    with product.cluster(manifest("term", group("g", ("node1", "node2"), f"{SHARED}/24/eth0"))) as name:
+        holders.watch(SHARED)
+        with ground.probe(SHARED) as probe:
             time.sleep(1)
             if signal == "TERM":
                 ground.fault.kill("node1", "heartbeat", "TERM")
             else:
                 ground.kubectl("delete", "pod", f"-n{AGENTS_NAMESPACE}", product.agent("node1"), "--wait=false")
-            ground.wait_holder(VIP, other_than="node1")
+            ground.wait_holder(SHARED, other_than="node1")
             time.sleep(1)
         assert probe.longest_gap_ms < DEAD_MS / 2, (
             probe
         )  # a takeover after a death would have taken the whole dead interval
-        assert holders.without_holder_ms(VIP) == 0, holders.history(VIP)
-        assert holders.overlap_ms(VIP) < HANDOVER_MS, holders.history(VIP)
+        assert holders.without_holder_ms(SHARED) == 0, holders.history(SHARED)
+        assert holders.overlap_ms(SHARED) < HANDOVER_MS, holders.history(SHARED)
         product.wait_owner(name, "g", "node2")
         product.wait_rollout()
         ground.wait(lambda: product.status(name)["members"] == "2/2", 30, "node1 to be a member again")
-        assert ground.holders(VIP) == {"node2"}  # autoFailback is false
+        assert ground.holders(SHARED) == {"node2"}  # autoFailback is false
 
 
 @pytest.mark.parametrize("auto_failback", [True, False])
 def test_address_returns_only_with_auto_failback(product: Product, holders: Holders, auto_failback: bool) -> None:
     ground = product.ground
-    groups = group("g", ("node1", "node2"), f"{VIP}/24/eth0", auto_failback=auto_failback)
+    groups = group("g", ("node1", "node2"), f"{SHARED}/24/eth0", auto_failback=auto_failback)
     with product.cluster(manifest("failback", groups)) as name:
         ground.fault.power_off("node1")
-        ground.wait_holder(VIP, other_than="node1")
+        ground.wait_holder(SHARED, other_than="node1")
         ground.fault.power_on("node1")
-        holders.watch(VIP)
-        with ground.probe(VIP) as probe:
+        holders.watch(SHARED)
+        with ground.probe(SHARED) as probe:
             if auto_failback:
-                ground.wait_holder(VIP, 60, other_than="node2")
+                ground.wait_holder(SHARED, 60, other_than="node2")
                 product.wait_owner(name, "g", "node1")
                 assert product.status(name)["groups"][0]["reason"] == "Failback"
             else:
                 ground.wait(lambda: product.status(name)["members"] == "2/2", 60, "node1 to be a member again")
                 time.sleep(2 * DEAD_MS / 1000)
-                assert ground.holders(VIP) == {"node2"}
-        assert holders.overlap_ms(VIP) < HANDOVER_MS, holders.history(VIP)
+                assert ground.holders(SHARED) == {"node2"}
+        assert holders.overlap_ms(SHARED) < HANDOVER_MS, holders.history(SHARED)
         assert probe.longest_gap_ms < 1000, probe
 
 
 def test_second_secondary_takes_over_after_two_failures(product: Product, holders: Holders) -> None:
     ground = product.ground
-    with product.cluster(manifest("three", group("g", THREE, f"{VIP}/24/eth0"))) as name:
-        holders.watch(VIP)
-        with ground.probe(VIP) as probe:
+    with product.cluster(manifest("three", group("g", THREE, f"{SHARED}/24/eth0"))) as name:
+        holders.watch(SHARED)
+        with ground.probe(SHARED) as probe:
             ground.fault.power_off("node1")
-            assert ground.wait_holder(VIP, other_than="node1") == "node2"
+            assert ground.wait_holder(SHARED, other_than="node1") == "node2"
             time.sleep(1)
             ground.fault.power_off("node2")
-            assert ground.wait_holder(VIP, other_than="node2") == "node3"
+            assert ground.wait_holder(SHARED, other_than="node2") == "node3"
             time.sleep(1)
         assert all(gap <= DEAD_MS + 1000 for gap in probe.gaps_ms()), probe
-        assert holders.overlap_ms(VIP) == 0, holders.history(VIP)
+        assert holders.overlap_ms(SHARED) == 0, holders.history(SHARED)
         product.wait_owner(name, "g", "node3")
 
 
 def test_third_member_takes_over_after_simultaneous_failure_of_two(product: Product, holders: Holders) -> None:
     ground = product.ground
-    with product.cluster(manifest("both", group("g", THREE, f"{VIP}/24/eth0"))):
-        holders.watch(VIP)
-        with ground.probe(VIP) as probe:
+    with product.cluster(manifest("both", group("g", THREE, f"{SHARED}/24/eth0"))):
+        holders.watch(SHARED)
+        with ground.probe(SHARED) as probe:
             time.sleep(1)
             begun_s = time.monotonic()
             ground.fault.power_off("node1")
             ground.fault.power_off("node2")
             cuts_ms = (time.monotonic() - begun_s) * 1000  # one after the other
-            assert ground.wait_holder(VIP) == "node3"
+            assert ground.wait_holder(SHARED) == "node3"
             time.sleep(1)
         assert probe.longest_gap_ms <= cuts_ms + DEAD_MS + 1000, probe
-        assert holders.overlap_ms(VIP) == 0, holders.history(VIP)
+        assert holders.overlap_ms(SHARED) == 0, holders.history(SHARED)
 
 
 def test_two_groups_on_different_members_fail_over_to_each_other(product: Product, holders: Holders) -> None:
     ground = product.ground
-    first, second = VIP, "192.168.0.124"
+    first, second = SHARED, "192.168.0.124"
     groups = [
         group("one", ("node1", "node2"), f"{first}/24/eth0"),
         group("two", ("node2", "node1"), f"{second}/24/eth0"),
@@ -170,23 +170,23 @@ def test_two_groups_on_different_members_fail_over_to_each_other(product: Produc
 def test_frozen_agent_loses_its_address_before_the_takeover(product: Product, holders: Holders) -> None:
     """The kernel removes the addresses of a frozen daemon. When the daemon continues, it accepts the new owner."""
     ground = product.ground
-    with product.cluster(manifest("kill", group("g", ("node1", "node2"), f"{VIP}/24/eth0"))):
-        holders.watch(VIP)
+    with product.cluster(manifest("kill", group("g", ("node1", "node2"), f"{SHARED}/24/eth0"))):
+        holders.watch(SHARED)
         ground.fault.pause("node1", "heartbeat")
-        ground.wait_holder(VIP, other_than="node1")
+        ground.wait_holder(SHARED, other_than="node1")
         time.sleep(1)
-        assert ground.holders(VIP) == {"node2"}, holders.history(VIP)
+        assert ground.holders(SHARED) == {"node2"}, holders.history(SHARED)
         ground.fault.resume("node1", "heartbeat")
         time.sleep(2)
-        assert ground.holders(VIP) == {"node2"}
-        assert holders.overlap_ms(VIP) == 0, holders.history(VIP)
+        assert ground.holders(SHARED) == {"node2"}
+        assert holders.overlap_ms(SHARED) == 0, holders.history(SHARED)
 
 
 def test_no_router_holds_an_address_outside_any_cluster(product: Product) -> None:
     for node in NODES:
         product.wait_no_clusters(node)  # it may still serve the cluster of an earlier test
     for node in NODES:
-        assert VIP not in product.ground.exec(node, "ip", "-brief", "address")
+        assert SHARED not in product.ground.exec(node, "ip", "-brief", "address")
 
 
 def stale(product: Product, name: str) -> str:

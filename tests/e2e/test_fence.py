@@ -13,10 +13,10 @@ from testbed.product import Product, group, manifest
 
 pytestmark = pytest.mark.e2e
 
-VIP = "192.168.0.123"
+SHARED = "192.168.0.123"
 PAIR = ("node1", "node2")
 KEEPALIVE_MS, DEAD_MS = 100, 500
-"""A fenced address answers for 300 ms after a renewal (edge/fence.py). The test makes the kernel hold it for longer."""
+"""A fenced address answers for 300 ms after a renewal. The test makes the kernel hold it for longer."""
 LIFETIME = ("valid_lft", "5", "preferred_lft", "5")
 PROBE_MS = 5
 
@@ -29,38 +29,38 @@ def test_nftables_fence_silences_a_frozen_owner(product: Product, holders: Holde
     """
     ground = product.ground
     intervals = {"keepaliveInterval": f"{KEEPALIVE_MS}ms", "deadInterval": f"{DEAD_MS}ms"}
-    fenced = manifest("fenced", group("g", PAIR, f"{VIP}/24/eth0"), fence="Nftables", **intervals)
+    fenced = manifest("fenced", group("g", PAIR, f"{SHARED}/24/eth0"), fence="Nftables", **intervals)
     with product.cluster(fenced) as name:
         for node in PAIR:
             ground.wait(lambda node=node: fences(product, node), 20, f"the table on {node}")  # type: ignore[misc]
         time.sleep(1)  # lets the effects of a late renewal on a busy machine pass
-        owner = ground.wait_holder(VIP)
+        owner = ground.wait_holder(SHARED)
         (other,) = set(PAIR) - {owner}
         assert not [d for n in product.status(name)["nodes"] for d in n["deviations"] if d["kind"] == "Fence"]
-        entry = (VIP, "lladdr", ground.mac(owner), "dev", "eth0", "nud", "permanent")
+        entry = (SHARED, "lladdr", ground.mac(owner), "dev", "eth0", "nud", "permanent")
         network.ip(netns("client"), "neigh", "replace", *entry)
-        holders.watch(VIP)
+        holders.watch(SHARED)
         try:
-            with ground.probe(VIP, interval_ms=PROBE_MS, hops=1) as probe:
+            with ground.probe(SHARED, interval_ms=PROBE_MS, hops=1) as probe:
                 time.sleep(0.5)
                 ground.fault.pause(owner, "heartbeat")
                 # long enough for the takeover on a busy machine; the fence does not depend on it
-                ground.exec(owner, "ip", "address", "change", f"{VIP}/32", "dev", "eth0", *LIFETIME)
-                ground.wait(lambda: other in ground.holders(VIP), 10, f"{other} to take over")
-                ground.wait(lambda: ground.holders(VIP) == {other}, 10, f"{owner}'s kernel to remove it")
+                ground.exec(owner, "ip", "address", "change", f"{SHARED}/32", "dev", "eth0", *LIFETIME)
+                ground.wait(lambda: other in ground.holders(SHARED), 10, f"{other} to take over")
+                ground.wait(lambda: ground.holders(SHARED) == {other}, 10, f"{owner}'s kernel to remove it")
         finally:
-            network.ip(netns("client"), "neigh", "del", VIP, "dev", "eth0")
+            network.ip(netns("client"), "neigh", "del", SHARED, "dev", "eth0")
         assert probe.answered > 0.3 * 1000 / PROBE_MS, probe
         last_s = max(sample.answered_s for sample in probe.samples if sample.answered_s is not None)
-        taken_s = holders.added_s(VIP, other)
+        taken_s = holders.added_s(SHARED, other)
         assert last_s < taken_s, f"{owner} answered for {(last_s - taken_s) * 1000:.0f} ms after {other} had taken over"
-        assert holders.overlap_ms(VIP) > 0, (
+        assert holders.overlap_ms(SHARED) > 0, (
             "both kernels must hold the address, or the test does not show that the fence works"
         )
-        with ground.probe(VIP) as probe:
+        with ground.probe(SHARED) as probe:
             time.sleep(0.5)
         assert probe.answered, probe
-        assert ground.client_arp(VIP) == ground.mac(other)
+        assert ground.client_arp(SHARED) == ground.mac(other)
         ground.fault.resume(owner, "heartbeat")
         ground.wait(lambda: product.status(name)["members"] == "2/2", 30, f"{owner} to be a member again")
     for node in PAIR:

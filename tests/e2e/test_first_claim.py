@@ -18,7 +18,7 @@ from testbed.product import Manifest, Product, group, manifest
 
 pytestmark = pytest.mark.e2e
 
-VIP, OTHER_VIP = "192.168.0.123", "192.168.0.124"
+SHARED, OTHER_SHARED = "192.168.0.123", "192.168.0.124"
 MEMBERS = ("node1", "node2")
 INIT_S, DEAD_S = 5, 3
 """The intervals that `product.manifest` sets."""
@@ -38,7 +38,7 @@ def unavailable(product: Product, name: str, reason: str) -> Manifest:
 def stays_unclaimed(product: Product, *others: str) -> None:
     end_s = time.monotonic() + INIT_S + 2 * DEAD_S
     while time.monotonic() < end_s:
-        assert product.ground.holders(VIP) == set(others)
+        assert product.ground.holders(SHARED) == set(others)
         time.sleep(0.2)
 
 
@@ -51,17 +51,17 @@ def event_messages(product: Product, name: str, reason: str) -> set[str]:
 def permanent_address(machine: str, device: str, prefix: int) -> Iterator[None]:
     """Configure the address permanently on a node or the client while the context is active."""
     place = (netns(machine), "address")
-    network.ip(*place, "add", f"{VIP}/{prefix}", "dev", device)
+    network.ip(*place, "add", f"{SHARED}/{prefix}", "dev", device)
     try:
         yield
-        assert "forever" in network.ip(*place, "show", "dev", device, "to", VIP), "the permanent address must stay"
+        assert "forever" in network.ip(*place, "show", "dev", device, "to", SHARED), "the permanent address must stay"
     finally:
-        network.ip(*place, "del", f"{VIP}/{prefix}", "dev", device)
+        network.ip(*place, "del", f"{SHARED}/{prefix}", "dev", device)
 
 
 def test_no_first_claim_while_the_heartbeat_interface_does_not_exist(product: Product) -> None:
     message = "eth9 does not exist on {}: correct spec.interfaces[0], or create the interface."
-    wrong = manifest("misspelt", group("g", MEMBERS, f"{VIP}/24/eth0"), interfaces=["eth9"])
+    wrong = manifest("misspelt", group("g", MEMBERS, f"{SHARED}/24/eth0"), interfaces=["eth9"])
     with product.cluster(wrong, settle=False) as name:
         unavailable(product, name, "NoHeartbeatLink")
         stays_unclaimed(product)
@@ -76,14 +76,14 @@ def test_no_first_claim_while_the_heartbeat_interface_does_not_exist(product: Pr
         product.ground.kubectl("patch", "vyoscluster", name, "--type=merge", "-p", right)
         product.wait_condition(name, "Available")
         product.wait_condition(name, "Degraded", "False")
-        assert product.ground.holders(VIP) == {"node1"}
+        assert product.ground.holders(SHARED) == {"node1"}
 
 
 def test_no_first_claim_while_a_member_has_the_address_permanently(product: Product) -> None:
     message = (
-        f"{VIP} is configured permanently on eth0 of node2: remove it there, or remove spec.groups[0].services[0]."
+        f"{SHARED} is configured permanently on eth0 of node2: remove it there, or remove spec.groups[0].services[0]."
     )
-    own = manifest("occupied", group("g", MEMBERS, f"{VIP}/24/eth0"))
+    own = manifest("occupied", group("g", MEMBERS, f"{SHARED}/24/eth0"))
     with permanent_address("node2", "eth0", 24):
         product.apply(own)
         name = own["metadata"]["name"]
@@ -95,7 +95,7 @@ def test_no_first_claim_while_a_member_has_the_address_permanently(product: Prod
         )
     with product.cluster(own):
         product.wait_condition(name, "Degraded", "False")
-        assert product.ground.holders(VIP) == {"node1"}
+        assert product.ground.holders(SHARED) == {"node1"}
         with permanent_address("node2", "lo", 32):
             product.wait_condition(name, "Degraded")
             assert product.condition(name, "Degraded")["reason"] == "AddressOccupied"
@@ -105,22 +105,22 @@ def test_no_first_claim_while_a_member_has_the_address_permanently(product: Prod
 
 def test_owner_does_not_add_an_address_that_another_host_has(product: Product) -> None:
     """It serves the group's other address, and adds this one when the host no longer has it."""
-    wanted = manifest("taken", group("g", MEMBERS, f"{VIP}/24/eth0", f"{OTHER_VIP}/24/eth0"))
+    wanted = manifest("taken", group("g", MEMBERS, f"{SHARED}/24/eth0", f"{OTHER_SHARED}/24/eth0"))
     name = wanted["metadata"]["name"]
     with permanent_address("client", "eth0", 24):
         product.apply(wanted)
         message = unavailable(product, name, "AddressOccupied")["message"]
-        assert VIP in message
-        assert OTHER_VIP not in message
+        assert SHARED in message
+        assert OTHER_SHARED not in message
         stays_unclaimed(product)
-        assert (product.owner(name, "g"), product.ground.holders(OTHER_VIP)) == ("node1", {"node1"})
+        assert (product.owner(name, "g"), product.ground.holders(OTHER_SHARED)) == ("node1", {"node1"})
         product.ground.wait(lambda: event_messages(product, name, "AddressOccupied"), REPORT_TIMEOUT_S, "the Event")
     with product.cluster(wanted):
-        assert product.ground.holders(VIP) == {"node1"}
+        assert product.ground.holders(SHARED) == {"node1"}
 
 
 def test_owner_adds_an_address_that_another_host_has_with_conflict_policy_report(product: Product) -> None:
-    wanted = manifest("taken", group("g", MEMBERS, f"{VIP}/24/eth0"), conflictPolicy="Report")
+    wanted = manifest("taken", group("g", MEMBERS, f"{SHARED}/24/eth0"), conflictPolicy="Report")
     with permanent_address("client", "eth0", 24), product.cluster(wanted) as name:
-        assert product.ground.holders(VIP) == {"node1"}
+        assert product.ground.holders(SHARED) == {"node1"}
         product.wait_condition(name, "Verified", "False")

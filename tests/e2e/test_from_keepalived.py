@@ -17,7 +17,7 @@ from testbed.shell import say
 
 pytestmark = pytest.mark.e2e_long
 
-VIP = "192.168.0.123"
+SHARED = "192.168.0.123"
 PRIORITIES = {"node1": 150, "node2": 100}
 CONF_PATH = "/etc/keepalived/keepalived.conf"
 CONF = """
@@ -40,14 +40,14 @@ VRRP_DEAD_MS = 3_600
 def converted(product: Product, tmp_path: Path) -> Iterator[Manifest]:
     """Run keepalived on two routers, and return what `vyos-cluster convert` makes of their configurations."""
     ground = product.ground
-    ground.wait(lambda: not ground.holders(VIP), 30, "the cluster of the previous test to release the address")
+    ground.wait(lambda: not ground.holders(SHARED), 30, "the cluster of the previous test to release the address")
     for node, priority in PRIORITIES.items():
-        text = CONF.format(priority=priority, address=VIP)
+        text = CONF.format(priority=priority, address=SHARED)
         (tmp_path / node).write_text(text)
         ground.exec(node, "tee", CONF_PATH, stdin=text)
         ground.exec(node, "systemctl", "enable", "--now", "keepalived")
     try:
-        ground.wait(lambda: ground.holders(VIP) == {"node1"}, 30, "node1 to be the master")
+        ground.wait(lambda: ground.holders(SHARED) == {"node1"}, 30, "node1 to be the master")
         command = [str(Path(sys.executable).with_name("vyos-cluster")), "convert"]
         found = yaml.safe_load(subprocess.check_output([*command, *(f"{n}={tmp_path / n}" for n in PRIORITIES)]))
         found["spec"]["preSharedSecret"] = {"value": "a new secret"}
@@ -66,7 +66,7 @@ def test_only_the_last_step_of_the_migration_interrupts_clients(
     converted["spec"]["conflictPolicy"] = policy
     (group,) = converted["spec"]["groups"]
     group["maintenance"] = list(PRIORITIES)
-    holders.watch(VIP)
+    holders.watch(SHARED)
     with product.cluster(converted, settle=False) as name:
         ground.wait(lambda: product.status(name).get("members") == "2/2", 40, "both members to be alive")
         ground.exec("node2", "systemctl", "disable", "--now", "keepalived")
@@ -74,14 +74,14 @@ def test_only_the_last_step_of_the_migration_interrupts_clients(
         product.apply(converted)
         product.wait_condition(name, "Programmed")
         product.wait_condition(name, "Available", "False", reason="AddressOccupied")
-        assert holders.history(VIP) == ["0 ms: node1"]
-        with ground.probe(VIP, interval_ms=1) as probe:
+        assert holders.history(SHARED) == ["0 ms: node1"]
+        with ground.probe(SHARED, interval_ms=1) as probe:
             time.sleep(0.5)  # the probe needs answers before the gap
             ground.exec("node1", "systemctl", "disable", "--now", "keepalived")
             product.wait_condition(name, "Available")
             time.sleep(0.5)
-        assert ground.holders(VIP) == {"node1"}
-        assert holders.overlap_ms(VIP) == 0, holders.history(VIP)
-        assert probe.longest_gap_ms < VRRP_DEAD_MS, (probe, holders.history(VIP))
+        assert ground.holders(SHARED) == {"node1"}
+        assert holders.overlap_ms(SHARED) == 0, holders.history(SHARED)
+        assert probe.longest_gap_ms < VRRP_DEAD_MS, (probe, holders.history(SHARED))
     with capsys.disabled():
         say(f"conflictPolicy {policy}: the client got no answer for {probe.longest_gap_ms:.0f} ms")

@@ -15,7 +15,7 @@ from testbed.product import AGENTS_NAMESPACE, Product, group, manifest
 
 pytestmark = pytest.mark.e2e
 
-VIP = "192.168.0.123"
+SHARED = "192.168.0.123"
 DEAD_MS = 3000
 PROBE_MS = 1
 NOTICEABLE_MS = 500
@@ -27,7 +27,7 @@ Move = Callable[[Product, str], None]
 
 def cluster(product: Product, name: str, *, auto_failback: bool = False) -> dict[str, object]:
     members = ("node1", "node2")
-    return manifest(name, group("g", members, f"{VIP}/24/eth0", auto_failback=auto_failback))
+    return manifest(name, group("g", members, f"{SHARED}/24/eth0", auto_failback=auto_failback))
 
 
 def terminate(product: Product, owner: str) -> None:
@@ -46,11 +46,11 @@ def force_active(product: Product, owner: str) -> None:
 def probe_move(product: Product, move: Move) -> Probe:
     """Move the group from its present owner, wait until the move is complete, and return the client's probe."""
     ground = product.ground
-    owner = ground.wait_holder(VIP)
-    with ground.probe(VIP, interval_ms=PROBE_MS) as probe:
+    owner = ground.wait_holder(SHARED)
+    with ground.probe(SHARED, interval_ms=PROBE_MS) as probe:
         time.sleep(0.3)
         move(product, owner)
-        ground.wait_holder(VIP, 10, other_than=owner)
+        ground.wait_holder(SHARED, 10, other_than=owner)
         ground.wait(functools.partial(has_released, product, owner), 30, f"{owner} to release it")
         time.sleep(0.5)
     return probe
@@ -59,9 +59,9 @@ def probe_move(product: Product, move: Move) -> Probe:
 def probe_failback(product: Product) -> Probe:
     """Wait until node1 has the address again, now that it may return, and return the client's probe."""
     ground = product.ground
-    with ground.probe(VIP, interval_ms=PROBE_MS) as probe:
-        ground.wait_holder(VIP, 60, other_than="node2")
-        ground.wait(lambda: ground.holders(VIP) == {"node1"}, 30, "node2 to release it")
+    with ground.probe(SHARED, interval_ms=PROBE_MS) as probe:
+        ground.wait_holder(SHARED, 60, other_than="node2")
+        ground.wait(lambda: ground.holders(SHARED) == {"node1"}, 30, "node2 to release it")
         time.sleep(0.5)
     return probe
 
@@ -74,19 +74,19 @@ def probe_partition(product: Product, holders: Holders, owner: str) -> tuple[Pro
     """
     ground, other = product.ground, OTHER[owner]
     ground.fault.partition(owner, f"{other},client,ctl")
-    ground.wait(lambda: ground.holders(VIP) == {owner, other}, 30, "each side to own the group")
+    ground.wait(lambda: ground.holders(SHARED) == {owner, other}, 30, "each side to own the group")
     time.sleep(1)
-    with ground.probe(VIP, interval_ms=PROBE_MS) as probe:
+    with ground.probe(SHARED, interval_ms=PROBE_MS) as probe:
         time.sleep(0.3)
         ground.fault.heal()
         healed_s = time.monotonic()
-        ground.wait(lambda: ground.holders(VIP) == {other}, 30, "one owner")
+        ground.wait(lambda: ground.holders(SHARED) == {other}, 30, "one owner")
         time.sleep(1)
-    return probe, round(max(0.0, holders.removed_s(VIP, owner) - healed_s) * 1000)
+    return probe, round(max(0.0, holders.removed_s(SHARED, owner) - healed_s) * 1000)
 
 
 def has_released(product: Product, node: str) -> bool:
-    return node not in product.ground.holders(VIP)
+    return node not in product.ground.holders(SHARED)
 
 
 MOVES = [terminate, force_standby, force_active]
@@ -95,10 +95,10 @@ MOVES = [terminate, force_standby, force_active]
 @pytest.mark.parametrize("move", MOVES)
 def test_planned_move_does_not_interrupt_clients(product: Product, holders: Holders, move: Move) -> None:
     with product.cluster(cluster(product, "planned")) as name:
-        holders.watch(VIP)
+        holders.watch(SHARED)
         probe = probe_move(product, move)
         assert probe.longest_gap_ms < NOTICEABLE_MS, probe
-        assert holders.without_holder_ms(VIP) < NOTICEABLE_MS, holders.history(VIP)
+        assert holders.without_holder_ms(SHARED) < NOTICEABLE_MS, holders.history(SHARED)
         product.wait_owner(name, "g", "node2")
         product.wait_rollout()
 
@@ -107,12 +107,12 @@ def test_failback_does_not_interrupt_clients(product: Product, holders: Holders)
     ground = product.ground
     with product.cluster(cluster(product, "failback", auto_failback=True)):
         ground.fault.power_off("node1")
-        ground.wait_holder(VIP, 10, other_than="node1")
+        ground.wait_holder(SHARED, 10, other_than="node1")
         ground.fault.power_on("node1")
-        holders.watch(VIP)
+        holders.watch(SHARED)
         probe = probe_failback(product)
         assert probe.longest_gap_ms < NOTICEABLE_MS, probe
-        assert holders.without_holder_ms(VIP) < NOTICEABLE_MS, holders.history(VIP)
+        assert holders.without_holder_ms(SHARED) < NOTICEABLE_MS, holders.history(SHARED)
 
 
 def test_partition_has_two_owners_until_it_heals(product: Product, holders: Holders) -> None:
@@ -122,7 +122,7 @@ def test_partition_has_two_owners_until_it_heals(product: Product, holders: Hold
     reconnect.
     """
     with product.cluster(cluster(product, "split")) as name:
-        holders.watch(VIP)
+        holders.watch(SHARED)
         probe, took_ms = probe_partition(product, holders, "node1")
         assert took_ms < DEAD_MS, took_ms
         assert probe.longest_gap_ms < NOTICEABLE_MS, probe
@@ -140,16 +140,16 @@ def test_measure_moves(
     healings: list[int] = []
     ground = product.ground
     with product.cluster(cluster(product, "figures", auto_failback=move == "failback")) as name:
-        holders.watch(VIP)
+        holders.watch(SHARED)
         for _ in range(RUNS):
             if callable(move):
                 probe = probe_move(product, move)
             elif move == "failback":
                 force_standby(product, "node1")
-                ground.wait_holder(VIP, 10, other_than="node1")
+                ground.wait_holder(SHARED, 10, other_than="node1")
                 probe = probe_failback(product)
             else:
-                probe, took_ms = probe_partition(product, holders, ground.wait_holder(VIP))
+                probe, took_ms = probe_partition(product, holders, ground.wait_holder(SHARED))
                 healings.append(took_ms)
             lost.append(probe.lost)
             gaps.append(probe.longest_gap_ms)

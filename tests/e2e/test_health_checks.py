@@ -11,7 +11,7 @@ from testbed.product import Manifest, Product, group, manifest
 
 pytestmark = pytest.mark.e2e
 
-VIP = "192.168.0.123"
+SHARED = "192.168.0.123"
 PAIR = ("node1", "node2")
 COMMAND = "check-e2e"
 EXECUTABLE = f"/etc/vyos-cluster/hooks/{COMMAND}"
@@ -35,7 +35,7 @@ def executable(product: Product) -> Iterator[None]:
 def example(name: str, **check: object) -> Manifest:
     """Return a cluster with one check, which fails within about a second."""
     fields = {"name": "web", "exec": {"command": COMMAND}, "interval": "500ms", "timeout": "5s", "fall": 2, "rise": 1}
-    return manifest(name, group("g", PAIR, f"{VIP}/24/eth0", checks=[fields | check]))
+    return manifest(name, group("g", PAIR, f"{SHARED}/24/eth0", checks=[fields | check]))
 
 
 def passing(product: Product, name: str) -> dict[str, str]:
@@ -48,11 +48,11 @@ def test_failed_check_moves_the_group_without_a_gap(product: Product, holders: H
     with product.cluster(example("checked")) as name:
         product.wait_owner(name, "g", "node1")
         ground.wait(lambda: passing(product, name) == {"node1": "1/1", "node2": "1/1"}, 30, "the check to pass on both")
-        holders.watch(VIP)
+        holders.watch(SHARED)
         ground.exec("node1", "touch", BROKEN)
         product.wait_owner(name, "g", "node2")
-        ground.wait(lambda: ground.holders(VIP) == {"node2"}, 10, "node1 to remove the address")
-        assert holders.without_holder_ms(VIP) == 0, holders.history(VIP)
+        ground.wait(lambda: ground.holders(SHARED) == {"node2"}, 10, "node1 to remove the address")
+        assert holders.without_holder_ms(SHARED) == 0, holders.history(SHARED)
         assert product.status(name)["groups"][0]["reason"] == "CheckFailed"
         degraded = product.wait_condition(name, "Degraded")
         assert (degraded["reason"], CAUSE in degraded["message"]) == ("CheckFailed", True), degraded
@@ -64,17 +64,17 @@ def test_failed_check_moves_the_group_without_a_gap(product: Product, holders: H
         ground.exec("node2", "rm", BROKEN)
         ground.exec("node1", "rm", BROKEN)
         product.wait_condition(name, "Degraded", "False")
-        assert holders.history(VIP)[-1].endswith(": node2"), "neither a tie nor a recovery moves the group"
+        assert holders.history(SHARED)[-1].endswith(": node2"), "neither a tie nor a recovery moves the group"
 
 
 def test_required_check_that_fails_on_all_members_leaves_no_owner(product: Product) -> None:
     ground = product.ground
     with product.cluster(example("required", onFailure="Release")) as name:
-        ground.wait_holder(VIP, 30)  # the first member whose check has passed
+        ground.wait_holder(SHARED, 30)  # the first member whose check has passed
         for node in PAIR:
             ground.exec(node, "touch", BROKEN)
-        ground.wait(lambda: not ground.holders(VIP), 20, "both routers to release the address")
+        ground.wait(lambda: not ground.holders(SHARED), 20, "both routers to release the address")
         product.wait_condition(name, "Available", "False", reason="NoOwner")
         ground.exec("node2", "rm", BROKEN)
-        assert ground.wait_holder(VIP, 20) == "node2"
+        assert ground.wait_holder(SHARED, 20) == "node2"
         product.wait_condition(name, "Available")

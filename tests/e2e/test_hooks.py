@@ -11,7 +11,7 @@ from testbed.product import AGENTS_NAMESPACE, Product, group, manifest
 
 pytestmark = pytest.mark.e2e
 
-VIP = "192.168.0.123"
+SHARED = "192.168.0.123"
 PAIR = ("node1", "node2")
 FOLDER = "/etc/vyos-cluster/hooks"
 """The chart's agents.paths.hooks."""
@@ -20,7 +20,7 @@ LOG = "/run/vyos-e2e-hooks"
 END = "--- the hook has ended"
 HOOK = f"""#!/bin/sh
 test "$1" = before-acquire && sleep 0.5
-held=$(ip -oneline address show to {VIP} | wc -l)
+held=$(ip -oneline address show to {SHARED} | wc -l)
 {{ echo "ARGV=$*"; echo "HELD=$held"; env; echo "{END}"; }} >> {LOG}
 echo "output of the hook $1"
 """
@@ -100,13 +100,13 @@ def test_systemd_on_the_node_runs_hooks_in_order(
     product: Product, move: Callable[[Product], None], reason: str
 ) -> None:
     ground = product.ground
-    found = manifest(f"hooked-{reason.lower()}", group("g", PAIR, f"{VIP}/24/eth0"))
+    found = manifest(f"hooked-{reason.lower()}", group("g", PAIR, f"{SHARED}/24/eth0"))
     found["spec"]["keepaliveInterval"] = "1s"  # a handover waits four intervals for the hook before-acquire
     with product.cluster(found) as name:
         product.wait_owner(name, "g", "node1")
         assert not calls(product, "node2", name)
         move(product)
-        ground.wait_holder(VIP, 15, other_than="node1")
+        ground.wait_holder(SHARED, 15, other_than="node1")
         ground.wait(lambda: len(calls(product, "node2", name)) == 2, 15, "both hooks to have run on node2")
         before, after = calls(product, "node2", name)
         assert (before.argv, after.argv) == (f"before-acquire {name} g", f"acquire {name} g")
@@ -119,7 +119,7 @@ def test_systemd_on_the_node_runs_hooks_in_order(
             "VYOS_CLUSTER_EPOCH": str(product.status(name)["groups"][0]["epoch"]),
             "VYOS_CLUSTER_REASON": reason,
             "VYOS_CLUSTER_PEER": "node1",
-            "VYOS_CLUSTER_ADDRESSES": f"{VIP}/24/eth0",
+            "VYOS_CLUSTER_ADDRESSES": f"{SHARED}/24/eth0",
         }
         assert before.variables == {"VYOS_CLUSTER_EVENT": "before-acquire", **variables}
         assert after.variables == {"VYOS_CLUSTER_EVENT": "acquire", **variables}

@@ -15,14 +15,14 @@ from testbed.product import AGENTS_NAMESPACE, Product, group, manifest
 
 pytestmark = pytest.mark.e2e
 
-VIP = "192.168.0.123"
+SHARED = "192.168.0.123"
 PAIR = ("node1", "node2")
 UNIT = "ssh.service"
 DEAD_S = 3
 
 
 def example(name: str) -> dict[str, object]:
-    return manifest(name, group("cluster", PAIR, "ssh", f"{VIP}/24/eth0"))
+    return manifest(name, group("cluster", PAIR, "ssh", f"{SHARED}/24/eth0"))
 
 
 @pytest.fixture(autouse=True)
@@ -73,18 +73,18 @@ def test_ssh_connects_to_the_owner_before_and_after_failover(product: Product, h
     ground = product.ground
     with product.cluster(example("ssh")) as name:
         ground.wait(lambda: serving(product) == {"node1"}, 20, "ssh to run at the owner only")
-        assert login(product, VIP) == "node1"
+        assert login(product, SHARED) == "node1"
         assert "refused" in login(product, own_address(product, "node2")), "ssh must not run on the standby"
         entry = next(g for g in product.status(name)["groups"] if g["name"] == "cluster")
         ground.wait(
             lambda: [g["services"] for g in product.status(name)["groups"]] == [[UNIT]], 20, "the status to name it"
         )
         assert entry["owner"] == "node1"
-        holders.watch(VIP)
+        holders.watch(SHARED)
         ground.fault.power_off("node1")
-        ground.wait_holder(VIP, 10, other_than="node1")
-        ground.wait(lambda: login(product, VIP) == "node2", 20, "ssh at the new owner")
-        assert holders.overlap_ms(VIP) == 0, holders.history(VIP)
+        ground.wait_holder(SHARED, 10, other_than="node1")
+        ground.wait(lambda: login(product, SHARED) == "node2", 20, "ssh at the new owner")
+        assert holders.overlap_ms(SHARED) == 0, holders.history(SHARED)
 
 
 def test_unit_started_on_a_standby_is_stopped(product: Product) -> None:
@@ -115,8 +115,8 @@ def test_services_of_a_frozen_agent_stop_before_the_takeover(product: Product) -
 
 def test_unit_that_nodes_need_is_neither_started_nor_stopped(product: Product) -> None:
     ground = product.ground
-    with product.cluster(manifest("needed", group("cluster", PAIR, "kubelet", f"{VIP}/24/eth0"))) as name:
-        assert ground.wait_holder(VIP, 30) == "node1"
+    with product.cluster(manifest("needed", group("cluster", PAIR, "kubelet", f"{SHARED}/24/eth0"))) as name:
+        assert ground.wait_holder(SHARED, 30) == "node1"
         condition = product.wait_condition(name, "Degraded", says="on node1 and node2")
         assert condition["reason"] == "ServiceNotAllowed"
         assert condition["message"].startswith(
@@ -148,9 +148,9 @@ def test_member_without_the_unit_is_not_a_candidate(product: Product) -> None:
         "node2", "sh", "-c", f"printf '[Service]\\nExecStart=/bin/sleep 1000\\n' > {path}; systemctl daemon-reload"
     )
     try:
-        spec = manifest("lacking", group("cluster", PAIR, unit.removesuffix(".service"), f"{VIP}/24/eth0"))
+        spec = manifest("lacking", group("cluster", PAIR, unit.removesuffix(".service"), f"{SHARED}/24/eth0"))
         with product.cluster(spec) as name:
-            assert ground.wait_holder(VIP, 30) == "node2"
+            assert ground.wait_holder(SHARED, 30) == "node2"
             product.wait_condition(name, "Degraded", says=unit)
     finally:
         ground.exec("node2", "sh", "-c", f"rm -f {path}; systemctl daemon-reload")

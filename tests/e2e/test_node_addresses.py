@@ -12,7 +12,7 @@ from testbed.product import Product, group, manifest
 
 pytestmark = pytest.mark.e2e
 
-VIP = "192.168.0.123"
+SHARED = "192.168.0.123"
 PAIR = ("node1", "node2")
 LONGER_S = 6
 """Longer than the healthy cluster's dead interval (3 s), after which its owner would consider node2 dead."""
@@ -21,8 +21,8 @@ LONGER_S = 6
 def test_address_of_a_node_is_refused_without_affecting_other_clusters(product: Product, holders: Holders) -> None:
     ground = product.ground
     own = address("node2")
-    with product.cluster(manifest("healthy", group("g", PAIR, f"{VIP}/24/eth0"))):
-        holders.watch(VIP)
+    with product.cluster(manifest("healthy", group("g", PAIR, f"{SHARED}/24/eth0"))):
+        holders.watch(SHARED)
         with product.cluster(manifest("mistyped", group("g", PAIR, f"{own}/24/eth0")), settle=False) as name:
             found = product.wait_condition(name, "Accepted", "False")
             assert found["reason"] == "AddressConflict"
@@ -30,4 +30,4 @@ def test_address_of_a_node_is_refused_without_affecting_other_clusters(product: 
             time.sleep(LONGER_S)
             assert f"{own}/" not in ground.exec("node1", "ip", "-4", "address", "show")
             assert product.status("healthy")["members"] == "2/2"
-        assert holders.history(VIP) == ["0 ms: node1"]
+        assert holders.history(SHARED) == ["0 ms: node1"]

@@ -14,7 +14,7 @@ from testbed.product import AGENT, AGENTS_NAMESPACE, NAMESPACE, OPERATORS, Produ
 
 pytestmark = pytest.mark.e2e
 
-VIP, VIP6 = "192.168.0.5", "fd00:0:0:1::5"
+SHARED, SHARED6 = "192.168.0.5", "fd00:0:0:1::5"
 """Lower than the nodes' own addresses, so that software that picks a node's lowest address would pick these."""
 CLIENT, CLIENT6 = "192.168.0.9", "fd00:0:0:1::9"
 DEAD_MS = 3000
@@ -30,13 +30,13 @@ AWAY_S = 15
 
 
 def cluster(name: str, members: tuple[str, ...] = PAIR, **spec: object) -> dict[str, object]:
-    return manifest(name, group("g", members, f"{VIP}/24/eth0", f"{VIP6}/64/eth0"), **spec)
+    return manifest(name, group("g", members, f"{SHARED}/24/eth0", f"{SHARED6}/64/eth0"), **spec)
 
 
 def test_kubelet_restart_on_the_owner_keeps_the_node_address(product: Product, holders: Holders) -> None:
     ground = product.ground
     with product.cluster(cluster("kubelet")):
-        holders.watch(VIP)
+        holders.watch(SHARED)
         before = _addresses(product, "node1")
         beat = _kubelet_beat(product, "node1")
         ground.fault.service_stop("node1", "kubelet")
@@ -44,22 +44,24 @@ def test_kubelet_restart_on_the_owner_keeps_the_node_address(product: Product, h
         ground.wait(lambda: _kubelet_beat(product, "node1") != beat, 60, "the kubelet to report again")
         ground.wait(lambda: ground.ready("node1"), 30, "node1 to be Ready")
         assert _addresses(product, "node1") == before
-        assert ("InternalIP", VIP) not in before
-        assert holders.history(VIP) == ["0 ms: node1"]
-        for target, vip in ((CLIENT, VIP), (CLIENT6, VIP6)):
+        assert ("InternalIP", SHARED) not in before
+        assert holders.history(SHARED) == ["0 ms: node1"]
+        for target, address in ((CLIENT, SHARED), (CLIENT6, SHARED6)):
             (route,) = json.loads(network.ip(netns("node1"), "-j", "route", "get", target))
-            assert route["prefsrc"] not in (vip, None), "the owner's own connections must not use the shared address"
+            assert route["prefsrc"] not in (address, None), (
+                "the owner's own connections must not use the shared address"
+            )
 
 
 @pytest.mark.parametrize("way", ["reboot", "shutdown"])
 def test_clean_shutdown_of_the_owner_hands_over(product: Product, holders: Holders, way: str) -> None:
     ground = product.ground
     with product.cluster(cluster(way)) as name:
-        holders.watch(VIP)
-        with ground.probe(VIP) as probe:
+        holders.watch(SHARED)
+        with ground.probe(SHARED) as probe:
             time.sleep(0.5)
             getattr(ground.fault, way)("node1")
-            ground.wait_holder(VIP, 30, other_than="node1")
+            ground.wait_holder(SHARED, 30, other_than="node1")
             time.sleep(1)
         assert probe.longest_gap_ms < DEAD_MS / 2, (
             probe
@@ -71,7 +73,7 @@ def test_clean_shutdown_of_the_owner_hands_over(product: Product, holders: Holde
         product.wait_owner(name, "g", "node2")
         product.wait_rollout()
         product.wait_condition(name, "Degraded", "False", 60)
-        assert ground.holders(VIP) == {"node2"}, "a member that returns must not take the group"
+        assert ground.holders(SHARED) == {"node2"}, "a member that returns must not take the group"
 
 
 def test_node_deleted_and_registered_again_keeps_its_groups(product: Product, holders: Holders) -> None:
@@ -79,8 +81,8 @@ def test_node_deleted_and_registered_again_keeps_its_groups(product: Product, ho
     ground = product.ground
     with product.cluster(cluster("deleted")) as name:
         agent, uid = product.agent("node1"), ground.get("node", "node1")["metadata"]["uid"]
-        holders.watch(VIP)
-        with ground.probe(VIP, interval_ms=PROBE_MS) as probe:
+        holders.watch(SHARED)
+        with ground.probe(SHARED, interval_ms=PROBE_MS) as probe:
             time.sleep(0.5)
             ground.kubectl("delete", "node", "node1", "--timeout=20s")
             try:
@@ -93,7 +95,7 @@ def test_node_deleted_and_registered_again_keeps_its_groups(product: Product, ho
             ground.wait(lambda: product.status(name)["members"] == "2/2", 30, "both members")
         assert ground.get("node", "node1")["metadata"]["uid"] != uid
         assert product.agent("node1") == agent
-        assert holders.history(VIP) == ["0 ms: node1"]
+        assert holders.history(SHARED) == ["0 ms: node1"]
         assert probe.longest_gap_ms < NOTICEABLE_MS, probe
 
 
@@ -107,27 +109,29 @@ def test_agent_hands_over_after_its_node_was_deleted(
     """
     ground = product.ground
     with product.cluster(cluster("deleted")) as name:
-        holders.watch(VIP)
-        with ground.probe(VIP, interval_ms=PROBE_MS) as probe:
+        holders.watch(SHARED)
+        with ground.probe(SHARED, interval_ms=PROBE_MS) as probe:
             ground.kubectl("delete", "node", "node1", "--timeout=20s")
             try:
                 _wait_reason(product, name, "NodeNotFound")
-                assert holders.history(VIP) == ["0 ms: node1"], "the deletion of the Node alone must not move the group"
+                assert holders.history(SHARED) == ["0 ms: node1"], (
+                    "the deletion of the Node alone must not move the group"
+                )
                 ground.wait(
-                    lambda: ground.holders(VIP) == {"node2"}, ORPHANED_S, "the agent to be removed, and to hand over"
+                    lambda: ground.holders(SHARED) == {"node2"}, ORPHANED_S, "the agent to be removed, and to hand over"
                 )
                 time.sleep(1)
             finally:
                 _register(product, "node1")
-        assert probe.longest_gap_ms < NOTICEABLE_MS, (probe, holders.history(VIP))
-        assert holders.without_holder_ms(VIP) < NOTICEABLE_MS, holders.history(VIP)
+        assert probe.longest_gap_ms < NOTICEABLE_MS, (probe, holders.history(SHARED))
+        assert holders.without_holder_ms(SHARED) < NOTICEABLE_MS, holders.history(SHARED)
         product.wait_rollout()
         _wait_reason(product, name, "Accepted")
         product.wait_owner(name, "g", "node2")
         ground.wait(lambda: product.status(name)["members"] == "2/2", 60, "node1 to be a member again")
         product.wait_condition(name, "Degraded", "False")
         time.sleep(AWAY_S)
-        assert ground.holders(VIP) == {"node2"}, "a member that returns must not take the group"
+        assert ground.holders(SHARED) == {"node2"}, "a member that returns must not take the group"
     with capsys.disabled():
         print(
             f"\nnode deleted: {probe.lost} of {len(probe.samples)} probes lost, longest {probe.longest_gap_ms:.0f} ms"
@@ -137,18 +141,18 @@ def test_agent_hands_over_after_its_node_was_deleted(
 def test_members_can_be_added_and_removed_at_runtime(product: Product, holders: Holders) -> None:
     ground = product.ground
     with product.cluster(cluster("members")) as name:
-        holders.watch(VIP)
+        holders.watch(SHARED)
         product.apply(cluster("members", THREE))
         product.wait_condition(name, "Programmed")
         ground.wait(lambda: product.status(name)["members"] == "3/3", 30, "node3 to be a member")
-        assert holders.history(VIP) == ["0 ms: node1"], "a new member must not take the group"
-        with ground.probe(VIP) as probe:
+        assert holders.history(SHARED) == ["0 ms: node1"], "a new member must not take the group"
+        with ground.probe(SHARED) as probe:
             time.sleep(0.5)
             product.apply(cluster("members", ("node2", "node3")))
-            ground.wait(lambda: ground.holders(VIP) == {"node2"}, 20, "the former member to give it away")
+            ground.wait(lambda: ground.holders(SHARED) == {"node2"}, 20, "the former member to give it away")
             time.sleep(1)
         assert probe.longest_gap_ms < DEAD_MS / 2, probe
-        assert not any(line.endswith("node3") for line in holders.history(VIP)), holders.history(VIP)
+        assert not any(line.endswith("node3") for line in holders.history(SHARED)), holders.history(SHARED)
         product.wait_condition(name, "Programmed")
         ground.wait(lambda: product.status(name)["members"] == "2/2", 30, "the status to omit node1")
         ground.wait(lambda: product.agent_report("node1")["clusters"] == [], 30, "node1 to leave the cluster")
@@ -164,23 +168,23 @@ def test_node_that_was_off_does_not_claim_groups_of_a_deleted_cluster(product: P
     with product.cluster(cluster("away")) as name:
         ground.fault.power_off("node2")
         product.delete(name)
-        ground.wait(lambda: not ground.holders(VIP), 10, f"{VIP} to go")
-        holders.watch(VIP)
+        ground.wait(lambda: not ground.holders(SHARED), 10, f"{SHARED} to go")
+        holders.watch(SHARED)
         ground.fault.power_on("node2")
         ground.wait(lambda: ground.ready("node2"), 90, "node2 to be back")
         product.wait_rollout()
         time.sleep(AWAY_S)
-        assert ground.holders(VIP) == set()
+        assert ground.holders(SHARED) == set()
         assert product.agent_report("node2")["clusters"] == []
-        assert holders.without_holder_ms(VIP) > AWAY_S * 1000, holders.history(VIP)
-        assert len(holders.history(VIP)) == 1, holders.history(VIP)
+        assert holders.without_holder_ms(SHARED) > AWAY_S * 1000, holders.history(SHARED)
+        assert len(holders.history(SHARED)) == 1, holders.history(SHARED)
 
 
 @pytest.mark.e2e_long
 def test_operators_killed_during_a_change_finish_it_after_restart(product: Product, holders: Holders) -> None:
     ground = product.ground
     with product.cluster(cluster("killed")) as name:
-        holders.watch(VIP)
+        holders.watch(SHARED)
         for round_, members in enumerate((THREE, PAIR, THREE)):
             product.apply(cluster("killed", members))
             time.sleep(0.1 * round_)
@@ -188,7 +192,7 @@ def test_operators_killed_during_a_change_finish_it_after_restart(product: Produ
         product.wait_rollout()
         product.wait_condition(name, "Programmed", timeout_s=60)
         ground.wait(lambda: product.status(name)["members"] == "3/3", 60, "all three members")
-        assert holders.history(VIP) == ["0 ms: node1"]
+        assert holders.history(SHARED) == ["0 ms: node1"]
 
 
 def test_operator_reports_missing_agents(product: Product) -> None:
@@ -203,7 +207,7 @@ def test_operator_reports_missing_agents(product: Product) -> None:
             found = product.wait_condition(name, "Available", "Unknown")
             assert found["reason"] == "NoAgents"
             assert all(node in found["message"] for node in PAIR)
-            ground.wait(lambda: not ground.holders(VIP), 30, f"{VIP} to go with the agents")
+            ground.wait(lambda: not ground.holders(SHARED), 30, f"{SHARED} to go with the agents")
         finally:
             ground.kubectl(*agents, f"-p={json.dumps([{**no_node, 'value': before}])}")
         product.wait_rollout()

@@ -14,7 +14,7 @@ from testbed.shell import say
 
 pytestmark = pytest.mark.e2e
 
-VIP = "192.168.0.123"
+SHARED = "192.168.0.123"
 
 
 @pytest.fixture
@@ -62,7 +62,7 @@ def measure_status_pause_s(product: Product) -> float:
     lost = ground.wait(lambda: leader(product), 30, "a leader")
     successor = next(node for node in NODES if node != lost)
     (standby,) = (name for name, node in operators(product).items() if node != lost)
-    with product.cluster(manifest("standby", group("g", (lost, successor), f"{VIP}/24/eth0"))) as name:
+    with product.cluster(manifest("standby", group("g", (lost, successor), f"{SHARED}/24/eth0"))) as name:
         assert product.status(name)["owners"] == f"g={lost}"
         off_s = time.monotonic()
         ground.fault.power_off(lost)

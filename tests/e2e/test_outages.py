@@ -19,7 +19,7 @@ from testbed.product import AGENTS_NAMESPACE, NAMESPACE, Product, group, manifes
 
 pytestmark = pytest.mark.e2e
 
-VIP = "192.168.0.123"
+SHARED = "192.168.0.123"
 PAIR = ("node1", "node2")
 DEAD_MS = 3000
 OUTAGE_S = 15
@@ -78,10 +78,10 @@ def test_failover_during_an_api_server_outage(
 def test_etcd_restart_moves_no_group(product: Product, holders: Holders) -> None:
     """etcd restarts with its data, and all watches of the API server must be opened again."""
     ground = product.ground
-    with product.cluster(manifest("outage", group("g", PAIR, f"{VIP}/24/eth0"))) as name:
+    with product.cluster(manifest("outage", group("g", PAIR, f"{SHARED}/24/eth0"))) as name:
         before, groups = _restarts(product, off=""), product.status(name)["groups"]
-        holders.watch(VIP)
-        with ground.probe(VIP) as probe:
+        holders.watch(SHARED)
+        with ground.probe(SHARED) as probe:
             ground.fault.etcd_stop()
             time.sleep(RESTART_S)
             assert not ground.api.ready()
@@ -89,10 +89,10 @@ def test_etcd_restart_moves_no_group(product: Product, holders: Holders) -> None
             ground.wait(ground.api.ready, 30, "the API server")
             time.sleep(1)
         assert probe.lost == 0, probe
-        assert holders.history(VIP) == ["0 ms: node1"]
+        assert holders.history(SHARED) == ["0 ms: node1"]
         assert product.status(name)["groups"] == groups, "the owner and epoch must not change"
         product.ask("node1", {"op": "force", "to": "Standby"})
-        ground.wait_holder(VIP, 10, other_than="node1")
+        ground.wait_holder(SHARED, 10, other_than="node1")
         product.wait_owner(name, "g", "node2", CATCH_UP_S)
         assert _restarts(product, off="") == before, "no container may restart"
 
@@ -116,17 +116,17 @@ def test_clock_step_moves_no_group(
     New connections may fail, because a certificate may seem not to be valid yet.
     """
     ground = product.ground
-    with product.cluster(manifest("clock", group("g", PAIR, f"{VIP}/24/eth0"))) as name:
+    with product.cluster(manifest("clock", group("g", PAIR, f"{SHARED}/24/eth0"))) as name:
         before = _restarts(product)
-        holders.watch(VIP)
-        with clock.stepped(by_s), ground.probe(VIP) as probe:
+        holders.watch(SHARED)
+        with clock.stepped(by_s), ground.probe(SHARED) as probe:
             time.sleep(OUTAGE_S)  # the wrong clock lasts for this time
-            assert holders.history(VIP) == ["0 ms: node1"], "a step of the clock must not move the group"
+            assert holders.history(SHARED) == ["0 ms: node1"], "a step of the clock must not move the group"
             ground.fault.power_off("node1")
-            ground.wait_holder(VIP, 10, other_than="node1")
+            ground.wait_holder(SHARED, 10, other_than="node1")
             time.sleep(1)
         assert probe.longest_gap_ms <= DEAD_MS + 1000, probe
-        assert holders.overlap_ms(VIP) == 0, holders.history(VIP)
+        assert holders.overlap_ms(SHARED) == 0, holders.history(SHARED)
         corrected_s = time.monotonic()
         product.wait_owner(name, "g", "node2", CATCH_UP_S)
         took_s = time.monotonic() - corrected_s
@@ -139,19 +139,19 @@ def _fail_over_during(
     product: Product, holders: Holders, outage: str, outage_s: float, capsys: pytest.CaptureFixture[str]
 ) -> None:
     ground = product.ground
-    with product.cluster(manifest("outage", group("g", PAIR, f"{VIP}/24/eth0"))) as name:
+    with product.cluster(manifest("outage", group("g", PAIR, f"{SHARED}/24/eth0"))) as name:
         before = _restarts(product)
-        holders.watch(VIP)
+        holders.watch(SHARED)
         with OUTAGES[outage](ground):
             time.sleep(outage_s / 2)  # half of the outage
-            assert holders.history(VIP) == ["0 ms: node1"], "an outage alone must not move the group"
-            with ground.probe(VIP) as probe:
+            assert holders.history(SHARED) == ["0 ms: node1"], "an outage alone must not move the group"
+            with ground.probe(SHARED) as probe:
                 time.sleep(0.5)
                 ground.fault.power_off("node1")
-                ground.wait_holder(VIP, 10, other_than="node1")
+                ground.wait_holder(SHARED, 10, other_than="node1")
                 time.sleep(1)
             assert probe.longest_gap_ms <= DEAD_MS + 1000, probe
-            assert holders.overlap_ms(VIP) == 0, holders.history(VIP)
+            assert holders.overlap_ms(SHARED) == 0, holders.history(SHARED)
             time.sleep(outage_s / 2)  # half of the outage
         ground.wait(ground.api.ready, 30, "the API server")
         ready_s = time.monotonic()

@@ -15,7 +15,7 @@ from testbed.shell import GroundError, say
 
 pytestmark = pytest.mark.e2e
 
-VIP = "192.168.0.123"
+SHARED = "192.168.0.123"
 PAIR = ("node1", "node2")
 INTERVALS = {"keepaliveInterval": "200ms", "deadInterval": "4s"}
 GRANT_S = 10
@@ -27,7 +27,7 @@ SETTLE_S = 30
 @pytest.fixture
 def edge(product: Product) -> Iterator[str]:
     """Run a cluster whose agents have known the Lease for long enough to take it."""
-    found = manifest("quorum", group("g", PAIR, f"{VIP}/24/eth0"), quorum="Witness", **INTERVALS)
+    found = manifest("quorum", group("g", PAIR, f"{SHARED}/24/eth0"), quorum="Witness", **INTERVALS)
     with product.cluster(found) as name:
         time.sleep(GRANT_S + 2)  # until the agents have known the Lease for long enough to take it
         try:
@@ -58,58 +58,58 @@ def test_owner_keeps_the_group_when_only_members_lose_contact(
 ) -> None:
     """The owner asks for the vote of the Kubernetes API before the other member has missed it, and stays the owner."""
     ground = product.ground
-    owner = ground.wait_holder(VIP)
+    owner = ground.wait_holder(SHARED)
     (other,) = set(PAIR) - {owner}
     assert holder(product, edge) == "", "the witness must not be asked while the members hear each other"
-    holders.watch(VIP)
+    holders.watch(SHARED)
     ground.fault.split(owner, other)
     ground.wait(lambda: holder(product, edge) == owner, SETTLE_S, f"{owner} to get the vote")
     ground.wait(lambda: missing_votes(product, edge) == {other}, SETTLE_S, f"{other} to report its missing vote")
     granted = {"votes": 2, "needed": 2, "witness": "Granted"}
     ground.wait(lambda: votes(product, edge)[owner] == granted, SETTLE_S, f"{owner} to report its votes")
     time.sleep(2 * GRANT_S)  # several renewals
-    assert ground.holders(VIP) == {owner}, holders.history(VIP)
+    assert ground.holders(SHARED) == {owner}, holders.history(SHARED)
     ground.fault.heal()
     ground.wait(lambda: not missing_votes(product, edge), SETTLE_S, "both to have their votes again")
     product.wait_condition(edge, "Available")
-    assert ground.holders(VIP) == {owner}, holders.history(VIP)
-    assert holders.overlap_ms(VIP) == 0, holders.history(VIP)
+    assert ground.holders(SHARED) == {owner}, holders.history(SHARED)
+    assert holders.overlap_ms(SHARED) == 0, holders.history(SHARED)
     with capsys.disabled():
-        print(f"\n{holders.without_holder_ms(VIP)} ms without an owner")
+        print(f"\n{holders.without_holder_ms(SHARED)} ms without an owner")
 
 
 def test_isolated_owner_releases_and_the_other_member_takes_over(
     product: Product, holders: Holders, edge: str, capsys: pytest.CaptureFixture[str]
 ) -> None:
     ground = product.ground
-    owner = ground.wait_holder(VIP)
+    owner = ground.wait_holder(SHARED)
     (other,) = set(PAIR) - {owner}
-    holders.watch(VIP)
+    holders.watch(SHARED)
     ground.fault.partition(owner, f"{other},ctl")
-    ground.wait(lambda: ground.holders(VIP) == {other}, SETTLE_S, f"{other} to take over")
+    ground.wait(lambda: ground.holders(SHARED) == {other}, SETTLE_S, f"{other} to take over")
     assert holder(product, edge) == other
     time.sleep(2 * GRANT_S)  # several renewals
-    assert ground.holders(VIP) == {other}, holders.history(VIP)
+    assert ground.holders(SHARED) == {other}, holders.history(SHARED)
     ground.fault.heal()
     ground.wait(lambda: product.status(edge)["members"] == "2/2", 2 * SETTLE_S, f"{owner} to be a member again")
     product.wait_condition(edge, "Available")
-    assert ground.holders(VIP) == {other}, holders.history(VIP)
-    assert holders.overlap_ms(VIP) == 0, holders.history(VIP)
+    assert ground.holders(SHARED) == {other}, holders.history(SHARED)
+    assert holders.overlap_ms(SHARED) == 0, holders.history(SHARED)
     with capsys.disabled():
-        print(f"\n{holders.without_holder_ms(VIP)} ms without an owner")
+        print(f"\n{holders.without_holder_ms(SHARED)} ms without an owner")
 
 
 def test_api_server_outage_moves_no_group(product: Product, holders: Holders, edge: str) -> None:
     ground = product.ground
-    owner = ground.wait_holder(VIP)
-    holders.watch(VIP)
+    owner = ground.wait_holder(SHARED)
+    holders.watch(SHARED)
     ground.fault.api_stop()
     try:
         time.sleep(2 * GRANT_S)  # longer than any vote counts
     finally:
         ground.fault.api_start()
-    assert ground.holders(VIP) == {owner}, holders.history(VIP)
-    assert (holders.overlap_ms(VIP), holders.without_holder_ms(VIP)) == (0, 0), holders.history(VIP)
+    assert ground.holders(SHARED) == {owner}, holders.history(SHARED)
+    assert (holders.overlap_ms(SHARED), holders.without_holder_ms(SHARED)) == (0, 0), holders.history(SHARED)
     ground.wait(ground.api.ready, 30, "the API server to be ready")
     assert holder(product, edge) == "", "the witness must not be asked while the members hear each other"
 
@@ -142,17 +142,17 @@ FAULTS: dict[str, Callable[[Ground, str, str], None]] = {
 def _run(product: Product, holders: Holders, edge: str, fault: Callable[[Ground, str, str], None]) -> int:
     """Inject a fault, and repair it after FAULT_S. Return for how many ms there was no owner until the repair."""
     ground = product.ground
-    owner = ground.wait_holder(VIP)
+    owner = ground.wait_holder(SHARED)
     (other,) = set(PAIR) - {owner}
-    holders.watch(VIP)
+    holders.watch(SHARED)
     fault(ground, owner, other)
     time.sleep(FAULT_S)
-    without_owner_ms = holders.without_holder_ms(VIP)
+    without_owner_ms = holders.without_holder_ms(SHARED)
     ground.mend()
     ground.wait(lambda: all(_hears_peer(product, node) for node in PAIR), 2 * SETTLE_S, "both members to be alive")
     product.wait_condition(edge, "Available")
     time.sleep(GRANT_S + 1)  # until the vote of this run has expired, so that it does not delay the next run
-    assert holders.overlap_ms(VIP) == 0, holders.history(VIP)
+    assert holders.overlap_ms(SHARED) == 0, holders.history(SHARED)
     return without_owner_ms
 
 
@@ -181,7 +181,7 @@ def test_no_fault_leaves_two_owners(
 def test_duration_of_a_takeover_after_a_power_off(
     product: Product, holders: Holders, rule: str, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    found = manifest("quorum", group("g", PAIR, f"{VIP}/24/eth0"), quorum=rule, **INTERVALS)
+    found = manifest("quorum", group("g", PAIR, f"{SHARED}/24/eth0"), quorum=rule, **INTERVALS)
     with product.cluster(found) as name:
         time.sleep(GRANT_S + 2)  # until the agents have known the Lease for long enough to take it
         times_ms = [_run(product, holders, name, lambda g, owner, other: g.fault.power_off(owner)) for _ in range(RUNS)]

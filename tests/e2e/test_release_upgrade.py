@@ -24,7 +24,7 @@ from testbed.product import AGENTS_NAMESPACE, ROOT, Product, group, manifest
 pytestmark = pytest.mark.e2e_long
 
 BEFORE = "fcbcd357ddef8f86f5047ffd31a59d32647c1b3c"
-VIP, SECOND = "192.168.0.123", "192.168.0.124"
+SHARED, SECOND = "192.168.0.123", "192.168.0.124"
 THREE = ("node1", "node2", "node3")
 PROBE_MS = 1
 NOTICEABLE_MS = 500
@@ -68,15 +68,15 @@ def test_helm_upgrade_from_the_first_release_does_not_interrupt_clients(
 ) -> None:
     product, ground = upgraded_from, upgraded_from.ground
     groups = [
-        group("a", THREE, f"{VIP}/24/eth0", auto_failback=True),
+        group("a", THREE, f"{SHARED}/24/eth0", auto_failback=True),
         group("b", THREE[1:], f"{SECOND}/24/eth0"),
     ]
     with product.cluster(manifest("release", *groups)) as name:
         assert BEFORE[:12] in image(product, "node1")
         before = {node: product.agent(node) for node in THREE}
-        for address in (VIP, SECOND):
+        for address in (SHARED, SECOND):
             holders.watch(address)
-        with ground.probe(VIP, interval_ms=PROBE_MS) as first, ground.probe(SECOND, interval_ms=PROBE_MS) as second:
+        with ground.probe(SHARED, interval_ms=PROBE_MS) as first, ground.probe(SECOND, interval_ms=PROBE_MS) as second:
             time.sleep(0.5)
             at = time.monotonic()
             product.upgrade()
@@ -84,14 +84,14 @@ def test_helm_upgrade_from_the_first_release_does_not_interrupt_clients(
             product.wait_owner(name, "a", "node1", LISTENED_S)
             time.sleep(1)
         with capsys.disabled():
-            for address, probe in ((VIP, first), (SECOND, second)):
+            for address, probe in ((SHARED, first), (SECOND, second)):
                 lost = f"{probe.lost} of {len(probe.samples)} probes lost, longest gap {probe.longest_gap_ms:.0f} ms"
                 lost += f", held by no router for {holders.without_holder_ms(address)} ms"
                 print(f"\n{address} while {BEFORE[:7]} was upgraded in {took_s:.0f} s: {lost}")
         for node in THREE:
             assert product.agent(node) != before[node]
             assert image(product, node).endswith(f":{VERSION}")
-        for address, probe in ((VIP, first), (SECOND, second)):
+        for address, probe in ((SHARED, first), (SECOND, second)):
             assert probe.longest_gap_ms < NOTICEABLE_MS, (address, probe, holders.history(address))
             assert holders.without_holder_ms(address) < NOTICEABLE_MS, holders.history(address)
         for kind, status in (("Programmed", "True"), ("Available", "True"), ("Degraded", "False")):
@@ -117,9 +117,9 @@ def test_cluster_can_be_edited_between_the_upgrades_of_operator_and_agents(
     product: Product, later: str, holders: Holders, first: str
 ) -> None:
     ground = product.ground
-    kept = group("a", THREE, f"{VIP}/24/eth0")
+    kept = group("a", THREE, f"{SHARED}/24/eth0")
     with product.cluster(manifest("order", kept)) as name:
-        holders.watch(VIP)
+        holders.watch(SHARED)
         product.upgrade(f"--set={first}.image.tag={later}")
         product.apply(manifest(name, kept, group("b", THREE, f"{SECOND}/24/eth0")))
         product.wait_condition(name, "Programmed")
@@ -128,7 +128,7 @@ def test_cluster_can_be_edited_between_the_upgrades_of_operator_and_agents(
         assert image(product, "node1").endswith(later) == (first == "agents")
         product.upgrade(f"--set=operator.image.tag={later},agents.image.tag={later}")
         product.wait_condition(name, "Degraded", "False")
-        assert holders.without_holder_ms(VIP) == 0, holders.history(VIP)
+        assert holders.without_holder_ms(SHARED) == 0, holders.history(SHARED)
 
 
 def image(product: Product, node: str) -> str:

@@ -15,7 +15,7 @@ from testbed.product import AGENT, AGENTS_NAMESPACE, Product, group, manifest
 from testbed.programs.bins import bins
 
 pytestmark = pytest.mark.e2e
-VIP = "192.168.0.123"
+SHARED = "192.168.0.123"
 COUNTS = "-ojsonpath={.items[*].status.containerStatuses[*].restartCount}"
 RESTARTS = ("get", "pods", f"--namespace={AGENTS_NAMESPACE}", COUNTS)
 PROGRAM = Path(sys.executable).with_name("kubectl-vyos_cluster")
@@ -56,7 +56,7 @@ def mover(product: Product) -> Iterator[Path]:
 
 
 def test_kubectl_plugin_moves_groups(product: Product) -> None:
-    with product.cluster(manifest("remote", group("g", ("node1", "node2"), f"{VIP}/24/eth0"))):
+    with product.cluster(manifest("remote", group("g", ("node1", "node2"), f"{SHARED}/24/eth0"))):
         product.wait_owner("remote", "g", "node1")
         given = run(product, "force", "standby", "g", "--wait", "20")
         assert (given.returncode, given.stdout, given.stderr) == (
@@ -64,7 +64,7 @@ def test_kubectl_plugin_moves_groups(product: Product) -> None:
             "Attempting to release cluster resources\nremote/g: node1 -> node2\n",
             "",
         )
-        assert product.ground.wait_holder(VIP) == "node2"
+        assert product.ground.wait_holder(SHARED) == "node2"
         product.wait_owner("remote", "g", "node2")
         assert "Active on secondary node2" in run(product, "show", "status", "remote").stdout
         taken = run(product, "force", "active", "remote/g", "--node", "node1", "--wait", "20")
@@ -72,7 +72,7 @@ def test_kubectl_plugin_moves_groups(product: Product) -> None:
             0,
             "Requesting to take over cluster resources\nremote/g: node2 -> node1\n",
         )
-        assert product.ground.wait_holder(VIP) == "node1"
+        assert product.ground.wait_holder(SHARED) == "node1"
         product.wait_owner("remote", "g", "node1")
         text = run(product, "show", "status", "remote", "--node", "node2").stdout
         assert text.startswith("=== Status report on secondary node node2 ===")
@@ -92,13 +92,13 @@ def test_kubectl_plugin_moves_groups(product: Product) -> None:
 
 
 def test_kubectl_plugin_restarts_a_daemon(product: Product) -> None:
-    with product.cluster(manifest("remote", group("g", ("node1", "node2"), f"{VIP}/24/eth0"))):
+    with product.cluster(manifest("remote", group("g", ("node1", "node2"), f"{SHARED}/24/eth0"))):
         product.wait_owner("remote", "g", "node1")
         before = product.ground.kubectl(*RESTARTS)
         done = run(product, "restart", "--node", "node1")
         assert (done.returncode, done.stdout, done.stderr) == (0, "Restarting cluster node...Success!\n", "")
         product.wait_owner("remote", "g", "node2")
-        assert product.ground.wait_holder(VIP) == "node2"
+        assert product.ground.wait_holder(SHARED) == "node2"
         product.ground.wait(lambda: product.status("remote")["members"] == "2/2", 30, "node1 to be a member again")
         back = run(product, "force", "active", "g", "--node", "node1", "--wait", "30")
         assert back.returncode == 0, back.stderr
@@ -106,7 +106,7 @@ def test_kubectl_plugin_restarts_a_daemon(product: Product) -> None:
 
 
 def test_remote_control_roles_allow_only_moving_groups(product: Product, mover: Path) -> None:
-    with product.cluster(manifest("remote", group("g", ("node1", "node2"), f"{VIP}/24/eth0"))):
+    with product.cluster(manifest("remote", group("g", ("node1", "node2"), f"{SHARED}/24/eth0"))):
         product.wait_owner("remote", "g", "node1")
         shell = ("exec", f"-n{AGENTS_NAMESPACE}", product.agent("node1"), "-c=heartbeat", "--", "sh", "-c", "echo in")
 
@@ -121,7 +121,7 @@ def test_remote_control_roles_allow_only_moving_groups(product: Product, mover: 
             "Attempting to release cluster resources\nremote/g: node1 -> node2\n",
             "",
         )
-        assert product.ground.wait_holder(VIP) == "node2"
+        assert product.ground.wait_holder(SHARED) == "node2"
         product.wait_owner("remote", "g", "node2")
         assert refused()
         assert kubectl(product.ground.kubeconfig, *shell).stdout == "in\n", (

@@ -11,12 +11,12 @@ from testbed.product import AGENTS_NAMESPACE, Product, group, manifest
 
 pytestmark = pytest.mark.e2e
 
-VIP = "192.168.0.123"
+SHARED = "192.168.0.123"
 SECRETS = ("the first secret of all", "another secret now")
 
 
 def cluster(secret: str) -> dict[str, object]:
-    three = group("g", ("node1", "node2", "node3"), f"{VIP}/24/eth0")
+    three = group("g", ("node1", "node2", "node3"), f"{SHARED}/24/eth0")
     return manifest("turning", three, preSharedSecret={"value": secret})
 
 
@@ -32,9 +32,9 @@ def test_changing_the_secret_does_not_interrupt_the_cluster(product: Product, ho
     with product.cluster(cluster(SECRETS[0])) as name:
         product.wait_condition(name, "Programmed")
         ground.wait(lambda: keys() == [(1, [1])] * 3, 10, "every member to report its key")
-        holders.watch(VIP)
+        holders.watch(SHARED)
         before, published = product.status(name)["groups"], public_keys()
-        with ground.probe(VIP, interval_ms=1) as probe:
+        with ground.probe(SHARED, interval_ms=1) as probe:
             time.sleep(0.3)
             # A restarted kube-sync has a new public key, with which the operator encrypts the heartbeat keys again
             ground.fault.kill("node2", "kube-sync")
@@ -42,7 +42,7 @@ def test_changing_the_secret_does_not_interrupt_the_cluster(product: Product, ho
             ground.wait(lambda: keys() == [(2, [2])] * 3, 60, "every member to have only the new key")
             time.sleep(4)  # longer than the dead interval: a member whose frames were refused would be dead by now
         assert probe.lost == 0, probe
-        assert holders.history(VIP) == ["0 ms: node1"]
+        assert holders.history(SHARED) == ["0 ms: node1"]
         assert product.status(name)["groups"] == before, "the owner and epoch must not change"
         assert {n for n, key in public_keys().items() if key != published[n]} == {"node2"}
         assert all(not n["deviations"] for n in product.status(name)["nodes"])

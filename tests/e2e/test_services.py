@@ -22,7 +22,7 @@ from testbed.product import Manifest, Product
 from testbed.shell import scaled
 
 pytestmark = pytest.mark.e2e
-VIP = "192.168.0.123"
+SHARED = "192.168.0.123"
 PORTS = {"web": 80, "web-external": 8080}
 """The Services of the page: one of type LoadBalancer, one with externalIPs."""
 WORD = "the pod on node3"
@@ -78,8 +78,8 @@ def ask(ground: Ground, port: int) -> str:
     with closing(ground.socket("client", socket.AF_INET, socket.SOCK_STREAM)) as sock:
         sock.settimeout(2)
         try:
-            sock.connect((VIP, port))
-            sock.sendall(f"GET / HTTP/1.0\r\nHost: {VIP}\r\n\r\n".encode())
+            sock.connect((SHARED, port))
+            sock.sendall(f"GET / HTTP/1.0\r\nHost: {SHARED}\r\n\r\n".encode())
             answer = http.client.HTTPResponse(sock)
             answer.begin()
             return answer.read().decode().strip()
@@ -95,7 +95,7 @@ def ingress(ground: Ground) -> list[dict[str, str]]:
 
 def wait_answers(ground: Ground) -> None:
     for name, port in PORTS.items():
-        ground.wait(lambda port=port: ask(ground, port) == WORD, PATIENCE_S, f"{name} to answer on {VIP}:{port}")  # type: ignore[misc]
+        ground.wait(lambda port=port: ask(ground, port) == WORD, PATIENCE_S, f"{name} to answer on {SHARED}:{port}")  # type: ignore[misc]
 
 
 @pytest.fixture
@@ -148,17 +148,17 @@ def test_service_answers_on_the_shared_address_before_and_after_failover(
     try:
         follow(SERVICES, product, tmp_path / "page")
         # kube-proxy answers on any node that an earlier test left in the client's neighbour table
-        ground.client_forgets(VIP)
+        ground.client_forgets(SHARED)
         assert [ask(ground, port) for port in PORTS.values()] == ["", ""]  # no node has the address yet
         begin(product, tmp_path / "start")
-        assert ground.holders(VIP) == {"node1"}
+        assert ground.holders(SHARED) == {"node1"}
         wait_answers(ground)
-        assert ingress(ground) == [{"ip": VIP, "ipMode": "VIP"}]
+        assert ingress(ground) == [{"ip": SHARED, "ipMode": "SHARED"}]
         ground.fault.power_off("node1")
-        assert ground.wait_holder(VIP, 15, other_than="node1") == "node2"
+        assert ground.wait_holder(SHARED, 15, other_than="node1") == "node2"
         wait_answers(ground)
-        assert ground.client_arp(VIP) == ground.mac("node2")
-        assert ground.holders(VIP) == {"node2"}
+        assert ground.client_arp(SHARED) == ground.mac("node2")
+        assert ground.holders(SHARED) == {"node2"}
     finally:
         ground.mend()
         end(product)
@@ -169,7 +169,7 @@ def move_pod(product: Product, owner: str, other: str) -> None:
     """Run the pod on one member instead of the other, and wait until the group is there and the Service answers."""
     ground = product.ground
     place(product, owner)
-    ground.wait(lambda: ground.holders(VIP) == {owner}, 30, f"the group to move to {owner}")
+    ground.wait(lambda: ground.holders(SHARED) == {owner}, 30, f"the group to move to {owner}")
     answer = f"the pod on {owner}"
     ground.wait(lambda: ask(ground, PORTS["web"]) == answer, 30, f"an answer of {answer}")
     cause = f"Service default/web has no ready pod on {other}: "

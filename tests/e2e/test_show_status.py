@@ -15,7 +15,7 @@ from testbed.layout import address, netns
 from testbed.product import Product, group, manifest
 
 pytestmark = pytest.mark.e2e
-VIP = "192.168.0.123"
+SHARED = "192.168.0.123"
 PAIR = ("node1", "node2")
 MONITOR = address("client")
 SETTLE_S = 60
@@ -97,14 +97,14 @@ def wait_output(product: Product, node: str, text: str, code: int = 0) -> None:
 
 def test_report_matches_vyos_before_and_after_failover(product: Product) -> None:
     ground = product.ground
-    groups = group("cluster", PAIR, f"{VIP}/24/eth0", monitors=[MONITOR])
+    groups = group("cluster", PAIR, f"{SHARED}/24/eth0", monitors=[MONITOR])
     wait_output(product, "node1", "Clustering is not configured\n")
     with product.cluster(manifest("status", groups)):
         active, here = "Active on primary node1", "Active on primary node1 (this node)"
         wait_output(product, "node1", primary(ACTIVE, STANDBY, here))
         wait_output(product, "node2", secondary(STANDBY, ACTIVE, active))
         ground.fault.power_off("node1")
-        ground.wait_holder(VIP, 15, other_than="node1")
+        ground.wait_holder(SHARED, 15, other_than="node1")
         here = "Active on secondary node2 (this node)"
         wait_output(product, "node2", secondary(ACTIVE, "Down", here))
         ground.fault.power_on("node1")
@@ -116,7 +116,7 @@ def test_report_matches_vyos_before_and_after_failover(product: Product) -> None
 
 def test_report_shows_a_lost_monitor_and_a_partition(product: Product) -> None:
     ground = product.ground
-    groups = group("cluster", PAIR, f"{VIP}/24/eth0", monitors=[MONITOR])
+    groups = group("cluster", PAIR, f"{SHARED}/24/eth0", monitors=[MONITOR])
     at_one, here = "Active on primary node1", "Active on primary node1 (this node)"
     with product.cluster(manifest("status", groups)):
         wait_output(product, "node1", primary(ACTIVE, STANDBY, here))
@@ -136,7 +136,7 @@ def test_report_shows_a_lost_monitor_and_a_partition(product: Product) -> None:
 
 def test_report_of_a_member_that_waits_for_its_peer(product: Product) -> None:
     ground = product.ground
-    groups = group("cluster", PAIR, f"{VIP}/24/eth0", monitors=[MONITOR])
+    groups = group("cluster", PAIR, f"{SHARED}/24/eth0", monitors=[MONITOR])
     ground.fault.power_off("node2")
     with product.cluster(manifest("status", groups, initDeadInterval="90s"), settle=False):
         shown = "Started (waiting for secondary)"

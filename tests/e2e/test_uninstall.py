@@ -11,7 +11,7 @@ from testbed.product import AGENTS_NAMESPACE, NAME, NAMESPACE, Product, group, m
 
 pytestmark = pytest.mark.e2e
 
-VIP, SECOND = "192.168.0.123", "192.168.0.124"
+SHARED, SECOND = "192.168.0.123", "192.168.0.124"
 GLOBAL = (
     "clusterroles,clusterrolebindings,priorityclasses,validatingadmissionpolicies,validatingadmissionpolicybindings"
 )
@@ -28,28 +28,28 @@ def test_uninstall_removes_addresses_and_reinstall_restores_them(product: Produc
     A cluster that was deleted in between, while no operator ran, stays deleted.
     """
     ground = product.ground
-    with product.cluster(cluster("kept", VIP)) as name, product.cluster(cluster("dropped", SECOND)) as dropped:
+    with product.cluster(cluster("kept", SHARED)) as name, product.cluster(cluster("dropped", SECOND)) as dropped:
         product.uninstall(wait=False)
-        ground.wait(lambda: not ground.holders(VIP) | ground.holders(SECOND), 30, "the addresses to go")
+        ground.wait(lambda: not ground.holders(SHARED) | ground.holders(SECOND), 30, "the addresses to go")
         named = f"metadata.name={AGENTS_NAMESPACE}"
         ground.wait(lambda: not ground.read("/api/v1/namespaces", fieldSelector=named)["items"], 90, "the agents to go")
         product.delete(dropped)  # fails if a finalizer blocks the deletion while no operator runs
         assert ground.kubectl("get", "vyosclusters", "-oname").split() == [f"vyoscluster.cluster.vyos.io/{name}"]
         product.install()
-        ground.wait_holder(VIP, 60)
+        ground.wait_holder(SHARED, 60)
         product.wait_condition(name, "Available")
         product.delete(name)
-        ground.wait(lambda: not ground.holders(VIP), 10, f"{VIP} to go")
+        ground.wait(lambda: not ground.holders(SHARED), 10, f"{SHARED} to go")
         assert not ground.holders(SECOND)
 
 
 def test_uninstall_after_deleting_all_clusters_leaves_nothing(product: Product) -> None:
     ground = product.ground
-    with product.cluster(cluster("first", VIP)) as name:
+    with product.cluster(cluster("first", SHARED)) as name:
         product.delete(name)
         product.uninstall(wait=False)
         assert not ground.kubectl("get", "vyosclusters", "-oname")
-        ground.wait(lambda: not ground.holders(VIP), 30, f"{VIP} to go")
+        ground.wait(lambda: not ground.holders(SHARED), 30, f"{SHARED} to go")
         ground.wait(lambda: not namespaces(product), 90, "both namespaces to go")
         assert NAME not in ground.kubectl("get", GLOBAL, "-oname")
 

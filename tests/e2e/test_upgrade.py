@@ -16,7 +16,7 @@ from testbed.shell import GroundError
 
 pytestmark = pytest.mark.e2e
 
-VIP, SECOND = "192.168.0.123", "192.168.0.124"
+SHARED, SECOND = "192.168.0.123", "192.168.0.124"
 THREE = ("node1", "node2", "node3")
 PODS = f"/api/v1/namespaces/{AGENTS_NAMESPACE}/pods"
 PROBE_MS = 10
@@ -58,15 +58,15 @@ def test_rolling_restart_of_agents_does_not_interrupt_clients(
 ) -> None:
     ground = product.ground
     groups = [
-        group("a", THREE, f"{VIP}/24/eth0", auto_failback=True),
+        group("a", THREE, f"{SHARED}/24/eth0", auto_failback=True),
         group("b", THREE[1:], f"{SECOND}/24/eth0"),
     ]
     with product.cluster(manifest("rolling", *groups)) as name:
         before = {node: product.agent(node) for node in THREE}
         version = ground.read(PODS)["metadata"]["resourceVersion"]
-        for address in (VIP, SECOND):
+        for address in (SHARED, SECOND):
             holders.watch(address)
-        with ground.probe(VIP, interval_ms=PROBE_MS) as first, ground.probe(SECOND, interval_ms=PROBE_MS) as second:
+        with ground.probe(SHARED, interval_ms=PROBE_MS) as first, ground.probe(SECOND, interval_ms=PROBE_MS) as second:
             time.sleep(0.5)
             at = time.monotonic()
             ground.kubectl(f"-n{AGENTS_NAMESPACE}", "rollout", "restart", f"daemonset/{AGENT}")
@@ -81,11 +81,11 @@ def test_rolling_restart_of_agents_does_not_interrupt_clients(
         assert all(product.agent(node) != pod for node, pod in before.items()), "every agent must have been replaced"
         for pod in wait_ended(product, version, before.values()):  # it fails if it is killed after its grace period
             assert pod["status"]["phase"] == "Succeeded", timeline(pod)
-        for address, probe in ((VIP, first), (SECOND, second)):
+        for address, probe in ((SHARED, first), (SECOND, second)):
             assert probe.longest_gap_ms < NOTICEABLE_MS, (address, probe, holders.history(address))
             assert holders.without_holder_ms(address) < NOTICEABLE_MS, holders.history(address)
         product.wait_condition(name, "Degraded", "False")
     with capsys.disabled():
-        for address, probe in ((VIP, first), (SECOND, second)):
+        for address, probe in ((SHARED, first), (SECOND, second)):
             lost = f"{probe.lost} of {len(probe.samples)} probes lost, longest gap {probe.longest_gap_ms:.0f} ms"
             print(f"\n{address} while three agents were replaced in {took_s:.0f} s: {lost}")

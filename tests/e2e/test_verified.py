@@ -15,7 +15,7 @@ from testbed.product import Product, group, manifest
 
 pytestmark = pytest.mark.e2e
 
-VIP = "192.168.0.123"
+SHARED = "192.168.0.123"
 OTHER_HOST = "client"
 REPORTED_S = 60
 """Members probe an address 2 to 4 s after a change of owner, then every 30 to 38 s (edge/lan/prober.py).
@@ -29,15 +29,15 @@ FORGOTTEN_S = 150
 @contextmanager
 def conflicting_address(product: Product) -> Iterator[None]:
     """Configure the address on a machine other than the routers while the context is active."""
-    network.ip(netns(OTHER_HOST), "address", "add", f"{VIP}/32", "dev", "eth0")
+    network.ip(netns(OTHER_HOST), "address", "add", f"{SHARED}/32", "dev", "eth0")
     try:
         yield
     finally:
-        network.ip(netns(OTHER_HOST), "address", "del", f"{VIP}/32", "dev", "eth0")
+        network.ip(netns(OTHER_HOST), "address", "del", f"{SHARED}/32", "dev", "eth0")
 
 
 def cluster(name: str) -> dict[str, object]:
-    return manifest(name, group("g", ("node1", "node2"), f"{VIP}/24/eth0"))
+    return manifest(name, group("g", ("node1", "node2"), f"{SHARED}/24/eth0"))
 
 
 def wait_conflict_reported(product: Product, name: str) -> None:
@@ -45,17 +45,17 @@ def wait_conflict_reported(product: Product, name: str) -> None:
     before = product.status(name)["groups"]
     condition = product.wait_condition(name, "Verified", "False", REPORTED_S)
     assert condition["reason"] in ("TwoMACs", "WrongMAC"), condition
-    assert VIP in condition["message"]
+    assert SHARED in condition["message"]
     assert product.status(name)["groups"] == before, "the owner and epoch must not change"
 
 
 def test_address_conflict_is_reported(product: Product, holders: Holders) -> None:
     with product.cluster(cluster("rival")) as name:
-        holders.watch(VIP)
+        holders.watch(SHARED)
         with conflicting_address(product):
             wait_conflict_reported(product, name)
             time.sleep(1)
-            assert holders.history(VIP) == ["0 ms: node1"]
+            assert holders.history(SHARED) == ["0 ms: node1"]
             product.wait_condition(name, "Available")
 
 
@@ -64,9 +64,9 @@ def test_address_conflict_is_reported(product: Product, holders: Holders) -> Non
 def test_resolved_address_conflict_is_no_longer_reported(product: Product, holders: Holders) -> None:
     with product.cluster(cluster("rival")) as name:
         product.wait_condition(name, "Verified")
-        holders.watch(VIP)
+        holders.watch(SHARED)
         with conflicting_address(product):
             wait_conflict_reported(product, name)
         product.wait_condition(name, "Verified", "True", FORGOTTEN_S)
-        assert holders.history(VIP) == ["0 ms: node1"]
+        assert holders.history(SHARED) == ["0 ms: node1"]
         assert product.owner(name, "g") == "node1"

@@ -15,7 +15,7 @@ from testbed.product import Product, group, manifest
 
 pytestmark = [pytest.mark.e2e, pytest.mark.e2e_long]
 
-VIP = "192.168.0.123"
+SHARED = "192.168.0.123"
 MOVES = 30
 OTHER = {"node1": "node2", "node2": "node1"}
 REST_S = 0.5
@@ -32,10 +32,10 @@ def test_kubectl_get_shows_a_move_quickly(
     """Each measured time includes one run of kubectl, as a person would wait for it."""
     ground = product.ground
     took_ms: list[int] = []
-    with product.cluster(manifest("shown", group("g", ("node1", "node2"), f"{VIP}/24/eth0"))) as name:
-        holders.watch(VIP)
+    with product.cluster(manifest("shown", group("g", ("node1", "node2"), f"{SHARED}/24/eth0"))) as name:
+        holders.watch(SHARED)
         for _ in range(MOVES):
-            owner = ground.wait_holder(VIP)
+            owner = ground.wait_holder(SHARED)
             new = OTHER[owner]
             time.sleep(REST_S)
             product.ask(new, {"op": "force", "to": "Active", "group": "g"})
@@ -43,9 +43,9 @@ def test_kubectl_get_shows_a_move_quickly(
             while f"g={new}" not in ground.kubectl("get", "vyoscluster", name, "--no-headers").split():
                 assert time.monotonic() < end_s, product.status(name)
             shown_s = time.monotonic()
-            added_s = holders.added_s(VIP, new)
+            added_s = holders.added_s(SHARED, new)
             took_ms.append(round((shown_s - added_s) * 1000))
-            ground.wait(functools.partial(_is_only_holder, product, new), 10, f"only {new} to hold {VIP}")
+            ground.wait(functools.partial(_is_only_holder, product, new), 10, f"only {new} to hold {SHARED}")
     p95_ms = statistics.quantiles(took_ms, n=20)[-1]
     figures = {
         "moves": MOVES,
@@ -61,4 +61,4 @@ def test_kubectl_get_shows_a_move_quickly(
 
 
 def _is_only_holder(product: Product, node: str) -> bool:
-    return product.ground.holders(VIP) == {node}
+    return product.ground.holders(SHARED) == {node}

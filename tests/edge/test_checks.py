@@ -18,11 +18,11 @@ import pytest
 from edge.support import values
 from edge.support.observing import calling_threads
 from edge.support.waiting import until
-from vyos_agent.core.health_checks import Results
-from vyos_agent.edge.checks import probes
-from vyos_agent.edge.checks import scheduled_check as scheduled_module
-from vyos_agent.edge.checks.checks import Checks, ClusterChecks, Problems
-from vyos_agent.edge.checks.verdict import CALM_MS, DOUBLINGS_MAX, CheckVerdict
+from vyos_agent.core.events import Results
+from vyos_agent.edge.health import probes
+from vyos_agent.edge.health import scheduled_check as scheduled_module
+from vyos_agent.edge.health.checks import Checks, ClusterChecks, Problems
+from vyos_agent.edge.health.verdict import CALM_MS, DOUBLINGS_MAX, CheckVerdict
 from vyos_agent.edge.host.child_process import ChildProcesses
 from vyos_agent.edge.host.hooks import Hooks
 from vyos_api.node_config import Check, ExecProbe, HttpProbe, TcpProbe

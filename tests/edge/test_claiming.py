@@ -17,8 +17,8 @@ from edge.support.observing import instances
 from edge.support.waiting import TIMEOUT_S, until
 from testbed import netns
 from testbed.netns import ip
-from vyos_agent.edge import fence
 from vyos_agent.edge.cluster import Cluster
+from vyos_agent.edge.followers import fence
 from vyos_agent.edge.host import hooks as hooks_module
 from vyos_agent.edge.host.hooks import HookEvent
 from vyos_agent.edge.kernel.rtnetlink import Kernel, Put
@@ -140,7 +140,7 @@ async def test_removal_of_another_group_keeps_the_lifetime_of_a_waiting_address(
     await desk.configure(order("slow", "other"))
     await until(lambda: OTHER in shown())
     (cluster,) = clusters
-    cluster.hold({vip: 0 for group in cluster.item.core.groups for vip in group.vips}, now())
+    cluster.hold({address: 0 for group in cluster.item.core.groups for address in group.addresses}, now())
     assert SLOW not in shown(), "the address must wait for its hook"
     end()
     await until(lambda: SLOW in shown(), ADDED_S)

@@ -30,13 +30,13 @@ from vyos_agent.edge import daemon
 from vyos_agent.edge.cluster import Cluster
 from vyos_agent.edge.control.handlers import handlers
 from vyos_agent.edge.control.server import RequestError
-from vyos_agent.edge.fence import Fence
+from vyos_agent.edge.followers.fence import Fence
 from vyos_agent.edge.host.hooks import GroupHooks
 from vyos_agent.edge.host.services import HostServices
 from vyos_agent.edge.kernel.address_worker import AddressKeeper
 from vyos_agent.edge.kernel.link_monitor import Links
 from vyos_agent.edge.process import cluster_lock
-from vyos_agent.edge.process.state_store import StateStore
+from vyos_agent.edge.state_store import StateStore
 from vyos_agent.edge.telemetry.counters import TransitionCounter
 from vyos_agent.edge.telemetry.history import History
 from vyos_agent.edge.telemetry.report import ClusterReporter
@@ -659,7 +659,7 @@ async def test_slow_disk_does_not_delay_other_clusters(desk: Desk, monkeypatch: 
 @pytest.mark.parametrize(
     ("module", "change"),
     [
-        ("vyos_agent.edge.checks.checks", {"checks": (Check("web", TcpProbe("::1", 9), 1000, 500, 1, 1),)}),
+        ("vyos_agent.edge.health.checks", {"checks": (Check("web", TcpProbe("::1", 9), 1000, 500, 1, 1),)}),
         ("vyos_agent.edge.host.units", {"units": ("web.service",)}),
     ],
 )

@@ -21,11 +21,11 @@ from edge.support.waiting import until
 from testbed import netns
 from testbed.netns import ip
 from vyos_agent.core.model import Config
-from vyos_agent.edge import fence as module
-from vyos_agent.edge.fence import Fence, life_ms
+from vyos_agent.edge.followers import fence as module
+from vyos_agent.edge.followers.fence import Fence, life_ms
+from vyos_agent.edge.health.icmp import ECHO_REPLY, ECHO_REQUEST
 from vyos_agent.edge.host.child_process import ChildProcesses
 from vyos_agent.edge.kernel.rtnetlink import Kernel, Link
-from vyos_agent.edge.monitors.icmp import ECHO_REPLY, ECHO_REQUEST
 from vyos_api.node_config import Address
 
 pytestmark = [
@@ -33,7 +33,7 @@ pytestmark = [
     pytest.mark.usefixtures("own_netns"),
     pytest.mark.skipif(not os.path.exists(module.NFT), reason="there is no nft"),
 ]
-VIP, VIP6 = Address("192.0.2.99", 24, "eth0"), Address("2001:db8::99", 64, "eth0")
+SHARED, SHARED6 = Address("192.0.2.99", 24, "eth0"), Address("2001:db8::99", 64, "eth0")
 K, D = 100, 300
 LIFE_MS = 200
 EXACT_MS = 15
@@ -46,17 +46,26 @@ LONG_MS = 20_000
 """A dead interval for tests whose renewals may be late on a busy machine."""
 
 
-def core(*vips: Address, keepalive_ms: int = K, dead_ms: int = D, fence: str = "Nftables") -> Config:
+def core(*addresses: Address, keepalive_ms: int = K, dead_ms: int = D, fence: str = "Nftables") -> Config:
     built = values.item("r1", keepalive_ms=keepalive_ms, dead_ms=dead_ms, fence=fence).core
-    return dataclasses.replace(built, groups=(dataclasses.replace(built.groups[0], vips=vips or (VIP, VIP6)),))
+    return dataclasses.replace(
+        built, groups=(dataclasses.replace(built.groups[0], addresses=addresses or (SHARED, SHARED6)),)
+    )
 
 
 @pytest.fixture
 def far(own_netns: None) -> Iterator[str]:
     """Create a neighbour. This side holds the addresses, as an owner's kernel does."""
     with netns.neighbour(("192.0.2.2", "2001:db8::2"), ("192.0.2.1", "2001:db8::1")) as name:
-        for vip in (VIP, VIP6):
-            ip("addr", "add", f"{vip.address}/{vip.prefix}", "dev", "eth0", *(["nodad"] if vip is VIP6 else []))
+        for address in (SHARED, SHARED6):
+            ip(
+                "addr",
+                "add",
+                f"{address.ip}/{address.prefix}",
+                "dev",
+                "eth0",
+                *(["nodad"] if address is SHARED6 else []),
+            )
         yield name
 
 
@@ -82,8 +91,8 @@ class Desk:
     def _changed(self) -> None:
         self.changes += 1
 
-    async def up(self, *vips: Address, **intervals: int) -> None:
-        self.fence.configure(core(*vips, **intervals))
+    async def up(self, *addresses: Address, **intervals: int) -> None:
+        self.fence.configure(core(*addresses, **intervals))
         await until(applied)
         assert self.fence.problem == ""
 
@@ -102,10 +111,10 @@ class Desk:
         command = ["ip", "netns", "exec", self.far, "ping", "-c1", "-i0.2", limit, "-n", address]
         return subprocess.run(command, capture_output=True, check=False).returncode == 0
 
-    async def while_renewed(self, work: Callable[[], object], *vips: Address) -> object:
+    async def while_renewed(self, work: Callable[[], object], *addresses: Address) -> object:
         done = asyncio.create_task(asyncio.to_thread(work))
         while not done.done():
-            self.fence.renew(vips)
+            self.fence.renew(addresses)
             await asyncio.sleep(K / 1000)
         return await done
 
@@ -119,14 +128,14 @@ async def desk(far: str) -> AsyncIterator[Desk]:
 
 
 async def test_kernel_does_not_answer_after_the_lease_ends(desk: Desk) -> None:
-    assert await desk.answers(VIP.address)
-    assert await desk.answers(VIP6.address)
+    assert await desk.answers(SHARED.ip)
+    assert await desk.answers(SHARED6.ip)
     await desk.up()
-    for vip in (VIP, VIP6):
-        assert await desk.silent(vip.address), "an address that was never renewed must not answer"
-        assert await desk.answers(vip.address, vip)
+    for address in (SHARED, SHARED6):
+        assert await desk.silent(address.ip), "an address that was never renewed must not answer"
+        assert await desk.answers(address.ip, address)
     await asyncio.sleep(1.2 * LIFE_MS / 1000)
-    for address in (VIP.address, VIP6.address):
+    for address in (SHARED.ip, SHARED6.ip):
         assert await desk.silent(address)
         assert await desk.silent(address, forget=True)
         neighbour = ip("neigh", "show", address, netns=desk.far)
@@ -137,10 +146,10 @@ async def test_kernel_does_not_answer_after_the_lease_ends(desk: Desk) -> None:
 async def test_kernel_answers_while_the_lease_is_renewed(desk: Desk) -> None:
     await desk.up(dead_ms=LONG_MS)
     command = ["ip", "netns", "exec", desk.far, "ping", "-q", "-n", "-i0.01", "-c100", "-W5"]
-    for address in (VIP.address, VIP6.address):
+    for address in (SHARED.ip, SHARED6.ip):
         done = await desk.while_renewed(
             lambda a=address: subprocess.run([*command, a], capture_output=True, text=True, check=False).stdout,  # type: ignore[misc]
-            *(VIP, VIP6),
+            *(SHARED, SHARED6),
         )
         assert ", 0% packet loss" in str(done), done
 
@@ -160,16 +169,16 @@ async def test_link_local_address_is_fenced_on_one_interface_only(desk: Desk) ->
     assert await desk.silent("fe80::1%eth0")
     assert not await desk.while_renewed(lambda: desk.ping("fe80::1%eth0", "-W0.3", False), far)
     assert await desk.answers("fe80::1%eth0", near)
-    await desk.up(VIP, far)
+    await desk.up(SHARED, far)
     assert await desk.answers("fe80::1%eth0"), "another cluster may have it on eth0"
 
 
 async def test_fence_closes_on_time(desk: Desk) -> None:
     """A fence closes on time. A neighbour pings every 2 ms, and the kernel's time stamps show the last answer."""
     await desk.up()
-    command = ["ip", "netns", "exec", desk.far, "ping", "-q", "-n", "-i0.002", VIP.address]
+    command = ["ip", "netns", "exec", desk.far, "ping", "-q", "-n", "-i0.002", SHARED.ip]
     for _ in range(3):
-        assert await desk.answers(VIP.address, VIP)  # from now on, the neighbour knows its MAC
+        assert await desk.answers(SHARED.ip, SHARED)  # from now on, the neighbour knows its MAC
         sent: dict[int, float] = {}
         answered: set[int] = set()
 
@@ -187,7 +196,7 @@ async def test_fence_closes_on_time(desk: Desk) -> None:
             process = await asyncio.create_subprocess_exec(*command, stdout=asyncio.subprocess.DEVNULL)
             await until(lambda t=tap, s=sent, a=answered: hear(t, s, a))  # type: ignore[misc]
             before = time.time()
-            desk.fence.renew([VIP])
+            desk.fence.renew([SHARED])
             after = time.time()
             end = after + 2 * LIFE_MS / 1000
             await until(lambda t=tap, s=sent, a=answered, end=end: hear(t, s, a) > end)  # type: ignore[misc]
@@ -200,17 +209,17 @@ async def test_fence_closes_on_time(desk: Desk) -> None:
 
 
 async def test_configuration_change_does_not_interrupt_renewed_addresses(desk: Desk) -> None:
-    await desk.up(VIP, dead_ms=LONG_MS)
-    command = ["ip", "netns", "exec", desk.far, "ping", "-q", "-n", "-i0.01", "-c80", "-W5", VIP.address]
+    await desk.up(SHARED, dead_ms=LONG_MS)
+    command = ["ip", "netns", "exec", desk.far, "ping", "-q", "-n", "-i0.01", "-c80", "-W5", SHARED.ip]
 
     async def edit() -> None:
-        for vips in ((VIP, VIP6), (VIP,)):
+        for addresses in ((SHARED, SHARED6), (SHARED,)):
             await asyncio.sleep(0.2)
-            await desk.up(*vips, dead_ms=LONG_MS)
+            await desk.up(*addresses, dead_ms=LONG_MS)
 
     editing = asyncio.create_task(edit())
     done = await desk.while_renewed(
-        lambda: subprocess.run(command, capture_output=True, text=True, check=False).stdout, VIP, VIP6
+        lambda: subprocess.run(command, capture_output=True, text=True, check=False).stdout, SHARED, SHARED6
     )
     await editing
     assert ", 0% packet loss" in str(done), done
@@ -220,7 +229,7 @@ async def test_fence_is_removed_when_disabled(desk: Desk) -> None:
     await desk.up()
     desk.fence.configure(core(fence="None"))
     await until(applied)
-    assert await desk.answers(VIP.address)
+    assert await desk.answers(SHARED.ip)
     assert "vyos-cluster" not in netns.run(module.NFT, "list", "tables")
 
 
@@ -228,11 +237,11 @@ async def test_renewal_packets_do_not_leave_the_node(desk: Desk) -> None:
     before = received(desk.far)
     desk.fence.configure(core(dead_ms=LONG_MS))
     for _ in range(50):
-        desk.fence.renew([VIP, VIP6])
+        desk.fence.renew([SHARED, SHARED6])
     await until(applied)
-    assert await desk.answers(VIP.address), "the renewal preceded the creation of the table, and must still count"
+    assert await desk.answers(SHARED.ip), "the renewal preceded the creation of the table, and must still count"
     for _ in range(50):
-        desk.fence.renew([VIP, VIP6])
+        desk.fence.renew([SHARED, SHARED6])
     await asyncio.sleep(0.05)
     assert received(desk.far) - before < 10
 
@@ -241,13 +250,13 @@ async def test_renewal_during_the_creation_of_the_table_counts(desk: Desk, monke
     """The next renewal may follow only after a keepalive interval, which can be long."""
 
     async def run(*arguments: Any) -> str:
-        desk.fence.renew([VIP])
+        desk.fence.renew([SHARED])
         return await load(*arguments)
 
     load = desk.executor.run
     monkeypatch.setattr(desk.executor, "run", run)
     await desk.up(keepalive_ms=LONG_MS // 4, dead_ms=LONG_MS)
-    assert await desk.answers(VIP.address)
+    assert await desk.answers(SHARED.ip)
 
 
 async def test_renewal_is_not_repeated_after_the_address_is_released(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -257,9 +266,9 @@ async def test_renewal_is_not_repeated_after_the_address_is_released(monkeypatch
 
     class Slow:
         async def run(self, argv: list[str], environment: dict[str, str], limit_s: float) -> str:
-            fence.renew([VIP])
+            fence.renew([SHARED])
             now_ms[0] += K + 1
-            fence.renew([VIP6])
+            fence.renew([SHARED6])
             sent.clear()
             return ""
 
@@ -267,7 +276,7 @@ async def test_renewal_is_not_repeated_after_the_address_is_released(monkeypatch
     monkeypatch.setattr(fence, "_send", sent.append)
     fence.configure(core())
     await until(applied)
-    assert sent == [VIP6]
+    assert sent == [SHARED6]
     await fence.close()
 
 
@@ -278,12 +287,12 @@ def received(far: str) -> int:
 async def test_renewal_does_not_change_the_ruleset_generation(desk: Desk) -> None:
     """A renewal does not change the ruleset's generation: programs that list rules restart when it changes."""
     await desk.up()
-    desk.fence.renew([VIP, VIP6])
+    desk.fence.renew([SHARED, SHARED6])
     command = (module.NFT, "monitor", "ruleset")
     monitor = await asyncio.create_subprocess_exec(*command, stdout=asyncio.subprocess.PIPE)
     await asyncio.sleep(0.2)
     for _ in range(20):
-        desk.fence.renew([VIP, VIP6])
+        desk.fence.renew([SHARED, SHARED6])
         await asyncio.sleep(0.01)
     monitor.terminate()
     out, _ = await monitor.communicate()
@@ -299,7 +308,7 @@ async def test_missing_nft_is_reported(
     await until(lambda: desk.fence.problem)
     assert desk.fence.problem == "nft: cannot be run: No such file or directory"
     assert desk.changes == 1
-    assert await desk.answers(VIP.address), "without nft, the address must still answer"
+    assert await desk.answers(SHARED.ip), "without nft, the address must still answer"
     monkeypatch.setattr(module, "NFT", shutil.which("nft") or "/usr/sbin/nft")
     await until(lambda: desk.fence.problem == "")
     assert caplog.text.count("no fence") == 1
@@ -312,12 +321,12 @@ async def test_fence_that_another_program_removed_is_loaded_again(
     caplog.set_level("INFO")
     monkeypatch.setattr(module, "AGAIN_S", 0)
     await desk.up()
-    desk.fence.renew([VIP, VIP6])
+    desk.fence.renew([SHARED, SHARED6])
     netns.run(module.NFT, "flush", "ruleset")
-    desk.fence.renew([VIP, VIP6])
+    desk.fence.renew([SHARED, SHARED6])
     await until(lambda: "vyos-cluster" in netns.run(module.NFT, "list", "tables"))
     await until(applied)
-    desk.fence.renew([VIP, VIP6])
+    desk.fence.renew([SHARED, SHARED6])
     assert caplog.text.count("fence is up") == 2
 
 
@@ -330,9 +339,9 @@ async def test_fence_without_a_free_file_descriptor_is_tried_again(desk: Desk, m
         patch.setattr(socket, "socket", full)
         desk.fence.configure(core())
         await until(lambda: desk.fence.problem)
-        desk.fence.renew([VIP])
+        desk.fence.renew([SHARED])
     assert desk.fence.problem == "nft: Too many open files"
-    assert await desk.answers(VIP.address), "addresses that cannot be renewed must not be fenced"
+    assert await desk.answers(SHARED.ip), "addresses that cannot be renewed must not be fenced"
     await until(lambda: desk.fence.problem == "")
 
 
@@ -360,7 +369,7 @@ async def test_renewal_needs_little_cpu_time(desk: Desk) -> None:
     await desk.up()
     before = time.process_time()
     for _ in range(500):
-        desk.fence.renew([VIP, VIP6])
+        desk.fence.renew([SHARED, SHARED6])
     each_us = (time.process_time() - before) * 1e6 / 1000
     print(f"a renewal costs {each_us:.1f} us")
     assert each_us < 60

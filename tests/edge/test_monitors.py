@@ -15,11 +15,11 @@ from edge.support.fakes import Clock
 from edge.support.waiting import until
 from testbed import netns
 from testbed.netns import ip
+from vyos_agent.edge.health import icmp
+from vyos_agent.edge.health.icmp import Pinger, Reply
+from vyos_agent.edge.health.monitors import LATE_MS, ClusterMonitors, Monitors
 from vyos_agent.edge.kernel.rtnetlink import IpAddress
 from vyos_agent.edge.lan.announcer import checksum
-from vyos_agent.edge.monitors import icmp
-from vyos_agent.edge.monitors.icmp import Pinger, Reply
-from vyos_agent.edge.monitors.monitors import LATE_MS, ClusterMonitors, Monitors
 
 K, D = 100, 300
 A, B, A6 = "192.0.2.1", "192.0.2.2", "2001:db8::1"

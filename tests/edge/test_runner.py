@@ -12,8 +12,8 @@ from edge.support.observing import instances
 from edge.support.waiting import until
 from vyos_agent.core import wire
 from vyos_agent.core.effects import Announce, Decided
-from vyos_agent.core.events import Event, Frame, Held, Occupied, Stopping
-from vyos_agent.core.leave import Leave
+from vyos_agent.core.events import Datagram, Event, Held, Occupied, Stopping
+from vyos_agent.core.guardian_plan import Leave
 from vyos_agent.core.model import Ending
 from vyos_agent.core.node import Node
 from vyos_agent.edge.process.clock import now
@@ -28,14 +28,14 @@ class Ports:
 
     def __init__(self) -> None:
         self.done: list[str] = []
-        self.frames: tuple[Frame, ...] = ()
+        self.frames: tuple[Datagram, ...] = ()
         self.sent: list[Mapping[str, tuple[bytes, ...]]] = []
         self.holds: list[Mapping[Address, int]] = []
         self.decisions: list[Decided] = []
         self.accepts = True
         self.error: Exception | None = None
 
-    def drain(self, at_ms: int) -> tuple[Frame, ...]:
+    def drain(self, at_ms: int) -> tuple[Datagram, ...]:
         self.done.append("drain")
         frames, self.frames = self.frames, ()
         return frames
@@ -84,7 +84,7 @@ async def test_first_frame_acknowledges_no_peer() -> None:
     """Peers believe a frame that acknowledges theirs, so it must have all facts of the first events."""
     ports = Ports()
     r = runner(ports)
-    ports.frames = (Frame(b"of a peer", "eth0", now()),)
+    ports.frames = (Datagram(b"of a peer", "eth0", now()),)
     r.turn(Occupied(frozenset({"192.168.0.123"})))
     assert "send" in ports.done
     assert (len(ports.frames), r.node.drops.total()) == (1, 0)
@@ -112,9 +112,9 @@ async def test_guardian_releases_the_addresses_just_before_the_sockets_are_read(
     ((link, datagrams),) = ports.sent[-1].items()
     leave = [wire.leave_frame(data, frozenset(), keyring.keys[keyring.send_id]) for data in datagrams]
 
-    def drain(at_ms: int) -> tuple[Frame, ...]:
+    def drain(at_ms: int) -> tuple[Datagram, ...]:
         ports.released = lambda: True  # type: ignore[method-assign]
-        return tuple(Frame(data, link, at_ms) for data in leave)
+        return tuple(Datagram(data, link, at_ms) for data in leave)
 
     ports.drain = drain  # type: ignore[method-assign]
     r.turn()
@@ -127,7 +127,7 @@ async def test_turn_begins_with_the_queued_frames() -> None:
     r = runner(ports)
     r.turn()
     ports.done.clear()
-    ports.frames = (Frame(b"none of ours", "eth0", now()),)
+    ports.frames = (Datagram(b"none of ours", "eth0", now()),)
     r.turn()
     assert ports.done[0] == "drain"
     assert r.node.drops.total() == 1
@@ -159,9 +159,9 @@ async def test_single_member_claims_after_the_initial_dead_interval_and_leaves_i
     r.turn(Held(frozenset()))
     await until(lambda: ports.holds and ports.holds[-1])
     assert ports.decisions[-1].after is State.OWNER
-    (vip,) = ports.holds[-1]
-    assert ports.holds[-1][vip] >= 1000
-    r.turn(Held(frozenset({vip})))
+    (address,) = ports.holds[-1]
+    assert ports.holds[-1][address] >= 1000
+    r.turn(Held(frozenset({address})))
     assert "Announce" in ports.done
     r.turn(Stopping())
     assert ports.holds[-1] == {}

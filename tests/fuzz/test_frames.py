@@ -8,7 +8,7 @@ import random
 import pytest
 
 from hack import fuzz as frames
-from spec.lab import CLUSTER_ID, INCARNATION, KEY, Lab, config, group, member
+from protocol.lab import CLUSTER_ID, INCARNATION, KEY, Lab, config, group, member
 from vyos_agent.core.model import Drop, wire_id
 from vyos_api.node_config import Address
 
@@ -46,7 +46,9 @@ def test_node_survives_false_frames_of_a_valid_member() -> None:
 def bench() -> Lab:
     """Return a node that is a member of two groups, and owns one of them after a while."""
     return Lab(
-        config(groups=[group(f"g{i}", vips=(Address(f"192.0.2.{i}", 24, "eth0"),), units=("ssh",)) for i in range(2)])
+        config(
+            groups=[group(f"g{i}", addresses=(Address(f"192.0.2.{i}", 24, "eth0"),), units=("ssh",)) for i in range(2)]
+        )
     )
 
 

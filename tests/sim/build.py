@@ -10,7 +10,7 @@ from vyos_api.states_and_reasons import Quorum
 
 KEY = bytes(range(32))
 KEYRING = Keyring(1, {1: KEY})
-VIP = Address("192.168.0.123", 24, "eth0")
+SHARED = Address("192.168.0.123", 24, "eth0")
 CLUSTER_ID = b"sim-cluster-uid!"
 
 
@@ -19,7 +19,7 @@ def group(
     members: Sequence[str] = ("a", "b"),
     *,
     auto_failback: bool = False,
-    vip: Address = VIP,
+    address: Address = SHARED,
     delay_ms: int = 1000,
     monitors: Sequence[str] = (),
     units: Sequence[str] = (),
@@ -31,7 +31,7 @@ def group(
         members=tuple(members),
         auto_failback=auto_failback,
         failback_delay_ms=delay_ms,
-        vips=(vip,),
+        addresses=(address,),
         monitors=tuple(monitors),
         units=tuple(units),
         maintenance=frozenset(maintenance),

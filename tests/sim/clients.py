@@ -35,31 +35,31 @@ class Clients:
         self.flips: list[tuple[int, str, Address, str, str]] = []
         """(time, client, address, old host, new host) of each cache change since the last check of the invariants."""
 
-    def announced(self, host: str, vips: Iterable[Address]) -> None:
+    def announced(self, host: str, addresses: Iterable[Address]) -> None:
         """Update the caches after a gratuitous ARP pair or an unsolicited neighbour advertisement."""
         for client in self.all:
             if self._hears(client, host):
-                for vip in vips:
-                    self._learn(client, vip, host)
+                for address in addresses:
+                    self._learn(client, address, host)
 
-    def changed(self, vip: Address) -> None:
+    def changed(self, address: Address) -> None:
         """Let each client send two ARP requests shortly after the holders of an address changed."""
         for client in self.all:
             for wait_ms in (self._rng.randint(0, 100), self._rng.randint(100, 3_000)):
-                self._world.at(self._world.now + wait_ms, lambda c=client: self.probe(c, vip))  # type: ignore[misc]
+                self._world.at(self._world.now + wait_ms, lambda c=client: self.probe(c, address))  # type: ignore[misc]
 
-    def probe(self, client: Client, vip: Address) -> None:
+    def probe(self, client: Client, address: Address) -> None:
         """Send an ARP request. All holders of the address answer, in random order."""
-        answers = [h for h in self._world.holders(vip) if self._hears(client, h)]
+        answers = [h for h in self._world.holders(address) if self._hears(client, h)]
         if answers:
-            self._learn(client, vip, self._rng.choice(sorted(answers)))
+            self._learn(client, address, self._rng.choice(sorted(answers)))
 
     def _hears(self, client: Client, host: str) -> bool:
         return client.attached in (None, host) or (host, client.attached) not in self._world.network.cut
 
-    def _learn(self, client: Client, vip: Address, host: str) -> None:
-        old = client.cache.get(vip)
-        client.cache[vip] = host
+    def _learn(self, client: Client, address: Address, host: str) -> None:
+        old = client.cache.get(address)
+        client.cache[address] = host
         if old is not None and old != host:
             self._world.changed()
-            self.flips.append((self._world.now, client.name, vip, old, host))
+            self.flips.append((self._world.now, client.name, address, old, host))

@@ -31,19 +31,19 @@ class Transcript(World):
             host.kernel.late_ms = (LATE_MS, LATE_MS)
             host.systemd.job_ms = (40, 40)
 
-    def announce(self, host: Host, vips: Iterable[Address]) -> None:
-        addresses = tuple(vips)
-        self.note(host.name, f"announces {', '.join(v.address for v in addresses)}")
+    def announce(self, host: Host, addresses: Iterable[Address]) -> None:
+        addresses = tuple(addresses)
+        self.note(host.name, f"announces {', '.join(v.ip for v in addresses)}")
         super().announce(host, addresses)
 
     def look(self, host: Host) -> None:
         before = self.held[host.name]
         super().look(host)
         after = self.held[host.name]
-        for vip in sorted(after - before):
-            self.note(host.name, f"+ {vip.address}")
-        for vip in sorted(before - after):
-            self.note(host.name, f"- {vip.address}")
+        for address in sorted(after - before):
+            self.note(host.name, f"+ {address.ip}")
+        for address in sorted(before - after):
+            self.note(host.name, f"- {address.ip}")
 
     def services_changed(self, host: Host, group_name: str | None) -> None:
         super().services_changed(host, group_name)
@@ -97,7 +97,7 @@ def _carrier_lost(world: Transcript) -> None:
 
 def _refusing(world: Transcript) -> None:
     world.power_on()
-    world.hosts["a"].kernel.refuses.add(group().vips[0])
+    world.hosts["a"].kernel.refuses.add(group().addresses[0])
 
 
 def _failing(world: Transcript) -> None:
@@ -143,5 +143,5 @@ STORIES: dict[str, Callable[[], list[str]]] = {
     ),
     "refused_address": lambda: _run(begin=_refusing, end_ms=8_000),
     "service_fails": lambda: _run(begin=_failing, groups=[group(units=UNITS)], end_ms=8_000),
-    "two_groups": lambda: _run(POWER_LOSS, groups=[group("g", "ab"), group("h", "ba", vip=SECOND)]),
+    "two_groups": lambda: _run(POWER_LOSS, groups=[group("g", "ab"), group("h", "ba", address=SECOND)]),
 }

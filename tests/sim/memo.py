@@ -19,9 +19,9 @@ SIZE_MAX = 2_048
 def shared_decoding() -> Iterator[None]:
     """Cache the results of `wire.unseal` while the context is open."""
     original = wire.unseal
-    known: dict[tuple[bytes, bytes, int], tuple[wire.Beat | Drop, Keyring]] = {}
+    known: dict[tuple[bytes, bytes, int], tuple[wire.Frame | Drop, Keyring]] = {}
 
-    def unseal(data: bytes, cluster_id: bytes, keyring: Keyring) -> wire.Beat | Drop:
+    def unseal(data: bytes, cluster_id: bytes, keyring: Keyring) -> wire.Frame | Drop:
         key = (data, cluster_id, id(keyring))
         found = known.get(key)
         if found is None or found[1] is not keyring:

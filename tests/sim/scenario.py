@@ -162,10 +162,10 @@ class Scenario:
     def _add_other_hosts(self, world: World) -> None:
         """Let hosts outside the cluster have some of its addresses for a while."""
         rng = random.Random(f"strangers {self.seed}")
-        for vip in (vip for group in self.spec.groups for vip in group.vips):
+        for address in (address for group in self.spec.groups for address in group.addresses):
             if rng.random() < 0.5:
-                world.strangers.add(vip)
-                world.at(world.now + rng.randint(1, STRANGER_MS), functools.partial(world.strangers.discard, vip))
+                world.strangers.add(address)
+                world.at(world.now + rng.randint(1, STRANGER_MS), functools.partial(world.strangers.discard, address))
 
 
 def _weighted(rng: random.Random, weights: dict[int, int]) -> int:
@@ -174,14 +174,14 @@ def _weighted(rng: random.Random, weights: dict[int, int]) -> int:
 
 def _group(rng: random.Random, number: int, names: tuple[str, ...], interfaces: tuple[str, ...], dead_ms: int) -> Group:
     members = rng.sample(names, len(names) if number == 0 else rng.randint(2, len(names)))
-    vips = [Address(f"10.0.{number}.{i}", 24, rng.choice(interfaces)) for i in range(rng.choice((1, 1, 2)))]
+    addresses = [Address(f"10.0.{number}.{i}", 24, rng.choice(interfaces)) for i in range(rng.choice((1, 1, 2)))]
     units = rng.sample(UNITS, rng.choice((0, 0, 1, 2)))
     return Group(
         name=f"g{number}",
         members=tuple(members),
         auto_failback=rng.random() < 0.4,
         failback_delay_ms=rng.choice((0, 1_000, dead_ms)),
-        vips=tuple(vips),
+        addresses=tuple(addresses),
         monitors=tuple(rng.sample(MONITORS, rng.choice((0, 0, 1, 2, 3)))),
         units=tuple(f"{number}-{u}" for u in units),
     )

@@ -10,7 +10,7 @@ from hack import shrink
 from hack.long_simulation import Total
 from hack.state_table import ROWS
 from sim import episode
-from sim.build import VIP, config, group
+from sim.build import SHARED, config, group
 from sim.checks import bounds
 from sim.checks.frame_checks import Broken
 from sim.cluster import D
@@ -36,10 +36,10 @@ def test_full_receive_buffer_drops_the_newest_frames() -> None:
 def test_simulated_kernel_removes_addresses_late_but_never_early() -> None:
     for seed in range(50):
         kernel = Kernel(random.Random(seed))
-        kernel.apply({VIP: 2_000}, 0)
-        assert kernel.holds(1_999) == {VIP}
+        kernel.apply({SHARED: 2_000}, 0)
+        assert kernel.holds(1_999) == {SHARED}
         assert kernel.holds(2_000 + LATE_MS) == frozenset()
-        assert kernel.left_ms(1_500) == {VIP: 500}
+        assert kernel.left_ms(1_500) == {SHARED: 500}
 
 
 def test_every_kind_of_fault_can_be_drawn_and_parsed() -> None:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from sim.build import VIP, config, group
+from sim.build import SHARED, config, group
 from sim.cluster import D, K, cluster
 from sim.world import World
 from vyos_agent.core.events import LinkChanged
@@ -11,7 +11,7 @@ from vyos_api.states_and_reasons import Reason
 
 def test_address_refused_by_the_kernel_moves_to_the_other_member() -> None:
     world = cluster("ab", settle=False)
-    world.hosts["a"].kernel.refuses.add(VIP)
+    world.hosts["a"].kernel.refuses.add(SHARED)
     world.run(10_000)
     assert world.holders() == world.owners() == {"b"}
     assert any(d.reason is Reason.ADD_FAILED for _, d in world.hosts["a"].decisions)
@@ -19,7 +19,7 @@ def test_address_refused_by_the_kernel_moves_to_the_other_member() -> None:
 
 def test_no_failback_to_a_member_whose_kernel_has_just_refused_the_address() -> None:
     world = cluster("ab", groups=[group(auto_failback=True)], settle=False)
-    world.hosts["a"].kernel.refuses.add(VIP)
+    world.hosts["a"].kernel.refuses.add(SHARED)
     world.run(25_000)
     assert world.holders() == {"b"}
     assert sum(d.reason in (Reason.FIRST_CLAIM, Reason.FAILBACK) for _, d in world.hosts["a"].decisions) == 1

@@ -9,7 +9,7 @@ import heapq
 import random
 from collections.abc import Callable, Iterable, Mapping
 
-from sim.build import KEY, VIP, config, group
+from sim.build import KEY, SHARED, config, group
 from sim.checks.history import History
 from sim.checks.invariants import Invariants
 from sim.checks.quiet_times import NEVER, QuietTimes
@@ -23,7 +23,7 @@ from vyos_agent.core.model import Config, Group, LinkName
 from vyos_api.node_config import Address
 from vyos_api.states_and_reasons import AWAY, Quorum, State
 
-__all__ = ["KEY", "VIP", "World", "config", "group"]
+__all__ = ["KEY", "SHARED", "World", "config", "group"]
 
 
 class World:
@@ -177,8 +177,8 @@ class World:
         if self.invariants is not None:
             self.invariants.spoke(host, datagrams)
 
-    def announce(self, host: Host, vips: Iterable[Address]) -> None:
-        addresses = tuple(vips)
+    def announce(self, host: Host, addresses: Iterable[Address]) -> None:
+        addresses = tuple(addresses)
         if self.invariants is not None:
             self.invariants.announced(host, addresses)
         self.clients.announced(host.name, addresses)
@@ -211,11 +211,11 @@ class World:
         if held == before:
             return
         self.held[host.name] = held
-        for vip in held ^ before:
-            self.history.held(vip, self.holders(vip))
+        for address in held ^ before:
+            self.history.held(address, self.holders(address))
             if self.invariants is not None:
-                self.invariants.holders_changed(vip, self.history.before(vip))
-            self.clients.changed(vip)
+                self.invariants.holders_changed(address, self.history.before(address))
+            self.clients.changed(address)
         self.changed()
 
     def note(self, who: str, line: str) -> None:
@@ -230,19 +230,19 @@ class World:
         newest = max((h.config for h in self.hosts.values()), key=lambda c: c.generation)
         if newest is not self._newest:
             if self._newest is not None:
-                before = {(g.name, vip) for g in self._newest.groups for vip in g.vips}
-                self.edited_ms |= {v: self.now for g in newest.groups for v in g.vips if (g.name, v) not in before}
+                before = {(g.name, address) for g in self._newest.groups for address in g.addresses}
+                self.edited_ms |= {v: self.now for g in newest.groups for v in g.addresses if (g.name, v) not in before}
             self._newest, self._groups = newest, {g.name: g for g in newest.groups}
-            self._brought |= {vip: g.name for g in newest.groups for vip in g.vips}
+            self._brought |= {address: g.name for g in newest.groups for address in g.addresses}
         return self._groups
 
-    def group_of(self, vip: Address) -> str | None:
+    def group_of(self, address: Address) -> str | None:
         """Return the group that has this address. None: its group was removed."""
-        return next((name for name, g in self.groups.items() if vip in g.vips), None)
+        return next((name for name, g in self.groups.items() if address in g.addresses), None)
 
-    def was_of(self, vip: Address) -> str | None:
+    def was_of(self, address: Address) -> str | None:
         """Return the group that has this address or had it last, because a removed group may still be moving."""
-        return self.group_of(vip) or self._brought.get(vip)
+        return self.group_of(address) or self._brought.get(address)
 
     def owners(self, name: str = "g") -> set[str]:
         """Return the hosts that report that they own the group and are not handing it over."""
@@ -254,11 +254,11 @@ class World:
                     found.add(host.name)
         return found
 
-    def holders(self, vip: Address = VIP) -> set[str]:
+    def holders(self, address: Address = SHARED) -> set[str]:
         """Return the hosts that answer ARP requests for the address."""
-        return {name for name, vips in self.held.items() if vip in vips}
+        return {name for name, addresses in self.held.items() if address in addresses}
 
-    def taken(self, asker: Host, vips: frozenset[Address]) -> frozenset[Address]:
+    def taken(self, asker: Host, addresses: frozenset[Address]) -> frozenset[Address]:
         """Return which of the addresses another host has, as the machine `asker` finds out on the LAN.
 
         A member that it hears does not count.
@@ -266,10 +266,10 @@ class World:
         peers = asker.node.report().peers if asker.node is not None else ()
         away = {p.name for p in peers if p.state in AWAY}
         found = frozenset(
-            vip
-            for vip in vips
-            if vip in self.strangers
-            or any(self.network.carries(name, asker.name, vip.interface) for name in self.holders(vip) & away)
+            address
+            for address in addresses
+            if address in self.strangers
+            or any(self.network.carries(name, asker.name, address.interface) for name in self.holders(address) & away)
         )
         self.refused_ms |= dict.fromkeys(found, self.now)
         return found
@@ -278,13 +278,13 @@ class World:
         """Return the hosts on which a unit of the group runs."""
         return {h.name for h in self.hosts.values() if h.systemd.runs(name)}
 
-    def overlap_ms(self, since: int, vip: Address = VIP) -> int:
+    def overlap_ms(self, since: int, address: Address = SHARED) -> int:
         """Return how long two or more hosts held the address."""
-        return self.history.total_ms(vip, since, lambda holders: len(holders) > 1)
+        return self.history.total_ms(address, since, lambda holders: len(holders) > 1)
 
-    def without_holder_ms(self, since: int, vip: Address = VIP) -> int:
+    def without_holder_ms(self, since: int, address: Address = SHARED) -> int:
         """Return how long no host held the address."""
-        return self.history.total_ms(vip, since, lambda holders: not holders)
+        return self.history.total_ms(address, since, lambda holders: not holders)
 
     @property
     def voting(self) -> bool:

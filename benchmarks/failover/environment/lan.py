@@ -33,10 +33,10 @@ ROUTERS = tuple(f"r{n}" for n in range(1, 65))
 NET, NET2 = "10.77.0.", "10.78.0."
 HOSTS = {"r1": 1, "r2": 2, "c": 10, "x": 66} | {name: 100 + n for n, name in enumerate(ROUTERS[2:], 3)}
 """`x` is the stranger, a host that belongs to no system. It sends frames only in trials with a storm."""
-VIPS = tuple(f"10.77.1.{n}" for n in range(1, 201))
+SHARED_ADDRESSES = tuple(f"10.77.1.{n}" for n in range(1, 201))
 """One address for each group. They are in the subnet of the hosts, a /23. The client probes the first."""
-VIP = VIPS[0]
-VIP_RANGE = "10.77.1.0/24"
+SHARED = SHARED_ADDRESSES[0]
+SHARED_RANGE = "10.77.1.0/24"
 LINKS = ("eth0", "eth1")
 
 BR_STATE_DISABLED, BR_STATE_FORWARDING = 0, 3
@@ -102,7 +102,7 @@ class Watcher(threading.Thread):
             self.added_ns.setdefault((node, address), at_ns)
         else:
             self.added_ns.pop((node, address), None)
-        if address == VIP and self.holds[node] != holds:  # a renewal of the lifetime is not a change
+        if address == SHARED and self.holds[node] != holds:  # a renewal of the lifetime is not a change
             self.holds[node] = holds
             self.changes.append(Change(at_ns, node, holds))
 
@@ -136,7 +136,7 @@ class Lan:
 
     def sweep(self, node: str) -> None:
         """Remove the shared addresses from a router, as a reboot does."""
-        netns.ip("addr", "flush", "dev", "eth0", "to", VIP_RANGE, netns=self.places[node])
+        netns.ip("addr", "flush", "dev", "eth0", "to", SHARED_RANGE, netns=self.places[node])
 
     def forget(self) -> None:
         """Delete the client's ARP entry for the address, so that each trial starts without one."""

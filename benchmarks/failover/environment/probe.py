@@ -22,7 +22,7 @@ from collections.abc import Iterator
 from multiprocessing.connection import Connection
 
 from benchmarks.failover.environment import cage
-from benchmarks.failover.environment.lan import HOSTS, NET, NODES, VIP, mac
+from benchmarks.failover.environment.lan import HOSTS, NET, NODES, SHARED, mac
 from testbed import netns
 from testbed.instruments.probe import checksum
 from testbed.instruments.sockets import arrival_ns, be_prompt, stamp_packets
@@ -134,7 +134,7 @@ class _Sockets:
 
     def probe(self, shared: memoryview) -> Seen:
         routers = {bytes.fromhex(mac(n).replace(":", "")): i for i, n in enumerate(NODES, 1)}
-        target = socket.inet_aton(VIP)
+        target = socket.inet_aton(SHARED)
         ident = os.getpid() & 0xFFFF
         sent, answers, others = array.array("q"), [], []
         begin_ns = time.time_ns()
@@ -145,7 +145,7 @@ class _Sockets:
                 packet = _echo(ident, len(sent))
                 sent.append(time.time_ns())
                 with contextlib.suppress(OSError):  # no reply to ARP, or no buffer space: counts as a lost request
-                    self.out.sendto(packet, (VIP, 0))
+                    self.out.sendto(packet, (SHARED, 0))
                 for when, data in self._read():
                     if data[12:14] == ETH_P_IP and data[23] == 1 and data[26:30] == target and data[34] == ECHO_REPLY:
                         who = routers.get(data[6:12], 0)

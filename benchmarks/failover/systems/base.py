@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import ClassVar
 
 from benchmarks.failover.environment.cage import Cage
-from benchmarks.failover.environment.lan import VIPS
+from benchmarks.failover.environment.lan import SHARED_ADDRESSES
 from benchmarks.failover.words import Setting
 
 
@@ -42,7 +42,7 @@ class System(abc.ABC):
     ) -> None:
         self.setting = setting
         self.links = links
-        self.addresses = VIPS[:groups]
+        self.addresses = SHARED_ADDRESSES[:groups]
         self.separate = separate
         """Whether each group is a cluster of its own. With VRRP, this makes no difference."""
         self._directory = directory

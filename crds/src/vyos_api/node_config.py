@@ -58,7 +58,7 @@ class ConfigError(ValueError):
 class Address:
     """A shared address. If `interface` is None, it is on the interface whose subnet contains the address."""
 
-    address: str
+    ip: str
     prefix: int
     interface: Interface | None = None
     broadcast: str | None = None
@@ -66,12 +66,12 @@ class Address:
     @property
     def text(self) -> str:
         """The address in the syntax of VyOS: ADDRESS/PREFIX[/INTERFACE[/BROADCAST]]."""
-        return "/".join(str(p) for p in (self.address, self.prefix, self.interface, self.broadcast) if p is not None)
+        return "/".join(str(p) for p in (self.ip, self.prefix, self.interface, self.broadcast) if p is not None)
 
     @property
     def scoped(self) -> str:
         """What only one group may have: the address, with its interface if it is link-local (fe80::1%eth0)."""
-        return f"{self.address}%{self.interface}" if self.interface and is_link_local(self.address) else self.address
+        return f"{self.ip}%{self.interface}" if self.interface and is_link_local(self.ip) else self.ip
 
 
 class TcpProbe(msgspec.Struct, frozen=True, rename="camel", tag_field="kind", tag="tcp"):

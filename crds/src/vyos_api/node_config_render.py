@@ -72,7 +72,7 @@ def _nodes(
 ) -> dict[str, tuple[str, ...]]:
     """Return the addresses of these nodes, without shared addresses that Kubernetes reports as node addresses."""
     services_ = [services.parse(text) for group in spec.groups for text in group.services]
-    shared = {service.address for service in services_ if isinstance(service, Address)}
+    shared = {service.ip for service in services_ if isinstance(service, Address)}
     found = {name: tuple(a for a in addresses.get(name, ()) if a not in shared) for name in names}
     return {name: own[: limits.NODE_ADDRESSES] for name, own in found.items() if own}
 

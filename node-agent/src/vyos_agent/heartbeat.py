@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import sys
 
-from vyos_agent import guardian
+from vyos_agent.guardian import process as guardian
 
 
 def main() -> int:

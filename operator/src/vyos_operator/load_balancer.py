@@ -88,7 +88,7 @@ class Assignment:
     @property
     def ingress(self) -> tuple[Mapping[str, Any], ...]:
         """The wanted status."""
-        return tuple({"ip": address, "ipMode": "VIP"} for address in self.addresses)
+        return tuple({"ip": address, "ipMode": "SHARED"} for address in self.addresses)
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -168,7 +168,7 @@ def groups(config: NodeConfig) -> Groups:
     """Return the addresses of each group that clients outside the link can use."""
     return {
         group.name: tuple(
-            dict.fromkeys(str(ip) for a in group.addresses if not (ip := ipaddress.ip_address(a.address)).is_link_local)
+            dict.fromkeys(str(ip) for a in group.addresses if not (ip := ipaddress.ip_address(a.ip)).is_link_local)
         )
         for group in config.groups
     }

@@ -15,7 +15,7 @@ def test_every_field_is_converted() -> None:
     assert built.me == "r2"
     assert built.generation == 7
     assert built.members == ("r1", "r2")
-    assert built.groups[0].vips == (
+    assert built.groups[0].addresses == (
         Address("192.168.0.123", 24, "eth0", "192.168.0.255"),
         Address("fd00::123", 64, "eth1"),
     )
@@ -26,7 +26,7 @@ def test_every_field_is_converted() -> None:
 
 def test_link_local_address_on_two_interfaces() -> None:
     config = values.config("r1", values.group("a", "fe80::1/64/eth0"), values.group("b", "fe80::1/64/eth1"))
-    assert [g.vips[0].interface for g in configs.resolve(config, values.keys()).groups] == ["eth0", "eth1"]
+    assert [g.addresses[0].interface for g in configs.resolve(config, values.keys()).groups] == ["eth0", "eth1"]
 
 
 def test_cluster_id_is_the_uid() -> None:
@@ -47,9 +47,9 @@ def test_two_members_with_the_same_id(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 GROUPS = {
-    "groups[0].addresses[0].address: 'x' is not an IP": values.group(addresses=(Address("x", 24, "eth0"),)),
-    "groups[0].addresses[0].address: 224.0.0.1 is not an address that": values.group("g", "224.0.0.1/24/eth0"),
-    "groups[0].addresses[0].address: fe80::1%eth0 is no": values.group("g", "fe80::1%eth0/64/eth0"),
+    "groups[0].addresses[0].ip: 'x' is not an IP": values.group(addresses=(Address("x", 24, "eth0"),)),
+    "groups[0].addresses[0].ip: 224.0.0.1 is not an address that": values.group("g", "224.0.0.1/24/eth0"),
+    "groups[0].addresses[0].ip: fe80::1%eth0 is no": values.group("g", "fe80::1%eth0/64/eth0"),
     "groups[0].addresses[0].prefix: must be 0 to 32, not 33": values.group("g", "192.0.2.1/33/eth0"),
     "groups[0].addresses[0].broadcast: 'all' is not an IP address": values.group("g", "192.0.2.1/24/eth0/all"),
     "groups[0].addresses[0].broadcast: 192.0.2.255 cannot be": values.group("g", "fd00::1/64/eth0/192.0.2.255"),

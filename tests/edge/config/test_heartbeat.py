@@ -19,10 +19,10 @@ from edge.support.waiting import until
 from vyos_agent.core.model import UNICAST
 from vyos_agent.edge import program
 from vyos_agent.edge.config import command_line, standalone_config
-from vyos_agent.edge.config.configure_request import Item, Orders
+from vyos_agent.edge.config.configure_request import DesiredCluster, DesiredClusters
 from vyos_agent.edge.config.manifest_reader import FileError
 from vyos_agent.edge.daemon import Daemon
-from vyos_agent.release_plan import ReleasePlans
+from vyos_agent.guardian.plan import ReleasePlans
 from vyos_api.keys import heartbeat_key
 from vyos_api.manifests import manifest_file
 
@@ -156,7 +156,9 @@ def test_optional_modules_are_not_loaded() -> None:
     code = "import sys, vyos_agent.edge.program; print(*sys.modules)"
     loaded = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True).stdout.split()
     assert not {"dbus_fast", "typing_extensions", "pydantic", "yaml", "lightkube", "kubernetes"} & set(loaded)
-    assert not [name for name in loaded if name.startswith("vyos_agent.edge.checks")], "no group has a health check"
+    assert not [name for name in loaded if name.startswith("vyos_agent.edge.health.checks")], (
+        "no group has a health check"
+    )
 
 
 @pytest.mark.parametrize("text", ["a b", "ssh,,x", "a/b"])
@@ -190,12 +192,12 @@ async def test_restart_reads_the_file_outside_the_event_loop(monkeypatch: pytest
 @pytest.mark.usefixtures("own_netns")
 async def test_stop_during_a_reload_starts_no_cluster(file: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """The file is still being read when SIGTERM arrives. Its cluster must not be started again during the stop."""
-    configured: list[Orders] = []
+    configured: list[DesiredClusters] = []
     reading, read = threading.Event(), threading.Event()
     options = command_line.parse(["--node=r1", f"--config={file}"])
     item = standalone_config.load(file, "r1")
 
-    async def configure(_: Daemon, orders: Orders) -> tuple[()]:
+    async def configure(_: Daemon, orders: DesiredClusters) -> tuple[()]:
         configured.append(orders)
         return ()
 
@@ -204,7 +206,7 @@ async def test_stop_during_a_reload_starts_no_cluster(file: Path, monkeypatch: p
         await asyncio.sleep(0.1)  # time for a reload that was not cancelled
         await leave(daemon)
 
-    def load(_: argparse.Namespace) -> Item:
+    def load(_: argparse.Namespace) -> DesiredCluster:
         reading.set()
         read.wait()
         return item

@@ -16,7 +16,7 @@ from vyos_api.node_config import Address
 OTHER_UID = "11111111-2222-3333-4444-555555555555"
 
 
-def read(*entries: Any) -> configure_request.Orders:
+def read(*entries: Any) -> configure_request.DesiredClusters:
     return configure_request.read(list(entries), "r1")
 
 
@@ -29,7 +29,7 @@ def test_valid_request_is_accepted() -> None:
 
 def test_cluster_without_keys_is_kept() -> None:
     found = read({"config": {"cluster": "edge", "uid": values.UID}, "keys": None})
-    assert found == configure_request.Orders((), (), frozenset({values.UID}))
+    assert found == configure_request.DesiredClusters((), (), frozenset({values.UID}))
 
 
 def second(**changes: Any) -> dict[str, Any]:

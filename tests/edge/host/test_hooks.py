@@ -28,7 +28,7 @@ from vyos_api.states_and_reasons import Reason, State
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="hooks must belong to root")
 
-VIP = Address("192.168.0.123", 24, "eth0")
+SHARED = Address("192.168.0.123", 24, "eth0")
 RECORD = """#!/usr/bin/python3
 import json, os, sys
 with open({log!r}, "a") as log:
@@ -263,15 +263,15 @@ class Cluster:
         self.again: list[frozenset[Address]] = []
         self.moves = GroupHooks(hooks, "edge", self._again)
 
-    def _again(self, vips: frozenset[Address]) -> None:
-        self.again.append(vips)
+    def _again(self, addresses: frozenset[Address]) -> None:
+        self.again.append(addresses)
 
     def decided(self, *args: object, **changes: object) -> None:
         self.moves.decided(decided(*args, **changes), self.core)  # type: ignore[arg-type]
 
     @property
     def live(self) -> bool:
-        return VIP in self.moves.ready({VIP: 1000})
+        return SHARED in self.moves.ready({SHARED: 1000})
 
 
 async def test_addresses_wait_for_the_before_acquire_hook(desk: Desk, hooks: Hooks) -> None:
@@ -315,7 +315,7 @@ async def test_addresses_do_not_wait_longer_for_a_queued_hook(
     cluster.decided(State.STANDBY, State.OWNER)
     await until(lambda: cluster.live)
     assert desk.events() == [], "the hook of the claim must still wait"
-    assert cluster.again == [frozenset({VIP})]
+    assert cluster.again == [frozenset({SHARED})]
     end.touch()
 
 
@@ -358,7 +358,7 @@ async def test_change_between_owning_states_runs_no_hook(desk: Desk, hooks: Hook
         (State.LISTENING, State.STANDBY),
     ):
         cluster.decided(before, after)
-    cluster.moves.conflict(cluster.core, VIP, bytes.fromhex("0200000000ff"))
+    cluster.moves.conflict(cluster.core, SHARED, bytes.fromhex("0200000000ff"))
     await until(lambda: desk.events() == ["conflict"])
     assert desk.calls()[0][1]["VYOS_CLUSTER_MAC"] == "02:00:00:00:00:ff"
 

@@ -18,10 +18,10 @@ from dbus_fast.aio import MessageBus
 from edge.support import hosts
 from edge.support.observing import instances
 from edge.support.waiting import TIMEOUT_S, until, wait
-from vyos_agent import guardian
 from vyos_agent.edge.host import systemd
 from vyos_agent.edge.host.service_lease import ServiceLease
 from vyos_agent.edge.host.systemd import Systemd, SystemdRefused, SystemdUnreachable
+from vyos_agent.guardian import process as guardian
 
 pytestmark = pytest.mark.skipif(bool(hosts.possible()), reason=hosts.possible())
 ROW = ["a.service", "", "loaded", "active", "running", "", "/org/freedesktop/systemd1/unit/a", 0, "", "/"]

@@ -109,15 +109,15 @@ async def test_new_form_replaces_the_former_one(
     desk.keeper.rescope(desk.slot, frozenset({old}))
     assert await desk.held({old: LIFE_MS}) == Held(frozenset({old}), {})
     desk.keeper.rescope(desk.slot, frozenset({edited}))
-    with watching(old.address) as watch:
+    with watching(old.ip) as watch:
         assert await desk.held({edited: 0}) == Held(frozenset({edited}), {}), (
             "the new form keeps the remaining lifetime"
         )
         assert await desk.held({edited: LIFE_MS}) == Held(frozenset({edited}), {})
-    assert [line.strip() for line in shown(old.address)] == [expected]
+    assert [line.strip() for line in shown(old.ip)] == [expected]
     assert watch.missing_ms <= (GAP_MS if old is V6 and "prefix" in new else 0)
     assert await desk.held({}) == Held(frozenset(), {})
-    assert shown(old.address) == []
+    assert shown(old.ip) == []
 
 
 @pytest.mark.netns

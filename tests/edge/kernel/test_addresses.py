@@ -15,15 +15,15 @@ from testbed.netns import ip, run, veth
 from vyos_agent.core.events import Held
 from vyos_agent.edge.kernel import address_worker
 from vyos_agent.edge.kernel.address_diff import Grant
-from vyos_agent.edge.kernel.address_worker import AddressKeeper, Slot
+from vyos_agent.edge.kernel.address_worker import AddressKeeper, AddressScope
 from vyos_agent.edge.kernel.link_monitor import Links
+from vyos_agent.edge.kernel.prepared_release import PreparedRelease
 from vyos_agent.edge.kernel.rtnetlink import Entry, Kernel
 from vyos_agent.edge.process.clock import now
-from vyos_agent.edge.process.prepared_release import PreparedRelease
-from vyos_agent.release_plan import ReleasePlans
+from vyos_agent.guardian.plan import ReleasePlans
 from vyos_api.node_config import Address
 
-VIP = Address("192.168.0.123", 24, "eth0")
+SHARED = Address("192.168.0.123", 24, "eth0")
 OTHER = Address("192.168.0.124", 24, "eth0")
 V6 = Address("fd00::123", 64, "eth0")
 ENTRY = Entry(2, "192.168.0.123", 24, broadcast="192.168.0.255")
@@ -46,11 +46,11 @@ class Desk:
             make=make,  # type: ignore[arg-type]
             clock=self.clock,
         )
-        self.slot = self.open("edge", VIP, OTHER, V6)
+        self.slot = self.open("edge", SHARED, OTHER, V6)
         self.keeper.start()
 
-    def open(self, name: str, *scope: Address) -> Slot:
-        slot = Slot(name, frozenset(scope), self.gate, self.answers.append, self.release)
+    def open(self, name: str, *scope: Address) -> AddressScope:
+        slot = AddressScope(name, frozenset(scope), self.gate, self.answers.append, self.release)
         self.keeper.open(slot)
         return slot
 
@@ -58,7 +58,7 @@ class Desk:
         self.gate_calls.append(at_ms)
         return self.open_gate
 
-    def hold(self, lifetimes: Mapping[Address, int], slot: Slot | None = None) -> None:
+    def hold(self, lifetimes: Mapping[Address, int], slot: AddressScope | None = None) -> None:
         self.keeper.hold(slot or self.slot, lifetimes, self.clock())
 
     def advance(self, by_ms: int) -> None:
@@ -69,7 +69,7 @@ class Desk:
         """Wait until the worker has nothing left to do, and return its newest answer."""
         done = asyncio.Event()
         unused = PreparedRelease(ReleasePlans(), "")
-        probe = Slot("probe", frozenset(), lambda _: True, lambda _: done.set(), unused)
+        probe = AddressScope("probe", frozenset(), lambda _: True, lambda _: done.set(), unused)
         self.keeper.open(probe)
         self.keeper.hold(probe, {}, 0)
         await asyncio.wait_for(done.wait(), TIMEOUT_S)
@@ -115,30 +115,30 @@ def test_lifetime_is_rounded_down_to_seconds() -> None:
 
 async def test_addresses_of_an_earlier_run_can_be_kept(desk: Desk, kernel: FakeKernel) -> None:
     kernel.held = {ENTRY: 5}
-    assert await desk.held({VIP: 0}) == Held(frozenset({VIP}), {})
+    assert await desk.held({SHARED: 0}) == Held(frozenset({SHARED}), {})
     assert kernel.puts == [], "a lifetime of 0 leaves the address unchanged"
 
 
 async def test_add_renew_and_remove(desk: Desk, kernel: FakeKernel) -> None:
-    assert await desk.held({VIP: 8000, OTHER: 8000}) == Held(frozenset({VIP, OTHER}), {})
-    assert await desk.held({VIP: 8000, OTHER: 8000}) is desk.answers[0], (
+    assert await desk.held({SHARED: 8000, OTHER: 8000}) == Held(frozenset({SHARED, OTHER}), {})
+    assert await desk.held({SHARED: 8000, OTHER: 8000}) is desk.answers[0], (
         "a renewal that changes nothing sends no new answer"
     )
     assert [[p.new for p in batch] for batch in kernel.puts] == [[True, True], [False, False]]
     assert await desk.held({OTHER: 0}) == Held(frozenset({OTHER}), {})
-    assert [e.address for e in kernel.held] == [OTHER.address]
+    assert [e.address for e in kernel.held] == [OTHER.ip]
     assert len(kernel.puts) == 2
 
 
 @pytest.mark.rule("LEASE-5")
 async def test_authority_is_checked_before_every_add_and_renewal(desk: Desk, kernel: FakeKernel) -> None:
     desk.open_gate = False
-    assert await desk.held({VIP: 8000}) == Held(frozenset(), {})
+    assert await desk.held({SHARED: 8000}) == Held(frozenset(), {})
     assert kernel.puts == []
     desk.open_gate = True
-    assert await desk.held({VIP: 8000}) == Held(frozenset({VIP}), {})
+    assert await desk.held({SHARED: 8000}) == Held(frozenset({SHARED}), {})
     desk.open_gate = False
-    await desk.held({VIP: 8000})
+    await desk.held({SHARED: 8000})
     assert len(kernel.puts) == 1
     assert ENTRY in kernel.held, "without authority an address is not renewed, but the worker does not remove it either"
     assert await desk.held({}) == Held(frozenset(), {}), "a removal needs no authority"
@@ -154,11 +154,11 @@ async def test_authority_is_checked_again_after_a_slow_call(desk: Desk, kernel: 
 
     await desk.held({OTHER: 8000})
     kernel.before_put = stall
-    assert await desk.held({VIP: 8000, OTHER: 8000}) == Held(frozenset(), {})
+    assert await desk.held({SHARED: 8000, OTHER: 8000}) == Held(frozenset(), {})
     assert kernel.held == {}, "an address that was written after the authority ended is deleted"
     kernel.before_put = lambda: None
     desk.open_gate = True
-    assert await desk.held({VIP: 8000, OTHER: 8000}) == Held(frozenset({VIP, OTHER}), {})
+    assert await desk.held({SHARED: 8000, OTHER: 8000}) == Held(frozenset({SHARED, OTHER}), {})
 
 
 @pytest.mark.rule("LEASE-6")
@@ -167,9 +167,9 @@ async def test_authority_is_checked_again_after_a_slow_renewal(desk: Desk, kerne
         desk.advance(150)
         desk.open_gate = False
 
-    await desk.held({VIP: 8000})
+    await desk.held({SHARED: 8000})
     kernel.before_put = stall
-    await desk.held({VIP: 8000})
+    await desk.held({SHARED: 8000})
     assert await desk.idle() == Held(frozenset(), {})
     assert not kernel.held
 
@@ -178,7 +178,7 @@ async def test_clusters_at_rest_share_one_batch(desk: Desk, kernel: FakeKernel) 
     second = desk.open("second", OTHER)
     for _ in range(2):
         with desk.keeper._lock:  # noqa: SLF001 - the worker must not run between the two requests
-            desk.hold({VIP: 8000})
+            desk.hold({SHARED: 8000})
             desk.hold({OTHER: 3000}, second)
         await desk.idle()
     assert [[put.life_s for put in batch] for batch in kernel.puts] == [[8], [3], [8, 3]]
@@ -186,10 +186,10 @@ async def test_clusters_at_rest_share_one_batch(desk: Desk, kernel: FakeKernel) 
 
 async def test_renewal_does_not_wait_for_the_event_loop(desk: Desk, kernel: FakeKernel) -> None:
     desk.open("second", OTHER)
-    await desk.held({VIP: 8000})
+    await desk.held({SHARED: 8000})
     called = threading.Event()
     kernel.before_put = called.set
-    desk.hold({VIP: 8000})
+    desk.hold({SHARED: 8000})
     assert called.wait(TIMEOUT_S)
 
 
@@ -198,12 +198,12 @@ async def test_renewal_does_not_wait_if_authority_ends_soon(
 ) -> None:
     monkeypatch.setattr(address_worker, "GATHER_S", 10 * TIMEOUT_S)
     desk.open("second", OTHER)
-    await desk.held({VIP: 1000})
+    await desk.held({SHARED: 1000})
     await asyncio.sleep(0.1)  # a worker that is still busy would not wait anyway
     called = threading.Event()
     kernel.before_put = called.set
     desk.slot.gate = lambda at_ms: at_ms < desk.clock() + 10
-    desk.hold({VIP: 1000})
+    desk.hold({SHARED: 1000})
     assert called.wait(TIMEOUT_S)
 
 
@@ -214,7 +214,7 @@ async def test_authority_is_checked_before_each_datagram(
     monkeypatch.setattr(address_worker, "BATCH_MAX", 1)
     second = desk.open("second", OTHER)
     for _ in range(2):
-        desk.hold({VIP: 8000})
+        desk.hold({SHARED: 8000})
         desk.hold({OTHER: 3000}, second)
         await desk.idle()
         await desk.idle()
@@ -228,17 +228,17 @@ async def test_failed_renewal_is_repeated_despite_a_concurrent_check(desk: Desk,
         desk.keeper.check(None)
         raise OSError
 
-    await desk.held({VIP: 8000})
+    await desk.held({SHARED: 8000})
     kernel.held[ENTRY], kernel.before_put = 3, fail
-    await desk.held({VIP: 8000})
+    await desk.held({SHARED: 8000})
     await desk.idle()
     assert kernel.held == {ENTRY: 8}
 
 
 async def test_late_renewal_uses_the_remaining_lifetime(desk: Desk, kernel: FakeKernel) -> None:
-    await desk.held({VIP: 8000})
+    await desk.held({SHARED: 8000})
     desk.advance(5000)
-    desk.keeper.hold(desk.slot, {VIP: 8000}, desk.clock() - 1500)
+    desk.keeper.hold(desk.slot, {SHARED: 8000}, desk.clock() - 1500)
     await desk.idle()
     await desk.idle()
     assert kernel.puts[-1][0].life_s == 6
@@ -246,7 +246,7 @@ async def test_late_renewal_uses_the_remaining_lifetime(desk: Desk, kernel: Fake
 
 async def test_repair_uses_the_lifetime_of_the_last_renewal(desk: Desk, kernel: FakeKernel) -> None:
     for _ in range(3):
-        await desk.held({VIP: 8000})
+        await desk.held({SHARED: 8000})
         desk.advance(2000)
     kernel.held.clear()
     desk.keeper.check(None)
@@ -256,29 +256,29 @@ async def test_repair_uses_the_lifetime_of_the_last_renewal(desk: Desk, kernel: 
 
 async def test_address_added_by_a_slow_call_stays_with_authority(desk: Desk, kernel: FakeKernel) -> None:
     kernel.before_put = lambda: desk.advance(150)
-    assert await desk.held({VIP: 8000}) == Held(frozenset({VIP}), {})
+    assert await desk.held({SHARED: 8000}) == Held(frozenset({SHARED}), {})
     assert len(desk.gate_calls) == 2
 
 
 async def test_late_call_uses_the_remaining_lifetime(desk: Desk, kernel: FakeKernel) -> None:
-    desk.keeper.hold(desk.slot, {VIP: 8000, OTHER: 8000}, desk.clock() - 2500)
+    desk.keeper.hold(desk.slot, {SHARED: 8000, OTHER: 8000}, desk.clock() - 2500)
     await desk.idle()
     assert [p.life_s for p in kernel.puts[0]] == [5, 5]
 
 
 async def test_newest_request_replaces_earlier_ones(desk: Desk, kernel: FakeKernel) -> None:
-    await desk.held({VIP: 8000, OTHER: 8000})
+    await desk.held({SHARED: 8000, OTHER: 8000})
     with desk.keeper._lock:  # noqa: SLF001 - the worker must not run between the two requests
-        desk.hold({VIP: 8000, OTHER: 8000})
-        desk.hold({VIP: 0})
-    assert await desk.idle() == Held(frozenset({VIP}), {})
-    assert [(p.entry.address, p.new) for p in kernel.puts[1]] == [(VIP.address, False)]
+        desk.hold({SHARED: 8000, OTHER: 8000})
+        desk.hold({SHARED: 0})
+    assert await desk.idle() == Held(frozenset({SHARED}), {})
+    assert [(p.entry.address, p.new) for p in kernel.puts[1]] == [(SHARED.ip, False)]
     assert len(kernel.puts) == 2
 
 
 async def test_answer_to_an_older_request_is_not_delivered(desk: Desk, kernel: FakeKernel) -> None:
     kernel.before_put = lambda: desk.hold({})
-    await desk.held({VIP: 8000})
+    await desk.held({SHARED: 8000})
     assert await desk.idle() == Held(frozenset(), {}), "the answer must belong to the newest request"
     assert desk.answers == [Held(frozenset(), {})]
     assert kernel.held == {}
@@ -287,19 +287,19 @@ async def test_answer_to_an_older_request_is_not_delivered(desk: Desk, kernel: F
 async def test_refused_address_is_reported_and_the_others_stay(
     desk: Desk, kernel: FakeKernel, caplog: pytest.LogCaptureFixture
 ) -> None:
-    kernel.refuses = {VIP.address: 13}
-    assert await desk.held({VIP: 8000, OTHER: 8000}) == Held(frozenset({OTHER}), {VIP: "refused here"})
-    await desk.held({VIP: 8000, OTHER: 8000})
+    kernel.refuses = {SHARED.ip: 13}
+    assert await desk.held({SHARED: 8000, OTHER: 8000}) == Held(frozenset({OTHER}), {SHARED: "refused here"})
+    await desk.held({SHARED: 8000, OTHER: 8000})
     assert caplog.text.count("cannot hold 192.168.0.123/24/eth0: refused here") == 1
     kernel.refuses = {}
-    assert await desk.held({VIP: 8000, OTHER: 8000}) == Held(frozenset({VIP, OTHER}), {})
+    assert await desk.held({SHARED: 8000, OTHER: 8000}) == Held(frozenset({SHARED, OTHER}), {})
 
 
 async def test_address_removed_externally_is_restored_with_its_remaining_lifetime(
     desk: Desk, kernel: FakeKernel
 ) -> None:
     assert isinstance(desk.clock, Clock)
-    await desk.held({VIP: 8000})
+    await desk.held({SHARED: 8000})
     del kernel.held[ENTRY]
     desk.clock.ms += 2500
     desk.keeper.check(2)
@@ -311,7 +311,7 @@ async def test_address_removed_externally_is_restored_with_its_remaining_lifetim
 @pytest.mark.rule("LEASE-5")
 async def test_expired_address_is_not_restored(desk: Desk, kernel: FakeKernel) -> None:
     assert isinstance(desk.clock, Clock)
-    await desk.held({VIP: 8000})
+    await desk.held({SHARED: 8000})
     del kernel.held[ENTRY]
     desk.clock.ms += 8000
     desk.keeper.check(None)
@@ -320,7 +320,7 @@ async def test_expired_address_is_not_restored(desk: Desk, kernel: FakeKernel) -
 
 
 async def test_events_on_other_interfaces_are_ignored(desk: Desk, kernel: FakeKernel) -> None:
-    await desk.held({VIP: 8000})
+    await desk.held({SHARED: 8000})
     del kernel.held[ENTRY]
     desk.keeper.check(9)
     await desk.idle()
@@ -329,16 +329,16 @@ async def test_events_on_other_interfaces_are_ignored(desk: Desk, kernel: FakeKe
 
 async def test_failed_address_dump_is_reported(desk: Desk, kernel: FakeKernel) -> None:
     kernel.broken = True
-    assert await desk.held({VIP: 8000}) == Held(frozenset(), {VIP: "no room"})
+    assert await desk.held({SHARED: 8000}) == Held(frozenset(), {SHARED: "no room"})
     kernel.broken = False
-    assert await desk.held({VIP: 8000}) == Held(frozenset({VIP}), {})
+    assert await desk.held({SHARED: 8000}) == Held(frozenset({SHARED}), {})
 
 
 async def test_address_that_could_not_be_removed_is_reported_when_it_expires(desk: Desk, kernel: FakeKernel) -> None:
     """The core requests its removal only once, and then waits for this answer."""
-    await desk.held({VIP: 8000})
+    await desk.held({SHARED: 8000})
     kernel.broken = True
-    assert await desk.held({}) == Held(frozenset({VIP}), {})
+    assert await desk.held({}) == Held(frozenset({SHARED}), {})
     kernel.broken = False
     kernel.held.clear()
     desk.keeper.check(2)
@@ -347,12 +347,12 @@ async def test_address_that_could_not_be_removed_is_reported_when_it_expires(des
 
 async def test_clusters_have_independent_addresses(desk: Desk, kernel: FakeKernel) -> None:
     second = desk.open("second", OTHER)
-    await desk.held({VIP: 8000})
+    await desk.held({SHARED: 8000})
     desk.hold({OTHER: 8000}, second)
     await desk.idle()
-    desk.keeper.rescope(desk.slot, frozenset({VIP}))
+    desk.keeper.rescope(desk.slot, frozenset({SHARED}))
     await desk.held({})
-    assert [e.address for e in kernel.held] == [OTHER.address]
+    assert [e.address for e in kernel.held] == [OTHER.ip]
     desk.keeper.close(second)
     await desk.idle()
     assert kernel.held == {}
@@ -361,7 +361,7 @@ async def test_clusters_have_independent_addresses(desk: Desk, kernel: FakeKerne
 async def test_internal_error_is_reported(kernel: FakeKernel) -> None:
     desk = Desk(lambda: kernel)
     kernel.before_put = lambda: 1 / 0  # type: ignore[assignment, return-value]
-    desk.hold({VIP: 8000})
+    desk.hold({SHARED: 8000})
     await until(lambda: desk.crashes)
     assert isinstance(desk.crashes[0], ZeroDivisionError)
     desk.keeper.join()
@@ -386,7 +386,7 @@ class TestRealKernel:
         ip("addr", "add", "192.168.0.11/24", "dev", "eth0")
         ip("addr", "add", "fd00::11/64", "dev", "eth0", "nodad")
         ip("route", "add", "default", "via", "192.168.0.1")
-        assert await desk.held({VIP: 60_000, V6: 60_000}) == Held(frozenset({VIP, V6}), {})
+        assert await desk.held({SHARED: 60_000, V6: 60_000}) == Held(frozenset({SHARED, V6}), {})
         assert "192.168.0.123/32" in addresses()
         assert "fd00::123/128" in addresses()
         for target in ("192.168.0.5", "10.9.9.9"):
@@ -401,7 +401,7 @@ class TestRealKernel:
         """Other addresses survive the removal of a shared primary address, by request or by the end of its lifetime."""
         run("sysctl", "-qw", "net.ipv4.conf.all.promote_secondaries=0", "net.ipv4.conf.eth0.promote_secondaries=0")
         for end in ("removed", "expired"):
-            assert await desk.held({VIP: 1000}) == Held(frozenset({VIP}), {})
+            assert await desk.held({SHARED: 1000}) == Held(frozenset({SHARED}), {})
             assert "192.168.0.123/24 brd 192.168.0.255" in addresses()
             ip("addr", "add", "192.168.0.11/24", "dev", "eth0")
             assert "192.168.0.11/24 scope global secondary" in addresses()
@@ -416,7 +416,7 @@ class TestRealKernel:
     async def test_clusters_with_overlapping_subnets_keep_their_routes(self, desk: Desk, other_prefix: int) -> None:
         other = Address("192.168.0.125", other_prefix, "eth0")
         slot = desk.open("other", other)
-        await desk.held({VIP: 60_000})
+        await desk.held({SHARED: 60_000})
         desk.hold({other: 60_000}, slot)
         assert await desk.idle() == Held(frozenset({other}), {})
         await desk.held({})
@@ -439,13 +439,13 @@ class TestRealKernel:
         held = await desk.held({mistyped: 60_000})
         assert "dev eth0" in ip("route", "get", neighbor)
         assert held is not None
-        assert held.vips == frozenset()
+        assert held.addresses == frozenset()
         assert "on another interface" in held.failed[mistyped]
 
     async def test_edit_to_the_wrong_interface_is_refused(self, desk: Desk) -> None:
         ip("addr", "add", "192.168.0.11/24", "dev", "eth0", "metric", "1024")
-        await desk.held({VIP: 60_000})
-        mistyped = Address(VIP.address, 24, "peer0")
+        await desk.held({SHARED: 60_000})
+        mistyped = Address(SHARED.ip, 24, "peer0")
         held = await desk.held({mistyped: 60_000})
         assert "dev eth0" in ip("route", "get", "192.168.0.12")
         assert held is not None
@@ -455,23 +455,23 @@ class TestRealKernel:
         ip("link", "add", "br0", "up", "type", "bridge")
         ip("link", "set", "eth0", "master", "br0")
         ip("addr", "add", "192.168.0.11/24", "dev", "br0")
-        held = await desk.held({VIP: 60_000})
+        held = await desk.held({SHARED: 60_000})
         assert held is not None
-        assert "subnet 192.168.0.0/24 on another interface" in held.failed[VIP]
+        assert "subnet 192.168.0.0/24 on another interface" in held.failed[SHARED]
 
     async def test_default_route_without_a_gateway_is_no_subnet(self, desk: Desk) -> None:
         """PPPoE and WireGuard have such routes."""
         ip("addr", "add", "203.0.113.7/32", "dev", "peer0")
         ip("route", "add", "default", "dev", "peer0")
-        assert await desk.held({VIP: 60_000}) == Held(frozenset({VIP}), {})
+        assert await desk.held({SHARED: 60_000}) == Held(frozenset({SHARED}), {})
 
     async def test_address_of_the_node_is_refused(self, desk: Desk) -> None:
         ip("addr", "add", "192.168.0.123/24", "dev", "eth0")
         ip("addr", "add", "192.168.0.124/32", "dev", "lo")
-        held = await desk.held({VIP: 60_000, OTHER: 60_000})
+        held = await desk.held({SHARED: 60_000, OTHER: 60_000})
         assert held is not None
-        assert held.vips == frozenset()
-        assert "not set by VyosCluster" in held.failed[VIP]
+        assert held.addresses == frozenset()
+        assert "not set by VyosCluster" in held.failed[SHARED]
         assert "on another interface" in held.failed[OTHER]
         await desk.held({})
         assert "192.168.0.123/24" in addresses()
@@ -483,7 +483,7 @@ class TestRealKernel:
         assert await desk.held({one: 60_000}) == Held(frozenset({one}), {})
         desk.hold({two: 60_000}, second)
         assert await desk.idle() == Held(frozenset({two}), {})
-        assert await desk.held({one: 60_000, VIP: 60_000}) == Held(frozenset({one, VIP}), {})
+        assert await desk.held({one: 60_000, SHARED: 60_000}) == Held(frozenset({one, SHARED}), {})
         desk.keeper.close(second)
         await desk.idle()
         assert "inet6 fe80::1/" in addresses()
@@ -491,38 +491,38 @@ class TestRealKernel:
 
     async def test_restarted_worker_removes_former_addresses(self, desk: Desk) -> None:
         ip("addr", "add", "192.168.0.11/24", "dev", "eth0")
-        await desk.held({VIP: 60_000, V6: 60_000})
+        await desk.held({SHARED: 60_000, V6: 60_000})
         async with at_work(Kernel, now) as second:
             assert await second.held({}) == Held(frozenset(), {})
         assert "123" not in addresses()
         assert "192.168.0.11/24" in addresses()
 
-    @pytest.mark.parametrize("vip", [VIP, V6])
-    async def test_address_removed_externally_is_restored(self, desk: Desk, vip: Address) -> None:
+    @pytest.mark.parametrize("address", [SHARED, V6])
+    async def test_address_removed_externally_is_restored(self, desk: Desk, address: Address) -> None:
         def moved(index: int | None, port: int, removed: bool) -> None:
             if removed and (not port or port != desk.keeper.port):
                 desk.keeper.check(index)
 
         links = Links(on_link=lambda name, link: None, on_address=moved)
         links.start()
-        await desk.held({vip: 60_000})
-        ip("addr", "del", f"{vip.address}/{vip.prefix}", "dev", "eth0")
-        assert vip.address not in addresses()
-        await until(lambda: vip.address in addresses())
+        await desk.held({address: 60_000})
+        ip("addr", "del", f"{address.ip}/{address.prefix}", "dev", "eth0")
+        assert address.ip not in addresses()
+        await until(lambda: address.ip in addresses())
         await links.close()
 
     async def test_address_is_added_again_after_the_interface_was_recreated(self, desk: Desk) -> None:
-        await desk.held({VIP: 60_000})
+        await desk.held({SHARED: 60_000})
         ip("link", "del", "eth0")
         desk.keeper.check(None)
-        assert await desk.idle() == Held(frozenset(), {VIP: "there is no interface eth0"})
+        assert await desk.idle() == Held(frozenset(), {SHARED: "there is no interface eth0"})
         veth()
-        assert await desk.held({VIP: 60_000}) == Held(frozenset({VIP}), {})
+        assert await desk.held({SHARED: 60_000}) == Held(frozenset({SHARED}), {})
 
     async def test_interface_by_its_alternative_name(self, desk: Desk) -> None:
         ip("link", "property", "add", "dev", "eth0", "altname", "the-lan-of-this-router")
-        vip = Address("192.168.0.125", 24, "the-lan-of-this-router")
-        assert await desk.held({vip: 60_000}) == Held(frozenset({vip}), {})
+        address = Address("192.168.0.125", 24, "the-lan-of-this-router")
+        assert await desk.held({address: 60_000}) == Held(frozenset({address}), {})
         assert "192.168.0.125/24" in addresses()
 
 
@@ -530,15 +530,15 @@ class TestRealKernel:
 async def test_renewal_is_written_after_a_change(kernel: FakeKernel, cause: str) -> None:
     at_ms = 0
     async with at_work(lambda: kernel, lambda: at_ms) as desk:
-        await desk.held({VIP: 1000})
+        await desk.held({SHARED: 1000})
         desk.open_gate = cause != "gate"
-        await desk.held({VIP: 2000 if cause == "lifetime" else 1000})
+        await desk.held({SHARED: 2000 if cause == "lifetime" else 1000})
         desk.open_gate, at_ms = True, 10
         if cause == "removed":
             kernel.held.clear()
             desk.keeper.check(None)
             await desk.idle()
         kernel.puts.clear()
-        desk.keeper.hold(desk.slot, {VIP: 1000}, at_ms)
+        desk.keeper.hold(desk.slot, {SHARED: 1000}, at_ms)
         await desk.idle()
     assert [put.life_s for (put,) in kernel.puts] == [1]

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from edge.support import values
-from vyos_agent.edge.config.configure_request import Item
+from vyos_agent.edge.config.configure_request import DesiredCluster
 from vyos_agent.edge.kernel.interface_lookup import Finder, Subnet, find
 from vyos_agent.edge.kernel.rtnetlink import Entry
 from vyos_api.node_config import Address
@@ -35,13 +35,13 @@ def test_interface_is_chosen_by_subnet(address: str, subnets: list[Subnet], inte
     assert find(address, subnets, ("eth5",)) == interface
 
 
-def sought(*texts: str) -> Item:
+def sought(*texts: str) -> DesiredCluster:
     addresses = tuple(Address(*t.split("/")[:1], int(t.split("/")[1])) for t in texts)
     return values.item("r1", values.group(addresses=(*addresses, Address("192.0.2.9", 24, "eth9"))))
 
 
-def places(item: Item) -> dict[str, str | None]:
-    return {v.address: v.interface for v in item.core.groups[0].vips}
+def places(item: DesiredCluster) -> dict[str, str | None]:
+    return {v.ip: v.interface for v in item.core.groups[0].addresses}
 
 
 def test_only_missing_interfaces_are_filled_in() -> None:

@@ -11,14 +11,14 @@ from vyos_api.node_config import Address
 
 ETH0 = Link(2, "eth0", bytes(6), 1, up=True, promotes=False)
 OWN = Entry(2, "192.168.0.11", 24, marked=False)
-VIP = Address("192.168.0.123", 24, "eth0")
+SHARED = Address("192.168.0.123", 24, "eth0")
 V6 = Address("fd00::123", 64, "eth0")
 
 
 def place(
     *entries: Entry,
-    wanted: tuple[Address, ...] = (VIP,),
-    scope: tuple[Address, ...] = (VIP, V6),
+    wanted: tuple[Address, ...] = (SHARED,),
+    scope: tuple[Address, ...] = (SHARED, V6),
     own: tuple[Entry, ...] = (),
 ) -> Placing:
     return address_diff.place(wanted, scope, own, Seen({"eth0": ETH0}, {2: entries}))
@@ -26,7 +26,7 @@ def place(
 
 def test_host_prefix_if_the_interface_is_in_the_subnet() -> None:
     found = place(OWN)
-    assert found.absent == {VIP: Entry(2, "192.168.0.123", 32)}
+    assert found.absent == {SHARED: Entry(2, "192.168.0.123", 32)}
     assert not found.promote
     assert place(Entry(2, "fd00::11", 64, marked=False), wanted=(V6,)).absent == {V6: Entry(2, "fd00::123", 128)}
 
@@ -34,7 +34,7 @@ def test_host_prefix_if_the_interface_is_in_the_subnet() -> None:
 def test_configured_prefix_if_the_interface_is_not_in_the_subnet() -> None:
     for others in ((), (Entry(2, "10.0.0.1", 8, marked=False),), (Entry(2, "192.168.0.11", 28, marked=False),)):
         found = place(*others)
-        assert found.absent == {VIP: Entry(2, "192.168.0.123", 24)}
+        assert found.absent == {SHARED: Entry(2, "192.168.0.123", 24)}
         assert found.promote == {2}, (
             "without promote_secondaries, the kernel would remove other secondary addresses together with this one"
         )
@@ -42,25 +42,25 @@ def test_configured_prefix_if_the_interface_is_not_in_the_subnet() -> None:
 
 def test_promote_secondaries_is_not_set_again() -> None:
     link = dataclasses.replace(ETH0, promotes=True)
-    assert not address_diff.place((VIP,), (VIP,), (), Seen({"eth0": link}, {2: ()})).promote
+    assert not address_diff.place((SHARED,), (SHARED,), (), Seen({"eth0": link}, {2: ()})).promote
 
 
 def test_other_shared_addresses_do_not_count_as_subnet() -> None:
-    assert place(Entry(2, "192.168.0.124", 24)).absent == {VIP: Entry(2, "192.168.0.123", 24)}
+    assert place(Entry(2, "192.168.0.124", 24)).absent == {SHARED: Entry(2, "192.168.0.123", 24)}
 
 
 @pytest.mark.parametrize("prefix", [24, 32])
 def test_existing_address_is_kept(prefix: int) -> None:
     there = Entry(2, "192.168.0.123", prefix, broadcast="192.168.0.255" if prefix == 24 else None)
     found = place(OWN, there)
-    assert found.there == {VIP: there}
+    assert found.there == {SHARED: there}
     assert (found.absent, found.surplus, found.failed) == ({}, (), {})
 
 
 def test_duplicate_forms_of_an_address_are_merged() -> None:
     first, second = Entry(2, "192.168.0.123", 32), Entry(2, "192.168.0.123", 24)
     found = place(OWN, first, second)
-    assert found.there == {VIP: first}
+    assert found.there == {SHARED: first}
     assert found.surplus == (second,)
 
 
@@ -72,29 +72,29 @@ def test_only_addresses_of_an_earlier_run_are_removed() -> None:
 
 def test_kernel_without_ifa_proto() -> None:
     bare = Entry(2, "192.168.0.123", 32, marked=False)
-    assert VIP in place(OWN, bare).failed
+    assert SHARED in place(OWN, bare).failed
     found = place(OWN, bare, own=(Entry(2, "192.168.0.123", 32),))
-    assert found.there == {VIP: bare}
+    assert found.there == {SHARED: bare}
     assert place(OWN, bare, wanted=(), own=(Entry(2, "192.168.0.123", 32),)).surplus == (bare,)
 
 
 def test_address_of_the_node_is_never_changed() -> None:
     found = place(dataclasses.replace(OWN, address="192.168.0.123"))
-    assert "not set by VyosCluster" in found.failed[VIP]
+    assert "not set by VyosCluster" in found.failed[SHARED]
     assert (found.there, found.absent, found.surplus) == ({}, {}, ())
 
 
 def test_missing_interface() -> None:
-    found = address_diff.place((VIP,), (VIP,), (), Seen({"eth0": None}, {}))
-    assert found.failed == {VIP: "there is no interface eth0"}
+    found = address_diff.place((SHARED,), (SHARED,), (), Seen({"eth0": None}, {}))
+    assert found.failed == {SHARED: "there is no interface eth0"}
 
 
 def test_broadcast_address() -> None:
-    assert address_diff.put(VIP, Entry(2, VIP.address, 24), 1, new=True).broadcast == "192.168.0.255"
-    assert address_diff.put(VIP, Entry(2, VIP.address, 32), 1, new=True).broadcast is None
-    written = dataclasses.replace(VIP, broadcast="192.168.255.255")
-    assert address_diff.put(written, Entry(2, VIP.address, 32), 1, new=True).broadcast == "192.168.255.255"
-    assert address_diff.put(V6, Entry(2, V6.address, 64), 1, new=True).broadcast is None
+    assert address_diff.put(SHARED, Entry(2, SHARED.ip, 24), 1, new=True).broadcast == "192.168.0.255"
+    assert address_diff.put(SHARED, Entry(2, SHARED.ip, 32), 1, new=True).broadcast is None
+    written = dataclasses.replace(SHARED, broadcast="192.168.255.255")
+    assert address_diff.put(written, Entry(2, SHARED.ip, 32), 1, new=True).broadcast == "192.168.255.255"
+    assert address_diff.put(V6, Entry(2, V6.ip, 64), 1, new=True).broadcast is None
 
 
 def test_link_local_address_of_another_interface_is_another_address() -> None:
@@ -104,6 +104,6 @@ def test_link_local_address_of_another_interface_is_another_address() -> None:
     seen = Seen({"eth0": ETH0, "eth1": eth1}, there)
     assert address_diff.place((mine, other), (mine, other), (), seen).there == {mine: there[2][0], other: there[3][0]}
     assert address_diff.place((mine,), (mine, other), (), seen).surplus == (there[3][0],)
-    assert address_diff.place((mine,), (mine, VIP), (), seen).surplus == (), "another cluster has it on eth1"
+    assert address_diff.place((mine,), (mine, SHARED), (), seen).surplus == (), "another cluster has it on eth1"
     found = address_diff.place((mine,), (mine, other), (), dataclasses.replace(seen, entries={2: [], 3: there[3]}))
     assert found.surplus == (there[3][0],), "its removal must not wait for the address on eth0"

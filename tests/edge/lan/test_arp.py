@@ -21,7 +21,7 @@ V4, V6 = Address("192.168.0.123", 24, "eth0"), Address("fd00::123", 64, "eth0")
 
 
 def test_gratuitous_request_and_reply() -> None:
-    request, reply = frames(V4.address, ETH0)
+    request, reply = frames(V4.ip, ETH0)
     head = "ffffffffffff0200000000010806000108000604"
     pair = "020000000001c0a8007b"
     assert request.hex() == head + "0001" + pair + "000000000000c0a8007b"
@@ -79,8 +79,8 @@ class TestOnTheWire:
         with contextlib.closing(announcer(link)) as a:
             assert a.announce((V4, V6)) == 3
         request, reply, neighbor = self.heard(tap, 3)
-        assert [request, reply] == list(frames(V4.address, link))
-        assert neighbor == advertisement(ipaddress.IPv6Address(V6.address), link.mac, router=True)
+        assert [request, reply] == list(frames(V4.ip, link))
+        assert neighbor == advertisement(ipaddress.IPv6Address(V6.ip), link.mac, router=True)
 
     @pytest.mark.parametrize("change", [{"up": False}, {"type": 512}, {"mac": b""}])
     def test_no_announcement_without_a_carrier_or_ethernet(self, link: Link, change: dict[str, object]) -> None:

@@ -11,11 +11,11 @@ from edge.support import values
 from edge.support.fakes import Clock
 from vyos_agent.core.report import GroupReport
 from vyos_agent.edge.lan.prober import AddressProbe, ClusterProbes, Part
-from vyos_agent.edge.lan.verifier import GAP_MS, Ownership
+from vyos_agent.edge.lan.verifier import GAP_MS, Verifier
 from vyos_api.node_config import Address
 from vyos_api.states_and_reasons import Reason, State
 
-VIP = Address("192.168.0.123", 24, "eth0")
+SHARED = Address("192.168.0.123", 24, "eth0")
 MAC = bytes(6)
 
 
@@ -33,18 +33,18 @@ class Stub:
     def set(self, watch: ClusterProbes, parts: dict[Address, Part]) -> None:
         self.on_rival = watch.on_rival
         self.parts = dict(parts)
-        watch.probes = {vip: AddressProbe(vip, watch) for vip in parts}
-        for vip, probe in watch.probes.items():
-            probe.part = parts[vip]
+        watch.probes = {address: AddressProbe(address, watch) for address in parts}
+        for address, probe in watch.probes.items():
+            probe.part = parts[address]
 
-    def announce(self, vips: tuple[Address, ...]) -> None:
-        self.announced += vips
+    def announce(self, addresses: tuple[Address, ...]) -> None:
+        self.announced += addresses
 
     def may_hold(self, at_ms: int) -> bool:
         return self.authority
 
     def report(self) -> Any:
-        group = GroupReport("cluster", self.state, "r1", 7, Reason.PEER_DEAD, 0, (VIP,))
+        group = GroupReport("cluster", self.state, "r1", 7, Reason.PEER_DEAD, 0, (SHARED,))
 
         class Report:
             groups = (group,)
@@ -63,15 +63,15 @@ def clock() -> Clock:
 
 
 @pytest.fixture
-def ownership(stub: Stub, clock: Clock) -> Ownership:
-    made = Ownership(
+def ownership(stub: Stub, clock: Clock) -> Verifier:
+    made = Verifier(
         stub,  # type: ignore[arg-type]
         stub,  # type: ignore[arg-type]
         "edge",
         beacon=lambda member, interface: None,
         on_change=lambda: None,
-        on_conflict=lambda vip, mac: stub.conflicts.append(mac),
-        on_verified=lambda vip, owner: None,
+        on_conflict=lambda address, mac: stub.conflicts.append(mac),
+        on_verified=lambda address, owner: None,
         clock=clock,
     )
     made.see(values.item().core, stub)  # type: ignore[arg-type]
@@ -79,42 +79,40 @@ def ownership(stub: Stub, clock: Clock) -> Ownership:
 
 
 @pytest.mark.rule("ARP-4")
-def test_conflict_is_answered_at_most_once_in_ten_seconds(ownership: Ownership, stub: Stub, clock: Clock) -> None:
+def test_conflict_is_answered_at_most_once_in_ten_seconds(ownership: Verifier, stub: Stub, clock: Clock) -> None:
     for _ in range(5):
-        stub.on_rival(VIP, MAC)
+        stub.on_rival(SHARED, MAC)
         clock.ms += GAP_MS // 5
-    assert stub.announced == [VIP]
-    stub.on_rival(VIP, MAC)
-    assert stub.announced == [VIP, VIP]
+    assert stub.announced == [SHARED]
+    stub.on_rival(SHARED, MAC)
+    assert stub.announced == [SHARED, SHARED]
     assert stub.conflicts == [MAC, MAC]
 
 
 @pytest.mark.rule("ARP-4")
 @pytest.mark.parametrize("state", [s for s in State if s is not State.OWNER])
-def test_only_an_owner_without_a_pending_move_answers_a_conflict(
-    ownership: Ownership, stub: Stub, state: State
-) -> None:
+def test_only_an_owner_without_a_pending_move_answers_a_conflict(ownership: Verifier, stub: Stub, state: State) -> None:
     stub.state = state
-    stub.on_rival(VIP, MAC)
+    stub.on_rival(SHARED, MAC)
     assert stub.announced == []
 
 
-def test_owner_without_authority_does_not_answer_a_conflict(ownership: Ownership, stub: Stub) -> None:
+def test_owner_without_authority_does_not_answer_a_conflict(ownership: Verifier, stub: Stub) -> None:
     stub.authority = False
-    stub.on_rival(VIP, MAC)
+    stub.on_rival(SHARED, MAC)
     assert stub.announced == []
     ownership.close()
     stub.authority = True
-    stub.on_rival(VIP, MAC)
+    stub.on_rival(SHARED, MAC)
     assert stub.announced == []
 
 
-def test_expected_owner_of_each_address(ownership: Ownership, stub: Stub) -> None:
-    assert stub.parts == {VIP: Part("r1", mine=True)}
+def test_expected_owner_of_each_address(ownership: Verifier, stub: Stub) -> None:
+    assert stub.parts == {SHARED: Part("r1", mine=True)}
     stub.state = State.STANDBY
     ownership.see(values.item().core, stub)  # type: ignore[arg-type]
-    assert stub.parts == {VIP: Part("r1", mine=False)}
+    assert stub.parts == {SHARED: Part("r1", mine=False)}
     core = values.item().core
-    lost = dataclasses.replace(core.groups[0], vips=(dataclasses.replace(VIP, interface=None),))
+    lost = dataclasses.replace(core.groups[0], addresses=(dataclasses.replace(SHARED, interface=None),))
     ownership.see(dataclasses.replace(core, groups=(lost,)), stub)  # type: ignore[arg-type]
     assert stub.parts == {}

@@ -31,7 +31,7 @@ from vyos_api.node_config import Address
 
 pytestmark = [pytest.mark.netns, pytest.mark.usefixtures("own_netns")]
 
-VIP, VIP6 = Address("192.0.2.99", 24, "eth0"), Address("2001:db8::99", 64, "eth0")
+SHARED, SHARED6 = Address("192.0.2.99", 24, "eth0"), Address("2001:db8::99", 64, "eth0")
 FREE = Address("192.0.2.98", 24, "eth0")
 OWNER, RIVAL = "192.0.2.2", "192.0.2.3"
 
@@ -50,20 +50,20 @@ class Lan:
         assert found is not None
         self.link: Link | None = found
 
-    def has(self, place: str, *vips: Address) -> None:
-        for vip in vips:
-            ip("addr", "add", f"{vip.address}/{vip.prefix}", "dev", "eth0", *_nodad(vip), netns=place or None)
+    def has(self, place: str, *addresses: Address) -> None:
+        for address in addresses:
+            ip("addr", "add", f"{address.ip}/{address.prefix}", "dev", "eth0", *_nodad(address), netns=place or None)
 
-    def loses(self, place: str, *vips: Address) -> None:
-        for vip in vips:
-            ip("addr", "del", f"{vip.address}/{vip.prefix}", "dev", "eth0", netns=place)
+    def loses(self, place: str, *addresses: Address) -> None:
+        for address in addresses:
+            ip("addr", "del", f"{address.ip}/{address.prefix}", "dev", "eth0", netns=place)
 
     def mac(self, place: str) -> str:
         return netns.run("ip", "netns", "exec", place, "cat", "/sys/class/net/eth0/address").strip()
 
 
-def _nodad(vip: Address) -> list[str]:
-    return ["nodad"] if ":" in vip.address else []
+def _nodad(address: Address) -> list[str]:
+    return ["nodad"] if ":" in address.ip else []
 
 
 @pytest.fixture
@@ -102,15 +102,15 @@ class Desk:
             "edge",
             beacon=lambda member, interface: self.beacons.get(member),
             on_change=self._changed,
-            on_rival=lambda vip, mac: self.rivals.append(vip),
-            on_verified=lambda vip, owner: self.verified.add((vip, owner)),
+            on_rival=lambda address, mac: self.rivals.append(address),
+            on_verified=lambda address, owner: self.verified.add((address, owner)),
         )
 
     def _changed(self) -> None:
         self.changes += 1
 
-    def follows(self, *vips: Address, owner: str | None = "r2", mine: bool = False) -> None:
-        self.watch.set({vip: Part(owner, mine=mine) for vip in vips})
+    def follows(self, *addresses: Address, owner: str | None = "r2", mine: bool = False) -> None:
+        self.watch.set({address: Part(owner, mine=mine) for address in addresses})
 
     async def says(self, answers: dict[str, str]) -> None:
         try:
@@ -139,16 +139,16 @@ async def desk(lan: Lan, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Desk]
 
 
 async def test_answer_of_the_owner_is_not_reported(desk: Desk, lan: Lan) -> None:
-    lan.has(lan.owner, VIP, VIP6)
-    desk.follows(VIP, VIP6)
+    lan.has(lan.owner, SHARED, SHARED6)
+    desk.follows(SHARED, SHARED6)
     await desk.rounds(3)
     assert desk.watch.answers == {}
     assert desk.changes == 0
-    heard = {p.vip: p.heard for p in desk.watch.probes.values()}
-    assert heard == {vip: {bytes.fromhex(lan.mac(lan.owner).replace(":", ""))} for vip in (VIP, VIP6)}, (
+    heard = {p.address: p.heard for p in desk.watch.probes.values()}
+    assert heard == {address: {bytes.fromhex(lan.mac(lan.owner).replace(":", ""))} for address in (SHARED, SHARED6)}, (
         "the owner must have been probed"
     )
-    assert desk.verified == {(VIP, "r2"), (VIP6, "r2")}
+    assert desk.verified == {(SHARED, "r2"), (SHARED6, "r2")}
 
 
 async def test_addresses_are_checked_in_batches(desk: Desk) -> None:
@@ -159,67 +159,67 @@ async def test_addresses_are_checked_in_batches(desk: Desk) -> None:
 
 
 async def test_missing_answer_is_reported(desk: Desk, lan: Lan) -> None:
-    desk.follows(VIP, VIP6)
+    desk.follows(SHARED, SHARED6)
     await desk.rounds(1)
     assert desk.watch.answers == {}, "one probe without an answer must not be reported"
-    await desk.says({VIP.address: "NoAnswer", VIP6.address: "NoAnswer"})
-    lan.has(lan.owner, VIP, VIP6)
+    await desk.says({SHARED.ip: "NoAnswer", SHARED6.ip: "NoAnswer"})
+    lan.has(lan.owner, SHARED, SHARED6)
     await desk.says({})
 
 
 async def test_answer_of_another_host_is_reported(desk: Desk, lan: Lan, caplog: pytest.LogCaptureFixture) -> None:
-    lan.has(lan.rival, VIP, VIP6)
-    desk.follows(VIP, VIP6)
-    await desk.says({VIP.address: "WrongMAC", VIP6.address: "WrongMAC"})
+    lan.has(lan.rival, SHARED, SHARED6)
+    desk.follows(SHARED, SHARED6)
+    await desk.says({SHARED.ip: "WrongMAC", SHARED6.ip: "WrongMAC"})
     assert lan.mac(lan.rival) in caplog.text
     assert desk.verified == set()
-    lan.loses(lan.rival, VIP, VIP6)
-    lan.has(lan.owner, VIP, VIP6)
+    lan.loses(lan.rival, SHARED, SHARED6)
+    lan.has(lan.owner, SHARED, SHARED6)
     await desk.says({})
 
 
 async def test_probe_with_an_unknown_owner(desk: Desk, lan: Lan) -> None:
     desk.beacons.clear()
-    lan.has(lan.rival, VIP)
-    desk.follows(VIP)
+    lan.has(lan.rival, SHARED)
+    desk.follows(SHARED)
     await desk.rounds(3)
     assert desk.watch.answers == {}, "if the owner is unknown, a single answer must not be reported"
     assert desk.verified == set()
 
 
 async def test_answers_of_two_hosts_are_reported(desk: Desk, lan: Lan) -> None:
-    lan.has(lan.owner, VIP, VIP6)
-    lan.has(lan.rival, VIP, VIP6)
-    desk.follows(VIP, VIP6)
-    await desk.says({VIP.address: "TwoMACs", VIP6.address: "TwoMACs"})
+    lan.has(lan.owner, SHARED, SHARED6)
+    lan.has(lan.rival, SHARED, SHARED6)
+    desk.follows(SHARED, SHARED6)
+    await desk.says({SHARED.ip: "TwoMACs", SHARED6.ip: "TwoMACs"})
     assert desk.verified == set()
 
 
 async def test_owner_detects_a_conflicting_answer(desk: Desk, lan: Lan) -> None:
-    desk.follows(VIP, VIP6, owner="r1", mine=True)
+    desk.follows(SHARED, SHARED6, owner="r1", mine=True)
     await desk.rounds(2)
     assert desk.watch.answers == {}
-    lan.has(lan.rival, VIP, VIP6)
-    await desk.says({VIP.address: "TwoMACs", VIP6.address: "TwoMACs"})
-    assert set(desk.rivals) == {VIP, VIP6}
-    lan.loses(lan.rival, VIP, VIP6)
+    lan.has(lan.rival, SHARED, SHARED6)
+    await desk.says({SHARED.ip: "TwoMACs", SHARED6.ip: "TwoMACs"})
+    assert set(desk.rivals) == {SHARED, SHARED6}
+    lan.loses(lan.rival, SHARED, SHARED6)
     await desk.says({})
 
 
 async def test_owner_detects_a_conflicting_announcement(desk: Desk, lan: Lan, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(prober, "ROUND_MS", 60_000)
-    desk.follows(VIP, owner="r1", mine=True)
+    desk.follows(SHARED, owner="r1", mine=True)
     await desk.rounds(1)
     mac = bytes.fromhex("020000000099")
 
     def announce() -> None:
         with socket.socket(socket.AF_PACKET, socket.SOCK_RAW, 0) as sock:
-            frame = announcer.gratuitous(ipaddress.IPv4Address(VIP.address), mac, announcer.ARP_REQUEST)
+            frame = announcer.gratuitous(ipaddress.IPv4Address(SHARED.ip), mac, announcer.ARP_REQUEST)
             sock.sendto(frame, ("eth0", 0))
 
     netns.within(lan.rival, announce)
-    await desk.says({VIP.address: "TwoMACs"})
-    assert desk.rivals == [VIP]
+    await desk.says({SHARED.ip: "TwoMACs"})
+    assert desk.rivals == [SHARED]
     await desk.says({})
 
 
@@ -232,40 +232,40 @@ async def test_arp_flood_causes_few_interface_lookups(desk: Desk, lan: Lan, monk
     monkeypatch.setattr(prober, "own_macs", lambda: lookups.append(1) or frozenset())
     monkeypatch.setattr(prober, "ROUND_MS", 60_000)
     monkeypatch.setattr(prober, "AGAIN_MS", 60_000)
-    desk.follows(VIP, owner="r1", mine=True)
+    desk.follows(SHARED, owner="r1", mine=True)
     await desk.rounds(1)
 
     def announce() -> None:
         with socket.socket(socket.AF_PACKET, socket.SOCK_RAW, 0) as sock:
             for last in range(FLOOD):
                 frame = announcer.gratuitous(
-                    ipaddress.IPv4Address(VIP.address), bytes([2, 0, 0, 0, 0, last]), announcer.ARP_REQUEST
+                    ipaddress.IPv4Address(SHARED.ip), bytes([2, 0, 0, 0, 0, last]), announcer.ARP_REQUEST
                 )
                 sock.sendto(frame, ("eth0", 0))
 
     lookups.clear()
     netns.within(lan.rival, announce)
-    await desk.says({VIP.address: "TwoMACs"})
+    await desk.says({SHARED.ip: "TwoMACs"})
     await until(lambda: len(desk.rivals) >= FLOOD)
     assert [len(p.heard) for p in desk.watch.probes.values()] == [prober.HEARD_MAX]
     assert 0 < len(lookups) <= FLOOD // 4, "lookups must be once per iteration of the event loop, not once per message"
 
 
 async def test_new_owner_is_probed_again(desk: Desk, lan: Lan) -> None:
-    desk.follows(VIP)
-    await desk.says({VIP.address: "NoAnswer"})
-    desk.follows(VIP, owner=None)
+    desk.follows(SHARED)
+    await desk.says({SHARED.ip: "NoAnswer"})
+    desk.follows(SHARED, owner=None)
     assert desk.watch.answers == {}
     await desk.rounds(0)
-    desk.follows(VIP, owner="r3")
+    desk.follows(SHARED, owner="r3")
     assert desk.watch.answers == {}
-    await desk.says({VIP.address: "NoAnswer"})
+    await desk.says({SHARED.ip: "NoAnswer"})
 
 
 async def test_no_result_without_a_link(desk: Desk, lan: Lan) -> None:
     for_sending = packet_sockets()
-    desk.follows(VIP)
-    await desk.says({VIP.address: "NoAnswer"})
+    desk.follows(SHARED)
+    await desk.says({SHARED.ip: "NoAnswer"})
     lan.link = None
     await desk.says({})
     await until(lambda: packet_sockets() == for_sending)
@@ -277,24 +277,24 @@ async def test_carrier_loss_does_not_reopen_sockets(desk: Desk, lan: Lan) -> Non
     Closing one blocks for a grace period of the kernel, at the moment when a claim may be due.
     """
     for_sending = packet_sockets()
-    desk.follows(VIP)
+    desk.follows(SHARED)
     before = packet_sockets() - for_sending
     assert before
     assert lan.link is not None
     lan.link = dataclasses.replace(lan.link, up=False)
-    desk.follows(VIP, owner="r3")
+    desk.follows(SHARED, owner="r3")
     await asyncio.sleep(2 * prober.GRAIN_MS / 1000)  # the deferred update of the listeners runs first
     assert packet_sockets() - for_sending == before
     lan.link = dataclasses.replace(lan.link, index=lan.link.index + 1)
-    desk.follows(VIP, owner="r2")
+    desk.follows(SHARED, owner="r2")
     await until(lambda: before.isdisjoint(packet_sockets()))
 
 
 async def test_probe_does_not_change_neighbour_tables(desk: Desk, lan: Lan) -> None:
-    lan.has(lan.owner, VIP)
+    lan.has(lan.owner, SHARED)
     ip("neigh", "flush", "all", netns=lan.owner)
     desk.beacons.clear()
-    desk.follows(VIP)
+    desk.follows(SHARED)
     await desk.rounds(2)
     assert "192.0.2.1" not in ip("neigh", "show", netns=lan.owner)
 
@@ -305,12 +305,12 @@ async def test_answer_of_another_interface_of_the_node_is_not_a_conflict(desk: D
     for name in ("eth1", "p9"):
         ip("link", "set", name, "up")
     ip("link", "set", "p9", "master", "br0")
-    lan.has("", VIP)
-    desk.follows(VIP, owner="r1", mine=True)
+    lan.has("", SHARED)
+    desk.follows(SHARED, owner="r1", mine=True)
     await desk.rounds(3)
     assert desk.watch.answers == {}
-    lan.has(lan.rival, VIP)
-    await desk.says({VIP.address: "TwoMACs"})
+    lan.has(lan.rival, SHARED)
+    await desk.says({SHARED.ip: "TwoMACs"})
 
 
 # -- before an address is used for the first time
@@ -318,20 +318,22 @@ async def test_answer_of_another_interface_of_the_node_is_not_a_conflict(desk: D
 
 @pytest.mark.rule("ELECT-17")
 async def test_address_in_use_is_detected(desk: Desk, lan: Lan) -> None:
-    lan.has(lan.rival, VIP, VIP6)
-    desk.follows(VIP, VIP6, owner="r1", mine=True)  # so that only the questions before a claim are about FREE
+    lan.has(lan.rival, SHARED, SHARED6)
+    desk.follows(SHARED, SHARED6, owner="r1", mine=True)  # so that only the questions before a claim are about FREE
     assert lan.link is not None
-    question = neighbours.question(ipaddress.ip_address(FREE.address), lan.link, None)
+    question = neighbours.question(ipaddress.ip_address(FREE.ip), lan.link, None)
     with wire.listening(lan.owner) as ear:
-        found = await desk.prober.strangers(desk.watch, [VIP, VIP6, FREE])
+        found = await desk.prober.strangers(desk.watch, [SHARED, SHARED6, FREE])
         end_s = time.time()
         asked = [at for at, data in ear.frames() if data == question]
     assert len(asked) == prober.PROBES
     assert end_s - asked[-1] > 0.9 * prober.PROBE_GAP_MS / 1000, "the last question needs time for an answer, too"
-    assert {vip: mac.hex(":") for vip, mac in found.items()} == dict.fromkeys((VIP, VIP6), lan.mac(lan.rival))
+    assert {address: mac.hex(":") for address, mac in found.items()} == dict.fromkeys(
+        (SHARED, SHARED6), lan.mac(lan.rival)
+    )
     desk.prober.report(desk.watch, found)
-    assert desk.watch.answers == {VIP.address: "TwoMACs", VIP6.address: "TwoMACs"}
-    assert set(desk.rivals) == {VIP, VIP6}
+    assert desk.watch.answers == {SHARED.ip: "TwoMACs", SHARED6.ip: "TwoMACs"}
+    assert set(desk.rivals) == {SHARED, SHARED6}
 
 
 @pytest.mark.rule("ELECT-17")
@@ -355,17 +357,17 @@ async def test_link_local_address_in_use_on_one_of_two_interfaces(desk: Desk, la
 @pytest.mark.rule("ELECT-20")
 async def test_address_of_a_living_member_is_not_in_use(desk: Desk, lan: Lan) -> None:
     """What a living member owns is known, so such an address is left from its earlier incarnation."""
-    lan.has(lan.owner, VIP, VIP6)
-    assert await desk.prober.strangers(desk.watch, [VIP, VIP6], ["r2", "r3"]) == {}
-    assert (await desk.prober.strangers(desk.watch, [VIP, VIP6], ["r3"])).keys() == {VIP, VIP6}
+    lan.has(lan.owner, SHARED, SHARED6)
+    assert await desk.prober.strangers(desk.watch, [SHARED, SHARED6], ["r2", "r3"]) == {}
+    assert (await desk.prober.strangers(desk.watch, [SHARED, SHARED6], ["r3"])).keys() == {SHARED, SHARED6}
 
 
 @pytest.mark.rule("ELECT-17")
 async def test_address_in_use_on_an_interface_with_an_alternative_name(desk: Desk, lan: Lan) -> None:
     desk.other_links["uplink"] = lan.link
-    vip = Address(VIP.address, VIP.prefix, "uplink")
-    lan.has(lan.rival, vip)
-    assert (await desk.prober.strangers(desk.watch, [vip])).keys() == {vip}
+    address = Address(SHARED.ip, SHARED.prefix, "uplink")
+    lan.has(lan.rival, address)
+    assert (await desk.prober.strangers(desk.watch, [address])).keys() == {address}
 
 
 @pytest.mark.rule("ELECT-17")
@@ -373,34 +375,34 @@ async def test_address_in_use_on_an_interface_with_an_alternative_name(desk: Des
 async def test_hundreds_of_addresses_in_use_are_detected_with_one_listener(
     desk: Desk, lan: Lan, together: bool
 ) -> None:
-    vips = [Address(f"10.0.{n // 200}.{n % 200 + 1}", 32, "eth0") for n in range(400)]
+    addresses = [Address(f"10.0.{n // 200}.{n % 200 + 1}", 32, "eth0") for n in range(400)]
     ip("route", "add", "local", "10.0.0.0/23", "dev", "lo", netns=lan.rival)
     ip("link", "set", "lo", "up", netns=lan.rival)
     before = packet_sockets()
-    parts = [vips] if together else [[vip] for vip in vips]
+    parts = [addresses] if together else [[address] for address in addresses]
     checks = asyncio.gather(*(desk.prober.strangers(desk.watch, part, ["r2"]) for part in parts))
     await asyncio.sleep(0)  # one turn of the event loop, in which every check starts
     assert len(packet_sockets() - before) == len(neighbours.KINDS)
-    assert {vip for found in await checks for vip in found} == set(vips)
+    assert {address for found in await checks for address in found} == set(addresses)
     await until(lambda: packet_sockets() == before)
 
 
 @pytest.mark.rule("ELECT-17")
 async def test_answer_from_before_the_check_does_not_count(desk: Desk, lan: Lan) -> None:
-    desk.follows(VIP)
-    lan.has(lan.owner, VIP)
+    desk.follows(SHARED)
+    lan.has(lan.owner, SHARED)
     await desk.rounds(1)
     assert lan.link is not None
     with contextlib.closing(NeighborQuery()) as query:
-        query.ask(ipaddress.ip_address(VIP.address), lan.link)  # the answer stays queued, because nothing is awaited
-    lan.loses(lan.owner, VIP)
-    assert await desk.prober.strangers(desk.watch, [VIP]) == {}
+        query.ask(ipaddress.ip_address(SHARED.ip), lan.link)  # the answer stays queued, because nothing is awaited
+    lan.loses(lan.owner, SHARED)
+    assert await desk.prober.strangers(desk.watch, [SHARED]) == {}
 
 
 @pytest.mark.rule("ELECT-17")
 async def test_address_in_use_is_detected_after_the_interface_has_returned(desk: Desk, lan: Lan) -> None:
-    lan.has(lan.rival, VIP)
-    desk.follows(VIP)
+    lan.has(lan.rival, SHARED)
+    desk.follows(SHARED)
     ip("link", "set", "eth0", "down", "name", "away")
     ip("link", "set", "away", "netns", lan.owner)
     ip("link", "set", "away", "netns", str(threading.get_native_id()), netns=lan.owner)
@@ -409,27 +411,27 @@ async def test_address_in_use_is_detected_after_the_interface_has_returned(desk:
     assert lan.link is not None
     assert socket.if_nametoindex("eth0") == lan.link.index
     wait(lambda: "state forwarding" in netns.run("bridge", "link", "show", "dev", "p0"), "the bridge to forward")
-    assert (await desk.prober.strangers(desk.watch, [VIP])).keys() == {VIP}
+    assert (await desk.prober.strangers(desk.watch, [SHARED])).keys() == {SHARED}
 
 
 @pytest.mark.rule("ELECT-17")
 async def test_refused_filter_skips_one_check_with_a_warning(
     desk: Desk, lan: Lan, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
-    lan.has(lan.rival, VIP)
+    lan.has(lan.rival, SHARED)
     desk.follows(FREE)
     with monkeypatch.context() as patch:
         patch.setattr(socket_filter, "attach", mock.Mock(side_effect=OSError(errno.ENOMEM, "no memory")))
-        assert await desk.prober.strangers(desk.watch, [VIP]) == {}
+        assert await desk.prober.strangers(desk.watch, [SHARED]) == {}
     assert "eth0: cannot check whether its addresses are in use" in caplog.text
-    assert (await desk.prober.strangers(desk.watch, [VIP])).keys() == {VIP}
+    assert (await desk.prober.strangers(desk.watch, [SHARED])).keys() == {SHARED}
 
 
 async def test_probe_without_ethernet_returns_immediately(desk: Desk, lan: Lan) -> None:
     assert lan.link is not None
     lan.link = dataclasses.replace(lan.link, type=announcer.ARPHRD_ETHER + 1)
     with pytest.raises(StopIteration) as done:
-        desk.prober.strangers(desk.watch, [VIP, VIP6]).send(None)  # fails if it waits for anything
+        desk.prober.strangers(desk.watch, [SHARED, SHARED6]).send(None)  # fails if it waits for anything
     assert done.value.value == {}
 
 
@@ -438,20 +440,20 @@ async def test_probe_without_ethernet_returns_immediately(desk: Desk, lan: Lan) 
 
 async def test_socket_filter_passes_only_requested_addresses(lan: Lan) -> None:
     assert lan.link is not None
-    lan.has(lan.owner, VIP, VIP6)
+    lan.has(lan.owner, SHARED, SHARED6)
     listener, mouth = NeighborListener(lan.link), NeighborQuery()
     other = ipaddress.ip_address(OWNER)
     try:
-        listener.want([ipaddress.ip_address(VIP.address)])
-        for address in (VIP.address, VIP6.address, OWNER):
+        listener.want([ipaddress.ip_address(SHARED.ip)])
+        for address in (SHARED.ip, SHARED6.ip, OWNER):
             assert mouth.ask(ipaddress.ip_address(address), lan.link)
         found: list[object] = []
         await until(lambda: found.extend(listener.hear()) or found)
         await until(lambda: not list(listener.hear()))
         assert len(found) == 1
-        listener.want([other, ipaddress.ip_address(VIP6.address)])
+        listener.want([other, ipaddress.ip_address(SHARED6.ip)])
         mouth.ask(other, lan.link)
-        mouth.ask(ipaddress.ip_address(VIP6.address), lan.link)
+        mouth.ask(ipaddress.ip_address(SHARED6.ip), lan.link)
         both: list[object] = []
         await until(lambda: both.extend(listener.hear()) or len(both) == 2)
     finally:

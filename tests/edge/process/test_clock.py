@@ -10,7 +10,7 @@ import time
 
 import pytest
 
-from edge.scenarios.test_lan import VIP, D, two
+from edge.scenarios.test_lan import SHARED, D, two
 from edge.support.lan import LATE_MS, Lan
 from edge.support.waiting import wait
 from testbed.instruments.clock import stepped
@@ -26,17 +26,17 @@ def test_clock_step_moves_no_group_and_failover_works(two: Lan, by_s: int) -> No
     states = [router.state() for router in two.routers.values()]
     with stepped(by_s):
         time.sleep(2 * D / 1000)
-        assert two.watcher.without_holder_s(VIP, at) == 0
+        assert two.watcher.without_holder_s(SHARED, at) == 0
         assert [router.state() for router in two.routers.values()] == states == ["Owner", "Standby"]
         assert all(router.deviations() == [] for router in two.routers.values())
         two["r1"].end(signal.SIGKILL)
         two.held_by("r2")
-        assert two.watcher.most(VIP, at) == 1
+        assert two.watcher.most(SHARED, at) == 1
         assert two["r2"].takeover_ms() < D + LATE_MS
         two["r1"].start()
         wait(lambda: two["r1"].state() == "Standby", "r1 to come back")
         back = time.monotonic()
     time.sleep(2 * D / 1000)
-    assert two.watcher.without_holder_s(VIP, back) == 0
-    assert two.watcher.holders(VIP) == {"r2"}
+    assert two.watcher.without_holder_s(SHARED, back) == 0
+    assert two.watcher.holders(SHARED) == {"r2"}
     assert all(router.deviations() == [] for router in two.routers.values())

@@ -10,15 +10,16 @@ from pathlib import Path
 
 import pytest
 
-from vyos_agent import guardian, release_plan
 from vyos_agent.edge.kernel import rtnetlink
+from vyos_agent.edge.kernel.prepared_release import PreparedRelease
 from vyos_agent.edge.kernel.rtnetlink import Entry
-from vyos_agent.edge.process.prepared_release import PreparedRelease
-from vyos_agent.release_plan import Plan, ReleasePlans
+from vyos_agent.guardian import plan as release_plan
+from vyos_agent.guardian import process as guardian
+from vyos_agent.guardian.plan import Plan, ReleasePlans
 from vyos_api.node_config import Address
 
 FRAME = (2, 694, ("192.0.2.1", 694), (), b"frame")
-VIP, OTHER = Address("192.0.2.7", 24, "eth0"), Address("192.0.2.8", 24, "eth0")
+SHARED, OTHER = Address("192.0.2.7", 24, "eth0"), Address("192.0.2.8", 24, "eth0")
 
 
 def plan(word: bytes) -> Plan:
@@ -76,7 +77,7 @@ def test_too_many_clusters_for_the_shared_memory(caplog: pytest.LogCaptureFixtur
 def test_plan_has_every_address_that_the_kernel_may_have() -> None:
     plans = ReleasePlans()
     release = PreparedRelease(plans, "edge")
-    mine, other = (Entry(2, vip.address, 24) for vip in (VIP, OTHER))
+    mine, other = (Entry(2, address.ip, 24) for address in (SHARED, OTHER))
 
     def removed() -> set[bytes]:
         found = plans.read(0)
@@ -119,7 +120,7 @@ def test_release_is_noticed_at_the_end_of_a_turn() -> None:
 
 PROGRAM = """
 import os, signal, sys, time
-from vyos_agent import guardian
+from vyos_agent.guardian import process as guardian
 plans = guardian.start()
 {daemon}
 """

@@ -10,8 +10,8 @@ import pytest
 
 from edge.support import values
 from edge.support.waiting import wait
-from vyos_agent.edge.process import state_store
-from vyos_agent.edge.process.state_store import Saved, StateStore
+from vyos_agent.edge import state_store
+from vyos_agent.edge.state_store import Saved, StateStore
 from vyos_agent.edge.transport.endpoints import endpoints_of
 
 ID = bytes(range(16))

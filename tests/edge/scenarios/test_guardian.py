@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from edge.scenarios.test_lan import VIP, VIP6, reason, took_over_at_once, two
+from edge.scenarios.test_lan import SHARED, SHARED6, reason, took_over_at_once, two
 from edge.support.lan import START_S, Lan
 from edge.support.waiting import wait
 
@@ -29,7 +29,7 @@ def known(two: Lan) -> None:
 def test_guardian_releases_the_addresses_of_a_killed_daemon(two: Lan) -> None:
     at, killed_ms = time.monotonic(), time.time() * 1000
     os.kill(two["r1"].daemon, signal.SIGKILL)
-    for address in (VIP, VIP6):
+    for address in (SHARED, SHARED6):
         two.held_by("r2", address=address)
         assert two.watcher.most(address, at) == 1
     assert reason(two["r2"]) == "PeerLeft"
@@ -39,21 +39,21 @@ def test_guardian_releases_the_addresses_of_a_killed_daemon(two: Lan) -> None:
     two["r1"].start()
     wait(lambda: two["r1"].state() == "Standby", "r1 to come back")
     assert two["r1"].owner() == "r2"
-    assert two.watcher.holders(VIP) == {"r2"}
+    assert two.watcher.holders(SHARED) == {"r2"}
 
 
 def test_guardian_releases_the_addresses_of_a_frozen_daemon(two: Lan) -> None:
     at, frozen_ms, frozen = time.monotonic(), time.time() * 1000, two["r1"].daemon
     os.kill(frozen, signal.SIGSTOP)
     two.held_by("r2")
-    assert two.watcher.most(VIP, at) == 1
+    assert two.watcher.most(SHARED, at) == 1
     assert reason(two["r2"]) == "PeerLeft"
     assert took_over_at_once(two["r2"], frozen_ms)
     os.kill(frozen, signal.SIGCONT)
     wait(lambda: two["r1"].state() == "Standby", "r1 to see that it was deposed")
     two["r1"].logged("the guardian has released the addresses")
     two.all_hear_all()
-    assert two.watcher.most(VIP, at) == 1
+    assert two.watcher.most(SHARED, at) == 1
     os.kill(two["r2"].daemon, signal.SIGKILL)
     two.held_by("r1")
     os.kill(two["r1"].daemon, signal.SIGKILL)  # alone: the address stays for a restart
@@ -65,8 +65,8 @@ def test_guardian_keeps_the_address_without_a_peer(two: Lan) -> None:
     os.kill(two["r1"].daemon, signal.SIGKILL)
     assert two["r1"].process is not None
     two["r1"].process.wait(START_S)
-    assert two.watcher.holders(VIP) == {"r1"}
-    assert two.watcher.without_holder_s(VIP, at) == 0
+    assert two.watcher.holders(SHARED) == {"r1"}
+    assert two.watcher.without_holder_s(SHARED, at) == 0
 
 
 def test_daemon_hands_over_if_its_guardian_dies(two: Lan) -> None:
@@ -74,7 +74,7 @@ def test_daemon_hands_over_if_its_guardian_dies(two: Lan) -> None:
     at = time.monotonic()
     two["r1"].process.kill()
     two.held_by("r2")
-    assert two.watcher.without_holder_s(VIP, at) == 0, "a death would have left the address without a holder"
+    assert two.watcher.without_holder_s(SHARED, at) == 0, "a death would have left the address without a holder"
     two["r1"].logged("the guardian has ended: leaving")
 
 

@@ -19,7 +19,7 @@ from edge.support.waiting import wait
 
 pytestmark = pytest.mark.netns
 
-VIP, VIP6 = "192.168.0.123", "fd00::123"
+SHARED, SHARED6 = "192.168.0.123", "fd00::123"
 ROUTERS = ("r1", "r2")
 NAME = "lan0"
 KINDS: dict[str, list[str]] = {
@@ -40,7 +40,7 @@ def routers(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Lan]:
             found[name].start()
             order = values.config(
                 name,
-                values.group("cluster", f"{VIP}/24/{NAME}", f"{VIP6}/64/{NAME}", members=ROUTERS),
+                values.group("cluster", f"{SHARED}/24/{NAME}", f"{SHARED6}/64/{NAME}", members=ROUTERS),
                 interfaces=(NAME,),
                 keepalive_ms=K,
                 dead_ms=D,
@@ -54,12 +54,12 @@ def routers(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Lan]:
 
 def test_address_is_claimed_announced_and_moved(routers: Lan) -> None:
     client = routers["client"]
-    for address in (VIP, VIP6):
+    for address in (SHARED, SHARED6):
         client.exec("ping", "-c1", "-W5", address)
         assert _neighbour(client, address) in _macs(routers["r1"])
     routers["r1"].end()
     routers.held_by("r2")
-    for address in (VIP, VIP6):
+    for address in (SHARED, SHARED6):
         wait(
             lambda a=address: _neighbour(client, a) in _macs(routers["r2"]),  # type: ignore[misc]
             f"the client to learn where {address} is now, without asking",
@@ -70,9 +70,9 @@ def test_address_is_claimed_announced_and_moved(routers: Lan) -> None:
 def test_lost_carrier_of_the_lower_interface_releases_the_address(routers: Lan) -> None:
     routers.cable("r1", plugged=False)
     wait(lambda: ("Interface", NAME, "Down") in routers["r1"].deviations(), "the lost carrier to be reported")
-    wait(lambda: "r2" in routers.watcher.holders(VIP), "the standby to take over")
+    wait(lambda: "r2" in routers.watcher.holders(SHARED), "the standby to take over")
     routers.cable("r1", plugged=True)
-    wait(lambda: len(routers.watcher.holders(VIP)) == 1, "one to release it")
+    wait(lambda: len(routers.watcher.holders(SHARED)) == 1, "one to release it")
     wait(lambda: ("Interface", NAME, "Down") not in routers["r1"].deviations(), "its return to be reported")
 
 

@@ -23,12 +23,12 @@ from vyos_api.node_config import NodeConfig
 
 pytestmark = pytest.mark.netns
 
-VIP, VIP6 = "192.168.0.123", "fd00::123"
+SHARED, SHARED6 = "192.168.0.123", "fd00::123"
 K, D = 300, 2500
 """Intervals with address lifetimes of 1 s, which tolerate one lost frame: floor((D - L - 1.1 s) / K) = 1
 (docs/protocol.md [LEASE-7]).
 """
-SERVICES = (f"{VIP}/24/eth0", f"{VIP6}/64/eth0")
+SERVICES = (f"{SHARED}/24/eth0", f"{SHARED6}/64/eth0")
 
 
 def config(node: str, members: tuple[str, ...], **changes: object) -> NodeConfig:
@@ -79,8 +79,8 @@ def test_all_members_report_the_same_single_owner(three: Lan) -> None:
     assert sorted(group["addresses"]) == sorted(SERVICES)
     since = time.monotonic()
     time.sleep(1.2 * D / 1000)
-    assert three.watcher.holders(VIP) == three.watcher.holders(VIP6) == {"r1"}
-    assert three.watcher.without_holder_s(VIP, since) == three.watcher.without_holder_s(VIP6, since) == 0, (
+    assert three.watcher.holders(SHARED) == three.watcher.holders(SHARED6) == {"r1"}
+    assert three.watcher.without_holder_s(SHARED, since) == three.watcher.without_holder_s(SHARED6, since) == 0, (
         "the address must be renewed, not removed and added again"
     )
     three["r1"].logged("added", 2)
@@ -89,7 +89,7 @@ def test_all_members_report_the_same_single_owner(three: Lan) -> None:
 def test_killed_owner_leaves_no_stale_address(two: Lan) -> None:
     at = time.monotonic()
     two["r1"].end(signal.SIGKILL)
-    for address in (VIP, VIP6):
+    for address in (SHARED, SHARED6):
         two.held_by("r2", address=address)
         assert two.watcher.most(address, at) == 1, "the kernel must remove the address before the standby takes over"
         assert two.watcher.without_holder_s(address, at) < two["r2"].takeover_ms() / 1000, (
@@ -102,14 +102,14 @@ def test_killed_owner_leaves_no_stale_address(two: Lan) -> None:
     two["r1"].start()
     wait(lambda: two["r1"].state() == "Standby", "r1 to come back, as the disk says")
     assert two["r1"].owner() == "r2"
-    assert two.watcher.holders(VIP) == {"r2"}
+    assert two.watcher.holders(SHARED) == {"r2"}
 
 
 def test_sigterm_hands_over_immediately(two: Lan) -> None:
     at = time.monotonic()
     assert two["r1"].end(signal.SIGTERM) == 0
     two.held_by("r2")
-    assert two.watcher.without_holder_s(VIP, at) == 0
+    assert two.watcher.without_holder_s(SHARED, at) == 0
     assert reason(two["r2"]) == "PeerLeft", "r2 must not have waited for the dead interval"
     assert two["r2"].deviations() == [("Peer", "r1", "Left")]
     assert not two["r1"].socket.exists()
@@ -118,13 +118,13 @@ def test_sigterm_hands_over_immediately(two: Lan) -> None:
 def test_lost_carrier_moves_the_group(two: Lan) -> None:
     two.cable("r1", plugged=False)
     wait(lambda: ("Interface", "eth0", "Down") in two["r1"].deviations(), "the lost carrier to be reported")
-    wait(lambda: "r2" in two.watcher.holders(VIP), "the standby to take over")
+    wait(lambda: "r2" in two.watcher.holders(SHARED), "the standby to take over")
     assert D <= two["r2"].takeover_ms() < D + LATE_MS
     plugged = time.monotonic()
     two.cable("r1", plugged=True)
-    wait(lambda: len(two.watcher.holders(VIP)) == 1, "one to release it")
-    wait(lambda: {r.owner() for r in two.routers.values()} == two.watcher.holders(VIP), "both to agree")
-    assert two.watcher.without_holder_s(VIP, plugged) == 0
+    wait(lambda: len(two.watcher.holders(SHARED)) == 1, "one to release it")
+    wait(lambda: {r.owner() for r in two.routers.values()} == two.watcher.holders(SHARED), "both to agree")
+    assert two.watcher.without_holder_s(SHARED, plugged) == 0
     wait(lambda: ("Interface", "eth0", "Down") not in two["r1"].deviations(), "the carrier to be reported")
 
 
@@ -135,7 +135,7 @@ def test_one_owner_remains_after_a_partition(two: Lan) -> None:
     two.isolate("r2", cut=False)
     healed_ms = time.time() * 1000
     two.held_by("r2")
-    assert two.watcher.without_holder_s(VIP, healing) == 0
+    assert two.watcher.without_holder_s(SHARED, healing) == 0
     assert reason(two["r1"]) == "Settled"
     assert two["r1"].moves()[0]["atMs"] - healed_ms < K + LATE_MS, "the first frame must settle it"
 
@@ -156,7 +156,9 @@ def test_frames_with_a_wrong_secret_are_ignored_and_counted(two: Lan) -> None:
     assert two["r1"].state() == "Owner"
     two["r2"].configure(values.order(config("r2", ("r1", "r2"), generation=3)))
     two.all_hear_all()
-    wait(lambda: {r.owner() for r in two.routers.values()} == two.watcher.holders(VIP), "both to agree on one holder")
+    wait(
+        lambda: {r.owner() for r in two.routers.values()} == two.watcher.holders(SHARED), "both to agree on one holder"
+    )
 
 
 def test_truncated_state_file_is_reported_and_other_clusters_run(two: Lan) -> None:
@@ -267,7 +269,7 @@ def test_two_routers_without_kubernetes(tmp_path: Path) -> None:
         for router in found.routers.values():
             router.start("--config", str(file))
         found.held_by("r1")
-        assert found.watcher.holders(VIP6) == frozenset()
+        assert found.watcher.holders(SHARED6) == frozenset()
         answer = found["r1"].ask("configure", clusters=[])
         assert answer is not None
         assert f"configured by {file}" in answer["error"]
@@ -275,15 +277,15 @@ def test_two_routers_without_kubernetes(tmp_path: Path) -> None:
         file.write_text(MANIFEST.replace("services: [", f"services: [{SERVICES[1]}, "))
         for router in found.routers.values():
             router.send(signal.SIGHUP)
-        found.held_by("r1", address=VIP6)
+        found.held_by("r1", address=SHARED6)
         file.write_text(MANIFEST.replace("primary: r1", "primary: r2"))
         found["r1"].send(signal.SIGHUP)
         wait(lambda: "the file is invalid" in found["r1"].log, "the bad file to be refused")
         found["r1"].logged("spec.groups[0]")
         assert "S3cr#t" not in found["r1"].log
         found.held_by("r1")
-        found.held_by("r1", address=VIP6)
-        assert found.watcher.without_holder_s(VIP, at) == 0, "an edit at runtime must not interrupt the address"
+        found.held_by("r1", address=SHARED6)
+        assert found.watcher.without_holder_s(SHARED, at) == 0, "an edit at runtime must not interrupt the address"
         assert not list((found["r1"].directory / "state").glob("*.config")), (
             "no configuration may be saved in the state directory: the file is the configuration"
         )
@@ -308,7 +310,7 @@ def test_release_keeps_other_secondary_addresses(two: Lan) -> None:
     netns.ip("addr", "flush", "dev", "eth0", "to", "192.168.0.0/24", netns=place)
     two["r1"].end()
     two.held_by("r2")
-    assert f"{VIP}/24" in netns.ip("addr", "show", "dev", "eth0", netns=place)
+    assert f"{SHARED}/24" in netns.ip("addr", "show", "dev", "eth0", netns=place)
     netns.ip("addr", "add", "192.168.0.12/24", "dev", "eth0", netns=place)
     assert "192.168.0.12/24 scope global secondary" in netns.ip("addr", "show", "dev", "eth0", netns=place)
     two["r2"].end(signal.SIGKILL)

@@ -25,7 +25,7 @@ from edge.support.hosts import Host
 from edge.support.lan import Lan, Router, lan
 from edge.support.published import Published
 from edge.support.waiting import wait
-from vyos_agent.edge import fence
+from vyos_agent.edge.followers import fence
 from vyos_api import node_config_render
 from vyos_api.keys import heartbeat_key
 from vyos_api.manifests import manifest_file
@@ -307,15 +307,15 @@ class Members:
 def form(address: Address) -> tuple[str, int, str, str]:
     """Return an address as the kernel shows it: with a host prefix if the node has an address in the same subnet."""
     interface = str(address.interface)
-    covered = ipaddress.ip_address(address.address) in ipaddress.ip_network(f"192.168.{interface[-1]}.0/24")
-    network = ipaddress.ip_interface(f"{address.address}/{32 if covered else address.prefix}").network
+    covered = ipaddress.ip_address(address.ip) in ipaddress.ip_network(f"192.168.{interface[-1]}.0/24")
+    network = ipaddress.ip_interface(f"{address.ip}/{32 if covered else address.prefix}").network
     default = str(network.broadcast_address) if network.version == 4 and network.num_addresses > 2 else ""
-    return (address.address, network.prefixlen, interface, address.broadcast or default)
+    return (address.ip, network.prefixlen, interface, address.broadcast or default)
 
 
 def in_kernel(router: Router, addresses: tuple[Address, ...]) -> set[tuple[str, int, str, str]]:
     """Return which of the addresses the router holds, in any form."""
-    wanted_addresses = {address.address for address in addresses}
+    wanted_addresses = {address.ip for address in addresses}
     return {
         (found["local"], found["prefixlen"], link["ifname"], found.get("broadcast", ""))
         for link in json.loads(router.ip("-j", "address"))

@@ -21,7 +21,7 @@ from vyos_agent.edge.lan import listener, prober
 
 pytestmark = pytest.mark.netns
 
-VIP, VIP6, OTHER = "192.168.0.123", "fd00::123", "192.168.0.124"
+SHARED, SHARED6, OTHER = "192.168.0.123", "fd00::123", "192.168.0.124"
 K, D, INIT = 100, 1000, 1500
 QUIET_S = (INIT + 2 * D) / 1000
 """Long enough for a first claim that nothing prevents."""
@@ -37,14 +37,14 @@ def routers(directory: Path, **changes: Any) -> Iterator[Lan]:
         yield found
 
 
-def configure(found: Lan, *names: str, addresses: tuple[str, ...] = (f"{VIP}/24/eth0",), **changes: Any) -> None:
+def configure(found: Lan, *names: str, addresses: tuple[str, ...] = (f"{SHARED}/24/eth0",), **changes: Any) -> None:
     group = values.group("cluster", *addresses, members=MEMBERS)
     for name in names or MEMBERS:
         times = {"keepalive_ms": K, "dead_ms": D, "init_dead_ms": INIT}
         found[name].configure(values.order(values.config(name, group, **{**times, **changes})))
 
 
-def stays_unclaimed(found: Lan, address: str = VIP) -> None:
+def stays_unclaimed(found: Lan, address: str = SHARED) -> None:
     time.sleep(QUIET_S)
     assert found.watcher.holders(address) == frozenset()
     assert [r.owner() for r in found.routers.values()] == [None, None]
@@ -82,25 +82,25 @@ def test_no_first_claim_with_ipv4_multicast_on_an_ipv6_only_lan(tmp_path: Path) 
     with routers(tmp_path) as found:
         for router in found.routers.values():
             router.ip("-4", "addr", "flush", "dev", "eth0")
-        configure(found, addresses=(f"{VIP6}/64/eth0",))
-        stays_unclaimed(found, VIP6)
+        configure(found, addresses=(f"{SHARED6}/64/eth0",))
+        stays_unclaimed(found, SHARED6)
         lacks = "eth0: it has no IPv4 address of its own for mcastGroup 239.251.252.253: give it one, or set "
         for router in found.routers.values():
             assert heartbeat(router) == [(lacks + "spec.mcastGroup to an IPv6 group", "NoAddress")]
         for number, name in enumerate(MEMBERS, 1):
             found[name].ip("addr", "add", f"192.168.0.1{number}/24", "dev", "eth0")
-        found.held_by("r1", address=VIP6)
+        found.held_by("r1", address=SHARED6)
         found.all_hear_all()
         wait(lambda: all(r.deviations() == [] for r in found.routers.values()), "all deviations to go")
-        assert found.watcher.most(VIP6, 0) == 1
+        assert found.watcher.most(SHARED6, 0) == 1
 
 
 def test_first_claim_with_ipv6_multicast_on_an_ipv6_only_lan(tmp_path: Path) -> None:
     with routers(tmp_path) as found:
         for router in found.routers.values():
             router.ip("-4", "addr", "flush", "dev", "eth0")
-        configure(found, addresses=(f"{VIP6}/64/eth0",), mcast_group="ff05::4:2")
-        found.held_by("r1", address=VIP6)
+        configure(found, addresses=(f"{SHARED6}/64/eth0",), mcast_group="ff05::4:2")
+        found.held_by("r1", address=SHARED6)
         found.all_hear_all()
 
 
@@ -135,7 +135,7 @@ def test_heartbeats_rejected_by_a_firewall_are_reported(tmp_path: Path) -> None:
             assert heartbeat(router) == [(message, "Refused")]
             router.exec("nft", "delete table ip t")
         found.held_by("r1")
-        assert found.watcher.most(VIP, 0) == 1
+        assert found.watcher.most(SHARED, 0) == 1
 
 
 # -- a member's own address
@@ -145,7 +145,7 @@ def occupied(router: Router) -> list[str]:
     return [name for kind, name, state in router.deviations() if (kind, state) == ("Address", "Occupied")]
 
 
-@pytest.mark.parametrize(("address", "prefix"), [(VIP, 24), (VIP6, 64)])
+@pytest.mark.parametrize(("address", "prefix"), [(SHARED, 24), (SHARED6, 64)])
 @pytest.mark.parametrize("member", MEMBERS)
 @pytest.mark.parametrize("device", ["eth0", "lo"])
 def test_no_first_claim_of_an_address_that_a_member_has_permanently(
@@ -178,20 +178,20 @@ def test_address_configured_permanently_at_runtime(tmp_path: Path, prefix: int, 
         found.held_by("r1")
         found.all_hear_all()
         since = time.monotonic()
-        found["r2"].ip("addr", "add", f"{VIP}/32", "dev", "eth0")
+        found["r2"].ip("addr", "add", f"{SHARED}/32", "dev", "eth0")
         wait(lambda: occupied(found["r2"]), "r2 to report it")
-        found["r1"].ip("addr", "add", f"{VIP}/{prefix}", "dev", device)
+        found["r1"].ip("addr", "add", f"{SHARED}/{prefix}", "dev", device)
         wait(lambda: occupied(found["r1"]), "the owner to report it")
         time.sleep(QUIET_S)
         assert found["r1"].state() == "Owner"
-        assert found.watcher.holders(VIP) == {"r1"}
-        assert found.watcher.without_holder_s(VIP, since) == 0
+        assert found.watcher.holders(SHARED) == {"r1"}
+        assert found.watcher.without_holder_s(SHARED, since) == 0
         found["r1"].end()
-        assert f"{VIP}/{prefix}" in found["r1"].ip("addr", "show", "dev", device), "the permanent address must stay"
+        assert f"{SHARED}/{prefix}" in found["r1"].ip("addr", "show", "dev", device), "the permanent address must stay"
         time.sleep(QUIET_S)
         assert found["r2"].state() == "Standby"
-        assert f"{VIP}/32" in found["r2"].ip("addr", "show", "dev", "eth0"), "the permanent address must stay"
-        found["r2"].ip("addr", "del", f"{VIP}/32", "dev", "eth0")
+        assert f"{SHARED}/32" in found["r2"].ip("addr", "show", "dev", "eth0"), "the permanent address must stay"
+        found["r2"].ip("addr", "del", f"{SHARED}/32", "dev", "eth0")
         found.held_by("r2")
 
 
@@ -202,7 +202,7 @@ def imitate_ipvs(router: Router, address: str, *, strict_arp: bool) -> None:
     router.ip("addr", "add", address, "dev", "kube-ipvs0")
 
 
-@pytest.mark.parametrize(("address", "prefix", "strict_arp"), [(VIP, 24, True), (VIP6, 64, False)])
+@pytest.mark.parametrize(("address", "prefix", "strict_arp"), [(SHARED, 24, True), (SHARED6, 64, False)])
 def test_address_that_kube_proxy_has_added_to_every_node_is_claimed_and_moves(
     tmp_path: Path, address: str, prefix: int, strict_arp: bool
 ) -> None:
@@ -220,7 +220,7 @@ def test_address_that_kube_proxy_has_added_to_every_node_is_claimed_and_moves(
 
 def test_no_first_claim_in_ipvs_mode_without_strict_arp(tmp_path: Path) -> None:
     with routers(tmp_path) as found:
-        imitate_ipvs(found["r2"], VIP, strict_arp=False)
+        imitate_ipvs(found["r2"], SHARED, strict_arp=False)
         configure(found, "r2", "r1")  # alone, r1 would claim after INIT
         stays_unclaimed(found)
         (message,) = occupied(found["r2"])
@@ -234,7 +234,7 @@ def in_use(router: Router) -> list[str]:
     return [name for kind, name, state in router.deviations() if (kind, state) == ("Address", "InUse")]
 
 
-@pytest.mark.parametrize(("address", "prefix"), [(VIP, 24), (VIP6, 64)])
+@pytest.mark.parametrize(("address", "prefix"), [(SHARED, 24), (SHARED6, 64)])
 def test_address_in_use_by_another_host_is_not_added(tmp_path: Path, address: str, prefix: int) -> None:
     """The group's other address is served, also by the next owner. The last one gets the address when it is free."""
     texts = (f"{address}/{prefix}/eth0", f"{OTHER}/24/eth0")
@@ -279,7 +279,7 @@ def questions(router: Router, frames: list[tuple[float, bytes]]) -> list[float]:
     move = router.moves()[0]
     begin_s, took_s = move["atMs"] / 1000, move["stepsMs"]["addresses"] / 1000
     mac = bytes.fromhex(router.exec("cat", "/sys/class/net/eth0/address").strip().replace(":", ""))
-    question = listener.question(ipaddress.ip_address(VIP), dataclasses.replace(ETH0, mac=mac), None)
+    question = listener.question(ipaddress.ip_address(SHARED), dataclasses.replace(ETH0, mac=mac), None)
     return [at for at, data in frames if data == question and begin_s <= at <= begin_s + took_s]
 
 
@@ -295,5 +295,5 @@ def test_unicast_heartbeats_work_without_the_configured_interface(tmp_path: Path
         configure(found, "r2", interfaces=("eth9",), unicast=True, nodes=nodes)
         found.all_hear_all()
         time.sleep(QUIET_S)
-        assert found.watcher.holders(VIP) == {"r1"}
-        assert found.watcher.most(VIP, 0) == 1
+        assert found.watcher.holders(SHARED) == {"r1"}
+        assert found.watcher.most(SHARED, 0) == 1

@@ -12,7 +12,7 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from edge.scenarios.test_lan import VIP, D, K, took_over_at_once
+from edge.scenarios.test_lan import SHARED, D, K, took_over_at_once
 from edge.scenarios.test_lan_moves import links
 from edge.support import values, wire
 from edge.support.lan import START_S, Lan, lan
@@ -50,10 +50,10 @@ def test_carrier_loss_on_the_address_interface_moves_the_group(tmp_path: Path) -
         found.cable("r1", plugged=True)
         wait(lambda: links(found, "r2") == ["eth0", "eth1"], "eth0 to carry frames again")
         wait(lambda: all(r.deviations() == [] for r in found.routers.values()), "all deviations to go")
-        assert found.watcher.holders(VIP) == {"r2"}
+        assert found.watcher.holders(SHARED) == {"r2"}
         assert [r.owner() for r in found.routers.values()] == ["r2", "r2"]
-        assert found.watcher.most(VIP, plugged) == 1
-        assert found.watcher.without_holder_s(VIP, plugged) == 0
+        assert found.watcher.most(SHARED, plugged) == 1
+        assert found.watcher.without_holder_s(SHARED, plugged) == 0
 
 
 def test_takeover_sends_the_configured_number_of_announcements(tmp_path: Path) -> None:
@@ -77,7 +77,7 @@ def test_takeover_sends_the_configured_number_of_announcements(tmp_path: Path) -
             time.sleep(3 * INTERVAL_MS / 1000)  # for one too many
             hear()
         request, reply = (
-            announcer.gratuitous(ipaddress.IPv4Address(VIP), mac, operation)
+            announcer.gratuitous(ipaddress.IPv4Address(SHARED), mac, operation)
             for operation in (announcer.ARP_REQUEST, announcer.ARP_REPLY)
         )
         assert [data for _, data in sent] == [request, reply] * COUNT, "each ARP reply must directly follow its request"
@@ -87,7 +87,7 @@ def test_takeover_sends_the_configured_number_of_announcements(tmp_path: Path) -
 
 def is_about(data: bytes, mac: bytes) -> bool:
     """Return whether this is an ARP frame in which this machine announces the address."""
-    return data[6:12] == mac and data[12:14] == b"\x08\x06" and data[28:32] == ipaddress.IPv4Address(VIP).packed
+    return data[6:12] == mac and data[12:14] == b"\x08\x06" and data[28:32] == ipaddress.IPv4Address(SHARED).packed
 
 
 def test_link_local_address_on_two_interfaces_can_have_two_owners(tmp_path: Path) -> None:

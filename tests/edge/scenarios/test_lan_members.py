@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from edge.scenarios.test_lan import VIP, D, K
+from edge.scenarios.test_lan import SHARED, D, K
 from edge.support.lan import Lan, lan
 from edge.support.waiting import wait
 
@@ -27,7 +27,7 @@ spec:
   initDeadInterval: 4s
   preSharedSecret: {{value: S3cr#t}}
   groups:
-    - {{name: cluster, primary: PRIMARY, secondaries: [SECONDARIES], services: [{VIP}/24/eth0]}}
+    - {{name: cluster, primary: PRIMARY, secondaries: [SECONDARIES], services: [{SHARED}/24/eth0]}}
 """
 
 
@@ -54,6 +54,6 @@ def test_owner_removed_from_the_configuration_file_hands_over(three: Lan, tmp_pa
         manifest(files[name], 2, "r2", "r3")
         three[name].send(signal.SIGHUP)
     three.held_by("r2")
-    assert three.watcher.without_holder_s(VIP, since) == 0
+    assert three.watcher.without_holder_s(SHARED, since) == 0
     three["r1"].logged(f"{files['r1']} no longer names r1: handing over its groups")
     wait(lambda: three["r1"].cluster()["groups"] == [], "r1 to be a member of nothing")

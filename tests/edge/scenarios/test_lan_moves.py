@@ -14,14 +14,14 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from edge.scenarios.test_lan import SERVICES, VIP, D, K
+from edge.scenarios.test_lan import SERVICES, SHARED, D, K
 from edge.support import hosts, values, wire
 from edge.support.hosts import Host
 from edge.support.lan import Lan, lan
 from edge.support.waiting import wait
-from vyos_agent.edge import fence
+from vyos_agent.edge.followers import fence
+from vyos_agent.edge.health.icmp import ECHO_REPLY
 from vyos_agent.edge.host import service_lease
-from vyos_agent.edge.monitors.icmp import ECHO_REPLY
 from vyos_api import host_units
 from vyos_api.node_config import NodeConfig
 
@@ -72,13 +72,13 @@ def test_lost_monitor_moves_the_group_without_interruption(routers: Lan) -> None
     at = time.monotonic()
     routers["r1"].ip("route", "add", "blackhole", f"{GATEWAY}/32")
     routers.held_by("r2")
-    assert routers.watcher.without_holder_s(VIP, at) == 0
+    assert routers.watcher.without_holder_s(SHARED, at) == 0
     assert reason(routers, "r2") == "MonitorsLost"
     assert ("Monitor", GATEWAY, "Unreachable") in routers["r1"].deviations()
     assert routers["r1"].cluster()["monitors"] == {"ready": 1, "all": 2}
     routers["r1"].ip("route", "del", "blackhole", f"{GATEWAY}/32")
     wait(lambda: routers["r1"].deviations() == [], "the monitor to answer again")
-    assert routers.watcher.holders(VIP) == {"r2"}, "a tie must not move the group"
+    assert routers.watcher.holders(SHARED) == {"r2"}, "a tie must not move the group"
 
 
 def test_force_moves_the_group_without_interruption(routers: Lan) -> None:
@@ -90,7 +90,7 @@ def test_force_moves_the_group_without_interruption(routers: Lan) -> None:
         assert answer["clusters"] == ["edge"]
         routers.held_by(other)
         assert reason(routers, other) == "HandoverRequested"
-    assert routers.watcher.without_holder_s(VIP, at) == 0
+    assert routers.watcher.without_holder_s(SHARED, at) == 0
 
 
 # -- unicast
@@ -122,13 +122,13 @@ def test_unicast_heartbeats_keep_one_owner_without_multicast(routers: Lan) -> No
         wait(lambda n=name, o=other: routers[n].deviations() == [("Multicast", o, "Lost")], "its report")  # type: ignore[misc]
     assert links(routers, "r1") == ["unicast"]
     time.sleep(1.5 * D / 1000)
-    assert routers.watcher.most(VIP, at) == 1
-    assert routers.watcher.without_holder_s(VIP, at) == 0, (
+    assert routers.watcher.most(SHARED, at) == 1
+    assert routers.watcher.without_holder_s(SHARED, at) == 0, (
         "the members hear each other by unicast, so the address must stay"
     )
     assert routers["r1"].end(signal.SIGTERM) == 0
     routers.held_by("r2")
-    assert routers.watcher.without_holder_s(VIP, at) == 0, "a handover must work without multicast"
+    assert routers.watcher.without_holder_s(SHARED, at) == 0, "a handover must work without multicast"
     routers["r1"].start()
     routers.all_hear_all()
     multicast(routers, passes=True)
@@ -182,7 +182,7 @@ def test_host_service_follows_its_group(serving: Lan, machines: dict[str, Host])
     assert machines["r1"].leases() == []
     serving.held_by("r2")
     wait(lambda: running(machines) == {"r2"}, "the service to run at the new owner")
-    assert serving.watcher.without_holder_s(VIP, at) == 0
+    assert serving.watcher.without_holder_s(SHARED, at) == 0
     serving["r1"].start()
     wait(lambda: serving["r1"].state() == "Standby", "r1 to come back")
     time.sleep(0.5)
@@ -298,23 +298,23 @@ def test_fence_silences_a_frozen_owner(routers: Lan, tmp_path: Path) -> None:
         wait(lambda r=router: "fence is up" in r.log, "the fence")  # type: ignore[misc]
     routers.all_hear_all()
     mac = routers["r1"].exec("cat", "/sys/class/net/eth0/address").strip()
-    routers.bridge("neigh", "replace", VIP, "lladdr", mac, "dev", "br0", "nud", "permanent")
+    routers.bridge("neigh", "replace", SHARED, "lladdr", mac, "dev", "br0", "nud", "permanent")
     answers: list[float] = []
 
     def hear() -> int:
         answers.extend(at for at, data in ear.frames() if is_answer(data))
         return len(answers)
 
-    with wire.listening(routers["r1"].place) as ear, pinging(routers, VIP):
+    with wire.listening(routers["r1"].place) as ear, pinging(routers, SHARED):
         wait(lambda: hear() > 10, "r1 to answer")
         at = time.monotonic()
         routers["r1"].send(signal.SIGSTOP)
         frozen_s = time.time()
-        wait(lambda: (hear(), "r2" in routers.watcher.holders(VIP))[1], "the standby to take over")
-        assert routers.watcher.most(VIP, at) == 2, (
+        wait(lambda: (hear(), "r2" in routers.watcher.holders(SHARED))[1], "the standby to take over")
+        assert routers.watcher.most(SHARED, at) == 2, (
             "both kernels must hold the address, or the test does not show that the fence works"
         )
-        wait(lambda: (hear(), routers.watcher.holders(VIP) == {"r2"})[1], "the kernel to remove it at r1")
+        wait(lambda: (hear(), routers.watcher.holders(SHARED) == {"r2"})[1], "the kernel to remove it at r1")
         hear()
     taken_s = routers["r2"].moves()[0]["atMs"] / 1000
     assert answers[-1] - frozen_s < (fence.life_ms(dead_ms=300, keepalive_ms=100) + TICK_MS) / 1000

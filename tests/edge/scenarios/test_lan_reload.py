@@ -8,10 +8,10 @@ from pathlib import Path
 
 import pytest
 
-from edge.scenarios.test_lan import VIP, D, K
+from edge.scenarios.test_lan import SHARED, D, K
 from edge.support.lan import START_S, Lan, lan
 from edge.support.waiting import wait
-from vyos_agent.edge import fence
+from vyos_agent.edge.followers import fence
 
 pytestmark = pytest.mark.netns
 
@@ -35,7 +35,7 @@ spec:
       primary: r1
       secondaries: [r2]
       monitors: [{GATEWAY}]
-      services: [{VIP}/24/eth0]
+      services: [{SHARED}/24/eth0]
 """
 
 
@@ -68,12 +68,12 @@ def edit(found: Lan, file: Path, old: str, new: str) -> None:
 @pytest.mark.skipif(not Path(fence.NFT).exists(), reason="there is no nft")
 def test_fence_can_be_enabled_and_disabled_at_runtime(alone: Lan, file: Path) -> None:
     def fenced() -> bool:
-        return VIP in alone["r1"].exec(fence.NFT, "list", "ruleset")
+        return SHARED in alone["r1"].exec(fence.NFT, "list", "ruleset")
 
     assert not fenced()
     edit(alone, file, "fence: None", "fence: Nftables")
     wait(fenced, "the fence", LATE_S)
-    assert alone.watcher.holders(VIP) == {"r1"}
+    assert alone.watcher.holders(SHARED) == {"r1"}
     edit(alone, file, "fence: None", "fence: None # again")
     wait(lambda: not fenced(), "the fence to be gone", LATE_S)
 

@@ -16,7 +16,7 @@ import pytest
 
 from benchmarks.failover.environment.storm import Storm
 from benchmarks.failover.words import Fault
-from edge.scenarios.test_lan import VIP, D, K, config
+from edge.scenarios.test_lan import SHARED, D, K, config
 from edge.support import values
 from edge.support.lan import LATE_MS, Lan, Router, lan
 
@@ -46,7 +46,7 @@ def test_failover_during_a_broadcast_storm(routers: Lan, kind: Fault, drop: str 
     storm.begin()
     try:
         time.sleep(STORM_S)
-        assert routers.watcher.holders(VIP) == {"r1"}, "a flood alone must not move the group"
+        assert routers.watcher.holders(SHARED) == {"r1"}, "a flood alone must not move the group"
         assert ("Peer", "r1", "Dead") not in routers["r2"].deviations()
         routers["r1"].end(signal.SIGKILL)
         routers.held_by("r2")

@@ -18,7 +18,7 @@ from vyos_agent.edge.control.handlers import handlers
 from vyos_agent.edge.control.server import RequestError
 from vyos_agent.edge.daemon import Daemon
 from vyos_agent.edge.host.services import HostServices
-from vyos_agent.edge.process.state_store import StateStore
+from vyos_agent.edge.state_store import StateStore
 
 SECOND_UID = "11111111-2222-3333-4444-555555555555"
 ALONE = {"keepalive_ms": 50, "dead_ms": 300, "init_dead_ms": 300}

@@ -7,7 +7,7 @@ from typing import Any
 import msgspec
 
 from vyos_agent.edge.config import configure_request
-from vyos_agent.edge.config.configure_request import Item
+from vyos_agent.edge.config.configure_request import DesiredCluster
 from vyos_api import node_config
 from vyos_api.node_config import Address, Announcements, Group, Key, KeySet, NodeConfig
 
@@ -54,7 +54,7 @@ def keys(secret: bytes = SECRET, uid: str = UID) -> KeySet:
     return KeySet(uid, (Key(1, "send", secret),))
 
 
-def item(node: str = "r1", *groups: Group, secret: bytes = SECRET, **changes: Any) -> Item:
+def item(node: str = "r1", *groups: Group, secret: bytes = SECRET, **changes: Any) -> DesiredCluster:
     built = config(node, *groups, **changes)
     return configure_request.item(built, keys(secret, built.uid), {}, node)
 

@@ -39,25 +39,25 @@ class Timed:
         peer: str | None = None,
         *,
         group: str = "cluster",
-        vips: tuple[Address, ...] = (V1, V2),
+        addresses: tuple[Address, ...] = (V1, V2),
         heard_ms_ago: int | None = None,
         epoch: int = 7,
     ) -> Timed:
         last_beat_ms = None if heard_ms_ago is None else self.ms - heard_ms_ago
-        context = MoveContext(self.ms, WALL_MS + self.ms - BEGIN_MS, vips, last_beat_ms)
+        context = MoveContext(self.ms, WALL_MS + self.ms - BEGIN_MS, addresses, last_beat_ms)
         self.history.decided(Decided(group, before, after, epoch, reason, peer), context)
         return self
 
-    def held(self, *vips: Address) -> Timed:
-        self.history.held(vips, self.ms)
+    def held(self, *addresses: Address) -> Timed:
+        self.history.held(addresses, self.ms)
         return self
 
-    def announced(self, *vips: Address) -> Timed:
-        self.history.announced(vips, self.ms)
+    def announced(self, *addresses: Address) -> Timed:
+        self.history.announced(addresses, self.ms)
         return self
 
-    def verified(self, vip: Address, owner: str = "r2") -> Timed:
-        self.history.verified(vip, owner, self.ms)
+    def verified(self, address: Address, owner: str = "r2") -> Timed:
+        self.history.verified(address, owner, self.ms)
         return self
 
     def summary(self) -> list[tuple[str, str, str | None, str | None, dict[str, int]]]:
@@ -125,7 +125,7 @@ def test_move_as_sent_on_the_control_socket() -> None:
             id="repeated steps do not count",
         ),
         pytest.param(
-            lambda: Timed().decided(S, OWN, Reason.PEER_LEFT, "r1", vips=(), heard_ms_ago=0),
+            lambda: Timed().decided(S, OWN, Reason.PEER_LEFT, "r1", addresses=(), heard_ms_ago=0),
             ("Taken", "PeerLeft", None, "r1", {"lastBeat": 0}),
             id="a group of services alone",
         ),
@@ -231,8 +231,8 @@ def test_state_changes_that_are_not_moves(tale: Any) -> None:
 
 
 def test_moves_are_sorted_newest_first() -> None:
-    tale = Timed().decided(S, OWN, Reason.PEER_DEAD, "r1", group="one", vips=(V1,), heard_ms_ago=900)
-    tale.decided(S, OWN, Reason.PEER_DEAD, "r1", group="two", vips=(V2,), heard_ms_ago=900).after(4)
+    tale = Timed().decided(S, OWN, Reason.PEER_DEAD, "r1", group="one", addresses=(V1,), heard_ms_ago=900)
+    tale.decided(S, OWN, Reason.PEER_DEAD, "r1", group="two", addresses=(V2,), heard_ms_ago=900).after(4)
     tale.held(V2).announced(V2).after(6).held(V1, V2).announced(V1)
     found = [msgspec.to_builtins(m) for m in tale.history.report()]
     assert [(m["group"], m["stepsMs"]["addresses"], m["stepsMs"]["announced"]) for m in found] == [

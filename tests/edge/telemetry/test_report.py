@@ -12,7 +12,7 @@ import pytest
 from edge.support import values
 from edge.support.fakes import Clock
 from vyos_agent.core.model import Keyring
-from vyos_agent.core.quorum.rule import QuorumReport
+from vyos_agent.core.quorum_rule import QuorumReport
 from vyos_agent.core.report import GroupReport, NodeReport, PeerReport
 from vyos_agent.edge.kernel.rtnetlink import Link
 from vyos_agent.edge.process import clock as clocks
@@ -23,11 +23,11 @@ from vyos_api.control_protocol import Count
 from vyos_api.node_config import Address
 from vyos_api.states_and_reasons import Liveness, Reason, Serving, State, WitnessState
 
-VIP = Address("192.168.0.123", 24, "eth0")
+SHARED = Address("192.168.0.123", 24, "eth0")
 REPORT = NodeReport(
     revision=3,
     generation=2,
-    groups=(GroupReport("cluster", State.OWNER, "r1", 7, Reason.PEER_DEAD, 999_000, (VIP,)),),
+    groups=(GroupReport("cluster", State.OWNER, "r1", 7, Reason.PEER_DEAD, 999_000, (SHARED,)),),
     peers=(PeerReport("r2", Liveness.ALIVE, 998_000),),
     links={"eth0": True},
     failed={},
@@ -171,7 +171,7 @@ def test_listening_peer_is_not_a_deviation(reporter: ClusterReporter) -> None:
 
 
 def test_interfaces_and_addresses(reporter: ClusterReporter) -> None:
-    built = build(reporter, VIP.text, links={"eth0": False, "gone": False, "eth1": True})
+    built = build(reporter, SHARED.text, links={"eth0": False, "gone": False, "eth1": True})
     assert built["interfaces"] == {"ready": 1, "all": 3}
     assert [(d["kind"], d["name"], d["state"]) for d in built["deviations"]] == [
         ("Interface", "eth0", "Down"),

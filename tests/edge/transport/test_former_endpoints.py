@@ -8,9 +8,9 @@ import pytest
 from msgspec import structs
 
 from edge.support import values
-from spec.lab import KEY, Lab, config
+from protocol.lab import KEY, Lab, config
 from vyos_agent.core import wire
-from vyos_agent.core.events import Frame
+from vyos_agent.core.events import Datagram
 from vyos_agent.core.model import UNICAST, Config, Keyring, VirtualLink
 from vyos_agent.edge.transport.endpoints import Endpoints, endpoints_of
 from vyos_agent.edge.transport.staged_heartbeats import NO_LINK, Former
@@ -85,7 +85,7 @@ def test_frames_sent_to_former_endpoints(former: Former) -> None:
     out = former.out(datagrams)
     assert list(out) == ["eth0", "eth1", UNICAST]
     mine = wire.unseal(datagrams["eth9"][0], lab.node.config.cluster_id, RING)
-    assert isinstance(mine, wire.Beat)
+    assert isinstance(mine, wire.Frame)
     for link, parts in enumerate(out.values()):
         found = [wire.unseal(data, lab.node.config.cluster_id, Keyring(1, {1: OTHER_KEY})) for data in parts]
         assert found == [structs.replace(mine, link=link)]
@@ -100,18 +100,18 @@ def test_frames_received_on_former_endpoints(former: Former, interface: str, lin
     peer = lab.scripted_peer("b")
     peer.ring = Keyring(1, {1: OTHER_KEY})
     core = lab.node.config
-    taken = former.taken(Frame(peer.sealed(link=link), interface, 5), core)
+    taken = former.taken(Datagram(peer.sealed(link=link), interface, 5), core)
     assert taken is not None
     assert (taken.interface, taken.at_ms) == (VirtualLink(interface, 7), 5)
     beat = wire.unseal(taken.data, core.cluster_id, core.keyring)
-    assert isinstance(beat, wire.Beat)
+    assert isinstance(beat, wire.Frame)
     assert (beat.link, beat.sender) == (number, peer.id)
 
 
 def test_forged_frame_on_a_former_endpoint_is_dropped(former: Former) -> None:
     lab = Lab(staged(former))
     data = lab.scripted_peer("b").sealed()
-    assert former.taken(Frame(data, "eth0", 5), lab.node.config) is None, (
+    assert former.taken(Datagram(data, "eth0", 5), lab.node.config) is None, (
         "a frame that is sealed with the new key must not be accepted over the former endpoints"
     )
-    assert former.taken(Frame(b"short", "eth0", 5), lab.node.config) is None
+    assert former.taken(Datagram(b"short", "eth0", 5), lab.node.config) is None

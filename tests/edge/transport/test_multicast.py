@@ -19,9 +19,8 @@ from edge.support.fakes import ETH0
 from edge.support.waiting import until, wait
 from testbed import netns
 from testbed.netns import ip
-from vyos_agent import guardian
 from vyos_agent.core import wire
-from vyos_agent.core.events import Frame
+from vyos_agent.core.events import Datagram
 from vyos_agent.edge.kernel.rtnetlink import Link
 from vyos_agent.edge.process.clock import now
 from vyos_agent.edge.transport import datagrams as framing
@@ -29,6 +28,7 @@ from vyos_agent.edge.transport.endpoints import Endpoints
 from vyos_agent.edge.transport.heartbeats import Heartbeats
 from vyos_agent.edge.transport.multicast import Multicast, open_socket
 from vyos_agent.edge.transport.unicast import Unicast
+from vyos_agent.guardian import process as guardian
 
 pytestmark = [pytest.mark.netns, pytest.mark.usefixtures("own_netns")]
 
@@ -86,9 +86,9 @@ def pair(request: pytest.FixtureRequest, far: str) -> Iterator[Pair]:
     pair.close()
 
 
-def take(m: Multicast, count: int = 1) -> list[Frame]:
+def take(m: Multicast, count: int = 1) -> list[Datagram]:
     """Wait for the next frames, and return them."""
-    found: list[Frame] = []
+    found: list[Datagram] = []
     wait(lambda: found.extend(m.drain(now())) or len(found) >= count, f"{count} frames")
     return found
 

@@ -13,7 +13,7 @@ from edge.transport.test_multicast import V4, A, B, frame
 from testbed import netns
 from testbed.netns import ip
 from vyos_agent.core import wire
-from vyos_agent.core.events import Frame
+from vyos_agent.core.events import Datagram
 from vyos_agent.core.model import UNICAST
 from vyos_agent.edge import socket_filter
 from vyos_agent.edge.process.clock import now
@@ -59,8 +59,8 @@ async def sides(far: str) -> AsyncIterator[tuple[Side, Side]]:
     there.hub.close()
 
 
-async def take(unicast_port: UnicastPort, count: int = 1) -> list[Frame]:
-    found: list[Frame] = []
+async def take(unicast_port: UnicastPort, count: int = 1) -> list[Datagram]:
+    found: list[Datagram] = []
     await until(lambda: found.extend(unicast_port.drain(now())) or len(found) >= count)
     return found
 
@@ -116,7 +116,7 @@ async def test_multicast_on_the_same_port_is_another_link(sides: tuple[Side, Sid
         by_unicast, by_multicast = frame(), frame()
         near[A].send([by_unicast])
         here.send({"eth0": [by_multicast]})
-        found: list[Frame] = []
+        found: list[Datagram] = []
         await until(lambda: found.extend(remote.drain(now())) or found)
         assert [f.data for f in found] == [by_multicast]
         assert {f.data for f in await take(there[A], 2)} == {by_unicast}

@@ -17,7 +17,7 @@ pytestmark = pytest.mark.apiserver
 Make = Callable[..., Agents]
 NAMESPACE = "op-shop"
 PATH = f"/api/v1/namespaces/{NAMESPACE}/services"
-VIP, OTHER = "192.168.0.123", "192.168.0.124"
+SHARED, OTHER = "192.168.0.123", "192.168.0.124"
 RBAC = f"""
 apiVersion: v1
 kind: List
@@ -85,7 +85,7 @@ def ingress(api: Api, name: str) -> list[Json]:
 
 def has(api: Api, name: str, *addresses: str) -> None:
     """Wait until a Service has these addresses, and no others."""
-    wanted = [{"ip": address, "ipMode": "VIP"} for address in addresses]
+    wanted = [{"ip": address, "ipMode": "SHARED"} for address in addresses]
     until(lambda: ingress(api, name) == wanted, f"{name} to have {addresses}")
 
 
@@ -111,7 +111,7 @@ def test_service_follows_its_group(api: Api, make: Make, serve: Callable[..., No
     assert "there is no VyosCluster 'edge'" in refused(api, "web", "GroupNotFound")["note"]
     assert 'vyos_cluster_operator_services{state="Refused"} 1.0' in operator.metrics()
     make("edge")
-    has(api, "web", VIP)
+    has(api, "web", SHARED)
     assert 'vyos_cluster_operator_services{state="Served"} 1.0' in operator.metrics()
     make("edge", spec(address=f"{OTHER}/24/eth0"))
     has(api, "web", OTHER)
@@ -133,7 +133,7 @@ def test_service_with_local_traffic_policy_gets_a_health_check(
     """The API server chooses the port on which kube-proxy answers."""
     make("edge")
     serve("web", "edge/cluster", externalTrafficPolicy="Local")
-    has(api, "web", VIP)
+    has(api, "web", SHARED)
 
     def checks() -> list[Json]:
         found: list[Json] = api.config("edge", "node1")["groups"][0]["checks"]
@@ -150,20 +150,20 @@ def test_service_with_local_traffic_policy_gets_a_health_check(
 def test_newer_service_waits_for_a_port_in_use(api: Api, make: Make, serve: Callable[..., None]) -> None:
     make("edge")
     serve("b-old", "edge/cluster")
-    has(api, "b-old", VIP)
+    has(api, "b-old", SHARED)
     until(lambda: harness.ago(0) > api.request("GET", f"{PATH}/b-old")["metadata"]["creationTimestamp"], "a second")
     serve("a-young", "edge/cluster")
-    assert f"{NAMESPACE}/b-old has {VIP} port 80/TCP" in refused(api, "a-young", "PortConflict")["note"]
+    assert f"{NAMESPACE}/b-old has {SHARED} port 80/TCP" in refused(api, "a-young", "PortConflict")["note"]
     assert ingress(api, "a-young") == []
     edit(api, "b-old", {"spec": {"ports": [{"port": 81}]}})
-    has(api, "a-young", VIP)
-    has(api, "b-old", VIP)
+    has(api, "a-young", SHARED)
+    has(api, "b-old", SHARED)
 
 
 def test_service_that_changes_its_type_loses_its_address(api: Api, make: Make, serve: Callable[..., None]) -> None:
     make("edge")
     serve("web", "edge/cluster")
-    has(api, "web", VIP)
+    has(api, "web", SHARED)
     edit(api, "web", {"spec": {"type": "ClusterIP", "loadBalancerClass": None, "allocateLoadBalancerNodePorts": None}})
     has(api, "web")
 
@@ -171,7 +171,7 @@ def test_service_that_changes_its_type_loses_its_address(api: Api, make: Make, s
 def test_recreated_service_is_not_patched(api: Api, serve: Callable[..., None]) -> None:
     """The API server refuses a patch with another uid, as the operator relies on."""
     serve("web", None, loadBalancerClass="example.com/other")
-    patch = {"metadata": {"uid": "earlier-life"}, "status": {"loadBalancer": {"ingress": [{"ip": VIP}]}}}
+    patch = {"metadata": {"uid": "earlier-life"}, "status": {"loadBalancer": {"ingress": [{"ip": SHARED}]}}}
     with pytest.raises(Refused) as caught:
         edit(api, "web", patch, "/status")
     assert caught.value.code == 422

@@ -14,7 +14,7 @@ from vyos_operator.spec.node_addresses import UsedAddresses
 
 from ..worlds import NOW, cluster, conditions, group, message, working, world
 
-VIP = "192.168.0.123"
+SHARED = "192.168.0.123"
 FIELD = "spec.groups[0].services[0]"
 ADVICE = "use an address that belongs to no machine."
 
@@ -28,15 +28,15 @@ def node(name: str, *addresses: tuple[str, str], version: int = 1, pods: tuple[s
 @pytest.mark.parametrize(
     ("taken", "text"),
     [
-        (UsedAddresses({VIP: "the InternalIP of node2"}), f"{FIELD}: {VIP} is the InternalIP of node2: {ADVICE}"),
-        (UsedAddresses({VIP: "the ExternalIP of node9"}), f"{FIELD}: {VIP} is the ExternalIP of node9: {ADVICE}"),
+        (UsedAddresses({SHARED: "the InternalIP of node2"}), f"{FIELD}: {SHARED} is the InternalIP of node2: {ADVICE}"),
+        (UsedAddresses({SHARED: "the ExternalIP of node9"}), f"{FIELD}: {SHARED} is the ExternalIP of node9: {ADVICE}"),
         (
-            UsedAddresses({VIP: "the address of the API server"}),
-            f"{FIELD}: {VIP} is the address of the API server: {ADVICE}",
+            UsedAddresses({SHARED: "the address of the API server"}),
+            f"{FIELD}: {SHARED} is the address of the API server: {ADVICE}",
         ),
         (
             UsedAddresses(networks={ipaddress.ip_network("192.168.0.64/26"): "node3"}),
-            f"{FIELD}: {VIP} is in the pod network of node3: {ADVICE}",
+            f"{FIELD}: {SHARED} is in the pod network of node3: {ADVICE}",
         ),
     ],
 )
@@ -56,20 +56,21 @@ def test_addresses_of_different_families_do_not_conflict() -> None:
 
 
 def test_shared_address_that_is_also_a_monitor_is_refused() -> None:
-    body = cluster({**group(), "monitors": [VIP]})
+    body = cluster({**group(), "monitors": [SHARED]})
     done = plan.plan_for(world(body))
     assert conditions(done)["Accepted"] == ("False", "AddressConflict")
-    assert f"{FIELD}: {VIP} is also spec.groups[0].monitors[0]: monitor an address of another machine." in message(
+    assert f"{FIELD}: {SHARED} is also spec.groups[0].monitors[0]: monitor an address of another machine." in message(
         done, "Accepted"
     )
 
 
 def test_conflict_with_a_new_node_is_reported_and_the_address_kept() -> None:
-    ran = dataclasses.replace(working(), used_addresses=UsedAddresses({VIP: "the InternalIP of node3"}))
+    ran = dataclasses.replace(working(), used_addresses=UsedAddresses({SHARED: "the InternalIP of node3"}))
     done = plan.plan_for(ran)
     assert conditions(done)["Accepted"] == ("True", "NodeHasAddress")
     assert message(done, "Accepted").endswith(
-        f"{FIELD}: {VIP} is now the InternalIP of node3, too: change the Node's address, or use another shared address."
+        f"{FIELD}: {SHARED} is now the InternalIP of node3, too: "
+        "change the Node's address, or use another shared address."
     )
     assert (done.apply, done.delete, done.prune) == ((), (), ())
 
@@ -94,11 +95,11 @@ def test_node_address_change_reconciles_the_clusters_that_request_it() -> None:
     marked.clear()
     store.put(resources.NODES, node("node9", ("InternalIP", "192.168.0.99")))
     assert marked == [], "no cluster uses the address, so none must be checked"
-    store.put(resources.NODES, node("node9", ("InternalIP", VIP), version=2, pods=("10.1.0.0/24",)))
+    store.put(resources.NODES, node("node9", ("InternalIP", SHARED), version=2, pods=("10.1.0.0/24",)))
     assert marked == ["edge"]
     found = store.world("edge", NOW)
     assert found is not None
-    assert found.used_addresses.owner(VIP) == "the InternalIP of node9"
+    assert found.used_addresses.owner(SHARED) == "the InternalIP of node9"
     assert found.used_addresses.owner("10.1.0.7") == "in the pod network of node9"
     assert found.used_addresses.owner("10.96.0.1") == "the address of the API server"
     assert found.used_addresses.owner("192.0.2.1") is None

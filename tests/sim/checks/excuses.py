@@ -25,17 +25,17 @@ if typing.TYPE_CHECKING:
 Excuse = tuple[int, str]
 
 
-def gives_up(world: World, host: Host, vip: Address) -> bool:
+def gives_up(world: World, host: Host, address: Address) -> bool:
     """Return whether the host gives up an address of another owner's group just now ([SKEW-10]).
 
     Its kernel needs a moment to remove the address.
     """
-    return _is_recent(world, host, world.history.kept_ms(vip, host.name))
+    return _is_recent(world, host, world.history.kept_ms(address, host.name))
 
 
-def was_unnamed(world: World, host: Host, vip: Address) -> bool:
+def was_unnamed(world: World, host: Host, address: Address) -> bool:
     """Return whether the host removes the address because a configuration just now had it in no group."""
-    return _is_recent(world, host, world.history.unnamed_ms.get((vip, host.name)))
+    return _is_recent(world, host, world.history.unnamed_ms.get((address, host.name)))
 
 
 def never_heard_former_owner(world: World, host: Host, group: str) -> bool:
@@ -49,12 +49,12 @@ def never_heard_former_owner(world: World, host: Host, group: str) -> bool:
     return started_later or host.node.last_heard_ms(former) is None
 
 
-def missed_move(world: World, vip: Address, x: str, y: str) -> bool:
+def missed_move(world: World, address: Address, x: str, y: str) -> bool:
     """Return whether one host lacks a move of the address to another group, and one was down since (section 24)."""
     old, new = sorted((world.hosts[x], world.hosts[y]), key=lambda host: host.config.generation)
-    groups = old.group_of(vip), new.group_of(vip)
-    was_down = max(old.up_ms, new.up_ms) > world.edited_ms.get(vip, NEVER)
-    states = [world.history.states.get(host.group_of(vip) or "", {}).get(host.name) for host in (old, new)]
+    groups = old.group_of(address), new.group_of(address)
+    was_down = max(old.up_ms, new.up_ms) > world.edited_ms.get(address, NEVER)
+    states = [world.history.states.get(host.group_of(address) or "", {}).get(host.name) for host in (old, new)]
     return None not in groups and groups[0] != groups[1] and was_down and State.STANDBY not in states
 
 
@@ -76,27 +76,27 @@ class Excuses:
     def __init__(self, world: World) -> None:
         self._world = world
 
-    def holders(self, vip: Address, x: str, y: str, since: int) -> Excuse:
+    def holders(self, address: Address, x: str, y: str, since: int) -> Excuse:
         """Return until when both hosts may hold the address."""
         limits = bounds.of(self._world)
         # One of the two may have a configuration in which the address belongs to another group.
-        names = {self._world.was_of(vip), *(self._world.hosts[h].group_of(vip) for h in (x, y))}
-        return max(self._holders(vip, name, x, y, since, limits) for name in names)
+        names = {self._world.was_of(address), *(self._world.hosts[h].group_of(address) for h in (x, y))}
+        return max(self._holders(address, name, x, y, since, limits) for name in names)
 
-    def _holders(self, vip: Address, name: str | None, x: str, y: str, since: int, limits: bounds.Bounds) -> Excuse:
+    def _holders(self, address: Address, name: str | None, x: str, y: str, since: int, limits: bounds.Bounds) -> Excuse:
         if self._world.voting:
             until, why = self._handed(name, x, y, since, limits)
             return max(
                 (since - 1, "the members vote"),
                 (min(until, handed_ms(since)), why),
-                self._relocated(vip, x, y, since, limits),
+                self._relocated(address, x, y, since, limits),
                 self._resumed(x, limits),
                 self._resumed(y, limits),
             )
         found = [
             (since + limits.drift(limits.dead_ms), "the rounding of two clocks"),
             self._handed(name, x, y, since, limits),
-            self._relocated(vip, x, y, since, limits),
+            self._relocated(address, x, y, since, limits),
             self._ranked_differently(x, y, since, limits),
             self._apart(x, y, since, limits.contact_ms + bounds.REMOVE_MS),
             self.paused(x, limits),
@@ -135,8 +135,8 @@ class Excuses:
         lost_ms = max(since, self._world.network.lost_ms(x, y) + bounds.RESEND_MS)
         end_ms = lost_ms + limits.handover_ms
         hosts = self._world.hosts[x], self._world.hosts[y]
-        edited = [vip for vip, at_ms in self._world.edited_ms.items() if since - at_ms < limits.settled_ms]
-        if any(host.group_of(vip) == name for host in hosts for vip in edited):
+        edited = [address for address, at_ms in self._world.edited_ms.items() if since - at_ms < limits.settled_ms]
+        if any(host.group_of(address) == name for host in hosts for address in edited):
             end_ms += bounds.RESEND_MS  # the target adds a new address with its next frame, and is ready only then
         for host in hosts:
             down = self._world.history.downs.get(host.name)
@@ -145,10 +145,10 @@ class Excuses:
                 end_ms = max(end_ms, given_ms + limits.drift(3_000), host.up_ms + limits.contact_ms)
         return end_ms, "handover"
 
-    def _relocated(self, vip: Address, x: str, y: str, since: int, limits: bounds.Bounds) -> Excuse:
+    def _relocated(self, address: Address, x: str, y: str, since: int, limits: bounds.Bounds) -> Excuse:
         """An address that moves to another group stays on the old owner until the new one reports that it holds it."""
         history = self._world.history
-        keeper = next((h for h in (x, y) if (kept := history.kept_ms(vip, h)) is not None and kept >= since), None)
+        keeper = next((h for h in (x, y) if (kept := history.kept_ms(address, h)) is not None and kept >= since), None)
         if keeper is None:
             return NEVER_MS, "not moved between groups"
         end_ms = (

@@ -27,11 +27,11 @@ def fitness(world: World, host: Host, group: Group) -> Fitness:
     units = set(group.units)
     if host.name not in group.members or host.name in group.maintenance or not host.runs:
         return Fitness.UNFIT
-    if not all(host.links.get(v.interface or "", True) for v in group.vips):
+    if not all(host.links.get(v.interface or "", True) for v in group.addresses):
         return Fitness.UNFIT
     if (
         occupies(host, group)
-        or host.kernel.refuses & set(group.vips)
+        or host.kernel.refuses & set(group.addresses)
         or units & (host.systemd.fails | host.systemd.absent)
     ):
         return Fitness.UNFIT
@@ -44,7 +44,7 @@ def fitness(world: World, host: Host, group: Group) -> Fitness:
 
 def occupies(host: Host, group: Group) -> bool:
     """Return whether the machine has one of the group's addresses configured permanently."""
-    return any(v.address in host.around.occupied for v in group.vips)
+    return any(v.ip in host.around.occupied for v in group.addresses)
 
 
 def reached(host: Host, group: Group) -> tuple[int, int]:

@@ -11,7 +11,7 @@ from collections.abc import Callable, Sequence
 
 from sim.checks import bounds
 from sim.checks.excuses import gives_up
-from vyos_agent.core.wire import Beat, GroupEntry, Handover
+from vyos_agent.core.wire import Frame, GroupEntry, Handover
 from vyos_api.states_and_reasons import OWNING, State
 
 if typing.TYPE_CHECKING:
@@ -50,7 +50,7 @@ class FrameChecks:
         self._epochs: dict[tuple[str, int], tuple[int, int]] = {}
         """The host's incarnation and the highest epoch that it has sent, by (host, group)."""
 
-    def check_beat(self, world: World, host: Host, beat: Beat) -> None:
+    def check_beat(self, world: World, host: Host, beat: Frame) -> None:
         """Check one part of a frame."""
         for entry in beat.groups:
             self._epoch(host, beat, entry)
@@ -65,7 +65,7 @@ class FrameChecks:
         """Forget the host's earlier statements."""
         self._epochs = {key: known for key, known in self._epochs.items() if key[0] != name}
 
-    def _epoch(self, host: Host, beat: Beat, entry: GroupEntry) -> None:
+    def _epoch(self, host: Host, beat: Frame, entry: GroupEntry) -> None:
         life, epoch = self._epochs.get((host.name, entry.group), (0, 0))
         if life == beat.incarnation and entry.epoch < epoch:
             self._fail("epochs go up", "an epoch never decreases", f"{host.name} sent {epoch}, then {entry.epoch}")
@@ -103,14 +103,16 @@ class FrameChecks:
         held = world.held[host.name] - host.node.relocated
         for group in host.node.config.groups:  # the daemon may not have processed the newest configuration yet
             name = group.name
-            if group.id == entry.group and any(not gives_up(world, host, vip) for vip in held & set(group.vips)):
+            if group.id == entry.group and any(
+                not gives_up(world, host, address) for address in held & set(group.addresses)
+            ):
                 self._fail(
                     "standby means swept",
                     "a member reports Standby only after it has removed all addresses of the group",
                     f"{host.name} reports Standby for {name} and holds its address",
                 )
 
-    def _offer(self, host: Host, beat: Beat, entry: GroupEntry) -> None:
+    def _offer(self, host: Host, beat: Frame, entry: GroupEntry) -> None:
         key = (beat.incarnation, entry.group, entry.epoch + 1)
         target = self._offers.setdefault(key, entry.target)
         if len(self._offers) > CLAIMS_MAX:

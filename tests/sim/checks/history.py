@@ -144,11 +144,11 @@ class History:
                 self._failed(host, result.group)
             self._failing.add(key)
 
-    def keeps(self, host: str, vips: frozenset[Address]) -> None:
+    def keeps(self, host: str, addresses: frozenset[Address]) -> None:
         """A host holds these addresses for the owners of other groups; what it gives up now it has held until now."""
-        for vip in vips | self._kept.get(host, frozenset()):
-            self.relocated[vip, host] = self._world.now
-        self._kept[host] = vips
+        for address in addresses | self._kept.get(host, frozenset()):
+            self.relocated[address, host] = self._world.now
+        self._kept[host] = addresses
 
     def reconfigured(self, host: Host) -> None:
         """Note that a daemon uses a new configuration, before its decisions that follow from it.
@@ -157,30 +157,30 @@ class History:
         """
         assert host.node is not None
         self.configured_ms[host.name] = self._world.now
-        named = {vip for group in host.node.config.groups for vip in group.vips}
-        for vip in self._world.held[host.name] - named:
-            self.unnamed_ms[vip, host.name] = self._world.now
+        named = {address for group in host.node.config.groups for address in group.addresses}
+        for address in self._world.held[host.name] - named:
+            self.unnamed_ms[address, host.name] = self._world.now
         for group in host.node.config.groups:
             if self.states[group.name].get(host.name, State.NONE) in (State.NONE, State.STANDBY):
-                for vip in self._world.held[host.name].intersection(group.vips):
-                    self.relocated[vip, host.name] = self._world.now
+                for address in self._world.held[host.name].intersection(group.addresses):
+                    self.relocated[address, host.name] = self._world.now
 
-    def kept_ms(self, vip: Address, host: str) -> int | None:
+    def kept_ms(self, address: Address, host: str) -> int | None:
         """Until when a host has held an address for the owner of another group; None: it never did."""
-        return self._world.now if vip in self._kept.get(host, ()) else self.relocated.get((vip, host))
+        return self._world.now if address in self._kept.get(host, ()) else self.relocated.get((address, host))
 
     def _failed(self, host: Host, group: str) -> None:
         times = self.failed_ms[host.name, group]
         times.append(self._world.now)
         del times[:-16]
 
-    def held(self, vip: Address, holders: set[str]) -> None:
-        spans = self.spans.setdefault(vip, collections.deque([(0, frozenset())], maxlen=SPANS_MAX))
+    def held(self, address: Address, holders: set[str]) -> None:
+        spans = self.spans.setdefault(address, collections.deque([(0, frozenset())], maxlen=SPANS_MAX))
         spans.append((self._world.now, frozenset(holders)))
         if len(holders) > 1:
-            self.crowded.add(vip)
+            self.crowded.add(address)
         else:
-            self.crowded.discard(vip)
+            self.crowded.discard(address)
 
     # -- queries
 
@@ -207,19 +207,19 @@ class History:
         """Return whether the group was handed over so recently that two hosts may claim it."""
         return any(self._world.now - g.at_ms <= within_ms for g in self.givings[group])
 
-    def since_ms(self, vip: Address) -> int:
+    def since_ms(self, address: Address) -> int:
         """Return when the holders of the address last changed."""
-        spans = self.spans.get(vip)
+        spans = self.spans.get(address)
         return spans[-1][0] if spans else 0
 
-    def before(self, vip: Address) -> frozenset[str]:
+    def before(self, address: Address) -> frozenset[str]:
         """Return the holders before the last change."""
-        spans = self.spans.get(vip)
+        spans = self.spans.get(address)
         return spans[-2][1] if spans and len(spans) > 1 else frozenset()
 
-    def total_ms(self, vip: Address, since: int, wanted: Callable[[frozenset[str]], bool]) -> int:
+    def total_ms(self, address: Address, since: int, wanted: Callable[[frozenset[str]], bool]) -> int:
         """Return for how long the holders matched the condition `wanted`."""
-        spans = [*self.spans.get(vip, [(0, frozenset())]), (self._world.now, frozenset())]
+        spans = [*self.spans.get(address, [(0, frozenset())]), (self._world.now, frozenset())]
         return sum(
             max(0, end - max(begin, since)) for (begin, held), (end, _) in itertools.pairwise(spans) if wanted(held)
         )

@@ -70,9 +70,9 @@ class Invariants:
         """Check everything that follows from the current state."""
         world = self._world
         together = {}
-        for vip in world.history.crowded:
-            for x, y in _pairs(world.holders(vip)):
-                together[f"address {vip.address}", x, y] = self._one_holder(vip, x, y)
+        for address in world.history.crowded:
+            for x, y in _pairs(world.holders(address)):
+                together[f"address {address.ip}", x, y] = self._one_holder(address, x, y)
         for name in world.groups:
             for x, y in _pairs(world.history.claiming_hosts(name)):
                 together[f"claim {name}", x, y] = self._one_owner(name, x, y)
@@ -81,26 +81,26 @@ class Invariants:
         self._together = together
         self._quorum_checks.check()
         self._clients()
-        for vip in [v for v, (_, until) in self._to_announce.items() if world.now >= until]:
-            self._is_announced(vip, *self._to_announce.pop(vip))
+        for address in [v for v, (_, until) in self._to_announce.items() if world.now >= until]:
+            self._is_announced(address, *self._to_announce.pop(address))
         if world.now - world.quiet.whole_ms >= bounds.of(world).settled_ms + self._delayed_ms():
             self._settled()
 
     def _since(self, what: str, x: str, y: str) -> int:
         return min(self._world.now, self._together.get((what, x, y), NEVER))
 
-    def _one_holder(self, vip: Address, x: str, y: str) -> int:
+    def _one_holder(self, address: Address, x: str, y: str) -> int:
         """An address has one holder, except as [LEASE-7], a handover or a partition allow."""
-        if missed_move(self._world, vip, x, y):
+        if missed_move(self._world, address, x, y):
             return NEVER  # the time limit begins when the configuration arrives
-        since = self._since(f"address {vip.address}", x, y)
-        until, why = self._excuses.holders(vip, x, y, since)
+        since = self._since(f"address {address.ip}", x, y)
+        until, why = self._excuses.holders(address, x, y, since)
         if self._world.now > until:
             self._fail(
                 "one holder",
                 "an address has one holder, except (i) for the time that LEASE-7 and LEASE-8 allow after a kill, "
                 "(ii) in a handover, and (iii) in a partition, until two keepalives after contact",
-                f"{x} and {y} hold {vip.address} since {since}, allowed until {until} ({why})",
+                f"{x} and {y} hold {address.ip} since {since}, allowed until {until} ({why})",
             )
         self._world.look_again(until + 1)
         return since
@@ -143,35 +143,35 @@ class Invariants:
         self._world.look_again(until + 1)
         return since
 
-    def _is_announced(self, vip: Address, name: str, until: int) -> None:
+    def _is_announced(self, address: Address, name: str, until: int) -> None:
         """A new only holder of an address has announced it."""
-        world, since = self._world, self._world.history.since_ms(vip)
-        group, host = world.group_of(vip), world.hosts[name]
+        world, since = self._world, self._world.history.since_ms(address)
+        group, host = world.group_of(address), world.hosts[name]
         steady = host.runs and host.up_ms < since and world.quiet.joined_ms < since - bounds.of(world).settled_ms
         if group is None or not steady or world.history.states[group].get(name) is not State.OWNER:
             return
         if (
             world.history.moved_ms.get(group, 0) <= until - ANNOUNCED_MS
-            and self._announced_ms.get((vip, name), 0) < since
+            and self._announced_ms.get((address, name), 0) < since
         ):
             self._fail(
                 "the owner announces",
                 "a new only holder of an address announces it",
-                f"{name} has {vip.address} alone since {since}, and has not announced it",
+                f"{name} has {address.ip} alone since {since}, and has not announced it",
             )
 
     def _clients(self) -> None:
         world = self._world
         flips, world.clients.flips = world.clients.flips, []
-        for at_ms, client, vip, old, new in flips:
-            name = world.group_of(vip)
+        for at_ms, client, address, old, new in flips:
+            name = world.group_of(address)
             if name is None or not self._quiet(name, bounds.of(world).settled_ms):
                 continue
             if new not in world.history.claiming_hosts(name):
                 self._fail(
                     "clients follow the winner",
                     "after a partition, a client's ARP cache has the remaining owner and does not change back",
-                    f"{client} went from {old} to {new} for {vip.address} at {at_ms}",
+                    f"{client} went from {old} to {new} for {address.ip} at {at_ms}",
                 )
 
     # -- when the cluster has settled
@@ -215,12 +215,12 @@ class Invariants:
     def _in_place(self, name: str, owner: str) -> None:
         world, group = self._world, self._world.groups[name]
         quote = "addresses, services, ARP caches and the reports of all members agree on the owner in time"
-        for vip in group.vips:
-            if world.holders(vip) != {owner} and not self._is_withheld(vip):
-                self._fail("holder is owner", quote, f"{owner} owns {name}; {world.holders(vip)} hold {vip.address}")
+        for address in group.addresses:
+            if world.holders(address) != {owner} and not self._is_withheld(address):
+                self._fail("holder is owner", quote, f"{owner} owns {name}; {world.holders(address)} hold {address.ip}")
             for client in world.clients.all:
-                if client.cache.get(vip, owner) != owner:
-                    self._fail("clients agree", quote, f"{client.name} has {client.cache[vip]} for {vip.address}")
+                if client.cache.get(address, owner) != owner:
+                    self._fail("clients agree", quote, f"{client.name} has {client.cache[address]} for {address.ip}")
         if group.units and world.serving(name) != {owner}:
             self._fail(
                 "services at the owner", quote, f"{owner} owns {name}; its services run on {world.serving(name)}"
@@ -231,11 +231,11 @@ class Invariants:
                 if report.name == name and report.owner != owner:
                     self._fail("views agree", quote, f"{host.name} reports {report.owner} as the owner of {name}")
 
-    def _is_withheld(self, vip: Address) -> bool:
+    def _is_withheld(self, address: Address) -> bool:
         """Return whether the owner may lack an address, because another host has it or had it a moment ago."""
         world = self._world
         again_ms = ASK_AGAIN_MAX_MS + ASK_MS + bounds.of(world).contact_ms
-        return vip in world.strangers or world.now - world.refused_ms.get(vip, -again_ms) < again_ms
+        return address in world.strangers or world.now - world.refused_ms.get(address, -again_ms) < again_ms
 
     # -- actions of hosts
 
@@ -260,7 +260,7 @@ class Invariants:
         claims = self._claims.setdefault(d.group, collections.deque(maxlen=CLAIMS_MAX))
         claims.append(world.now)
         limit = MOVES_EACH * len(world.hosts) + MOVES_MORE
-        if any(h.group_of(vip) == d.group for h in world.hosts.values() for vip in h.kernel.refuses):
+        if any(h.group_of(address) == d.group for h in world.hosts.values() for address in h.kernel.refuses):
             limit += len(world.hosts) * (RETRIES + max(0, world.now - since) // BACKOFF_MS)
         if sum(at > since for at in claims) > limit:
             self._fail(
@@ -284,37 +284,37 @@ class Invariants:
                 f"{host.name} took {d.group} over from {peer.name}, which runs and of which nothing was lost",
             )
 
-    def announced(self, host: Host, vips: Iterable[Address]) -> None:
+    def announced(self, host: Host, addresses: Iterable[Address]) -> None:
         """Check that only the owner announces an address."""
         assert host.node is not None
-        for vip in vips:
-            self._announced_ms[vip, host.name] = self._world.now
+        for address in addresses:
+            self._announced_ms[address, host.name] = self._world.now
             # By the configuration that the daemon uses: a newer one can name another group.
-            name = host.group_of(vip) or self._world.group_of(vip)
+            name = host.group_of(address) or self._world.group_of(address)
             state = self._world.history.states.get(name or "", {}).get(host.name)
             if state not in (State.OWNER, State.ASKING) and name is not None:
                 self._fail(
                     "only the owner announces",
                     "only the owner announces an address; in a handover, the old owner announces nothing",
-                    f"{host.name} announces {vip.address} as {state.name if state is not None else 'nobody'}",
+                    f"{host.name} announces {address.ip} as {state.name if state is not None else 'nobody'}",
                 )
 
-    def holders_changed(self, vip: Address, before: frozenset[str]) -> None:
+    def holders_changed(self, address: Address, before: frozenset[str]) -> None:
         """Check a change of the holders of an address."""
         world = self._world
-        name = world.group_of(vip)
-        self._to_announce.pop(vip, None)
+        name = world.group_of(address)
+        self._to_announce.pop(address, None)
         if name is None:
             return
-        holders = world.holders(vip)
-        if holders and vip in world.strangers and world.hosts[min(holders)].config.asks_first:
-            self._is_not_taken_from_another_host(vip, name, holders)
-        held_last = self._alone.get(vip)
-        self._alone[vip] = holders or held_last
+        holders = world.holders(address)
+        if holders and address in world.strangers and world.hosts[min(holders)].config.asks_first:
+            self._is_not_taken_from_another_host(address, name, holders)
+        held_last = self._alone.get(address)
+        self._alone[address] = holders or held_last
         if len(holders) == 1 and holders != held_last and all(world.hosts[h].runs for h in before):
             limits = bounds.of(world)
             until = world.now + limits.contact_ms + ANNOUNCED_MS
-            self._to_announce[vip] = (next(iter(holders)), until)
+            self._to_announce[address] = (next(iter(holders)), until)
             world.look_again(until)
         if holders:
             return
@@ -323,11 +323,11 @@ class Invariants:
             host = world.hosts[last]
             reason = host.last_reason.get(name)
             yields = world.history.states[name].get(last) not in OWNING
-            if yields and (self._is_kept_no_longer(vip, name, host) or was_unnamed(world, host, vip)):
+            if yields and (self._is_kept_no_longer(address, name, host) or was_unnamed(world, host, address)):
                 continue
-            if vip in host.kernel.refuses:
+            if address in host.kernel.refuses:
                 continue  # for example, an address that moves to another group: its reason is that of the former group
-            if not quiet and self._is_edited_during_a_move(vip, host):
+            if not quiet and self._is_edited_during_a_move(address, host):
                 continue
             given = reason is Reason.HANDED_OVER and self._taker_runs(name, last)
             if not yields and host.writes_late:
@@ -336,36 +336,38 @@ class Invariants:
                 self._fail(
                     "never dark on purpose",
                     "in a voluntary move, some member holds the address at every moment",
-                    f"nobody holds {vip.address}: {last} removed it ({reason})",
+                    f"nobody holds {address.ip}: {last} removed it ({reason})",
                 )
 
-    def _is_edited_during_a_move(self, vip: Address, giver: Host) -> bool:
+    def _is_edited_during_a_move(self, address: Address, giver: Host) -> bool:
         """Return whether a recently edited address was handed to a member with another configuration (section 24)."""
         world = self._world
         givings = (g for each in world.history.givings.values() for g in each if g.giver == giver.name)
         recent = [g for g in givings if world.now - g.at_ms <= bounds.of(world).validity_ms]
-        edited = world.now - world.edited_ms.get(vip, -NEVER) <= giver.config.init_dead_ms + bounds.of(world).placed_ms
+        edited = (
+            world.now - world.edited_ms.get(address, -NEVER) <= giver.config.init_dead_ms + bounds.of(world).placed_ms
+        )
         return edited and any(world.quiet.same_ms >= g.at_ms - bounds.of(world).keepalive_ms for g in recent)
 
-    def _is_not_taken_from_another_host(self, vip: Address, name: str, holders: set[str]) -> None:
+    def _is_not_taken_from_another_host(self, address: Address, name: str, holders: set[str]) -> None:
         """An address that no member has held stays with the host that has it."""
         world = self._world
-        if any(held for _, held in list(world.history.spans[vip])[:-1]):
+        if any(held for _, held in list(world.history.spans[address])[:-1]):
             return
         if not all(never_heard_former_owner(world, world.hosts[holder], name) for holder in holders):
             self._fail(
                 "a stranger keeps its address",
                 "an owner does not add an address that no member has held while another host answers for it",
-                f"{holders} hold {vip.address}",
+                f"{holders} hold {address.ip}",
             )
 
-    def _is_kept_no_longer(self, vip: Address, name: str, keeper: Host) -> bool:
+    def _is_kept_no_longer(self, address: Address, name: str, keeper: Host) -> bool:
         """Return whether [SKEW-10] ended: its time is over, or the keeper lost its group or the new owner."""
-        network, kept_ms = self._world.network, self._world.history.kept_ms(vip, keeper.name)
-        if kept_ms is None or not gives_up(self._world, keeper, vip):
+        network, kept_ms = self._world.network, self._world.history.kept_ms(address, keeper.name)
+        if kept_ms is None or not gives_up(self._world, keeper, address):
             return False
         limit_ms = keeper.config.init_dead_ms + keeper.config.dead_ms
-        if kept_ms - self._world.edited_ms.get(vip, NEVER) >= limit_ms - bounds.of(self._world).drift(limit_ms):
+        if kept_ms - self._world.edited_ms.get(address, NEVER) >= limit_ms - bounds.of(self._world).drift(limit_ms):
             return True
         lost = (d for at_ms, d in keeper.decisions if at_ms == kept_ms and d.after in (State.YIELDING, State.SUSPENDED))
         if any(d.reason is not Reason.REMOVED for d in lost):
@@ -385,7 +387,7 @@ class Invariants:
             return False  # it lost its link during the takeover, and cannot notify the old owner
         if taker.last_reason.get(name) is Reason.MAINTENANCE and taker.name in self._world.groups[name].maintenance:
             return False  # it must release the group, and the old owner's slow kernel is only the last to remove it
-        return taker.kernel.refuses.isdisjoint(self._world.groups[name].vips)
+        return taker.kernel.refuses.isdisjoint(self._world.groups[name].addresses)
 
     def spoke(self, host: Host, datagrams: Mapping[LinkName, tuple[bytes, ...]]) -> None:
         """Check that a frame is true and agrees with earlier ones."""
@@ -393,7 +395,7 @@ class Invariants:
         config = host.node.config
         for data in next(iter(datagrams.values()), ()):
             beat = wire.unseal(data, config.cluster_id, config.keyring)
-            if isinstance(beat, wire.Beat):
+            if isinstance(beat, wire.Frame):
                 self._frame_checks.check_beat(self._world, host, beat)
 
     def asked(self, host: Host) -> None:

@@ -105,18 +105,18 @@ class QuorumChecks:
         if Fitness.FIT not in fit or Fitness.UNSURE in fit or any(expected.occupies(h, group) for h in side):
             return
         able = set(world.hosts) if asks else set(_names(side))  # the other half may have the vote of the witness
-        for vip in group.vips:
-            if not world.holders(vip) & able and not self._awaits_renewal(vip):
+        for address in group.addresses:
+            if not world.holders(address) & able and not self._awaits_renewal(address):
                 self._fail(
                     "a quorum has an owner",
                     "a side with a quorum has an owner after the dead interval, the grant of the witness and 1 s",
-                    f"nobody holds {vip.address}; {_names(side)} hear each other since "
+                    f"nobody holds {address.ip}; {_names(side)} hear each other since "
                     f"{world.quiet.disturbed_ms.get(group.name, 0)}",
                 )
 
-    def _awaits_renewal(self, vip: Address) -> bool:
+    def _awaits_renewal(self, address: Address) -> bool:
         """Return whether the address has just expired on a host whose kernel processes renewals late."""
-        spans = self._world.history.spans.get(vip)
+        spans = self._world.history.spans.get(address)
         if spans is None:
             return False
         (_, before), (expired_ms, _) = spans[-2], spans[-1]

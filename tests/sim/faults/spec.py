@@ -193,15 +193,16 @@ def move_address(driver: Driver, source: str, target: str) -> bool:
     groups = {g.name: g for g in driver.spec.groups}
     if source == target:
         return False
-    stays, moved = groups[source].vips[:-1], groups[source].vips[-1:]
-    kept, back = groups[target].vips, groups[target].vips[:0]
+    stays, moved = groups[source].addresses[:-1], groups[source].addresses[-1:]
+    kept, back = groups[target].addresses, groups[target].addresses[:0]
     if not stays:
         kept, back = kept[:-1], kept[-1:]
-    vips = {source: (*stays, *back), target: (*kept, *moved)}
+    addresses = {source: (*stays, *back), target: (*kept, *moved)}
 
     def move(spec: Spec) -> Spec:
         return dataclasses.replace(
-            spec, groups=tuple(dataclasses.replace(g, vips=vips.get(g.name, g.vips)) for g in spec.groups)
+            spec,
+            groups=tuple(dataclasses.replace(g, addresses=addresses.get(g.name, g.addresses)) for g in spec.groups),
         )
 
     _publish(driver, move, [source, target])
@@ -224,10 +225,10 @@ def add_address(driver: Driver, group: str, for_ms: str, interface: str) -> bool
     if driver.spec.asks_first and number % 2:
         driver.world.strangers.add(new)
         driver.end_later(int(for_ms) // 2, lambda: driver.world.strangers.discard(new))
-    _publish(driver, driver.with_group(group, lambda g: dataclasses.replace(g, vips=(*g.vips, new))), [group])
+    _publish(driver, driver.with_group(group, lambda g: dataclasses.replace(g, addresses=(*g.addresses, new))), [group])
 
     def remove(g: Group) -> Group:
-        return dataclasses.replace(g, vips=tuple(v for v in g.vips if v != new) or g.vips)
+        return dataclasses.replace(g, addresses=tuple(v for v in g.addresses if v != new) or g.addresses)
 
     def over() -> None:
         groups = tuple(remove(g) for g in driver.spec.groups)
@@ -241,13 +242,13 @@ def add_address(driver: Driver, group: str, for_ms: str, interface: str) -> bool
 @kind("remove-address", _on_addresses, weight=8)
 def remove_address(driver: Driver, group: str, for_ms: str) -> bool:
     """Remove an address from a group with several, and add it again later."""
-    *others, last = next(g.vips for g in driver.spec.groups if g.name == group)
+    *others, last = next(g.addresses for g in driver.spec.groups if g.name == group)
     if not others:
         return False
-    _publish(driver, driver.with_group(group, lambda g: dataclasses.replace(g, vips=tuple(others))), [group])
+    _publish(driver, driver.with_group(group, lambda g: dataclasses.replace(g, addresses=tuple(others))), [group])
 
     def back(g: Group) -> Group:
-        return dataclasses.replace(g, vips=(*g.vips, last))
+        return dataclasses.replace(g, addresses=(*g.addresses, last))
 
     driver.end_later(int(for_ms), lambda: _publish(driver, driver.with_group(group, back), [group]))
     return True

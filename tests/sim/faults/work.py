@@ -18,15 +18,15 @@ def _on_group(rng: random.Random, shape: Shape) -> Args:
 def refuse(driver: Driver, name: str, group: str, for_ms: str) -> bool:
     """Let the kernel refuse the group's addresses."""
     found, machine = driver.world.groups.get(group), driver.host(name)
-    if found is None or machine.kernel.refuses & set(found.vips):
+    if found is None or machine.kernel.refuses & set(found.addresses):
         return False
-    vips = set(found.vips)
+    addresses = set(found.addresses)
     kernel = machine.kernel
-    kernel.refuses |= vips
+    kernel.refuses |= addresses
     driver.may_move([group])
 
     def over() -> None:
-        kernel.refuses -= vips
+        kernel.refuses -= addresses
         driver.may_move([group])
 
     driver.end_later(int(for_ms), over)
@@ -40,7 +40,7 @@ def occupy(driver: Driver, name: str, group: str, for_ms: str) -> bool:
     if found is None or machine.around.occupied:
         return False
     driver.may_move([group])
-    machine.around.occupy(*(v.address for v in found.vips))
+    machine.around.occupy(*(v.ip for v in found.addresses))
 
     def over() -> None:
         driver.may_move(None)
@@ -54,12 +54,12 @@ def occupy(driver: Driver, name: str, group: str, for_ms: str) -> bool:
 def steal(driver: Driver, name: str, group: str) -> bool:
     """Remove the group's addresses from the interface."""
     found, machine = driver.world.groups.get(group), driver.host(name)
-    if found is None or machine.clock.paused or driver.world.held[name].isdisjoint(found.vips):
+    if found is None or machine.clock.paused or driver.world.held[name].isdisjoint(found.addresses):
         return False
     driver.may_move([group])
     machine.robbed_ms = driver.world.now
-    for vip in found.vips:
-        machine.kernel.remove(vip)
+    for address in found.addresses:
+        machine.kernel.remove(address)
     machine.look()
     machine.keeper.wake()
     return True

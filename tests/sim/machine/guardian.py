@@ -1,4 +1,4 @@
-"""The guardian of one daemon with virtual time. It does what `vyos_agent.guardian` does with a real kernel.
+"""The guardian of one daemon with virtual time. It does what `vyos_agent.guardian.process` does with a real kernel.
 
 Each step takes a random time, and the guardian may die before any step.
 """
@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import typing
 
-from vyos_agent.core.leave import Leave
+from vyos_agent.core.guardian_plan import Leave
 from vyos_agent.core.model import NEVER_MS
 
 if typing.TYPE_CHECKING:
@@ -84,8 +84,8 @@ class Guardian:
 
     def _remove(self, leave: Leave, datagrams: list[tuple[str, int, tuple[bytes, ...]]]) -> None:
         host = self._host
-        for vip in host.kernel.holds(host.now) - leave.kept:
-            host.kernel.remove(vip)
+        for address in host.kernel.holds(host.now) - leave.kept:
+            host.kernel.remove(address)
         host.look()
         for i in range(REPEATS):
             self._step(lambda: self._send(datagrams), i * REPEAT_MS)

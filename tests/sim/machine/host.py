@@ -136,10 +136,10 @@ class Host:
         """Whether a lifetime may be a second shorter, and end before its renewal (docs/protocol.md, section 24)."""
         return max(self.netlink_bounds_ms, default=0) > SLIP_MS
 
-    def group_of(self, vip: Address) -> str | None:
+    def group_of(self, address: Address) -> str | None:
         """Return the group that has an address in the configuration that the daemon uses."""
         config = self.node.config if self.node is not None else self.config
-        return next((g.name for g in config.groups if vip in g.vips), None)
+        return next((g.name for g in config.groups if address in g.addresses), None)
 
     # -- start and stop
 
@@ -458,12 +458,12 @@ class Host:
                 raise AssertionError("the simulator has no fence")
             case effects.Serve(running):
                 self.services.serve(running)
-            case effects.Announce(vips):
+            case effects.Announce(addresses):
                 released = self.guardian is not None and self.guardian.released
                 if self.node is not None and self.node.may_hold(self.now) and not released:
-                    self.world.announce(self, vips)
-            case effects.AskLan(vips):
-                self.later(ASK_MS, lambda: self._lan_answers(frozenset(vips)))
+                    self.world.announce(self, addresses)
+            case effects.AskLan(addresses):
+                self.later(ASK_MS, lambda: self._lan_answers(frozenset(addresses)))
             case effects.Persist(epochs):
                 self.disk = dict(epochs)
             case effects.Decided():
@@ -479,9 +479,9 @@ class Host:
             case _:
                 typing.assert_never(effect)
 
-    def _lan_answers(self, vips: frozenset[Address]) -> None:
+    def _lan_answers(self, addresses: frozenset[Address]) -> None:
         self.world.history.facts["asked the LAN"] += 1
-        self.feed(events.LanAnswered(vips, self.world.taken(self, vips)))
+        self.feed(events.LanAnswered(addresses, self.world.taken(self, addresses)))
 
     def _stopped(self, ending: Ending) -> None:
         self.world.history.facts[ending.value] += 1

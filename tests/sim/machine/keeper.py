@@ -39,7 +39,7 @@ class Keeper:
     def hold(self, lifetimes_ms: Mapping[Address, int], at_ms: int) -> None:
         """Carry out a Hold after the duration of a netlink call."""
         old = self._wanted or {}
-        wanted = {vip: granted(old.get(vip), life_ms, at_ms) for vip, life_ms in lifetimes_ms.items()}
+        wanted = {address: granted(old.get(address), life_ms, at_ms) for address, life_ms in lifetimes_ms.items()}
         if self._wanted is None or old.keys() != wanted.keys():
             self._level += 1
             self._told = None
@@ -83,15 +83,15 @@ class Keeper:
         held = host.kernel.holds(now)
         lives = dict.fromkeys(self._wanted, 0)
         if gated_ms != now or self._gate():
-            for vip, grant in self._wanted.items():
-                if grant.due or vip not in held:
-                    lives[vip] = 1000 * grant.seconds(gated_ms)
+            for address, grant in self._wanted.items():
+                if grant.due or address not in held:
+                    lives[address] = 1000 * grant.seconds(gated_ms)
         left_ms = host.kernel.left_ms(now) if self._first else {}
         failed = host.kernel.apply(lives, now)
         if (now - gated_ms > SLIP_MS or self._released()) and not self._gate():
-            for vip, life_ms in lives.items():
+            for address, life_ms in lives.items():
                 if life_ms:
-                    host.kernel.remove(vip)
+                    host.kernel.remove(address)
         self._wanted = {v: g.written() if lives[v] and v not in failed else g for v, g in self._wanted.items()}
         host.look()
         answer = Held(

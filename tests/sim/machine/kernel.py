@@ -24,22 +24,22 @@ class Kernel:
 
     def apply(self, lifetimes_ms: Mapping[Address, int], now: int) -> dict[Address, str]:
         """Add or renew addresses (0: leave unchanged), and remove all others. Return refused ones with the reason."""
-        for vip in self._gone_ms.keys() - lifetimes_ms.keys():
-            del self._gone_ms[vip], self._ends_ms[vip]
+        for address in self._gone_ms.keys() - lifetimes_ms.keys():
+            del self._gone_ms[address], self._ends_ms[address]
         failed = {}
         late_ms = self._rng.randint(*self.late_ms)
-        for vip, life_ms in lifetimes_ms.items():
-            if life_ms and vip in self.refuses:
-                failed[vip] = "refused"
+        for address, life_ms in lifetimes_ms.items():
+            if life_ms and address in self.refuses:
+                failed[address] = "refused"
             elif life_ms:
-                self._ends_ms[vip] = now + life_ms
-                self._gone_ms[vip] = now + life_ms + late_ms
+                self._ends_ms[address] = now + life_ms
+                self._gone_ms[address] = now + life_ms + late_ms
         return failed
 
-    def remove(self, vip: Address) -> None:
+    def remove(self, address: Address) -> None:
         """Remove an address, as another program could."""
-        self._gone_ms.pop(vip, None)
-        self._ends_ms.pop(vip, None)
+        self._gone_ms.pop(address, None)
+        self._ends_ms.pop(address, None)
 
     def holds(self, now: int) -> frozenset[Address]:
         """Return the addresses that answer ARP now."""

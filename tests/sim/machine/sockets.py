@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from sim.machine.clock import Clock
-from vyos_agent.core.events import Frame
+from vyos_agent.core.events import Datagram
 
 QUEUE_MAX = 256
 """Size of the receive buffer in frames. If it is full, the newest frame is lost, as with a real socket."""
@@ -30,7 +30,7 @@ class Sockets:
         self._queue.append((data, interface, port, stamp_ms))
         return True
 
-    def drain(self, now: int, clock: Clock) -> tuple[tuple[Frame, int], ...]:
+    def drain(self, now: int, clock: Clock) -> tuple[tuple[Datagram, int], ...]:
         """Return the queued frames, dated by the kernel's time stamps as in edge/transport/multicast.py."""
         stepped, clock.stepped = clock.stepped, False
         floor = now if stepped or self._drained_ms is None else self._drained_ms
@@ -40,6 +40,6 @@ class Sockets:
         wall_ms = now + clock.wall_offset_ms
         taken, self._queue = self._queue[:TURN_FRAMES_MAX], self._queue[TURN_FRAMES_MAX:]
         frames = [
-            (Frame(data, i, min(now, max(floor, now - (wall_ms - stamp)))), port) for data, i, port, stamp in taken
+            (Datagram(data, i, min(now, max(floor, now - (wall_ms - stamp)))), port) for data, i, port, stamp in taken
         ]
         return tuple(sorted(frames, key=lambda f: f[0].at_ms))

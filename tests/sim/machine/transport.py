@@ -9,7 +9,7 @@ import dataclasses
 from collections.abc import Iterable, Iterator, Mapping
 
 from vyos_agent.core import wire
-from vyos_agent.core.events import Frame
+from vyos_agent.core.events import Datagram
 from vyos_agent.core.model import Config, LinkName
 from vyos_agent.edge.transport.endpoints import Endpoints
 from vyos_agent.edge.transport.staged_heartbeats import FORMER_MAX, Former
@@ -69,7 +69,7 @@ class Transport:
         """Whether a socket is open there."""
         return any(_hears(each, interface, port) for each in (self._endpoints, *(f.endpoints for f in self._former)))
 
-    def taken(self, received: Iterable[tuple[Frame, int]]) -> tuple[Frame, ...]:
+    def taken(self, received: Iterable[tuple[Datagram, int]]) -> tuple[Datagram, ...]:
         """What the core is given of frames, each with the port that it came to."""
         found = []
         for frame, port in received:

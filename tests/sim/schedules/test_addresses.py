@@ -6,7 +6,7 @@ import dataclasses
 
 import pytest
 
-from sim.build import VIP, group
+from sim.build import SHARED, group
 from sim.cluster import D, K, cluster, moves, reconfigure, transcript
 from sim.world import World
 from vyos_agent.core.events import Forced
@@ -24,13 +24,13 @@ def groups(
 ) -> tuple[Group, ...]:
     """Return two groups: `g`, which a owns, and `h`, which b owns."""
     return (
-        dataclasses.replace(group("g", members=first), vips=g),
-        dataclasses.replace(group("h", members=second), vips=h),
+        dataclasses.replace(group("g", members=first), addresses=g),
+        dataclasses.replace(group("h", members=second), addresses=h),
     )
 
 
 def started(*, check: bool = True) -> World:
-    world = cluster("abc", groups=groups((VIP, SECOND), (THIRD,)), check=check)
+    world = cluster("abc", groups=groups((SHARED, SECOND), (THIRD,)), check=check)
     assert (world.owners("g"), world.owners("h")) == ({"a"}, {"b"}), transcript(world)
     return world
 
@@ -50,13 +50,13 @@ def test_address_moves_to_a_group_of_another_owner_without_a_gap(order: str, lat
     since = world.now
     for name in order:
         change = {} if numbered else {"generation": 1}
-        reconfigure(world, name, groups=groups((VIP,), (THIRD, SECOND)), **change)
+        reconfigure(world, name, groups=groups((SHARED,), (THIRD, SECOND)), **change)
         world.run(late_ms if numbered else 100)
     world.run(2 * D)
     assert world.holders(SECOND) == {"b"}, transcript(world)
     assert world.without_holder_ms(since, SECOND) == 0, transcript(world)
     assert world.overlap_ms(since, SECOND) <= (HANDED_MS if numbered else 200 + 500 + HANDED_MS)
-    assert world.holders(VIP) == {"a"}
+    assert world.holders(SHARED) == {"a"}
     assert moves(world, since) == []
 
 
@@ -65,7 +65,7 @@ def test_moved_address_is_released_if_its_new_owner_never_adds_it() -> None:
     world.hosts["b"].kernel.refuses.add(SECOND)
     world.hosts["c"].kernel.refuses.add(SECOND)
     for name in "abc":
-        reconfigure(world, name, groups=groups((VIP,), (THIRD, SECOND), second="bc"))
+        reconfigure(world, name, groups=groups((SHARED,), (THIRD, SECOND), second="bc"))
     world.run(world.hosts["a"].config.init_dead_ms + 2 * D)
     assert world.holders(SECOND) == set(), transcript(world)
 
@@ -76,9 +76,9 @@ def test_moved_address_that_its_former_owner_cannot_keep() -> None:
     for target in "ab":
         world.hosts[target].feed(Forced(Force.ACTIVE, "h"))
         world.run(D)
-    world.hosts["a"].kernel.refuses.update((VIP, SECOND))
+    world.hosts["a"].kernel.refuses.update((SHARED, SECOND))
     for name in "abc":
-        reconfigure(world, name, groups=groups((VIP,), (THIRD, SECOND)))
+        reconfigure(world, name, groups=groups((SHARED,), (THIRD, SECOND)))
         world.run(2 * K)
     world.run(2 * D)
     assert world.holders(SECOND) == {"b"}, transcript(world)
@@ -87,10 +87,10 @@ def test_moved_address_that_its_former_owner_cannot_keep() -> None:
 def test_address_moved_back_during_the_move_is_kept() -> None:
     world = started()
     since = world.now
-    reconfigure(world, "a", groups=groups((VIP,), (THIRD, SECOND)))
+    reconfigure(world, "a", groups=groups((SHARED,), (THIRD, SECOND)))
     world.run(K)
     for name in "abc":
-        reconfigure(world, name, groups=groups((VIP, SECOND), (THIRD,)), generation=3)
+        reconfigure(world, name, groups=groups((SHARED, SECOND), (THIRD,)), generation=3)
     world.run(2 * D)
     assert world.holders(SECOND) == {"a"}
     assert world.without_holder_ms(since, SECOND) == 0, transcript(world)
@@ -100,10 +100,10 @@ def test_address_moved_back_during_the_move_is_kept() -> None:
 @pytest.mark.parametrize("removed", ["group", "address"])
 def test_address_removed_from_the_configuration_during_a_move_is_released(removed: str) -> None:
     world = started()
-    reconfigure(world, "a", groups=groups((VIP,), (THIRD, SECOND)))
+    reconfigure(world, "a", groups=groups((SHARED,), (THIRD, SECOND)))
     world.run(K)
     assert world.holders(SECOND) == {"a"}
-    left = groups((VIP,), (THIRD,))[: 1 if removed == "group" else 2]
+    left = groups((SHARED,), (THIRD,))[: 1 if removed == "group" else 2]
     for name in "abc":
         reconfigure(world, name, groups=left, generation=3)
     world.run(K)
@@ -113,11 +113,11 @@ def test_address_removed_from_the_configuration_during_a_move_is_released(remove
 def test_address_moved_to_a_third_group_during_a_move_is_kept_until_it_is_added() -> None:
     world = started()
     since = world.now
-    reconfigure(world, "a", groups=groups((VIP,), (THIRD, SECOND)))
+    reconfigure(world, "a", groups=groups((SHARED,), (THIRD, SECOND)))
     world.run(K)
-    third = dataclasses.replace(group("i", members="cab"), vips=(SECOND,))
+    third = dataclasses.replace(group("i", members="cab"), addresses=(SECOND,))
     for name in "abc":
-        reconfigure(world, name, groups=(*groups((VIP,), (THIRD,)), third), generation=3)
+        reconfigure(world, name, groups=(*groups((SHARED,), (THIRD,)), third), generation=3)
     world.run(2 * D)
     assert world.holders(SECOND) == {"c"}, transcript(world)
     assert world.without_holder_ms(since, SECOND) == 0, transcript(world)
@@ -142,10 +142,10 @@ def test_removed_group_ends_although_another_group_of_its_owner_has_its_address(
     world = started()
     since = world.now
     for name in "abc":
-        reconfigure(world, name, groups=groups((VIP,), (THIRD, SECOND))[1:])
+        reconfigure(world, name, groups=groups((SHARED,), (THIRD, SECOND))[1:])
     world.run(2 * D)
     for name in "abc":
-        reconfigure(world, name, groups=(dataclasses.replace(group("i", members="bac"), vips=(SECOND,)),))
+        reconfigure(world, name, groups=(dataclasses.replace(group("i", members="bac"), addresses=(SECOND,)),))
     world.run(2 * D)
     assert world.without_holder_ms(since, SECOND) == 0, transcript(world)
     assert reported(world) == [[("i", "b")]] * 3
@@ -210,20 +210,20 @@ def test_group_that_gets_its_former_name_back_keeps_its_addresses(informed: str,
 def test_changed_form_of_an_address_is_not_a_new_address(change: dict[str, object]) -> None:
     """The owner changes the address at once, because no other member can hold it."""
     world = cluster("abc", interfaces=("eth0", "eth1"))
-    new = dataclasses.replace(VIP, **change)  # type: ignore[arg-type]
-    reconfigure(world, "a", groups=(dataclasses.replace(group(members="abc"), vips=(new,)),))
+    new = dataclasses.replace(SHARED, **change)  # type: ignore[arg-type]
+    reconfigure(world, "a", groups=(dataclasses.replace(group(members="abc"), addresses=(new,)),))
     world.run(K + 50)
     assert world.holders(new) == {"a"}, transcript(world)
 
 
 def test_killed_former_owner_leaves_a_moved_address_only_for_its_lifetime() -> None:
     world = started()
-    reconfigure(world, "a", groups=groups((VIP,), (THIRD, SECOND)))
-    reconfigure(world, "b", groups=groups((VIP,), (THIRD, SECOND)))
+    reconfigure(world, "a", groups=groups((SHARED,), (THIRD, SECOND)))
+    reconfigure(world, "b", groups=groups((SHARED,), (THIRD, SECOND)))
     world.run(2 * K)
     world.hosts["a"].kill()
     since = world.now
-    reconfigure(world, "c", groups=groups((VIP,), (THIRD, SECOND)))
+    reconfigure(world, "c", groups=groups((SHARED,), (THIRD, SECOND)))
     world.run(2 * D)
     assert world.holders(SECOND) == {"b"}, transcript(world)
     assert world.overlap_ms(since, SECOND) <= 1_000 + 1_100 + 50
@@ -234,7 +234,7 @@ def test_former_owner_that_loses_its_link_releases_a_moved_address() -> None:
     world = started()
     world.hosts["a"].netlink_ms = (20, 20)
     for name in "ab":
-        reconfigure(world, name, groups=groups((VIP,), (THIRD, SECOND)))
+        reconfigure(world, name, groups=groups((SHARED,), (THIRD, SECOND)))
     world.run(K)
     assert world.holders(SECOND) == {"a"}, "c does not know the configuration yet"
     world.network.deaf.add(("a", "eth0"))
@@ -251,7 +251,7 @@ def test_former_owner_with_a_slow_kernel_can_be_standby_with_a_moved_address(lat
     world.hosts["a"].netlink_ms = (20, 20)
     world.hosts["a"].netlink_bounds_ms.append(20)
     for name in "abc":
-        reconfigure(world, name, groups=groups((VIP,), (THIRD, SECOND)))
+        reconfigure(world, name, groups=groups((SHARED,), (THIRD, SECOND)))
         world.run(late_ms)
     world.run(D)
     assert world.holders(SECOND) == {"b"}, transcript(world)
@@ -261,7 +261,7 @@ def test_owner_with_the_old_configuration_announces_a_moved_address() -> None:
     """In the old configuration, the address belongs to the group of this owner (docs/protocol.md [ARP-2])."""
     world = started()
     for name in "bc":
-        reconfigure(world, name, groups=groups((VIP,), (THIRD, SECOND)))
+        reconfigure(world, name, groups=groups((SHARED,), (THIRD, SECOND)))
     world.hosts["c"].power_off()
     world.run(D)
     since = world.now
@@ -279,7 +279,7 @@ def test_two_groups_exchange_addresses(late_ms: int) -> None:
     world.network.delay_ms = (20, 20)
     since = world.now
     for name in "bac":
-        reconfigure(world, name, groups=groups((VIP, THIRD), (SECOND,)))
+        reconfigure(world, name, groups=groups((SHARED, THIRD), (SECOND,)))
         world.run(late_ms)
     world.run(D)
     assert (world.holders(SECOND), world.holders(THIRD)) == ({"b"}, {"a"}), transcript(world)
@@ -289,7 +289,7 @@ def test_two_groups_exchange_addresses(late_ms: int) -> None:
 def test_moved_address_is_released_although_the_new_owner_lacks_a_later_configuration() -> None:
     world = started()
     for name in "bac":
-        reconfigure(world, name, groups=groups((VIP,), (THIRD, SECOND)))
+        reconfigure(world, name, groups=groups((SHARED,), (THIRD, SECOND)))
     since = world.now
     reconfigure(world, "a", announce_count=4)
     world.run(D)
@@ -301,27 +301,27 @@ def test_moved_address_is_released_although_the_new_owner_lacks_a_later_configur
 @pytest.mark.parametrize("trap", [None, "Hold"])
 def test_address_moves_while_its_holder_does_not_hear_the_new_owner(second: str, trap: str | None) -> None:
     """The holder gives it up at once, and its next frame can come before the kernel's answer ([SKEW-10])."""
-    world = cluster("abc", groups=groups((VIP, SECOND), (THIRD,), second=second))
+    world = cluster("abc", groups=groups((SHARED, SECOND), (THIRD,), second=second))
     host = world.hosts["a"]
     world.network.deaf.add(("a", "eth0"))
     world.quiet.may_move(None)
     host.set_link("eth0", up=False)
     host.trap, host.on_trap = trap, lambda: world.at(world.now + 300, host.thaw)
-    reconfigure(world, "a", groups=groups((VIP, THIRD), (SECOND,)))
+    reconfigure(world, "a", groups=groups((SHARED, THIRD), (SECOND,)))
     world.run(K)
     assert world.holders(SECOND) == set(), transcript(world)
 
 
 def test_address_moves_after_a_handover_while_a_switch_is_down() -> None:
     """The earlier handover of the new group does not explain why no member holds the address."""
-    world = cluster("abc", groups=groups((VIP, SECOND), (THIRD,), second="abc"))
+    world = cluster("abc", groups=groups((SHARED, SECOND), (THIRD,), second="abc"))
     world.hosts["a"].feed(Forced(Force.STANDBY, "h"))
     world.run(D)
     assert (world.owners("g"), world.owners("h")) == ({"a"}, {"b"}), transcript(world)
     for name, host in world.hosts.items():
         world.network.deaf.add((name, "eth0"))
         host.set_link("eth0", up=False)
-    reconfigure(world, "a", groups=groups((VIP, THIRD), (SECOND,), second="abc"))
+    reconfigure(world, "a", groups=groups((SHARED, THIRD), (SECOND,), second="abc"))
     world.run(K)
     assert world.holders(SECOND) == set(), transcript(world)
 
@@ -333,7 +333,7 @@ def test_configuration_arrives_before_an_effect_of_the_former_one(effect: str) -
     host = world.hosts["a"]
 
     def arrive() -> None:
-        reconfigure(world, "a", groups=groups((VIP,), (THIRD, SECOND)))
+        reconfigure(world, "a", groups=groups((SHARED,), (THIRD, SECOND)))
         host.thaw()
 
     host.trap, host.on_trap = effect, lambda: world.at(world.now, arrive)
@@ -351,6 +351,6 @@ def test_address_moves_to_another_group_during_a_handover() -> None:
     while world.history.states["g"]["a"] is not State.YIELDING:
         world.run(1)
         assert world.now < 10 * D, transcript(world)
-    reconfigure(world, "a", groups=groups((VIP, THIRD), (SECOND,)))
+    reconfigure(world, "a", groups=groups((SHARED, THIRD), (SECOND,)))
     world.run(K)
     assert "a" not in world.holders(SECOND), transcript(world)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from sim.build import VIP
+from sim.build import SHARED
 from sim.cluster import UNITS, D, K, cluster, moves, reconfigure, transcript
 from vyos_agent.core.events import Stopping
 from vyos_api.states_and_reasons import State
@@ -107,7 +107,7 @@ def test_members_retry_less_and_less_often_if_all_kernels_refuse_an_address(memb
     world = cluster(members, check=False)
     since = world.now
     for host in world.hosts.values():
-        host.kernel.refuses.add(VIP)
+        host.kernel.refuses.add(SHARED)
     world.run(60_000)
     assert len(moves(world, since)) <= 8 * len(members), transcript(world)
     world.hosts["b"].kernel.refuses.clear()

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from sim.build import VIP, group
+from sim.build import SHARED, group
 from sim.cluster import D, K, cluster, hand_over, moves, transcript
 from sim.world import World
 from vyos_agent.core.events import Forced, Stopping
@@ -72,7 +72,7 @@ def test_existing_owner_continues_when_all_links_fail() -> None:
 def test_no_first_claim_of_an_address_that_a_member_has_permanently(member: str) -> None:
     """A member has a shared address configured permanently: docs/protocol.md [ELECT-15] [ELECT-16]."""
     world = cluster("abc", settle=False)
-    world.hosts[member].around.occupy(VIP.address)
+    world.hosts[member].around.occupy(SHARED.ip)
     world.run(10 * D)
     assert world.holders() == set(), transcript(world)
     world.hosts[member].around.occupy()
@@ -84,7 +84,7 @@ def test_no_first_claim_of_an_address_that_a_member_has_permanently(member: str)
 def test_member_with_a_permanent_address_is_not_a_handover_target() -> None:
     """Another member takes the group over: docs/protocol.md [ELECT-15]."""
     world = cluster("abc")
-    world.hosts["b"].around.occupy(VIP.address)
+    world.hosts["b"].around.occupy(SHARED.ip)
     since = world.now
     world.hosts["a"].feed(Stopping())
     world.run(D)
@@ -99,11 +99,11 @@ def test_member_with_a_permanent_address_is_not_a_handover_target() -> None:
 # -- addresses that no member has held
 
 
-def pair(vip: Address = VIP, other: Address = OTHER, **settings: Any) -> World:
+def pair(address: Address = SHARED, other: Address = OTHER, **settings: Any) -> World:
     """Return a cluster of three whose group has two addresses. A host outside the cluster has the first one."""
-    shared = [dataclasses.replace(group(members="abc", **settings), vips=(vip, other))]
+    shared = [dataclasses.replace(group(members="abc", **settings), addresses=(address, other))]
     world = cluster("abc", groups=shared, settle=False, asks_first=True)
-    world.strangers.add(vip)
+    world.strangers.add(address)
     return world
 
 
@@ -187,7 +187,7 @@ def test_owner_is_reported_if_the_kernel_answers_before_the_lan() -> None:
 
 def test_owner_stays_reported_when_its_only_address_becomes_free() -> None:
     world = cluster("ab", settle=False, asks_first=True)
-    world.strangers.add(VIP)
+    world.strangers.add(SHARED)
     world.run(2 * D + INIT)
     world.strangers.clear()
     node = world.hosts["a"].node

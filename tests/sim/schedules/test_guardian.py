@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from sim.build import VIP, group
+from sim.build import SHARED, group
 from sim.cluster import D, K, cluster, moves, reasons, transcript
 from sim.machine.kernel import LATE_MS
 from vyos_agent.core.events import Forced
@@ -138,12 +138,14 @@ def test_daemon_that_continues_after_its_release_holds_nothing() -> None:
 @pytest.mark.rule("GUARD-4")
 def test_addresses_stay_if_no_other_member_can_take_over() -> None:
     other = Address("192.168.0.124", 24, "eth0")
-    world = cluster("ab", guarded=True, dead_ms=10_000, groups=[group("g"), group("h", vip=other, maintenance=("b",))])
-    assert world.holders(VIP) == world.holders(other) == {"a"}
+    world = cluster(
+        "ab", guarded=True, dead_ms=10_000, groups=[group("g"), group("h", address=other, maintenance=("b",))]
+    )
+    assert world.holders(SHARED) == world.holders(other) == {"a"}
     since = world.now
     world.hosts["a"].kill()
     world.run(500)
-    assert world.holders(VIP) == {"b"}
+    assert world.holders(SHARED) == {"b"}
     assert world.holders(other) == {"a"}
     world.hosts["a"].start()
     world.run(30_000)

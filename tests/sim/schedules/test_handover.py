@@ -6,7 +6,7 @@ import dataclasses
 
 import pytest
 
-from sim.build import VIP, group
+from sim.build import SHARED, group
 from sim.cluster import MOTIVES, UNITS, D, K, cluster, hand_over, moves, reasons, reconfigure, transcript
 from sim.golden import SECOND
 from sim.machine.kernel import LATE_MS
@@ -54,7 +54,7 @@ def test_old_owner_does_not_wait_for_an_address_that_the_target_must_not_add_yet
     """The new address waits for member c, which does not have the configuration yet ([SKEW-2])."""
     world = cluster("abc")
     shared = group(members="abc")
-    more = dataclasses.replace(shared, vips=(*shared.vips, SECOND))
+    more = dataclasses.replace(shared, addresses=(*shared.addresses, SECOND))
     since = world.now
     for name in "ab":
         reconfigure(world, name, groups=(more,))
@@ -69,7 +69,7 @@ def test_old_owner_does_not_wait_for_an_address_that_the_target_must_not_add_yet
 def test_target_adds_a_new_address_that_the_old_owner_has() -> None:
     """Member c does not get the configuration. a has waited long enough for it, but b gets it much later than a."""
     world = cluster("abc")
-    more = (dataclasses.replace(group(members="abc"), vips=(VIP, SECOND)),)
+    more = (dataclasses.replace(group(members="abc"), addresses=(SHARED, SECOND)),)
     world.run(reconfigure(world, "a", groups=more).init_dead_ms + K)
     reconfigure(world, "b", groups=more)
     world.run(K + 20)
@@ -190,7 +190,7 @@ def test_owner_keeps_the_group_if_no_member_accepts_a_soft_move(reason: str) -> 
 def test_target_whose_kernel_refuses_the_address_does_not_retry_the_same_go() -> None:
     """The owner repeats GO in its frames: docs/protocol.md [HAND-16]."""
     world = cluster("abc", delay_ms=(2, 3))
-    world.hosts["b"].kernel.refuses.add(VIP)
+    world.hosts["b"].kernel.refuses.add(SHARED)
     since = world.now
     hand_over(world, "maintenance")
     world.run(3 * D)
@@ -258,7 +258,7 @@ def test_force_active_during_a_failback_starts_after_it() -> None:
     world.run(D)
     assert [who for _, who, _ in moves(world, since)] == ["c", "a"], transcript(world)
     assert world.without_holder_ms(since) == 0
-    for _, holders in world.history.spans[VIP]:
+    for _, holders in world.history.spans[SHARED]:
         assert len(holders) <= 2
     let_go = next(at for at, d in world.hosts["a"].decisions if d.after is State.STANDBY and at > since)
     asked_ms = next(at for at, d in world.hosts["c"].decisions if d.after is State.ASKING)

@@ -169,7 +169,7 @@ def test_group_with_only_host_services_is_not_adopted() -> None:
     """
     import dataclasses
 
-    only = dataclasses.replace(group(units=("ssh.service",)), vips=())
+    only = dataclasses.replace(group(units=("ssh.service",)), addresses=())
     world = cluster(groups=[only])
     assert world.serving() == {"a"}
     world.hosts["a"].kill()

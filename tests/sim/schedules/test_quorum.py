@@ -101,7 +101,7 @@ def test_no_second_holder_with_any_number_of_lost_frames(lost: int) -> None:
 @pytest.mark.rule("QUORUM-10")
 @pytest.mark.parametrize("members", ["ab", "abcd"])
 def test_witness_is_not_asked_while_members_are_in_contact(members: str) -> None:
-    world = voting(members, groups=[group("x", members=members), group("y", members=members[::-1], vip=SECOND)])
+    world = voting(members, groups=[group("x", members=members), group("y", members=members[::-1], address=SECOND)])
     world.run(120_000)
     assert world.witness.writes == []
     assert {d.reason for h in world.hosts.values() for _, d in h.decisions} <= {Reason.LISTENED, Reason.FIRST_CLAIM}
@@ -267,7 +267,7 @@ def test_rolling_restart_hands_the_group_over() -> None:
 def test_new_group_is_not_claimed_before_a_quorum_knows_it(quorum: Quorum) -> None:
     """The claim would get no vote, and would be given up and repeated every second, each time with a new epoch."""
     world = voting("ab", quorum)
-    groups = (*world.hosts["a"].config.groups, group("new", vip=SECOND))
+    groups = (*world.hosts["a"].config.groups, group("new", address=SECOND))
     since = world.now
     reconfigure(world, "a", groups=groups)
     world.run(4 * D)

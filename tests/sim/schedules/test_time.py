@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from sim.build import VIP, group
+from sim.build import SHARED, group
 from sim.cluster import D, K, cluster, hand_over, moves, reasons, transcript
 from vyos_api.states_and_reasons import Reason, State
 
@@ -144,11 +144,11 @@ def test_arp_caches_have_the_remaining_owner_after_a_partition(seed: int, cut_cl
         world.run(1)
     (winner,) = world.owners()
     world.run(2 + 2 + 5 + 25)
-    flips = [client.cache.get(VIP) for client in world.clients.all]
+    flips = [client.cache.get(SHARED) for client in world.clients.all]
     assert set(flips) == {winner}, transcript(world)
     healed = world.now
     world.run(4 * D)
-    assert {c.cache[VIP] for c in world.clients.all} == {winner}
+    assert {c.cache[SHARED] for c in world.clients.all} == {winner}
     assert world.without_holder_ms(since) == 0
     assert world.now - healed == 4 * D
 
@@ -162,9 +162,9 @@ def test_two_owners_do_not_repeat_announcements() -> None:
     announcers: list[str] = []
     original = world.clients.announced
 
-    def announced(host: str, vips: object) -> None:
+    def announced(host: str, addresses: object) -> None:
         announcers.append(host)
-        original(host, vips)  # type: ignore[arg-type]
+        original(host, addresses)  # type: ignore[arg-type]
 
     world.clients.announced = announced  # type: ignore[method-assign]
     world.run(10 * D)

@@ -130,8 +130,8 @@ def _up(lab: Lab, file: Path, *, fast: bool) -> None:
             say(f"running: {', '.join(planned.routers)}. Press Ctrl-C to remove the lab.")
             kill = f"{_program()} lab kill {planned.routers[0]}{'' if lab.name == 'lab' else f' --name {lab.name}'}"
             say(f"To see a failover, run this in another terminal: {kill}")
-            probes += [PingProbe(lab, address, say) for address in planned.vips]
-            owners = Owners(lab, planned.routers, planned.vips, say)
+            probes += [PingProbe(lab, address, say) for address in planned.addresses]
+            owners = Owners(lab, planned.routers, planned.addresses, say)
             while not over.wait(LOOK_S):
                 owners.look()
                 for probe in probes:

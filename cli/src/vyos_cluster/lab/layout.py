@@ -54,7 +54,7 @@ class Layout:
     cluster: str
     routers: tuple[str, ...]
     lans: tuple[Lan, ...]
-    vips: dict[str, str]
+    addresses: dict[str, str]
     """The group of each shared address."""
     routes: tuple[tuple[str, str], ...]
     """(address, interface) of the shared addresses that are in no subnet of the client."""
@@ -87,19 +87,19 @@ def plan(text: str, *, fast: bool = False) -> Layout:
     for name in names:
         if len(name) > NAME_MAX or name == "lo":
             raise CommandError(f"interface {name}: a lab needs a name of at most {NAME_MAX} characters that is not lo")
-    taken = {ipaddress.ip_address(a.address) for _, a in held} | {
+    taken = {ipaddress.ip_address(a.ip) for _, a in held} | {
         ipaddress.ip_address(m) for g in spec.groups for m in g.monitors
     }
     lans, routes, notes = [], [], [*_units(spec)]
     for number, name in enumerate(names):
         here = [a for _, a in held if (a.interface or names[0]) == name]
-        networks = [ipaddress.ip_interface(f"{a.address}/{a.prefix}").network for a in here]
+        networks = [ipaddress.ip_interface(f"{a.ip}/{a.prefix}").network for a in here]
         wide = [n for n in dict.fromkeys(networks) if n.num_addresses > len(routers) + len(taken) + 3]
         if not any(n.version == 4 for n in wide):
             wide.append(ipaddress.ip_network(SPARE.format(number)))
         wide.sort(key=lambda n: n.version)
         lans.append(_lan(name, routers, wide, taken, [m for g in spec.groups for m in g.monitors]))
-        routes += [(a.address, name) for a in here if not any(ipaddress.ip_address(a.address) in n for n in wide)]
+        routes += [(a.ip, name) for a in here if not any(ipaddress.ip_address(a.ip) in n for n in wide)]
     reached = {str(i.ip) for lan in lans for i in lan.client}
     for monitor in dict.fromkeys(m for g in spec.groups for m in g.monitors):
         if str(ipaddress.ip_address(monitor)) not in reached:
@@ -109,7 +109,7 @@ def plan(text: str, *, fast: bool = False) -> Layout:
         cluster=found.cluster.metadata.name,
         routers=routers,
         lans=tuple(lans),
-        vips={address.address: group.name for group, address in held},
+        addresses={address.ip: group.name for group, address in held},
         routes=tuple(routes),
         unicast=spec.unicast,
         dead_ms=dead_ms,

@@ -71,11 +71,11 @@ class PingProbe:
 class Owners:
     """The owners of the groups according to the running routers. Prints each change."""
 
-    def __init__(self, lab: Lab, routers: tuple[str, ...], vips: Mapping[str, str], say: Say) -> None:
+    def __init__(self, lab: Lab, routers: tuple[str, ...], addresses: Mapping[str, str], say: Say) -> None:
         self._lab = lab
         self._routers = routers
         self._say = say
-        self._addresses = {group: [a for a, g in vips.items() if g == group] for group in vips.values()}
+        self._addresses = {group: [a for a, g in addresses.items() if g == group] for group in addresses.values()}
         self._before: dict[str, tuple[str, ...]] = {}
         self._running = frozenset(routers)
 

@@ -77,7 +77,7 @@ def _family(spec: Spec) -> Iterator[Advice]:
     found: dict[str | None, set[int]] = {}
     for text in (text for group_ in spec.groups for text in group_.services):
         if isinstance(address := services.parse(text), Address):
-            found.setdefault(address.interface, set()).add(ipaddress.ip_address(address.address).version)
+            found.setdefault(address.interface, set()).add(ipaddress.ip_address(address.ip).version)
     if spec.unicast or any(found.get(name) != {shown} for name in spec.interfaces):
         return
     names = ", ".join(spec.interfaces)

@@ -259,5 +259,5 @@ def _places(spec: GroupSpec) -> tuple[frozenset[str], frozenset[str]]:
     found = [s for text in spec.services if isinstance(s := services.parse(text), Address)]
     return (
         frozenset(s.interface for s in found if s.interface),
-        frozenset(name for s in found for name in (s.text, f"{s.address}/{s.prefix}")),
+        frozenset(name for s in found for name in (s.text, f"{s.ip}/{s.prefix}")),
     )

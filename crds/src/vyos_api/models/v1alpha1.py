@@ -270,10 +270,10 @@ class Spec(ApiModel):
 
     def _held(self) -> Iterator[tuple[tuple[int | str, ...], str]]:
         found = [(i, j, services.parse(s)) for i, group in enumerate(self.groups) for j, s in enumerate(group.services)]
-        anywhere = {s.address for _, _, s in found if isinstance(s, Address) and s.interface is None}
+        anywhere = {s.ip for _, _, s in found if isinstance(s, Address) and s.interface is None}
         for i, j, service in found:
             if isinstance(service, Address):
-                name = service.address if service.address in anywhere else service.scoped
+                name = service.ip if service.ip in anywhere else service.scoped
             else:
                 name = service.name
             yield ("groups", i, "services", j), name

@@ -47,9 +47,9 @@ class AddressPlan:
 
     def answer(self, held: Held) -> None:
         """Record the kernel's answer."""
-        if held.vips != self.held:
+        if held.addresses != self.held:
             self.lease.outdate()
-        self.held, self.failed = held.vips, held.failed
+        self.held, self.failed = held.addresses, held.failed
         self._possible = frozenset()
 
     @property
@@ -67,7 +67,7 @@ class AddressPlan:
 
     def first(self, config: Config) -> Hold:
         """Return the first request: keep addresses that could be adopted, remove the others, and report what exists."""
-        self._asked = frozenset(v for g in config.groups if config.me in g.members for v in g.vips)
+        self._asked = frozenset(v for g in config.groups if config.me in g.members for v in g.addresses)
         return Hold(dict.fromkeys(self._asked, 0))
 
     def removal(self, machines: Iterable[GroupMachine]) -> Hold | None:
@@ -94,7 +94,7 @@ class AddressPlan:
         if last is None or last.summary is not summary or last.life_ms != life_ms:
             last = self._last = self._renewal(groups.all, summary, life_ms, now)
         gap_ms = renewal_gap_ms(config.dead_ms)
-        complete = gap_ms and self.held is not None and self.held.issuperset(last.fence.vips)
+        complete = gap_ms and self.held is not None and self.held.issuperset(last.fence.addresses)
         self.lease.renew(now, last.shortest_ms, last.write_by_ms, gap_ms if complete else 0)
         return (last.hold,)
 

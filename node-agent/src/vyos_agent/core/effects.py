@@ -36,7 +36,7 @@ class Hold:
 class RenewFence:
     """Let these addresses pass the fence for longer, as a `Hold` does, although their lifetimes are not renewed yet."""
 
-    vips: tuple[Address, ...]
+    addresses: tuple[Address, ...]
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -53,14 +53,14 @@ class Serve:
 class Announce:
     """Announce these addresses on the LAN once, by gratuitous ARP or an unsolicited neighbor advertisement."""
 
-    vips: tuple[Address, ...]
+    addresses: tuple[Address, ...]
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class AskLan:
     """Ask by ARP and neighbor discovery whether another host has these addresses. Answered by `LanAnswered`."""
 
-    vips: tuple[Address, ...]
+    addresses: tuple[Address, ...]
 
 
 @dataclasses.dataclass(frozen=True, slots=True)

@@ -7,13 +7,15 @@ from collections.abc import Mapping
 
 import msgspec
 
-from vyos_agent.core.health_checks import Results
 from vyos_agent.core.model import Config, LinkName
 from vyos_api.node_config import Address
 from vyos_api.states_and_reasons import Force, Serving, WitnessAnswer
 
+Results = Mapping[str, Mapping[str, bool]]
+"""Whether each check passes, by group and name. A check without a result is missing."""
 
-class Frame(msgspec.Struct, frozen=True):
+
+class Datagram(msgspec.Struct, frozen=True):
     """One received datagram. It is not decoded yet, so that the simulator covers decoding too."""
 
     data: bytes
@@ -25,7 +27,7 @@ class Frame(msgspec.Struct, frozen=True):
 class Woke(msgspec.Struct, frozen=True):
     """A deadline has passed, or frames have arrived."""
 
-    frames: tuple[Frame, ...] = ()
+    frames: tuple[Datagram, ...] = ()
     slept_ms: int = 0
     """How far CLOCK_BOOTTIME has advanced beyond CLOCK_MONOTONIC since the last step, because the machine was
     suspended."""
@@ -47,7 +49,7 @@ class Held:
     the newest `Hold`.
     """
 
-    vips: frozenset[Address]
+    addresses: frozenset[Address]
     failed: Mapping[Address, str] = dataclasses.field(default_factory=dict)
     left_ms: Mapping[Address, int] = dataclasses.field(default_factory=dict)
     """The remaining lifetimes of the addresses that carry this project's mark. Only the first answer after a start is

@@ -8,11 +8,11 @@ import msgspec
 
 from vyos_agent.core import wire
 from vyos_agent.core.effects import Send
+from vyos_agent.core.election.snapshot import RELEASING_EPOCH, GroupSnapshot
 from vyos_agent.core.membership.peers import Peers
 from vyos_agent.core.model import NOBODY, Cause, Config
 from vyos_agent.core.ownership import handover
 from vyos_agent.core.ownership.group import GroupMachine
-from vyos_agent.core.snapshot import RELEASING_EPOCH, GroupSnapshot
 from vyos_api.states_and_reasons import OWNING, State
 
 
@@ -31,7 +31,7 @@ def frame(
 
     `former`: use former links too. `votes`: what the sender promises to living members (`membership.promises`).
     """
-    beat = wire.Beat(
+    beat = wire.Frame(
         sender=peers.me,
         incarnation=peers.incarnation,
         sequence=peers.sent.newest + 1,
@@ -69,7 +69,7 @@ def entry(machine: GroupMachine, snap: GroupSnapshot) -> wire.GroupEntry:
         state=machine.state,
         rank=max(0, machine.rank),
         candidate=machine.candidate(snap),
-        ready=machine.ready(snap) or (machine.here(snap) and not machine.pending_config.vips),
+        ready=machine.ready(snap) or (machine.here(snap) and not machine.pending_config.addresses),
         services_stopped=machine.services.stopped(machine.group.units),
         suspended=machine.state is State.SUSPENDED,
         monitors=snap.mine.monitors,
@@ -86,7 +86,7 @@ def entry(machine: GroupMachine, snap: GroupSnapshot) -> wire.GroupEntry:
 def _withheld(machine: GroupMachine) -> int:
     """Return one bit for each address of the group that this owner must not add yet ([ELECT-19])."""
     withheld = machine.first_use.withheld if machine.state in OWNING else ()
-    return sum(1 << i for i, vip in enumerate(machine.group.vips) if withheld and vip.scoped in withheld)
+    return sum(1 << i for i, address in enumerate(machine.group.addresses) if withheld and address.scoped in withheld)
 
 
 def is_news(old: wire.GroupEntry | None, new: wire.GroupEntry) -> bool:

@@ -7,7 +7,8 @@ from collections.abc import Mapping, ValuesView
 
 from vyos_agent.core import frame_builder, wire
 from vyos_agent.core.effects import Decided
-from vyos_agent.core.election import strongest
+from vyos_agent.core.election.ranking import strongest
+from vyos_agent.core.election.snapshot import GroupSnapshot, LocalHealth, NodeSnapshot, view
 from vyos_agent.core.events import Hint
 from vyos_agent.core.membership.peers import Peers
 from vyos_agent.core.model import NEVER_MS, Config, MemberId, wire_id
@@ -15,7 +16,6 @@ from vyos_agent.core.ownership import guards
 from vyos_agent.core.ownership.group import GroupMachine
 from vyos_agent.core.ownership.relocation import Relocated, relocated
 from vyos_agent.core.ownership.summary import Summary
-from vyos_agent.core.snapshot import GroupSnapshot, LocalHealth, NodeSnapshot, view
 from vyos_api.node_config import Address
 from vyos_api.states_and_reasons import OWNING, Quorum, Reason
 
@@ -65,23 +65,27 @@ class Groups:
         `running`: false for the first configuration. `numbered`: its generation is higher than that of the one before.
         """
         named = {g.name for g in config.groups}
-        pending = {v.scoped for machine in self.all for v in machine.pending_config.vips}
-        self._former = {address: name for address, name in self._former.items() if address in pending} | {
+        pending = {v.scoped for machine in self.all for v in machine.pending_config.addresses}
+        self._former = {scoped: name for scoped, name in self._former.items() if scoped in pending} | {
             v.scoped: machine.group.name
             for machine in self.all
-            for v in machine.group.vips
-            if v not in machine.pending_config.vips
+            for v in machine.group.addresses
+            if v not in machine.pending_config.addresses
         }
         used = {v.scoped for machine in self.all for v in machine.relocated}
-        used = used.union(*(m.first_use.known(v.scoped for v in m.group.vips) for m in self.all))
+        used = used.union(*(m.first_use.known(v.scoped for v in m.group.addresses) for m in self.all))
         for machine in self.all:
             withheld = machine.first_use.withheld
-            held = [v for v in machine.group.vips if v not in machine.pending_config.vips and v.scoped not in withheld]
+            held = [
+                v
+                for v in machine.group.addresses
+                if v not in machine.pending_config.addresses and v.scoped not in withheld
+            ]
             moved = relocated((*held, *machine.relocated), machine.group.name, config)
-            own = {v.scoped for group in config.groups if group.name == machine.group.name for v in group.vips}
+            own = {v.scoped for group in config.groups if group.name == machine.group.name for v in group.addresses}
             if machine.state not in OWNING and config.quorum is Quorum.NONE:  # [SKEW-12]
-                moved |= {vip: machine.group.name for vip in machine.relocated if vip.scoped in own}
-            starts = {vip: Relocated(new, now, config.generation, numbered) for vip, new in moved.items()}
+                moved |= {address: machine.group.name for address in machine.relocated if address.scoped in own}
+            starts = {address: Relocated(new, now, config.generation, numbered) for address, new in moved.items()}
             machine.relocate(starts, own=own)
         for machine in self.all:
             if machine.group.name not in named:
@@ -94,7 +98,7 @@ class Groups:
                 epoch, fresh_ms = epochs.get(group.name, 0), now if running else None
                 known = GroupMachine(group, config.me, now, epoch=epoch, fresh_since_ms=fresh_ms)
                 self._machines[group.name] = known
-            known.first_use.configure({v.scoped for v in group.vips} - used, now, asks=config.asks_first)
+            known.first_use.configure({v.scoped for v in group.addresses} - used, now, asks=config.asks_first)
 
     def stop(self, now: int, *, at_once: bool) -> None:
         """Give all groups away, because this member leaves."""
@@ -167,27 +171,27 @@ class Groups:
 
     def _await_former_owners(self, machine: GroupMachine, node: NodeSnapshot) -> None:
         """Restart the wait for addresses whose former group has an owner without this configuration."""
-        for vip in machine.pending_config.vips:
-            former = self._former.get(vip.scoped, machine.group.name)
+        for address in machine.pending_config.addresses:
+            former = self._former.get(address.scoped, machine.group.name)
             if former == machine.group.name or former not in self._snapshots:
                 continue
             reported = self._snapshots[former].view
             claim = strongest(reported.claims)
             owner = reported.standings.get(claim.owner) if claim is not None else None
             if owner is not None and owner.peer.generation < node.config.generation:
-                machine.pending_config.vips[vip] = node.now
+                machine.pending_config.addresses[address] = node.now
 
     def _is_awaited(self, name: str) -> bool:
         """Whether another group waits for an address that was in this one."""
-        return any(self._former.get(v.scoped) == name for m in self.all for v in m.pending_config.vips)
+        return any(self._former.get(v.scoped) == name for m in self.all for v in m.pending_config.addresses)
 
     def _give_up_relocated(self, machine: GroupMachine, node: NodeSnapshot) -> None:
         """Give up addresses that another group has taken over, on this node or on another one."""
-        for vip, moved in list(machine.relocated.items()):
+        for address, moved in list(machine.relocated.items()):
             new, snap = self._machines[moved.group], self._snapshots[moved.group]
-            here = new.state in OWNING and vip.scoped in {v.scoped for v in new.wanted}
+            here = new.state in OWNING and address.scoped in {v.scoped for v in new.wanted}
             if here or (new.state not in OWNING and moved.is_over(snap.view, node.config, node.now)):
-                machine.release_relocated(vip)
+                machine.release_relocated(address)
 
     def deadline_ms(self) -> int:
         """When the next decision is due if no event comes before."""
@@ -195,7 +199,7 @@ class Groups:
 
     def ask_lan(self, now: int) -> tuple[Address, ...]:
         """Return the addresses that the LAN must be asked for now."""
-        return tuple(vip for machine in self.all for vip in machine.ask_lan(now))
+        return tuple(address for machine in self.all for address in machine.ask_lan(now))
 
     def pairs(self) -> list[tuple[GroupMachine, GroupSnapshot]]:
         """Return each group with its last snapshot. A node that has ended makes none for a new group."""

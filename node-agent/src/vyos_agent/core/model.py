@@ -66,7 +66,7 @@ class Group:
     members: tuple[str, ...]
     auto_failback: bool
     failback_delay_ms: int
-    vips: tuple[Address, ...]
+    addresses: tuple[Address, ...]
     monitors: tuple[str, ...] = ()
     """Addresses that a member pings to check its uplink."""
     units: tuple[str, ...] = ()

@@ -12,18 +12,19 @@ import collections
 from collections.abc import Mapping
 from typing import assert_never
 
-from vyos_agent.core import frame_builder, wire
-from vyos_agent.core import leave as leaving
+from vyos_agent.core import frame_builder, guardian_plan, wire
 from vyos_agent.core import report as reports
 from vyos_agent.core.address_plan import AddressPlan
 from vyos_agent.core.effects import Announce, AskLan, Effect, Hold, Persist, Send, Serve, Stopped
+from vyos_agent.core.election.reachability import Contact
+from vyos_agent.core.election.snapshot import LocalHealth, NodeSnapshot
 from vyos_agent.core.events import (
     Aligned,
     Checked,
     Configured,
+    Datagram,
     Event,
     Forced,
-    Frame,
     Held,
     Hinted,
     LanAnswered,
@@ -38,19 +39,17 @@ from vyos_agent.core.events import (
     Woke,
 )
 from vyos_agent.core.groups import Groups
-from vyos_agent.core.leave import Leave
+from vyos_agent.core.guardian_plan import Leave
 from vyos_agent.core.lifecycle import GracefulLeave, StallGuard
 from vyos_agent.core.membership.early_frames import ANSWER_GAP_MS, Answers
 from vyos_agent.core.membership.gaps import Gaps
 from vyos_agent.core.membership.path_change import Staging
 from vyos_agent.core.membership.peer import FOREVER_AGO
 from vyos_agent.core.membership.peers import Peers
-from vyos_agent.core.membership.reachability import Contact
 from vyos_agent.core.model import NEVER_MS, Config, Drop, Ending, LinkName, MemberId, wire_id
 from vyos_agent.core.ownership.handover import RESEND_MS
-from vyos_agent.core.quorum.rule import QuorumRule
+from vyos_agent.core.quorum_rule import QuorumRule
 from vyos_agent.core.report import NodeReport
-from vyos_agent.core.snapshot import LocalHealth, NodeSnapshot
 from vyos_api.node_config import Address
 from vyos_api.states_and_reasons import Reason
 
@@ -141,7 +140,7 @@ class Node:
         """
         if self._quorum.votes and not self._quorum.spares_me(self._peers):
             return None
-        return leaving.leave(self._groups.summary.releasable, send, self.config.keyring)
+        return guardian_plan.leave(self._groups.summary.releasable, send, self.config.keyring)
 
     @property
     def run_by_ms(self) -> int:
@@ -170,7 +169,7 @@ class Node:
     @property
     def relocated(self) -> frozenset[Address]:
         """Addresses that belong to another group now, and are held until that group's owner has them."""
-        return frozenset(vip for machine in self._groups.all for vip in machine.relocated)
+        return frozenset(address for machine in self._groups.all for address in machine.relocated)
 
     def report(self) -> NodeReport:
         """Return a snapshot of this node for the status and the control socket."""
@@ -245,7 +244,7 @@ class Node:
         self.revision += 1
         return True
 
-    def _hear(self, frame: Frame) -> None:
+    def _hear(self, frame: Datagram) -> None:
         beat = wire.unseal(frame.data, self.config.cluster_id, self.config.keyring)
         if isinstance(beat, Drop):
             self.drops[beat] += 1
@@ -276,7 +275,7 @@ class Node:
         ):
             self._ending = Ending.TWIN
 
-    def _joins_peer(self, beat: wire.Beat, at_ms: int) -> bool:
+    def _joins_peer(self, beat: wire.Frame, at_ms: int) -> bool:
         """Whether the next frame follows the peer's at once, so that one wake-up serves both ([SEND-6])."""
         if len(self._peers.members) != 1 or self._phase_ms is not None or self._quorum.votes or self.config.former:
             return False
@@ -287,17 +286,17 @@ class Node:
     def _note_held(self, held: Held, now: int) -> None:
         before, first = self._address_plan.held or frozenset(), self._address_plan.held is None
         self._address_plan.answer(held)
-        addresses = {vip.scoped for vip in held.vips}
+        addresses = {address.scoped for address in held.addresses}
         for machine in self._groups.all:
             machine.first_use.held(addresses)
-            machine.addresses_answered(held.vips | held.failed.keys())
+            machine.addresses_answered(held.addresses | held.failed.keys())
             if first:
                 machine.found(held.left_ms, now)
-            for vip in held.failed.keys() & machine.relocated.keys():
-                machine.release_relocated(vip)
+            for address in held.failed.keys() & machine.relocated.keys():
+                machine.release_relocated(address)
             if not held.failed.keys().isdisjoint(machine.wanted):
                 machine.failed(now)
-            elif not (held.vips - before).isdisjoint(machine.announced):
+            elif not (held.addresses - before).isdisjoint(machine.announced):
                 machine.announcements.burst(now, self.config.announce_count)
 
     def _see_carrier(self, now: int) -> None:
@@ -309,7 +308,7 @@ class Node:
         before = self.config
         self.config, self._configured_ms = config, now
         self.revision += 1
-        self._stall_limit_ms = leaving.stall_limit_ms(config.dead_ms)
+        self._stall_limit_ms = guardian_plan.stall_limit_ms(config.dead_ms)
         self._address_plan.lease.outdate()
         self.staging.configure(config, now)
         self._names = {MemberId(wire_id(m)): m for m in config.members}

@@ -5,15 +5,15 @@ from __future__ import annotations
 import dataclasses
 from collections.abc import Iterable, Mapping
 
-from vyos_agent.core import election, health_checks
-from vyos_agent.core.election import Candidate
+from vyos_agent.core.election import health_checks, ranking
+from vyos_agent.core.election.ranking import Candidate
+from vyos_agent.core.election.snapshot import GroupSnapshot
 from vyos_agent.core.membership.peer import Peer
 from vyos_agent.core.membership.peers import Peers
 from vyos_agent.core.model import Config, LinkName, MemberId, wire_id
 from vyos_agent.core.ownership import handover
 from vyos_agent.core.ownership.group import GroupMachine
-from vyos_agent.core.quorum.rule import QuorumReport
-from vyos_agent.core.snapshot import GroupSnapshot
+from vyos_agent.core.quorum_rule import QuorumReport
 from vyos_api.node_config import Address
 from vyos_api.states_and_reasons import OWNING, Liveness, Reason, Serving, State
 
@@ -60,7 +60,7 @@ class GroupReport:
     """Why this member's state last changed."""
     since_ms: int
     """When it changed, on the core's clock."""
-    vips: tuple[Address, ...]
+    addresses: tuple[Address, ...]
     """The group's addresses that the kernel holds on this node."""
     services: Serving | None = None
     """The state of its host services here; None: it has none, or nothing is known yet."""
@@ -129,7 +129,7 @@ def _group(machine: GroupMachine, snap: GroupSnapshot, held: frozenset[Address])
         epoch=owner.epoch if owner is not None else machine.epoch,
         reason=machine.reason,
         since_ms=machine.since_ms,
-        vips=tuple(v for v in (*machine.group.vips, *machine.relocated) if v in held),
+        addresses=tuple(v for v in (*machine.group.addresses, *machine.relocated) if v in held),
         services=machine.services.reported if machine.group.units else None,
         message=_waits_for(machine, snap) if waits and machine.group.units else machine.services.message,
         handover=_handover(machine, snap),
@@ -172,7 +172,7 @@ def _candidates(machine: GroupMachine, snap: GroupSnapshot) -> tuple[CandidateRe
     known = {c.member: c for c in rows}
     members = [(name, MemberId(wire_id(name)), rank) for rank, name in enumerate(machine.group.members)]
     ranked = [c for c in rows if c.member in machine.group.member_ids]
-    order = sorted(ranked, key=lambda c: (not rows[c][1], election.position(ranked, c), c.rank))
+    order = sorted(ranked, key=lambda c: (not rows[c][1], ranking.position(ranked, c), c.rank))
     names = {member: name for name, member, _ in members}
     found = [_row(names[c.member], c, rows[c], mine, len(machine.group.monitors)) for c in order]
     unknown = [CandidateReport(n, None, rank, False, False, None) for n, m, rank in members if m not in known]

@@ -134,7 +134,7 @@ class GroupEntry(msgspec.Struct, frozen=True, cache_hash=True):
         return self.claim_epoch if self.state in OWNING and not self.claim_owner else None
 
 
-class Beat(msgspec.Struct, frozen=True):
+class Frame(msgspec.Struct, frozen=True):
     """One frame, or one part of a frame."""
 
     sender: MemberId
@@ -152,7 +152,7 @@ class Beat(msgspec.Struct, frozen=True):
     parts: int = 1
 
 
-def split(beat: Beat) -> tuple[Beat, ...]:
+def split(beat: Frame) -> tuple[Frame, ...]:
     """Split a frame into parts: the peers in order, then the groups. Each part has a sequence of its own ([WIRE-9])."""
     room = FRAME_MAX - FRAME_MIN
     if len(beat.peers) * _PEER_BYTES + len(beat.groups) * _GROUP_BYTES <= room:
@@ -178,7 +178,7 @@ def split(beat: Beat) -> tuple[Beat, ...]:
     )
 
 
-def seal(beat: Beat, cluster_id: bytes, keyring: Keyring) -> bytes:
+def seal(beat: Frame, cluster_id: bytes, keyring: Keyring) -> bytes:
     """Encode one part, and seal it with the sending key."""
     body = _HEADER.pack(
         MAGIC,
@@ -254,7 +254,7 @@ def _released(entries: bytes, released: frozenset[GroupId]) -> bytes:
     return bytes(body)
 
 
-def unseal(data: bytes, cluster_id: bytes, keyring: Keyring) -> Beat | Drop:
+def unseal(data: bytes, cluster_id: bytes, keyring: Keyring) -> Frame | Drop:
     """Decode a datagram, or return why it is dropped. Nothing is decoded before the tag is verified."""
     if len(data) < FRAME_MIN:
         return Drop.TOO_SHORT
@@ -275,7 +275,7 @@ def unseal(data: bytes, cluster_id: bytes, keyring: Keyring) -> Beat | Drop:
     return _decode(body)
 
 
-def _decode(body: bytes) -> Beat | Drop:
+def _decode(body: bytes) -> Frame | Drop:
     (_, _, _, flags, link, part, parts, peer_count, group_count, _, *numbers) = _HEADER.unpack_from(body)
     sender, incarnation, sequence, dead_ms, keepalive_ms, generation = numbers
     groups_at = _HEADER_BYTES + peer_count * _PEER_BYTES
@@ -292,7 +292,7 @@ def _decode(body: bytes) -> Beat | Drop:
     groups = _unpack_groups(body[groups_at:])
     if groups is None or (peer_count > 1 and _repeats([(p.member, p.incarnation) for p in peers])):
         return Drop.MALFORMED
-    return Beat(
+    return Frame(
         sender=sender,
         incarnation=incarnation,
         sequence=sequence,

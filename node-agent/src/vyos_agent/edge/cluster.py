@@ -18,44 +18,44 @@ from vyos_agent.core.events import (
     Aligned,
     Checked,
     Configured,
+    Datagram,
     Event,
     Forced,
-    Frame,
     Held,
     Hinted,
     LanAnswered,
     Monitored,
     Occupied,
+    Results,
     Served,
     Stopping,
     WitnessAnswered,
 )
-from vyos_agent.core.health_checks import Results
-from vyos_agent.core.leave import Leave
+from vyos_agent.core.guardian_plan import Leave
 from vyos_agent.core.lifecycle import RELEASE_LIMIT_MS, STOP_LIMIT_MS
 from vyos_agent.core.model import Config, Ending, LinkName
 from vyos_agent.core.node import Node
 from vyos_agent.core.report import NodeReport
-from vyos_agent.edge.config.configure_request import Item
-from vyos_agent.edge.fence import Fence
+from vyos_agent.edge.config.configure_request import DesiredCluster
+from vyos_agent.edge.followers.fence import Fence
+from vyos_agent.edge.health.monitors import Monitors
 from vyos_agent.edge.host.hooks import Executor, GroupHooks, Hooks
 from vyos_agent.edge.host.services import HostServices
 from vyos_agent.edge.kernel import kube_proxy, rtnetlink
 from vyos_agent.edge.kernel.address_diff import Grants
-from vyos_agent.edge.kernel.address_worker import AddressKeeper, Slot
+from vyos_agent.edge.kernel.address_worker import AddressKeeper, AddressScope
 from vyos_agent.edge.kernel.link_monitor import Links
 from vyos_agent.edge.kernel.node_addresses import NodeAddresses
+from vyos_agent.edge.kernel.prepared_release import PreparedRelease
 from vyos_agent.edge.kernel.rtnetlink import Link
 from vyos_agent.edge.lan.announcer import Announcer
 from vyos_agent.edge.lan.prober import Prober
-from vyos_agent.edge.lan.verifier import Ownership
-from vyos_agent.edge.monitors.monitors import Monitors
+from vyos_agent.edge.lan.verifier import Verifier
 from vyos_agent.edge.process import cluster_lock
 from vyos_agent.edge.process.clock import now, wall_ms
-from vyos_agent.edge.process.prepared_release import PreparedRelease
-from vyos_agent.edge.process.state_store import StateStore
 from vyos_agent.edge.process.timer_wheel import TimerWheel
 from vyos_agent.edge.runner import Runner, Task
+from vyos_agent.edge.state_store import StateStore
 from vyos_agent.edge.telemetry import counters, status
 from vyos_agent.edge.telemetry.history import History, MoveContext
 from vyos_agent.edge.telemetry.report import ClusterReporter, Facts
@@ -63,14 +63,14 @@ from vyos_agent.edge.transport.link_state import LinkStates
 from vyos_agent.edge.transport.staged_heartbeats import StagedHeartbeats
 from vyos_agent.edge.transport.unicast import Unicast
 from vyos_agent.edge.witness import WitnessQueue
-from vyos_agent.release_plan import ReleasePlans
+from vyos_agent.guardian.plan import ReleasePlans
 from vyos_api import control_protocol
 from vyos_api.node_config import Address
 from vyos_api.runtime.log_format import About
 from vyos_api.states_and_reasons import OWNING, Force, Reason
 
 if TYPE_CHECKING:
-    from vyos_agent.edge.checks.checks import Checks, ClusterChecks, Problems
+    from vyos_agent.edge.health.checks import Checks, ClusterChecks, Problems
 
 logger = logging.getLogger(__name__)
 
@@ -106,7 +106,7 @@ class Cluster:
 
     def __init__(
         self,
-        item: Item,
+        item: DesiredCluster,
         shared: SharedResources,
         *,
         on_change: Callable[[], None],
@@ -135,14 +135,14 @@ class Cluster:
         self._checks: ClusterChecks | None = None
         self._problems: Problems = {}
         """Why health checks fail on this node."""
-        self._ownership = Ownership(
+        self._ownership = Verifier(
             shared.prober,
             shared.announcer,
             item.config.cluster,
             beacon=self._heartbeats.source,
             on_change=self._report_changed,
             on_conflict=self._conflict,
-            on_verified=lambda vip, owner: self._observe(self._history.verified, vip, owner, now()),
+            on_verified=lambda address, owner: self._observe(self._history.verified, address, owner, now()),
         )
         self._hooks = GroupHooks(shared.hooks, item.config.cluster, self._hold_again)
         self._fence = Fence(item.uid, item.config.cluster, shared.executor, shared.links.get, self._report_changed)
@@ -158,7 +158,7 @@ class Cluster:
         self._release = PreparedRelease(shared.plans, item.config.cluster)
         self._phase_ms: int | None = None
         self._gone = asyncio.Event()
-        self._slot: Slot | None = None
+        self._slot: AddressScope | None = None
         self._runner: Runner | None = None
 
     # -- lifecycle
@@ -172,7 +172,7 @@ class Cluster:
         self._save_endpoints()
         await self._shared.addresses.look()
         node = Node(self._heartbeats.core, incarnation=secrets.randbits(64) or 1, epochs=epochs, now=now())
-        self._slot = Slot(
+        self._slot = AddressScope(
             item.config.cluster,
             _places(core),
             lambda at_ms: node.may_hold(at_ms) and not self._release.done,
@@ -186,7 +186,7 @@ class Cluster:
         self._runner.turn(Hinted(item.claims), *self._link_states.events(item), self._look_at_addresses())
         self._watch_surroundings()
 
-    async def update(self, item: Item) -> None:
+    async def update(self, item: DesiredCluster) -> None:
         """Apply a new configuration of this cluster, or new claims from its status."""
         before = self.item
         if item.claims:
@@ -266,22 +266,23 @@ class Cluster:
         self._on_change()
 
     def _facts(self, report: NodeReport) -> Facts:
-        mine = [v for g in self.item.core.groups if self.item.core.me in g.members for v in g.vips]
+        mine = [v for g in self.item.core.groups if self.item.core.me in g.members for v in g.addresses]
         return Facts(
-            failed=[vip.text for vip in self._failed],
+            failed=[address.text for address in self._failed],
             fence=self._fence.problem,
             answers=self._ownership.answers,
             troubles=self._link_states.troubles(),
-            occupied=[_occupied_message(vip, name) for vip, name in self._occupied.items()],
+            occupied=[_occupied_message(address, name) for address, name in self._occupied.items()],
             in_use=[
-                f"{vip.text}: {self._in_use[vip].hex(':')} has it: remove it there, or take it out of the cluster"
+                f"{address.text}: {self._in_use[address].hex(':')} has it: "
+                "remove it there, or take it out of the cluster"
                 for group in report.groups
-                for vip in group.withheld
-                if vip in self._in_use
+                for address in group.withheld
+                if address in self._in_use
             ],
             refused_units=self._services.refused,
             failed_checks=self._problems,
-            unfound=[f"{v.address}/{v.prefix}" for v in mine if v.interface is None],
+            unfound=[f"{v.ip}/{v.prefix}" for v in mine if v.interface is None],
         )
 
     def metrics(self) -> control_protocol.ClusterMetrics | None:
@@ -361,8 +362,8 @@ class Cluster:
             self._runner.turn(*events)
 
     def _held(self, held: Held) -> None:
-        self._observe(self._history.held, held.vips, now())
-        self._failed = {v: t for v, t in {**self._failed, **held.failed}.items() if v not in held.vips}
+        self._observe(self._history.held, held.addresses, now())
+        self._failed = {v: t for v, t in {**self._failed, **held.failed}.items() if v not in held.addresses}
         self._turn(held)
 
     def _checked(self, results: Results, problems: Problems) -> None:
@@ -374,7 +375,7 @@ class Cluster:
         self._fence.configure(self.item.core)
         return self._services.configure(self.item.core)
 
-    def _hold_again(self, vips: frozenset[Address]) -> None:
+    def _hold_again(self, addresses: frozenset[Address]) -> None:
         """Add addresses that waited for a hook, with the rest of their lifetime.
 
         Each Hold replaces the previous one, so it must also name the addresses that did not wait.
@@ -382,14 +383,14 @@ class Cluster:
         if self._runner is None or self._runner.over or self._slot is None:
             return
         grants = self._grants.by_address()
-        waited = {vip: grants[vip] for vip in vips & grants.keys()}
+        waited = {address: grants[address] for address in addresses & grants.keys()}
         for at_ms in sorted({grant.issued_ms for grant in waited.values()}):
-            due = {vip: grant.life_ms for vip, grant in waited.items() if grant.issued_ms == at_ms}
+            due = {address: grant.life_ms for address, grant in waited.items() if grant.issued_ms == at_ms}
             level = dict.fromkeys(grants, 0) | due
             self._shared.keeper.hold(self._slot, self._hooks.ready(level), at_ms)
 
-    def _conflict(self, vip: Address, mac: bytes) -> None:
-        self._hooks.conflict(self.item.core, vip, mac)
+    def _conflict(self, address: Address, mac: bytes) -> None:
+        self._hooks.conflict(self.item.core, address, mac)
 
     def _watch_surroundings(self) -> None:
         config = self.item.config
@@ -407,7 +408,7 @@ class Cluster:
 
     # -- ports of the runner
 
-    def drain(self, at_ms: int) -> tuple[Frame, ...]:
+    def drain(self, at_ms: int) -> tuple[Datagram, ...]:
         """Return the frames that have arrived."""
         return self._heartbeats.drain(at_ms)
 
@@ -437,8 +438,8 @@ class Cluster:
             calls = self._services.prepared_end(leave.groups)
             self._release.prepare(self._heartbeats.prepared(leave.datagrams), map(self._place, leave.kept), calls)
 
-    def _place(self, vip: Address) -> tuple[str, int]:
-        return rtnetlink.place(vip, self._shared.links.get(vip.interface))
+    def _place(self, address: Address) -> tuple[str, int]:
+        return rtnetlink.place(address, self._shared.links.get(address.interface))
 
     def send(self, datagrams: Mapping[LinkName, tuple[bytes, ...]]) -> bool:
         """Send datagrams. Returns whether the kernel accepted any."""
@@ -451,16 +452,16 @@ class Cluster:
     def perform(self, effect: Task, at_ms: int) -> None:
         """Begin to carry out an effect. Its result follows as an event."""
         match effect:
-            case RenewFence(vips):
-                self._fence.renew(vips)
+            case RenewFence(addresses):
+                self._fence.renew(addresses)
             case Serve(running):
                 self._services.serve(running)
-            case Announce(vips):
+            case Announce(addresses):
                 if not self._release.done:
-                    sent = [vip for vip in vips if self._shared.announcer.announce((vip,))]
+                    sent = [address for address in addresses if self._shared.announcer.announce((address,))]
                     self._observe(self._history.announced, sent, now())
-            case AskLan(vips):
-                self._ownership.ask(vips, functools.partial(self._lan_answered, vips))
+            case AskLan(addresses):
+                self._ownership.ask(addresses, functools.partial(self._lan_answered, addresses))
             case Persist(epochs):
                 self._shared.state.save_epochs(self.item.core.cluster_id, self.item.config.cluster, epochs)
             case AskWitness():
@@ -477,16 +478,16 @@ class Cluster:
         self._fence.renew(filter(lifetimes_ms.get, lifetimes_ms))
         self._shared.keeper.hold(self._slot, self._hooks.ready(lifetimes_ms), at_ms, confirm=removes)
 
-    def _lan_answered(self, vips: tuple[Address, ...], strangers: Mapping[Address, bytes]) -> None:
+    def _lan_answered(self, addresses: tuple[Address, ...], strangers: Mapping[Address, bytes]) -> None:
         known = self._in_use
-        self._in_use = {vip: mac for vip, mac in known.items() if vip not in vips}
-        for vip, mac in strangers.items():
-            self._in_use[vip] = known.get(vip, mac)
-            if vip not in known:
+        self._in_use = {address: mac for address, mac in known.items() if address not in addresses}
+        for address, mac in strangers.items():
+            self._in_use[address] = known.get(address, mac)
+            if address not in known:
                 about = About(logger, self.item.config.cluster)
-                about.warning("%s has %s, so it is not added here", mac.hex(":"), vip.address)
-                self._observe(self._conflict, vip, mac)
-        self._turn(LanAnswered(frozenset(vips), frozenset(strangers)))
+                about.warning("%s has %s, so it is not added here", mac.hex(":"), address.ip)
+                self._observe(self._conflict, address, mac)
+        self._turn(LanAnswered(frozenset(addresses), frozenset(strangers)))
 
     def _ask_witness(self, question: AskWitness) -> None:
         request, cluster = question.request, self.item.config.cluster
@@ -498,15 +499,15 @@ class Cluster:
     def decided(self, decision: Decided) -> None:
         """Report a group's change of state to all observers."""
         d = decision
-        vips = [v for group in self.item.core.groups if group.name == d.group for v in group.vips]
+        addresses = [v for group in self.item.core.groups if group.name == d.group for v in group.addresses]
         self._observe(self._hooks.decided, d, self.item.core)
         self._observe(self._log, d)
         if self._checks is not None and (d.before in OWNING) != (d.after in OWNING):
             self._checks.own(d.group, owns=d.after in OWNING)
         self._observe(self._transitions.decided, d)
-        self._observe(self._history.decided, d, MoveContext(now(), wall_ms(), vips, self._last_beat_ms(d.peer)))
+        self._observe(self._history.decided, d, MoveContext(now(), wall_ms(), addresses, self._last_beat_ms(d.peer)))
         if d.reason is Reason.FIRST_CLAIM and not self.item.core.asks_first:
-            self._observe(self._ownership.first_claim, vips)
+            self._observe(self._ownership.first_claim, addresses)
 
     def _log(self, d: Decided) -> None:
         facts = [d.reason.value, f"epoch {d.epoch}", *([d.peer] if d.peer else [])]
@@ -542,10 +543,10 @@ class Cluster:
 
 
 def _places(core: Config) -> frozenset[Address]:
-    return frozenset(vip for group in core.groups for vip in group.vips)
+    return frozenset(address for group in core.groups for address in group.addresses)
 
 
-def _occupied_message(vip: Address, interface: str) -> str:
+def _occupied_message(address: Address, interface: str) -> str:
     if interface == kube_proxy.INTERFACE:
-        return f"{vip.text}: {interface} has it permanently: set strictARP in kube-proxy, then restart this agent"
-    return f"{vip.text}: {interface} has it permanently: remove it there, or take it out of the cluster"
+        return f"{address.text}: {interface} has it permanently: set strictARP in kube-proxy, then restart this agent"
+    return f"{address.text}: {interface} has it permanently: remove it there, or take it out of the cluster"

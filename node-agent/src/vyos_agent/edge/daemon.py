@@ -20,7 +20,8 @@ import msgspec
 from vyos_agent.core.model import Ending
 from vyos_agent.edge.cluster import Cluster, SharedResources
 from vyos_agent.edge.config import configure_request
-from vyos_agent.edge.config.configure_request import Item, Orders, Refusal
+from vyos_agent.edge.config.configure_request import DesiredCluster, DesiredClusters, Refusal
+from vyos_agent.edge.health.monitors import Monitors
 from vyos_agent.edge.host.child_process import ChildProcesses
 from vyos_agent.edge.host.hooks import Hooks
 from vyos_agent.edge.host.services import HostServices
@@ -31,18 +32,17 @@ from vyos_agent.edge.kernel.node_addresses import NodeAddresses
 from vyos_agent.edge.kernel.rtnetlink import Link
 from vyos_agent.edge.lan.announcer import Announcer
 from vyos_agent.edge.lan.prober import Prober
-from vyos_agent.edge.monitors.monitors import Monitors
 from vyos_agent.edge.process import lazy_modules
 from vyos_agent.edge.process.clock import now
 from vyos_agent.edge.process.cluster_lock import ClusterLocked
 from vyos_agent.edge.process.realtime import ProcessTuning
-from vyos_agent.edge.process.state_store import StateStore
 from vyos_agent.edge.process.timer_wheel import TimerWheel
+from vyos_agent.edge.state_store import StateStore
 from vyos_agent.edge.telemetry.revision import ReportRevision
 from vyos_agent.edge.transport.link_state import interfaces
 from vyos_agent.edge.transport.unicast import Unicast
 from vyos_agent.edge.witness import WitnessQueue
-from vyos_agent.release_plan import PLANS_MAX, ReleasePlans
+from vyos_agent.guardian.plan import PLANS_MAX, ReleasePlans
 from vyos_api import __version__
 from vyos_api import control_protocol as protocol
 from vyos_api.node_config import ConfigError
@@ -51,7 +51,7 @@ from vyos_api.runtime.log_format import About
 from vyos_api.states_and_reasons import Force
 
 if TYPE_CHECKING:
-    from vyos_agent.edge.checks.checks import Checks
+    from vyos_agent.edge.health.checks import Checks
 
 logger = logging.getLogger(__name__)
 
@@ -65,7 +65,7 @@ RETRY_MS, RETRY_MAX_MS = 1_000, 60_000
 class Pending:
     """A cluster that should run but could not be started."""
 
-    item: Item
+    item: DesiredCluster
     message: str
     backoff: Backoff = dataclasses.field(default_factory=lambda: Backoff(RETRY_MS, RETRY_MAX_MS))
     timer: asyncio.TimerHandle | None = None
@@ -151,9 +151,9 @@ class Daemon:
                 items.append(configure_request.item(saved.config, saved.keys, {}, self.node))
             except ConfigError as error:
                 About(logger, saved.config.cluster).error("its saved state is ignored: %s", error)
-        await self._serve(Orders(tuple(items), ()), fresh=False)
+        await self._serve(DesiredClusters(tuple(items), ()), fresh=False)
 
-    async def configure(self, ordered: Orders) -> tuple[Refusal, ...]:
+    async def configure(self, ordered: DesiredClusters) -> tuple[Refusal, ...]:
         """Serve exactly these clusters. Returns those that were refused."""
         return await self._serve(ordered, fresh=True)
 
@@ -184,14 +184,14 @@ class Daemon:
     def _load_checks(self) -> Checks:
         """Return the health checks of all clusters."""
         if self._checks is None:
-            from vyos_agent.edge.checks.checks import Checks
+            from vyos_agent.edge.health.checks import Checks
 
             self._checks = Checks(self._shared.hooks)
         return self._checks
 
     # -- the set of clusters
 
-    async def _serve(self, ordered: Orders, *, fresh: bool) -> tuple[Refusal, ...]:
+    async def _serve(self, ordered: DesiredClusters, *, fresh: bool) -> tuple[Refusal, ...]:
         async with self._turns:
             former = (*(p.item for p in self._pending.values()), *(c.item for c in self._clusters.values()))
             unchanged = {item.core.cluster_id: item for item in former if item.uid in ordered.unchanged}
@@ -227,7 +227,9 @@ class Daemon:
         for cluster, phase_ms in zip(clusters, phases_ms, strict=True):
             cluster.align(phase_ms)
 
-    async def _bring(self, cluster_id: bytes, item: Item, spared: Iterable[Item], *, fresh: bool) -> str | None:
+    async def _bring(
+        self, cluster_id: bytes, item: DesiredCluster, spared: Iterable[DesiredCluster], *, fresh: bool
+    ) -> str | None:
         """Start or update one cluster. Returns why that is not possible now, or None if it succeeded."""
         try:
             for other in spared:
@@ -251,7 +253,7 @@ class Daemon:
             self._state.save(cluster_id, item.config, item.keys)
         return None
 
-    async def _begin(self, cluster_id: bytes, item: Item) -> str | None:
+    async def _begin(self, cluster_id: bytes, item: DesiredCluster) -> str | None:
         if len(self._clusters) >= CLUSTERS_MAX:
             return f"this node already serves {CLUSTERS_MAX} clusters, which is the maximum: use another node"
         try:
@@ -286,7 +288,7 @@ class Daemon:
         About(logger, cluster.item.config.cluster).info("no longer served on this node")
         self._report_revision.look_soon()
 
-    async def _make_room(self, items: Iterable[Item]) -> None:
+    async def _make_room(self, items: Iterable[DesiredCluster]) -> None:
         """Wait until this node has left the clusters that conflict with these (`configure_request.shares`)."""
         in_the_way = [
             task
@@ -296,14 +298,14 @@ class Daemon:
         if in_the_way:
             await asyncio.wait(in_the_way)  # if this is cancelled, the tasks continue, unlike with `gather`
 
-    def _interfaces(self, items: Iterable[Item]) -> set[str]:
+    def _interfaces(self, items: Iterable[DesiredCluster]) -> set[str]:
         found = list(items)
         saved = (each for item in found for each in self._state.endpoints(item.core.cluster_id))
         return {name for item in found for name in interfaces(item)}.union(*(each.interfaces for each in saved))
 
     # -- addresses without an interface
 
-    async def _located(self, items: Sequence[Item]) -> list[Item]:
+    async def _located(self, items: Sequence[DesiredCluster]) -> list[DesiredCluster]:
         if not any(item.sought for item in items):
             return list(items)
         await self._shared.addresses.look()
@@ -324,7 +326,7 @@ class Daemon:
                 if item.core != cluster.item.core:
                     await cluster.update(item)
 
-    async def _track(self, *items: Item) -> None:
+    async def _track(self, *items: DesiredCluster) -> None:
         """Track the interfaces of all clusters, also of those that are being left, and of these items."""
         known = (*(c.item for c in self._clusters.values()), *(p.item for p in self._pending.values()))
         await self._links.want(self._interfaces([*items, *known]))

@@ -15,16 +15,16 @@ import signal
 import sys
 from collections.abc import Awaitable, Callable, Sequence
 
-from vyos_agent import guardian
 from vyos_agent.edge.config import command_line, manifest_reader
-from vyos_agent.edge.config.configure_request import Item, Orders
+from vyos_agent.edge.config.configure_request import DesiredCluster, DesiredClusters
 from vyos_agent.edge.control import handlers
 from vyos_agent.edge.control.server import ControlServer, InUse, RequestError
 from vyos_agent.edge.daemon import Daemon
 from vyos_agent.edge.host.services import HostServices
 from vyos_agent.edge.process import logs, realtime
-from vyos_agent.edge.process.state_store import StateStore
-from vyos_agent.release_plan import ReleasePlans
+from vyos_agent.edge.state_store import StateStore
+from vyos_agent.guardian import process as guardian
+from vyos_agent.guardian.plan import ReleasePlans
 from vyos_api.host_units import HostUnits
 
 logger = logging.getLogger("vyos_agent.heartbeat")
@@ -73,7 +73,7 @@ def _serve(options: argparse.Namespace, plans: ReleasePlans | None) -> int:
     return guardian.RESTART if end is End.RESTART else int(end is End.BROKEN)
 
 
-async def _run(options: argparse.Namespace, item: Item | None, plans: ReleasePlans | None) -> End:
+async def _run(options: argparse.Namespace, item: DesiredCluster | None, plans: ReleasePlans | None) -> End:
     loop = asyncio.get_running_loop()
     realtime.prepare_loop()
     leaving = _Leaving()
@@ -97,7 +97,7 @@ async def _run(options: argparse.Namespace, item: Item | None, plans: ReleasePla
         if item is None:
             await daemon.resume()
         else:
-            await daemon.configure(Orders((item,), ()))
+            await daemon.configure(DesiredClusters((item,), ()))
         reloading = loop.create_task(_reload(options, daemon, reload_asked))
         daemon.tuning.started()
         await asyncio.wait([leaving.asked, daemon.broken], return_when=asyncio.FIRST_COMPLETED)
@@ -180,7 +180,7 @@ async def _reload(options: argparse.Namespace, daemon: Daemon, asked: asyncio.Ev
                 continue
             if not _is_member(item):
                 logger.warning("%s no longer names %s: handing over its groups", options.config, item.config.node)
-            await daemon.configure(Orders((item,), ()))
+            await daemon.configure(DesiredClusters((item,), ()))
         except manifest_reader.FileError as error:
             logger.error("the file is invalid; the current configuration stays in use:\n%s", error)
         except Exception:
@@ -199,7 +199,7 @@ async def _restart(options: argparse.Namespace, leaving: _Leaving) -> None:
     leaving.ask(End.RESTART, "restart")
 
 
-def _load_as_member(options: argparse.Namespace) -> Item | None:
+def _load_as_member(options: argparse.Namespace) -> DesiredCluster | None:
     """Read the manifest, if there is one. Raises ValueError if it is invalid or does not name this node as a member."""
     item = _load(options)
     if item is not None and not _is_member(item):
@@ -210,11 +210,11 @@ def _load_as_member(options: argparse.Namespace) -> Item | None:
     return item
 
 
-def _is_member(item: Item) -> bool:
+def _is_member(item: DesiredCluster) -> bool:
     return item.config.node in item.config.members
 
 
-def _load(options: argparse.Namespace) -> Item | None:
+def _load(options: argparse.Namespace) -> DesiredCluster | None:
     """Read the manifest, if there is one. Raises FileError, which is a ValueError."""
     if options.config is None:
         return None

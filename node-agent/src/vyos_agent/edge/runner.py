@@ -23,8 +23,8 @@ from vyos_agent.core.effects import (
     Serve,
     Stopped,
 )
-from vyos_agent.core.events import Event, Frame, Sent, Woke
-from vyos_agent.core.leave import Leave
+from vyos_agent.core.events import Datagram, Event, Sent, Woke
+from vyos_agent.core.guardian_plan import Leave
 from vyos_agent.core.model import Ending, LinkName
 from vyos_agent.core.node import Node
 from vyos_agent.edge.process.clock import now
@@ -44,7 +44,7 @@ Task = RenewFence | Serve | Announce | AskLan | Persist | AskWitness
 class Ports(Protocol):
     """What a runner needs from the rest of the daemon. No method waits."""
 
-    def drain(self, at_ms: int) -> tuple[Frame, ...]:
+    def drain(self, at_ms: int) -> tuple[Datagram, ...]:
         """Return the frames that have arrived."""
 
     def released(self) -> bool:

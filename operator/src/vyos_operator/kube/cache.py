@@ -456,7 +456,7 @@ def _config(config_map: Body) -> NodeConfig | None:
         config = from_json(NodeConfig, (config_map.get("data") or {}).get(names.CONFIG_KEY, ""))
         for group in config.groups:
             for address in group.addresses:
-                ipaddress.ip_address(address.address)
+                ipaddress.ip_address(address.ip)
     except ValueError:  # includes ConfigError
         return None
     return config

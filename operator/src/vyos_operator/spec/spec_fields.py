@@ -61,7 +61,7 @@ def is_same(address: Address, text: str) -> bool:
     """Return whether an agent means this shared address. The text may have a prefix and an interface."""
     found, _, interface = (*text.split("/"), "", "")[:3]
     local = is_link_local(found) and interface and address.interface
-    return found == address.address and (not local or interface == address.interface)
+    return found == address.ip and (not local or interface == address.interface)
 
 
 def monitor(spec: Spec | None, text: str) -> str:

@@ -108,7 +108,7 @@ def addresses_foreign(world: World, spec: Spec) -> Finding | None:
     monitors = spec_fields.monitors(spec)
     parts = []
     for field_, shared in spec_fields.shared_addresses(spec):
-        address = shared.address
+        address = shared.ip
         owner = world.used_addresses.owner(address) if shared.scoped not in held else None
         if owner is not None:
             parts.append(f"{field_}: {address} is {owner}: use an address that belongs to no machine.")
@@ -120,9 +120,9 @@ def addresses_foreign(world: World, spec: Spec) -> Finding | None:
 def nodes_with_shared_addresses(world: World, spec: Spec) -> Finding | None:
     """Find shared addresses that a Node has received later. The members keep their configuration."""
     parts = [
-        f"{field_}: {address.address} is now {owner}, too: change the Node's address, or use another shared address."
+        f"{field_}: {address.ip} is now {owner}, too: change the Node's address, or use another shared address."
         for field_, address in spec_fields.shared_addresses(spec)
-        if (owner := world.used_addresses.owner(address.address)) is not None
+        if (owner := world.used_addresses.owner(address.ip)) is not None
     ]
     return Finding(AcceptedReason.NODE_HAS_ADDRESS, wording.sentences(parts)) if parts else None
 

@@ -9,8 +9,8 @@ from __future__ import annotations
 import dataclasses
 
 from vyos_agent.core.addresses.announcement_timer import AnnouncementTimer
+from vyos_agent.core.election.snapshot import GroupSnapshot
 from vyos_agent.core.model import MemberId
-from vyos_agent.core.snapshot import GroupSnapshot
 
 OUTLAST_KEEPALIVES = 2
 """If a competing claim lasts this long, `announce_count` announcements are sent without waiting for its end

@@ -52,9 +52,9 @@ class FirstUse:
         self.awaited = first and bool(self.withheld)
         self.unserved = first
 
-    def ask(self, vips: Iterable[Address], now: int) -> tuple[Address, ...]:
+    def ask(self, addresses: Iterable[Address], now: int) -> tuple[Address, ...]:
         """Return those of the addresses that the LAN must be asked for now."""
-        found = tuple(v for v in vips if v.scoped in self.withheld) if now >= self._ask_ms else ()
+        found = tuple(v for v in addresses if v.scoped in self.withheld) if now >= self._ask_ms else ()
         if found:
             self._ask_ms = now + self._wait_ms
             self._wait_ms = min(2 * self._wait_ms, ASK_AGAIN_MAX_MS)

@@ -85,7 +85,7 @@ class Adoption:
     """
 
     def __init__(self, left_ms: Mapping[Address, int], now: int) -> None:
-        self.vips = frozenset(left_ms)
+        self.addresses = frozenset(left_ms)
         self.end_ms = now + min(left_ms.values())
         self.owned = max(left_ms.values()) > LIFETIME_MIN_MS
         """Whether the lifetimes show that the previous incarnation was not in a handover when it ended."""
@@ -96,6 +96,6 @@ class Adoption:
         return self.end_ms - TOP_UP_MS
 
 
-def witnessed(vips: tuple[Address, ...], left_ms: Mapping[Address, int]) -> dict[Address, int]:
+def witnessed(addresses: tuple[Address, ...], left_ms: Mapping[Address, int]) -> dict[Address, int]:
     """Return those of a group's addresses that are alive in the kernel, with their remaining lifetimes."""
-    return {vip: left_ms[vip] for vip in vips if left_ms.get(vip, 0) > 0}
+    return {address: left_ms[address] for address in addresses if left_ms.get(address, 0) > 0}

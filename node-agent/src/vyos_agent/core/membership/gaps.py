@@ -26,7 +26,7 @@ class Gaps:
     _first_sequence: int = 0
     _at_ms: int = 0
 
-    def note(self, beat: wire.Beat, at_ms: int) -> None:
+    def note(self, beat: wire.Frame, at_ms: int) -> None:
         """Count the gap before a new frame. Several parts count once, and there is no gap between two incarnations."""
         first_sequence = beat.sequence - beat.part
         if beat.incarnation == self._incarnation:

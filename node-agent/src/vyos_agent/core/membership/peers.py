@@ -85,7 +85,7 @@ class Peers:
 
     # -- received frames
 
-    def take(self, beat: wire.Beat, at_ms: int, link: int, *, dead_ms: int) -> Drop | None:
+    def take(self, beat: wire.Frame, at_ms: int, link: int, *, dead_ms: int) -> Drop | None:
         """Process one authentic frame that arrived at `at_ms` on link `link`. Returns why it is dropped, or None."""
         if beat.sender == self.me and beat.incarnation == self.incarnation:
             return Drop.OWN if beat.sequence <= self.sent.newest else Drop.NEVER_SENT
@@ -124,13 +124,13 @@ class Peers:
         self._note_link(peer, beat, at_ms, link)
         return None
 
-    def _entry_of_me(self, beat: wire.Beat) -> wire.PeerEntry | None:
+    def _entry_of_me(self, beat: wire.Frame) -> wire.PeerEntry | None:
         for entry in beat.peers:
             if entry.member == self.me and entry.incarnation == self.incarnation:
                 return entry
         return None
 
-    def _note_duplicate(self, beat: wire.Beat, at_ms: int, acked: int, dead_ms: int) -> None:
+    def _note_duplicate(self, beat: wire.Frame, at_ms: int, acked: int, dead_ms: int) -> None:
         """Note a frame of another incarnation with this member's name. It is listed, so that it can prove itself."""
         old = self._other_life
         if old is None or old.incarnation != beat.incarnation or beat.sequence > old.sequence:
@@ -146,7 +146,7 @@ class Peers:
         sent_ms = self.sent.at_ms(acked)
         return sent_ms is not None and at_ms - sent_ms <= dead_ms
 
-    def _is_recent(self, peer: Peer, beat: wire.Beat, age_ms: int, acked: int, at_ms: int, dead_ms: int) -> bool:
+    def _is_recent(self, peer: Peer, beat: wire.Frame, age_ms: int, acked: int, at_ms: int, dead_ms: int) -> bool:
         """Whether a believed member sent this frame within the last dead interval ([BELIEF-12]).
 
         Otherwise the frame was withheld on the way. The member received the acknowledged frame after it was sent, and
@@ -160,7 +160,7 @@ class Peers:
             return False
         return at_ms - (sent + age_ms + age_ms // CLOCK_ERROR) <= max(dead_ms, beat.dead_ms)
 
-    def _believe(self, peer: Peer, beat: wire.Beat, at_ms: int) -> None:
+    def _believe(self, peer: Peer, beat: wire.Frame, at_ms: int) -> None:
         if peer.believed:  # the previous incarnation may have left its addresses behind
             until_ms = peer.last_ms + peer.dead_ms
             for group, entry in peer.groups.items():
@@ -179,7 +179,7 @@ class Peers:
         peer.unproved.clear()
         peer.promises.forget()
 
-    def _accept(self, peer: Peer, beat: wire.Beat, at_ms: int, acked: int) -> None:
+    def _accept(self, peer: Peer, beat: wire.Frame, at_ms: int, acked: int) -> None:
         part = peer.known_parts.get(beat.part)
         if part is None or part.entries != beat.groups:
             part = peer.known_parts[beat.part] = self._note_groups(peer, beat.groups)
@@ -226,7 +226,7 @@ class Peers:
         self.revised |= peer.listening != listening
         return KnownPart(entries, tuple(e.group for e in entries if e.group in peer.groups))
 
-    def _note_part(self, peer: Peer, beat: wire.Beat, acked: int) -> None:
+    def _note_part(self, peer: Peer, beat: wire.Frame, acked: int) -> None:
         """Note one part of a frame. An acknowledgement counts once all parts have arrived in order."""
         follows = beat.part == 0 or (beat.sequence == peer.newest + 1 and peer.parts_in_order == beat.part)
         peer.parts_in_order, peer.parts = (beat.part + 1 if follows else 0), beat.parts
@@ -235,7 +235,7 @@ class Peers:
             peer.acked, peer.whole = peer.acking, beat.sequence
             self.changed |= beat.parts > 1 and bool(peer.newer_frames)  # its reports about others count from now on
 
-    def _note_promise(self, peer: Peer, beat: wire.Beat, entry: wire.PeerEntry | None, acked: int) -> None:
+    def _note_promise(self, peer: Peer, beat: wire.Frame, entry: wire.PeerEntry | None, acked: int) -> None:
         """Note what the peer promises about its votes. Like an acknowledgement, it counts in complete frames only."""
         if entry is not None and entry.votes:
             self.changed |= peer.promises.hear(entry.votes, acked, self.sent.at_ms(acked) or 0)
@@ -260,14 +260,14 @@ class Peers:
         elif reporter.newer_frames.pop(entry.member, None) is not None:
             self.changed = True
 
-    def _note_link(self, peer: Peer, beat: wire.Beat, at_ms: int, link: int) -> None:
+    def _note_link(self, peer: Peer, beat: wire.Frame, at_ms: int, link: int) -> None:
         if beat.link == link:  # otherwise it is a replay from another link, or the lists of interfaces differ
             peer.links[link] = (beat.sequence, at_ms)
             if link not in peer.heard_on:
                 peer.heard_on |= {link}
                 self.revised = self.changed = True
 
-    def _copy(self, peer: Peer, beat: wire.Beat, at_ms: int, link: int) -> Drop | None:
+    def _copy(self, peer: Peer, beat: wire.Frame, at_ms: int, link: int) -> Drop | None:
         """Count another copy of a frame for its link only. A second copy on the same link is a replay ([LIFE-5])."""
         newest, _ = peer.links.get(beat.link, (0, 0))
         if beat.sequence <= newest:
@@ -275,7 +275,7 @@ class Peers:
         self._note_link(peer, beat, at_ms, link)
         return None
 
-    def _list(self, peer: Peer, beat: wire.Beat, at_ms: int, acked: int) -> None:
+    def _list(self, peer: Peer, beat: wire.Frame, at_ms: int, acked: int) -> None:
         """Remember a frame that is not believed, so that the next frame acknowledges it ([BELIEF-6]).
 
         Every incarnation is remembered. If only one was, replays could permanently prevent the living one from proving

@@ -26,7 +26,8 @@ from vyos_agent.core.addresses.address_defence import AddressDefence
 from vyos_agent.core.addresses.announcement_timer import AnnouncementTimer
 from vyos_agent.core.addresses.first_use import FirstUse
 from vyos_agent.core.effects import Decided
-from vyos_agent.core.election import Claim, strongest, wait_ms
+from vyos_agent.core.election.ranking import Claim, strongest, wait_ms
+from vyos_agent.core.election.snapshot import GroupSnapshot, Standing
 from vyos_agent.core.model import NEVER_MS, Group, MemberId
 from vyos_agent.core.ownership import handover
 from vyos_agent.core.ownership.host_services import FailureBackoff, Services
@@ -37,7 +38,6 @@ from vyos_agent.core.ownership.status_claim import StatusClaims
 from vyos_agent.core.ownership.takeover import OwnerTracker
 from vyos_agent.core.quorum.authority import Authority
 from vyos_agent.core.quorum.ballot import Ballot
-from vyos_agent.core.snapshot import GroupSnapshot, Standing
 from vyos_agent.core.wire import Handover
 from vyos_api.limits import EPOCH_MAX
 from vyos_api.node_config import Address
@@ -153,22 +153,22 @@ class GroupMachine:
     def wanted(self) -> tuple[Address, ...]:
         """The addresses that this node must hold now."""
         if self.adoption is not None:
-            return tuple(v for v in self.group.vips if v in self.adoption.vips)
+            return tuple(v for v in self.group.addresses if v in self.adoption.addresses)
         return (*self._configured, *self.relocated) if self.state in OWNING else tuple(self.relocated)
 
     @property
     def _configured(self) -> tuple[Address, ...]:
         """The group's addresses, without those that an owner must not add yet."""
-        withheld, pending = self.first_use.withheld, self.pending_config.vips
+        withheld, pending = self.first_use.withheld, self.pending_config.addresses
         if not (withheld or pending):
-            return self.group.vips
-        return tuple(v for v in self.group.vips if v not in pending and v.scoped not in withheld)
+            return self.group.addresses
+        return tuple(v for v in self.group.addresses if v not in pending and v.scoped not in withheld)
 
     @property
     def withheld(self) -> tuple[Address, ...]:
         """The addresses that this owner does not add, because another host has them."""
         withheld = self.first_use.withheld if self.state in OWNING and not self.first_use.awaited else ()
-        return tuple(v for v in self.group.vips if withheld and v.scoped in withheld)
+        return tuple(v for v in self.group.addresses if withheld and v.scoped in withheld)
 
     @property
     def unserved(self) -> bool:
@@ -287,7 +287,7 @@ class GroupMachine:
         self._ask_for_votes(snap)
         if self.adoption is not None and self.adoption.owned:
             self.authority.vote(snap.node.me)
-        self.first_use.learn(frozenset(v.scoped for v in self.group.vips if v not in snap.node.held))  # [ELECT-18]
+        self.first_use.learn(frozenset(v.scoped for v in self.group.addresses if v not in snap.node.held))  # [ELECT-18]
         self.first_use.begin(snap.now, first=False)
         self.announcements.burst(snap.now, snap.node.config.announce_count)
         self._enter(State.OWNER, Reason.ADOPTED, snap.now)
@@ -457,32 +457,32 @@ class GroupMachine:
         standing = snap.view.standings.get(rival.owner)
         numbered = standing is not None and standing.peer.generation == snap.node.config.generation
         bits = standing.entry.withheld if standing is not None and numbered else None
-        withheld = frozenset(v.scoped for i, v in enumerate(self.group.vips) if (bits or 0) >> i & 1)
+        withheld = frozenset(v.scoped for i, v in enumerate(self.group.addresses) if (bits or 0) >> i & 1)
         if self.state in OWNING:
             if standing is not None and bits is not None and standing.entry.ready and self.state is State.OWNER:
-                self.first_use.held({v.scoped for v in self.group.vips} - withheld)
+                self.first_use.held({v.scoped for v in self.group.addresses} - withheld)
         elif bits is not None or self.owner_tracker.last is None:
             self.first_use.learn(withheld)
 
     def learn_added(self, snap: GroupSnapshot) -> None:
         """Stop waiting for new addresses that the owner, which has the same configuration, holds already ([SKEW-2])."""
-        claim = strongest(snap.view.claims) if self.pending_config.vips and self.state not in OWNING else None
+        claim = strongest(snap.view.claims) if self.pending_config.addresses and self.state not in OWNING else None
         owner = snap.view.direct(claim.owner) if claim is not None else None
         if owner is None or owner.entry.state not in OWNING or not owner.entry.ready:
             return
         # In a frame of several parts, the generation arrives before the entry.
         if owner.peer.generation == snap.node.config.generation and owner.peer.whole == owner.peer.newest:
-            self.pending_config.vips.clear()
+            self.pending_config.addresses.clear()
 
     def ask_lan(self, now: int) -> tuple[Address, ...]:
         """Return the addresses that the LAN must be asked for now."""
         if self.state is not State.OWNER:
             return ()
-        return self.first_use.ask((v for v in self.group.vips if v not in self.pending_config.vips), now)
+        return self.first_use.ask((v for v in self.group.addresses if v not in self.pending_config.addresses), now)
 
     def lan_answered(self, asked: Collection[Address], taken: Collection[Address]) -> None:
         """Note which addresses other hosts have. An answer that arrives after a stall or a move is ignored."""
-        mine = {v.scoped for v in self.group.vips} & {v.scoped for v in asked}
+        mine = {v.scoped for v in self.group.addresses} & {v.scoped for v in asked}
         if mine and self.state is State.OWNER:
             self.first_use.answered(mine - {v.scoped for v in taken})
 
@@ -528,7 +528,7 @@ class GroupMachine:
 
     def found(self, left_ms: Mapping[Address, int], now: int) -> None:
         """Note what a previous incarnation left in the kernel. Called once, before any decision."""
-        found = lease.witnessed(self.group.vips, left_ms)
+        found = lease.witnessed(self.group.addresses, left_ms)
         if found and self.state is State.LISTENING:
             self.adoption = lease.Adoption(found, now)
 
@@ -569,9 +569,9 @@ class GroupMachine:
 
     def reconfigure(self, group: Group, now: int, *, running: bool) -> None:
         """Apply a new configuration of this group. New addresses wait until every living member has it."""
-        known = (*self.group.vips, *self.relocated)
-        self.pending_config.learn(known, group.vips, now if running else None)
-        back = {v.scoped for v in group.vips}
+        known = (*self.group.addresses, *self.relocated)
+        self.pending_config.learn(known, group.addresses, now if running else None)
+        back = {v.scoped for v in group.addresses}
         self.relocated = {v: r for v, r in self.relocated.items() if v.scoped not in back or r.group == group.name}
         self.group = group
         self.rank = group.members.index(self.me) if self.me in group.members else -1
@@ -595,13 +595,13 @@ class GroupMachine:
         """
         owns = self.state in OWNING and self.state is not State.SUSPENDED
         before = self.relocated
-        back = {vip: relocated for vip, relocated in before.items() if vip.scoped in own}
+        back = {address: relocated for address, relocated in before.items() if address.scoped in own}
         self.relocated = back | {
-            vip: before[vip] if vip in before and before[vip].group == new.group else new
-            for vip, new in moved.items()
-            if owns or vip in before
+            address: before[address] if address in before and before[address].group == new.group else new
+            for address, new in moved.items()
+            if owns or address in before
         }
 
-    def release_relocated(self, vip: Address) -> None:
+    def release_relocated(self, address: Address) -> None:
         """Give up an address that its new group's owner has, that took too long, or that the kernel refused."""
-        del self.relocated[vip]
+        del self.relocated[address]

@@ -6,12 +6,12 @@ guard of the new state then evaluates the same snapshot, until nothing changes.
 
 from __future__ import annotations
 
-from vyos_agent.core import election
 from vyos_agent.core.addresses import lease
+from vyos_agent.core.election import ranking
+from vyos_agent.core.election.snapshot import GroupSnapshot, Standing
 from vyos_agent.core.model import Cause, MemberId
 from vyos_agent.core.ownership import handover
 from vyos_agent.core.ownership.group import LINK_LOSS_WAIT_MS, GroupMachine
-from vyos_agent.core.snapshot import GroupSnapshot, Standing
 from vyos_agent.core.wire import Handover
 from vyos_api.node_config import Address
 from vyos_api.states_and_reasons import OWNING, Reason, State
@@ -63,7 +63,7 @@ def _listening(m: GroupMachine, snap: GroupSnapshot) -> None:
 def _adopt_or_leave(m: GroupMachine, found: lease.Adoption, snap: GroupSnapshot) -> None:
     """Adopt the addresses of a previous incarnation, or let them be removed ([ADOPT-1] to [ADOPT-3])."""
     node = snap.node
-    rival = election.strongest(snap.view.claims)
+    rival = ranking.strongest(snap.view.claims)
     beaten = rival is not None and rival.strength > m.claim(node.me).strength
     if beaten or not m.able(snap) or snap.now >= found.end_ms:
         m.abandon_adoption()
@@ -90,7 +90,7 @@ def _standby(m: GroupMachine, snap: GroupSnapshot) -> None:
         return
     since_ms = m.await_turn(snap.now)
     place = m.owner_tracker.place(snap, since=m.candidate_since)
-    if snap.now - since_ms < election.wait_ms(place, snap.node.config.keepalive_ms):
+    if snap.now - since_ms < ranking.wait_ms(place, snap.node.config.keepalive_ms):
         return
     if m.group.id not in snap.node.without_voters and not m.ballot.binds(snap.now):
         m.take_over(snap)
@@ -121,7 +121,7 @@ def _owner(m: GroupMachine, snap: GroupSnapshot) -> None:
 def _keep_epoch_ahead(m: GroupMachine, snap: GroupSnapshot) -> None:
     """Raise the epoch above every known one ([EPOCH-2]), but let frames settle a conflict with a second owner."""
     m.status_claims.see(snap, m.epoch)
-    rival = election.strongest(snap.view.claims)
+    rival = ranking.strongest(snap.view.claims)
     stated = m.status_claims.to_outbid(snap, m.epoch)
     if stated is not None or (rival is not None and rival.epoch >= m.epoch) or snap.view.epoch > m.epoch:
         m.raise_epoch(max(snap.view.epoch, m.epoch, stated or 0))
@@ -193,7 +193,7 @@ def _held_for_other_groups(m: GroupMachine, snap: GroupSnapshot) -> frozenset[Ad
         return snap.node.relocated
     if m.relocated or _may_be_claimed(m, snap):
         return frozenset()
-    return frozenset(v for group in groups for v in group.vips)
+    return frozenset(v for group in groups for v in group.addresses)
 
 
 def _may_be_claimed(m: GroupMachine, snap: GroupSnapshot) -> bool:
@@ -233,7 +233,7 @@ _LOOKS = {
 def _is_swept(m: GroupMachine, snap: GroupSnapshot, *, excluding: frozenset[Address] = frozenset()) -> bool:
     """Whether the kernel holds none of the group's addresses except `excluding`, by its newest answer."""
     held = snap.node.maybe_held
-    return held is not None and (held - excluding).isdisjoint(m.group.vips)
+    return held is not None and (held - excluding).isdisjoint(m.group.addresses)
 
 
 def _is_unsettled(m: GroupMachine, snap: GroupSnapshot) -> bool:
@@ -263,7 +263,7 @@ def _is_beaten(m: GroupMachine, snap: GroupSnapshot, *, excluding: MemberId | No
     if snap.node.quorum_needed and not m.authority.pending:
         standings = snap.view.standings
         rivals = [c for c in rivals if c.owner in standings and standings[c.owner].entry.ready]
-    rival = election.strongest(rivals)
+    rival = ranking.strongest(rivals)
     if rival is None or rival.strength < m.claim(snap.node.me).strength:
         return False
     m.release(Reason.SETTLED, snap.now, snap.name(rival.owner))
@@ -284,7 +284,7 @@ def _has_lost_link(m: GroupMachine, snap: GroupSnapshot) -> bool:
 
 def _may_take(m: GroupMachine, giver: Standing, snap: GroupSnapshot) -> bool:
     """Whether the owner with the strongest claim gives the group to this member by a fresh GO ([HAND-6])."""
-    strongest = election.strongest(snap.view.claims)
+    strongest = ranking.strongest(snap.view.claims)
     return (
         strongest is not None
         and strongest.owner == giver.peer.id

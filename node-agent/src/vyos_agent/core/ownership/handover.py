@@ -15,10 +15,10 @@ from __future__ import annotations
 import dataclasses
 from collections.abc import Iterable
 
-from vyos_agent.core import election, health_checks
+from vyos_agent.core.election import health_checks, ranking
+from vyos_agent.core.election.snapshot import GroupSnapshot, Standing
 from vyos_agent.core.membership.peer import SentLog
 from vyos_agent.core.model import NOBODY, Cause, Group, MemberId
-from vyos_agent.core.snapshot import GroupSnapshot, Standing
 from vyos_agent.core.wire import Handover
 from vyos_api.states_and_reasons import OWNING, Reason, State
 
@@ -188,7 +188,7 @@ def begin(snap: GroupSnapshot, reason: Reason, target: MemberId) -> PlannedMove:
 # -- the owner's choice of a target
 
 
-def targets(snap: GroupSnapshot, *, hard: bool, tried: Iterable[MemberId]) -> list[election.Candidate]:
+def targets(snap: GroupSnapshot, *, hard: bool, tried: Iterable[MemberId]) -> list[ranking.Candidate]:
     """Return the members that can be asked, best first.
 
     `hard`: any standby is acceptable, because otherwise the group would have no owner.
@@ -229,7 +229,7 @@ def _could_take(standing: Standing) -> bool:
     )
 
 
-def is_candidate(candidate: election.Candidate, snap: GroupSnapshot) -> bool:
+def is_candidate(candidate: ranking.Candidate, snap: GroupSnapshot) -> bool:
     """Whether that member reports that it is a candidate."""
     return snap.view.standings[candidate.member].entry.candidate
 
@@ -243,8 +243,8 @@ def wanting(snap: GroupSnapshot) -> Standing | None:
     return None
 
 
-def _ranked(candidates: list[election.Candidate]) -> list[election.Candidate]:
-    return sorted(candidates, key=lambda c: (election.position(candidates, c), c.rank, c.member))
+def _ranked(candidates: list[ranking.Candidate]) -> list[ranking.Candidate]:
+    return sorted(candidates, key=lambda c: (ranking.position(candidates, c), c.rank, c.member))
 
 
 # -- the target's answer

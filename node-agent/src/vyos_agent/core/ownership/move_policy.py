@@ -10,12 +10,12 @@ from __future__ import annotations
 
 import dataclasses
 
-from vyos_agent.core import health_checks
-from vyos_agent.core.election import BetterMembers, Candidate
+from vyos_agent.core.election import health_checks
+from vyos_agent.core.election.ranking import BetterMembers, Candidate
+from vyos_agent.core.election.snapshot import GroupSnapshot
 from vyos_agent.core.model import Group, MemberId
 from vyos_agent.core.ownership import handover
 from vyos_agent.core.ownership.host_services import FailureBackoff
-from vyos_agent.core.snapshot import GroupSnapshot
 from vyos_api.states_and_reasons import Reason, State
 
 MONITORS_KEEPALIVES = 2

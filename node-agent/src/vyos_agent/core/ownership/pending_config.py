@@ -17,7 +17,7 @@ class PendingConfig:
     def __init__(self, since_ms: int | None) -> None:
         """`since_ms`: when the group was added while this member was running; None: it is not new."""
         self.since_ms = since_ms
-        self.vips: dict[Address, int] = {}
+        self.addresses: dict[Address, int] = {}
         """The new addresses, and since when each one waits."""
 
     def learn(self, known: Iterable[Address], now_named: Iterable[Address], now: int | None) -> None:
@@ -29,17 +29,17 @@ class PendingConfig:
         old = {v.scoped for v in known}
         named = tuple(now_named)
         if now is not None:
-            self.vips.update({v: now for v in named if v.scoped not in old})
-        self.vips = {v: since_ms for v, since_ms in self.vips.items() if v in named}
+            self.addresses.update({v: now for v in named if v.scoped not in old})
+        self.addresses = {v: since_ms for v, since_ms in self.addresses.items() if v in named}
 
     def ripen(self, now: int, init_dead_ms: int, *, same_generation: bool) -> None:
         """Accept everything when all members have the configuration, or after the initial dead interval."""
         limit_ms = now if same_generation else now - init_dead_ms
-        self.vips = {v: since_ms for v, since_ms in self.vips.items() if since_ms > limit_ms}
+        self.addresses = {v: since_ms for v, since_ms in self.addresses.items() if since_ms > limit_ms}
         if self.since_ms is not None and self.since_ms <= limit_ms:
             self.since_ms = None
 
     def due_ms(self, init_dead_ms: int) -> list[int]:
         """When each part is accepted at the latest."""
-        since = [*self.vips.values(), *([] if self.since_ms is None else [self.since_ms])]
+        since = [*self.addresses.values(), *([] if self.since_ms is None else [self.since_ms])]
         return [since_ms + init_dead_ms for since_ms in since]

@@ -9,10 +9,10 @@ from __future__ import annotations
 import dataclasses
 from collections.abc import Iterable, Mapping
 
-from vyos_agent.core.election import strongest
+from vyos_agent.core.election.ranking import strongest
+from vyos_agent.core.election.snapshot import GroupView
 from vyos_agent.core.model import Config
 from vyos_agent.core.ownership import handover
-from vyos_agent.core.snapshot import GroupView
 from vyos_api.node_config import Address
 
 UNNUMBERED_MS = 500
@@ -61,5 +61,5 @@ class Relocated:
 
 def relocated(held: Iterable[Address], group: str, config: Config) -> dict[Address, str]:
     """Return the addresses of a group that the configuration names in another group, with the name of that group."""
-    groups: Mapping[str, str] = {v.scoped: g.name for g in config.groups for v in g.vips}
-    return {vip: groups[vip.scoped] for vip in held if groups.get(vip.scoped, group) != group}
+    groups: Mapping[str, str] = {v.scoped: g.name for g in config.groups for v in g.addresses}
+    return {address: groups[address.scoped] for address in held if groups.get(address.scoped, group) != group}

@@ -10,8 +10,8 @@ from __future__ import annotations
 
 import dataclasses
 
+from vyos_agent.core.election.snapshot import GroupSnapshot
 from vyos_agent.core.model import MemberId
-from vyos_agent.core.snapshot import GroupSnapshot
 
 HEARD_KEEPALIVES = 2
 """After this many of its keepalives, a member that is heard has stated its role in every group ([SKEW-3])."""

@@ -3,13 +3,35 @@
 from __future__ import annotations
 
 import functools
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 
-from vyos_agent.core import leave
-from vyos_agent.core.model import NEVER_MS
+import msgspec
+
+from vyos_agent.core.election.snapshot import GroupSnapshot
+from vyos_agent.core.model import NEVER_MS, GroupId
 from vyos_agent.core.ownership.group import GroupMachine
-from vyos_agent.core.snapshot import GroupSnapshot
-from vyos_api.states_and_reasons import State
+from vyos_api.node_config import Address
+from vyos_api.states_and_reasons import OWNING, State
+
+
+class Releasable(msgspec.Struct, frozen=True):
+    """The groups that another member can take, and the addresses of the other groups."""
+
+    ids: frozenset[GroupId]
+    names: frozenset[str]
+    kept: frozenset[Address]
+
+
+def releasable(groups: Iterable[tuple[GroupMachine, GroupSnapshot]]) -> Releasable:
+    """Return what the guardian may release ([GUARD-4])."""
+    released: dict[GroupId, str] = {}
+    kept: set[Address] = set()
+    for machine, snap in groups:
+        if machine.state is State.YIELDING or (machine.state in OWNING and snap.view.candidates):
+            released[machine.group.id] = machine.group.name
+        else:
+            kept.update(machine.wanted)
+    return Releasable(frozenset(released), frozenset(released.values()), frozenset(kept))
 
 
 class Summary:
@@ -33,6 +55,6 @@ class Summary:
             self.announce_ms.add(machine.announcements.due_ms)
 
     @functools.cached_property
-    def releasable(self) -> leave.Releasable:
+    def releasable(self) -> Releasable:
         """What the guardian may release."""
-        return leave.releasable(self._pairs)
+        return releasable(self._pairs)

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from vyos_agent.core import election
-from vyos_agent.core.election import Claim
+from vyos_agent.core.election import ranking
+from vyos_agent.core.election.ranking import Claim
+from vyos_agent.core.election.snapshot import GroupSnapshot
 from vyos_agent.core.model import MemberId
-from vyos_agent.core.snapshot import GroupSnapshot
 from vyos_api.states_and_reasons import Reason, State
 
 
@@ -18,7 +18,7 @@ class OwnerTracker:
 
     def see(self, snap: GroupSnapshot, mine: Claim | None) -> None:
         """Record the owner with the strongest claim. `mine`: this member's own claim, if it has one."""
-        self.owner = election.strongest([*snap.view.claims, *([mine] if mine is not None else [])])
+        self.owner = ranking.strongest([*snap.view.claims, *([mine] if mine is not None else [])])
         self.last = self.owner or self.last
 
     def was_mine(self, snap: GroupSnapshot) -> bool:
@@ -50,7 +50,7 @@ class OwnerTracker:
             return len(others) + sum(s.candidate.rank < snap.mine.rank for s in silent)
         if self.was_mine(snap) and any(not self._knows(c.member, since, snap) for c in others):
             return len(others)  # the others do not count this member as a candidate yet
-        return election.position(others + [s.candidate for s in silent if s.peer.acked <= since], snap.mine)
+        return ranking.position(others + [s.candidate for s in silent if s.peer.acked <= since], snap.mine)
 
     def _knows(self, member: MemberId, since: int, snap: GroupSnapshot) -> bool:
         standing = snap.view.direct(member)

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from vyos_agent.core.election import Claim, strongest
+from vyos_agent.core.election.ranking import Claim, strongest
+from vyos_agent.core.election.snapshot import GroupSnapshot
 from vyos_agent.core.membership.peer import Peer
 from vyos_agent.core.model import GroupId, MemberId
-from vyos_agent.core.snapshot import GroupSnapshot
 from vyos_agent.core.wire import Handover
 from vyos_api.states_and_reasons import OWNING, State
 

@@ -41,7 +41,7 @@ class StatusClaim(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
-class Item:
+class DesiredCluster:
     """One cluster to serve, validated."""
 
     config: NodeConfig
@@ -73,26 +73,26 @@ class Refusal:
         return control_protocol.Refusal(self.cluster, self.generation, self.message)
 
 
-def refusal(item: Item, message: str) -> Refusal:
+def refusal(item: DesiredCluster, message: str) -> Refusal:
     """Refuse an item that was read successfully."""
     return Refusal(item.config.cluster, item.uid, item.config.generation, message)
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
-class Orders:
+class DesiredClusters:
     """The complete set of clusters to serve."""
 
-    items: tuple[Item, ...]
+    items: tuple[DesiredCluster, ...]
     refused: tuple[Refusal, ...]
     unchanged: frozenset[str] = frozenset()
     """The UIDs of clusters that stay as they are, because there is no complete configuration for them yet."""
 
 
-def read(raw: object, node: str) -> Orders:
+def read(raw: object, node: str) -> DesiredClusters:
     """Read the `clusters` of a request. Raises OrderError if they are not a list of objects."""
     if not isinstance(raw, list) or not all(isinstance(entry, Mapping) for entry in raw):
         raise OrderError("clusters: must be a list of objects")
-    items: list[Item] = []
+    items: list[DesiredCluster] = []
     refused: list[Refusal] = []
     unchanged: set[str] = set()
     for entry in raw:
@@ -106,40 +106,46 @@ def read(raw: object, node: str) -> Orders:
             items.append(item)
         except ConfigError as error:
             refused.append(_refusal(entry, str(error)))
-    return Orders(tuple(items), tuple(refused), frozenset(unchanged))
+    return DesiredClusters(tuple(items), tuple(refused), frozenset(unchanged))
 
 
-def item(config: NodeConfig, keys: KeySet, claims: Mapping[str, Hint], node: str) -> Item:
+def item(config: NodeConfig, keys: KeySet, claims: Mapping[str, Hint], node: str) -> DesiredCluster:
     """Validate one cluster's configuration and keys. Raises ConfigError."""
     if config.node != node:
         raise ConfigError(f"node: this is for {config.node!r}, and this node is {node!r}")
     core = configs.resolve(config, keys)
-    return Item(config, keys, core, claims, configs.sought(config))
+    return DesiredCluster(config, keys, core, claims, configs.sought(config))
 
 
-def apart(new: Item, other: Item) -> None:
+def apart(new: DesiredCluster, other: DesiredCluster) -> None:
     """Check that two clusters are different and share no address. Raises ConfigError."""
     if new.core.cluster_id == other.core.cluster_id:
         raise ConfigError(f"uid: {new.uid} is listed twice (clusters {other.config.cluster} and {new.config.cluster})")
-    taken = {vip.scoped for group in other.core.groups for vip in group.vips}
+    taken = {address.scoped for group in other.core.groups for address in group.addresses}
     for i, group in enumerate(new.core.groups):
-        for j, vip in enumerate(group.vips):
-            if vip.scoped in taken:
+        for j, address in enumerate(group.addresses):
+            if address.scoped in taken:
                 path = f"groups[{i}].addresses[{j}]"
-                raise ConfigError(f"{path}: {vip.scoped} belongs to cluster {other.config.cluster} here; remove one")
+                raise ConfigError(
+                    f"{path}: {address.scoped} belongs to cluster {other.config.cluster} here; remove one"
+                )
 
 
-def shares(new: Item, other: Item) -> bool:
+def shares(new: DesiredCluster, other: DesiredCluster) -> bool:
     """Return whether two clusters are the same or have the same name, or share an address or a host service."""
 
-    def used(item: Item) -> set[str]:
-        return {name for group in item.core.groups for name in (*(vip.scoped for vip in group.vips), *group.units)}
+    def used(item: DesiredCluster) -> set[str]:
+        return {
+            name
+            for group in item.core.groups
+            for name in (*(address.scoped for address in group.addresses), *group.units)
+        }
 
     same = new.core.cluster_id == other.core.cluster_id or new.config.cluster == other.config.cluster
     return same or not used(new).isdisjoint(used(other))
 
 
-def _item(entry: Mapping[str, object], node: str) -> Item:
+def _item(entry: Mapping[str, object], node: str) -> DesiredCluster:
     unknown = entry.keys() - {"config", "keys", "claims"}
     if unknown:
         raise ConfigError(f"{min(unknown)}: is not a known field")

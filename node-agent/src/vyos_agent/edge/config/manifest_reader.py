@@ -13,7 +13,7 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 from vyos_agent.edge.config import configure_request
-from vyos_agent.edge.config.configure_request import Item
+from vyos_agent.edge.config.configure_request import DesiredCluster
 
 READ_S = 60.0
 """Limit for reading; Python starts in 0.5 s on an idle router, and much more slowly on a busy one."""
@@ -23,7 +23,7 @@ class FileError(ValueError):
     """A manifest that cannot be used; the message has one line for each invalid field."""
 
 
-def load(path: Path, node: str, peers: Mapping[str, Sequence[str]]) -> Item:
+def load(path: Path, node: str, peers: Mapping[str, Sequence[str]]) -> DesiredCluster:
     """Return the manifest's cluster as configured for this node. Blocks. Raises FileError.
 
     `peers` contains the other members' node addresses, which unicast needs and a manifest does not contain.

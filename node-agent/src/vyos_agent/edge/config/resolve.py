@@ -56,7 +56,7 @@ def resolve(config: NodeConfig, keys: KeySet) -> Config:
 
 def sought(config: NodeConfig) -> frozenset[str]:
     """Return the addresses without a configured interface."""
-    unnamed = [a.address for g in config.groups for a in g.addresses if a.interface is None]
+    unnamed = [a.ip for g in config.groups for a in g.addresses if a.interface is None]
     return frozenset(str(ipaddress.ip_address(text)) for text in unnamed)
 
 
@@ -98,7 +98,7 @@ def _group(path: str, group: ConfigGroup) -> Group:
         members=group.members,
         auto_failback=group.auto_failback,
         failback_delay_ms=group.failback_delay_ms,
-        vips=tuple(_vip(f"{path}.addresses[{j}]", a) for j, a in enumerate(group.addresses)),
+        addresses=tuple(_address(f"{path}.addresses[{j}]", a) for j, a in enumerate(group.addresses)),
         monitors=tuple(_monitor(f"{path}.monitors[{j}]", a) for j, a in enumerate(group.monitors)),
         units=group.units,
         maintenance=frozenset(group.maintenance),
@@ -117,10 +117,10 @@ def _monitor(path: str, text: str) -> str:
     return str(address)
 
 
-def _vip(path: str, raw: Address) -> Address:
-    address = _ip(f"{path}.address", raw.address)
-    if address.is_multicast or address.is_unspecified or address.is_loopback or "%" in raw.address:
-        raise ConfigError(f"{path}.address: {address} is not an address that a router can share")
+def _address(path: str, raw: Address) -> Address:
+    address = _ip(f"{path}.ip", raw.ip)
+    if address.is_multicast or address.is_unspecified or address.is_loopback or "%" in raw.ip:
+        raise ConfigError(f"{path}.ip: {address} is not an address that a router can share")
     if not 0 <= raw.prefix <= address.max_prefixlen:
         raise ConfigError(f"{path}.prefix: must be 0 to {address.max_prefixlen}, not {raw.prefix}")
     return Address(str(address), raw.prefix, raw.interface, _broadcast(path, raw.broadcast, address.version))
@@ -141,11 +141,11 @@ def _distinct(groups: tuple[Group, ...]) -> None:
     Each interface can have the same link-local address. One without a configured interface may be on any of them.
     """
     seen: dict[str, str] = {}
-    anywhere = {vip.address for group in groups for vip in group.vips if vip.interface is None}
+    anywhere = {address.ip for group in groups for address in group.addresses if address.interface is None}
     for i, group in enumerate(groups):
-        for j, vip in enumerate(group.vips):
+        for j, address in enumerate(group.addresses):
             path = f"groups[{i}].addresses[{j}]"
-            name = vip.address if vip.address in anywhere else vip.scoped
+            name = address.ip if address.ip in anywhere else address.scoped
             if name in seen:
                 raise ConfigError(f"{path}: {name} is {seen[name]} already; remove one")
             seen[name] = path

@@ -12,7 +12,7 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 from vyos_agent.edge.config import configure_request
-from vyos_agent.edge.config.configure_request import Item
+from vyos_agent.edge.config.configure_request import DesiredCluster
 from vyos_agent.edge.config.manifest_reader import FileError
 from vyos_api import node_config, node_config_render
 from vyos_api.keys import heartbeat_key
@@ -23,7 +23,7 @@ KEY_ID = 1
 """The ID of the operator's first key, so that routers with and without Kubernetes can form one cluster."""
 
 
-def load(path: Path, node: str, peers: Mapping[str, Sequence[str]] | None = None) -> Item:
+def load(path: Path, node: str, peers: Mapping[str, Sequence[str]] | None = None) -> DesiredCluster:
     """Return the manifest's cluster as configured for this node. Raises FileError.
 
     A node that the manifest does not name also gets a configuration, because a former member needs one to hand over its

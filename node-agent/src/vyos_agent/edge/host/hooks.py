@@ -231,7 +231,7 @@ class GroupHooks:
     """
 
     def __init__(self, hooks: Hooks, cluster: str, hold_again: Callable[[frozenset[Address]], None]) -> None:
-        """`hold_again(vips)` is called when addresses that waited can be added."""
+        """`hold_again(addresses)` is called when addresses that waited can be added."""
         self._hooks = hooks
         self._cluster = cluster
         self._hold_again = hold_again
@@ -248,32 +248,32 @@ class GroupHooks:
             "EPOCH": str(decision.epoch),
             "REASON": str(decision.reason),
             "PEER": decision.peer or "",
-            "ADDRESSES": " ".join(vip.text for vip in _vips(core, decision.group)),
+            "ADDRESSES": " ".join(address.text for address in _addresses(core, decision.group)),
         }
         if not after:
             self._call(HookEvent.RELEASE, decision.group, facts)
             return
         if decision.reason is not Reason.ADOPTED and self._hooks.delays_addresses:
             done = self._call(HookEvent.BEFORE_ACQUIRE, decision.group, facts)
-            self._waiting[decision.group] = (frozenset(_vips(core, decision.group)), done)
+            self._waiting[decision.group] = (frozenset(_addresses(core, decision.group)), done)
             done.add_done_callback(lambda _: self._over(decision.group, done))
             # Even if the hook is still queued, or slow to be killed
             asyncio.get_running_loop().call_later(BEFORE_S, self._over, decision.group, done)
         self._call(HookEvent.ACQUIRE, decision.group, facts)
 
-    def conflict(self, core: Config, vip: Address, mac: bytes) -> None:
+    def conflict(self, core: Config, address: Address, mac: bytes) -> None:
         """Handle an answer from another host for one of this node's addresses."""
         for group in core.groups:
-            if vip in group.vips:
-                facts = {"NODE": core.me, "ADDRESS": vip.text, "MAC": mac.hex(":")}
+            if address in group.addresses:
+                facts = {"NODE": core.me, "ADDRESS": address.text, "MAC": mac.hex(":")}
                 self._call(HookEvent.CONFLICT, group.name, facts)
 
     def ready(self, lifetimes_ms: Mapping[Address, int]) -> Mapping[Address, int]:
         """Return the addresses that do not wait for a hook."""
         if not self._waiting:
             return lifetimes_ms
-        wait = frozenset(vip for vips, _ in self._waiting.values() for vip in vips)
-        return {vip: life_ms for vip, life_ms in lifetimes_ms.items() if vip not in wait}
+        wait = frozenset(address for addresses, _ in self._waiting.values() for address in addresses)
+        return {address: life_ms for address, life_ms in lifetimes_ms.items() if address not in wait}
 
     def _call(self, event: HookEvent, group: str, facts: Mapping[str, str]) -> asyncio.Future[None]:
         return self._hooks.call(Call(event, self._cluster, group, facts))
@@ -285,5 +285,5 @@ class GroupHooks:
             self._hold_again(found[0])
 
 
-def _vips(core: Config, name: str) -> tuple[Address, ...]:
-    return next((group.vips for group in core.groups if group.name == name), ())
+def _addresses(core: Config, name: str) -> tuple[Address, ...]:
+    return next((group.addresses for group in core.groups if group.name == name), ())

@@ -16,7 +16,7 @@ from vyos_agent.core.events import Served
 from vyos_agent.core.model import Config
 from vyos_agent.edge.process import lazy_modules
 from vyos_agent.edge.process.clock import now
-from vyos_agent.release_plan import Calls
+from vyos_agent.guardian.plan import Calls
 from vyos_api.host_units import HostUnits
 from vyos_api.runtime.log_format import About
 from vyos_api.states_and_reasons import Serving

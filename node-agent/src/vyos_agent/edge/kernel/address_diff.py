@@ -109,32 +109,32 @@ def place(wanted: Collection[Address], scope: Collection[Address], own: Collecti
     absent: dict[Address, Entry] = {}
     failed: dict[Address, str] = {}
     kept: set[Entry] = set()
-    for vip in wanted:
-        link = seen.links.get(vip.interface or "")
+    for address in wanted:
+        link = seen.links.get(address.interface or "")
         if link is None:
-            failed[vip] = f"there is no interface {vip.interface or 'with its subnet'}"
+            failed[address] = f"there is no interface {address.interface or 'with its subnet'}"
             continue
         entries = seen.entries[link.index]
-        same = [e for e in entries if e.address == vip.address]
+        same = [e for e in entries if e.address == address.ip]
         ours = [e for e in same if _ours(e, own)]
-        new = Entry(link.index, vip.address, _prefix(vip, entries, own))
-        fit = next((e for e in ours if _fits(e, vip, new)), None)
+        new = Entry(link.index, address.ip, _prefix(address, entries, own))
+        fit = next((e for e in ours if _fits(e, address, new)), None)
         if fit is not None:  # it stays, even if another program has set the same address with another prefix
-            there[vip] = fit
+            there[address] = fit
             kept.add(fit)
         elif same and not ours:
-            failed[vip] = f"{vip.interface} has {vip.address} already, not set by VyosCluster: remove it there"
+            failed[address] = f"{address.interface} has {address.ip} already, not set by VyosCluster: remove it there"
         else:
-            absent[vip] = new
+            absent[address] = new
     mine = {rtnetlink.place(v, seen.links.get(v.interface or "")) for v in (*scope, *wanted)} | {e.place for e in own}
     everything = [e for entries in seen.entries.values() for e in entries]
     gone = [e for e in everything if _ours(e, own) and e.place in mine and e not in kept]
-    replaced = {vip: tuple(e for e in gone if e.place == new.place) for vip, new in absent.items()}
+    replaced = {address: tuple(e for e in gone if e.place == new.place) for address, new in absent.items()}
     later = {e for entries in replaced.values() for e in entries}
     surplus = tuple(e for e in gone if e not in later)
     brings = [e for e in (*gone, *absent.values()) if e.ip.version == 4 and e.prefix < e.ip.max_prefixlen]
     promoting = {link.index for link in seen.links.values() if link is not None and link.promotes}
-    replaced = {vip: entries for vip, entries in replaced.items() if entries}
+    replaced = {address: entries for address, entries in replaced.items() if entries}
     return Placing(there, absent, surplus, replaced, frozenset(e.index for e in brings) - promoting, failed)
 
 
@@ -162,13 +162,13 @@ def conflict(new: Entry, others: Collection[Entry], own: Collection[Entry], *, i
     return None
 
 
-def put(vip: Address, entry: Entry, life_s: int, *, new: bool) -> Put:
+def put(address: Address, entry: Entry, life_s: int, *, new: bool) -> Put:
     """Return the request that adds (`new`) or renews an address."""
-    return Put(entry, life_s, new, _broadcast(vip, entry))
+    return Put(entry, life_s, new, _broadcast(address, entry))
 
 
-def _broadcast(vip: Address, entry: Entry) -> str | None:
-    return vip.broadcast or _subnet_broadcast(entry.address, entry.prefix)
+def _broadcast(address: Address, entry: Entry) -> str | None:
+    return address.broadcast or _subnet_broadcast(entry.address, entry.prefix)
 
 
 @functools.lru_cache(maxsize=4096)
@@ -178,13 +178,13 @@ def _subnet_broadcast(address: str, prefix: int) -> str | None:
     return str(network.broadcast_address) if network.version == 4 and network.num_addresses > 2 else None
 
 
-def _fits(entry: Entry, vip: Address, new: Entry) -> bool:
+def _fits(entry: Entry, address: Address, new: Entry) -> bool:
     """Return whether an address of ours has the wanted form.
 
     An address that was added with the prefix of its subnet keeps it, even if another address of that subnet is added.
     """
-    form = entry.prefix in (vip.prefix, new.prefix)
-    return form and (entry.ip.version == 6 or entry.broadcast == _broadcast(vip, entry))
+    form = entry.prefix in (address.prefix, new.prefix)
+    return form and (entry.ip.version == 6 or entry.broadcast == _broadcast(address, entry))
 
 
 def blocks(old: Entry, new: Entry) -> bool:
@@ -201,8 +201,8 @@ def _plain(entry: Entry) -> Entry:
     return entry if entry.marked else dataclasses.replace(entry, marked=True)
 
 
-def _prefix(vip: Address, entries: Collection[Entry], own: Collection[Entry]) -> int:
+def _prefix(address: Address, entries: Collection[Entry], own: Collection[Entry]) -> int:
     """Return the configured prefix, or a host prefix if the subnet of another address contains this one."""
-    ip = ipaddress.ip_address(vip.address)
+    ip = ipaddress.ip_address(address.ip)
     covered = any(e.ip.version == ip.version and ip in e.network for e in entries if not _ours(e, own))
-    return ip.max_prefixlen if covered else vip.prefix
+    return ip.max_prefixlen if covered else address.prefix

@@ -25,11 +25,11 @@ from vyos_agent.edge.kernel import address_diff
 from vyos_agent.edge.kernel.address_diff import SLIP_MS, Grant, Placing, Seen, granted
 from vyos_agent.edge.kernel.kube_proxy import without_harmless_copies
 from vyos_agent.edge.kernel.netlink_socket import BATCH_MAX
+from vyos_agent.edge.kernel.prepared_release import PreparedRelease
 from vyos_agent.edge.kernel.rtnetlink import Entry, Kernel, Put
 from vyos_agent.edge.process import realtime
 from vyos_agent.edge.process.clock import now
-from vyos_agent.edge.process.prepared_release import PreparedRelease
-from vyos_agent.guardian import GONE
+from vyos_agent.guardian.process import GONE
 from vyos_api.node_config import Address
 from vyos_api.runtime.log_format import About
 
@@ -41,7 +41,7 @@ GATHER_S = 0.015
 """How long a renewal at rest waits for those of other clusters: a batch of the timer wheel, and far below SLIP_MS."""
 
 
-class Slot:
+class AddressScope:
     """The addresses of one cluster."""
 
     def __init__(
@@ -104,9 +104,9 @@ class AddressKeeper(threading.Thread):
         self._clock = clock
         self._lock = threading.RLock()
         self._wakeups: queue.SimpleQueue[None] = queue.SimpleQueue()
-        self._slots: list[Slot] = []
-        self._dirty: dict[Slot, None] = {}
-        self._repeated: dict[Slot, None] = {}
+        self._slots: list[AddressScope] = []
+        self._dirty: dict[AddressScope, None] = {}
+        self._repeated: dict[AddressScope, None] = {}
         """Clusters at rest whose `renewals` are due."""
         self._stopping = False
         self.port = 0
@@ -114,18 +114,20 @@ class AddressKeeper(threading.Thread):
 
     # -- called by the event loop
 
-    def open(self, slot: Slot) -> None:
+    def open(self, slot: AddressScope) -> None:
         """Register a cluster. Its first `hold` removes unwanted addresses that a previous run of the daemon left."""
         with self._lock:
             self._slots.append(slot)
 
-    def rescope(self, slot: Slot, scope: frozenset[Address]) -> None:
+    def rescope(self, slot: AddressScope, scope: frozenset[Address]) -> None:
         """Set the addresses that the cluster's configuration names."""
         with self._lock:
             self._end_rest(slot)
             slot.scope, slot.verify = scope, True
 
-    def hold(self, slot: Slot, lifetimes_ms: Mapping[Address, int], at_ms: int, *, confirm: bool = False) -> None:
+    def hold(
+        self, slot: AddressScope, lifetimes_ms: Mapping[Address, int], at_ms: int, *, confirm: bool = False
+    ) -> None:
         """Carry out a Hold. The slot's `answer` is called in the event loop if the result has changed, or `confirm`."""
         with self._lock:
             if slot.renewals and lifetimes_ms == slot.lifetimes_ms and not confirm:
@@ -135,10 +137,10 @@ class AddressKeeper(threading.Thread):
             slot.lifetimes_ms, slot.hold_ms = lifetimes_ms, at_ms
             old = slot.wanted or {}
             same = old.keys() == lifetimes_ms.keys()
-            forms = {} if same else {vip.scoped: grant for vip, grant in old.items()}
+            forms = {} if same else {address.scoped: grant for address, grant in old.items()}
             wanted = {
-                vip: granted(old.get(vip) or forms.get(vip.scoped), life_ms, at_ms)
-                for vip, life_ms in lifetimes_ms.items()
+                address: granted(old.get(address) or forms.get(address.scoped), life_ms, at_ms)
+                for address, life_ms in lifetimes_ms.items()
             }
             if slot.wanted is None or not same or confirm:
                 slot.level += 1
@@ -156,7 +158,7 @@ class AddressKeeper(threading.Thread):
                     slot.verify = True
                     self._wake(slot)
 
-    def close(self, slot: Slot) -> None:
+    def close(self, slot: AddressScope) -> None:
         """Remove the cluster and all its addresses. `answer` is no longer called."""
         with self._lock:
             self._slots.remove(slot)
@@ -172,12 +174,12 @@ class AddressKeeper(threading.Thread):
         self._wakeups.put(None)
         self.join(STOP_S)
 
-    def _wake(self, slot: Slot) -> None:
+    def _wake(self, slot: AddressScope) -> None:
         if not self._dirty:
             self._wakeups.put(None)
         self._dirty[slot] = None
 
-    def _queue_renewal(self, slot: Slot, at_ms: int) -> None:
+    def _queue_renewal(self, slot: AddressScope, at_ms: int) -> None:
         first = not self._repeated
         slot.hold_ms, self._repeated[slot] = at_ms, None
         if first:
@@ -185,14 +187,14 @@ class AddressKeeper(threading.Thread):
         if len(self._slots) > 1 and not slot.gate(at_ms + SLIP_MS):
             self._wakeups.put(None)  # the gate closes soon, so the worker must not wait for other clusters
 
-    def _end_rest(self, slot: Slot) -> None:
+    def _end_rest(self, slot: AddressScope) -> None:
         """Update `wanted` to the last repeated Hold. The caller has the lock."""
         if not slot.renewals:
             return
         due = slot.renewing or slot in self._repeated
         self._repeated.pop(slot, None)
         slot.renewals = ()
-        slot.wanted = {vip: Grant(life_ms, slot.hold_ms, due) for vip, life_ms in slot.lifetimes_ms.items()}
+        slot.wanted = {address: Grant(life_ms, slot.hold_ms, due) for address, life_ms in slot.lifetimes_ms.items()}
         if due:
             self._wake(slot)
 
@@ -225,7 +227,7 @@ class AddressKeeper(threading.Thread):
 
     def _repeat(self, kernel: Kernel) -> None:
         """Renew as many clusters at rest as fit into one netlink datagram. `_serve` repeats failed renewals."""
-        batch: list[tuple[Slot, Sequence[Put], int]] = []
+        batch: list[tuple[AddressScope, Sequence[Put], int]] = []
         requests: list[Put] = []
         with self._lock:
             at_ms = self._clock()
@@ -258,7 +260,7 @@ class AddressKeeper(threading.Thread):
                     self._wake(slot)
                 slot.renewing = False
 
-    def _undo_if_late(self, kernel: Kernel, slot: Slot, puts: Iterable[Put], at_ms: int, releases: int) -> bool:
+    def _undo_if_late(self, kernel: Kernel, slot: AddressScope, puts: Iterable[Put], at_ms: int, releases: int) -> bool:
         """Remove the addresses of a call if the gate has closed during it. Returns whether it has."""
         after_ms = self._clock()
         late = after_ms - at_ms > SLIP_MS or slot.release.count != releases
@@ -288,52 +290,56 @@ class AddressKeeper(threading.Thread):
         slot.answered = level if complete else None
         if renews and complete:
             return  # the last answer is still true
-        failed = {vip: text for vip, text in failed.items() if wanted[vip].life_ms}  # the others were only looked up
+        failed = {
+            address: text for address, text in failed.items() if wanted[address].life_ms
+        }  # the others were only looked up
         slot.own = {dataclasses.replace(e, marked=True) for e in (*slot.placed.values(), *slot.waiting)}
         slot.release.cover(slot.own)
         with self._lock:
             slot.indexes = frozenset(e.index for e in slot.placed.values())
-        left_ms = {vip: entry.left_s * 1000 for vip, entry in slot.placed.items() if entry.marked and entry.left_s}
+        left_ms = {
+            address: entry.left_s * 1000 for address, entry in slot.placed.items() if entry.marked and entry.left_s
+        }
         self._call_in_loop(self._deliver, slot, level, Held(frozenset(slot.placed), failed, left_ms))
 
     def _apply(
-        self, kernel: Kernel, slot: Slot, wanted: Mapping[Address, Grant], scope: frozenset[Address]
+        self, kernel: Kernel, slot: AddressScope, wanted: Mapping[Address, Grant], scope: frozenset[Address]
     ) -> dict[Address, str]:
         """Make the kernel's addresses match the wanted ones. Returns the errors by address."""
         found = self._compare(kernel, slot, wanted, scope)
         for index in found.promote:
             self._promote(kernel, slot, found, index)
-        replaced = {vip: olds for vip, olds in found.replaced.items() if wanted[vip].life_ms}
-        swept = [old for vip, olds in found.replaced.items() if vip not in replaced for old in olds]
+        replaced = {address: olds for address, olds in found.replaced.items() if wanted[address].life_ms}
+        swept = [old for address, olds in found.replaced.items() if address not in replaced for old in olds]
         self._remove(kernel, slot, [*found.surplus, *swept])
         slot.placed = dict(found.there)
         slot.waiting = {old for olds in replaced.values() for old in olds}
         return found.failed | self._write(kernel, slot, wanted, found.absent, replaced)
 
     def _compare(
-        self, kernel: Kernel, slot: Slot, wanted: Mapping[Address, Grant], scope: frozenset[Address]
+        self, kernel: Kernel, slot: AddressScope, wanted: Mapping[Address, Grant], scope: frozenset[Address]
     ) -> Placing:
         names = {v.interface for v in (*wanted, *scope, *slot.placed) if v.interface is not None}
         links = {name: kernel.link(name) for name in names}
         indexes = {link.index for link in links.values() if link is not None} | {e.index for e in slot.own}
         entries_of = functools.cache(kernel.addresses)
         found = address_diff.place(wanted, scope, slot.own, Seen(links, {i: entries_of(i) for i in indexes}))
-        routes = {v: route for v in found.absent if v.scoped == v.address and (route := kernel.route(v.address))}
+        routes = {v: route for v in found.absent if v.scoped == v.ip and (route := kernel.route(v.ip))}
         existing = without_harmless_copies(kernel.addresses()) if any(r.local for r in routes.values()) else []
-        for vip, route in routes.items():
-            new, link = found.absent[vip], links[vip.interface or ""]
+        for address, route in routes.items():
+            new, link = found.absent[address], links[address.interface or ""]
             others: Collection[Entry] = ()
             if route.local:
-                ours = {*found.surplus, *found.replaced.get(vip, ())}
+                ours = {*found.surplus, *found.replaced.get(address, ())}
                 others = [e for e in existing if e not in ours]
             elif route.index != new.index and new != address_diff.alone(new):
                 others = entries_of(route.index)
             if problem := address_diff.conflict(new, others, slot.own, in_vrf=link is not None and link.in_vrf):
-                found.failed[vip] = problem
-                del found.absent[vip]
+                found.failed[address] = problem
+                del found.absent[address]
         return found
 
-    def _promote(self, kernel: Kernel, slot: Slot, found: Placing, index: int) -> None:
+    def _promote(self, kernel: Kernel, slot: AddressScope, found: Placing, index: int) -> None:
         try:
             kernel.promote(index)
         except OSError as error:
@@ -342,7 +348,7 @@ class AddressKeeper(threading.Thread):
             alone = {v: address_diff.alone(e) for v, e in found.absent.items() if e.index == index}
             found.absent.update(alone)
 
-    def _remove(self, kernel: Kernel, slot: Slot, entries: Sequence[Entry]) -> None:
+    def _remove(self, kernel: Kernel, slot: AddressScope, entries: Sequence[Entry]) -> None:
         for entry, refusal in zip(entries, kernel.remove(entries), strict=True):
             if refusal is None:
                 About(logger, slot.name).info("removed %s/%d", entry.address, entry.prefix)
@@ -352,7 +358,7 @@ class AddressKeeper(threading.Thread):
     def _write(
         self,
         kernel: Kernel,
-        slot: Slot,
+        slot: AddressScope,
         wanted: Mapping[Address, Grant],
         absent: Mapping[Address, Entry],
         replaced: Mapping[Address, Sequence[Entry]],
@@ -360,28 +366,28 @@ class AddressKeeper(threading.Thread):
         """Add absent addresses and renew due ones, if the gate permits. Then remove the former forms in `replaced`."""
         at_ms, releases = self._clock(), slot.release.count
         todo: dict[Address, Put] = {}
-        for vip, grant in wanted.items():
-            new = vip in absent
-            entry, life_s = absent[vip] if new else slot.placed.get(vip), grant.seconds(at_ms)
+        for address, grant in wanted.items():
+            new = address in absent
+            entry, life_s = absent[address] if new else slot.placed.get(address), grant.seconds(at_ms)
             if entry is not None and life_s and (grant.due or new):
-                todo[vip] = address_diff.put(vip, entry, life_s, new=new)
+                todo[address] = address_diff.put(address, entry, life_s, new=new)
         if not todo or not slot.gate(at_ms):
             return {}
         slot.release.cover({put.entry for put in todo.values()}, more=True)
         failed: dict[Address, str] = {}
-        successors = {old: todo[vip].entry for vip, olds in replaced.items() if vip in todo for old in olds}
+        successors = {old: todo[address].entry for address, olds in replaced.items() if address in todo for old in olds}
         former = set(successors)
         blocking = {old for old, entry in successors.items() if address_diff.blocks(old, entry)}
         stand_ins = self._make_room(kernel, slot, todo, blocking) if blocking else []
-        for (vip, put), refusal in zip(todo.items(), kernel.put(list(todo.values())), strict=True):
+        for (address, put), refusal in zip(todo.items(), kernel.put(list(todo.values())), strict=True):
             if refusal is not None:
-                slot.placed.pop(vip, None)
-                failed[vip] = refusal.strerror or str(refusal)
+                slot.placed.pop(address, None)
+                failed[address] = refusal.strerror or str(refusal)
                 continue
             if put.new:
-                slot.placed[vip] = put.entry
+                slot.placed[address] = put.entry
                 text = "added %s/%d to %s for %d s"
-                About(logger, slot.name).info(text, vip.address, put.entry.prefix, vip.interface, put.life_s)
+                About(logger, slot.name).info(text, address.ip, put.entry.prefix, address.interface, put.life_s)
         if former:
             self._remove(kernel, slot, [*(former - blocking), *stand_ins])
             slot.waiting -= former
@@ -393,7 +399,7 @@ class AddressKeeper(threading.Thread):
         return failed
 
     def _make_room(
-        self, kernel: Kernel, slot: Slot, todo: Mapping[Address, Put], blocking: Collection[Entry]
+        self, kernel: Kernel, slot: AddressScope, todo: Mapping[Address, Put], blocking: Collection[Entry]
     ) -> list[Entry]:
         """Remove former forms that prevent the addition of new ones. Returns the temporary addresses that replace them.
 
@@ -402,21 +408,19 @@ class AddressKeeper(threading.Thread):
         missing for a millisecond.
         """
         blocked = {old.address for old in blocking if old.ip.version == 4 and old != address_diff.alone(old)}
-        stand_ins = [
-            Put(address_diff.alone(p.entry), p.life_s, new=True) for v, p in todo.items() if v.address in blocked
-        ]
+        stand_ins = [Put(address_diff.alone(p.entry), p.life_s, new=True) for v, p in todo.items() if v.ip in blocked]
         if stand_ins:
             slot.release.cover({put.entry for put in stand_ins}, more=True)
             kernel.put(stand_ins)
         self._remove(kernel, slot, list(blocking))
         return [put.entry for put in stand_ins]
 
-    def _doubt(self, slot: Slot) -> None:
+    def _doubt(self, slot: AddressScope) -> None:
         """Let the next change begin by reading the kernel's addresses."""
         with self._lock:
             slot.verify = True
 
-    def _written(self, slot: Slot, wanted: Mapping[Address, Grant], todo: Mapping[Address, Put]) -> None:
+    def _written(self, slot: AddressScope, wanted: Mapping[Address, Grant], todo: Mapping[Address, Put]) -> None:
         with self._lock:
             renewals = [p for v, p in todo.items() if p.life_s * 1000 == slot.lifetimes_ms.get(v)]
             if slot.wanted is wanted and len(renewals) == len(wanted) and not slot.verify and slot not in self._dirty:
@@ -430,7 +434,7 @@ class AddressKeeper(threading.Thread):
         with contextlib.suppress(RuntimeError):  # the event loop is closed
             self._loop.call_soon_threadsafe(what, *args)
 
-    def _deliver(self, slot: Slot, level: int, held: Held) -> None:
+    def _deliver(self, slot: AddressScope, level: int, held: Held) -> None:
         if slot.closed or level != slot.level:
             return
         if not slot.first:  # lifetimes left by a previous run matter in the first answer only
@@ -438,8 +442,8 @@ class AddressKeeper(threading.Thread):
             if held == slot.reported:
                 return
         slot.first = False
-        for vip, text in held.failed.items():
-            if slot.reported is None or slot.reported.failed.get(vip) != text:
-                About(logger, slot.name).warning("cannot hold %s: %s", vip.text, text)
+        for address, text in held.failed.items():
+            if slot.reported is None or slot.reported.failed.get(address) != text:
+                About(logger, slot.name).warning("cannot hold %s: %s", address.text, text)
         slot.reported = held
         slot.answer(held)

@@ -11,7 +11,7 @@ import ipaddress
 from collections.abc import Collection, Iterable, Mapping, Sequence
 
 from vyos_agent.core.model import Config
-from vyos_agent.edge.config.configure_request import Item
+from vyos_agent.edge.config.configure_request import DesiredCluster
 from vyos_agent.edge.kernel.rtnetlink import Entry
 
 
@@ -44,7 +44,7 @@ class Finder:
     def __init__(self) -> None:
         self._found: dict[tuple[str, str], str] = {}
 
-    def locate(self, item: Item, subnets: Collection[Subnet]) -> Item:
+    def locate(self, item: DesiredCluster, subnets: Collection[Subnet]) -> DesiredCluster:
         """Fill in the interface of each address that names none, if one is found."""
         if not item.sought:
             return item
@@ -65,7 +65,9 @@ def _with(core: Config, interfaces: Mapping[str, str | None]) -> Config:
     groups = tuple(
         dataclasses.replace(
             group,
-            vips=tuple(dataclasses.replace(v, interface=interfaces.get(v.address, v.interface)) for v in group.vips),
+            addresses=tuple(
+                dataclasses.replace(v, interface=interfaces.get(v.ip, v.interface)) for v in group.addresses
+            ),
         )
         for group in core.groups
     )

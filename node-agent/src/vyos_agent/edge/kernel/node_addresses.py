@@ -69,9 +69,9 @@ class NodeAddresses:
         """Return the IP versions that an interface has addresses of, or None if they are not known yet."""
         return None if self._entries is None else self._families.get(index, frozenset())
 
-    def for_good(self, vip: Address) -> str | None:
+    def for_good(self, address: Address) -> str | None:
         """Return the interface on which the administrator has set this address permanently, or None."""
-        wanted = place(vip, self._links.get(vip.interface))
+        wanted = place(address, self._links.get(address.interface))
         entries = [e for e in self._entries or () if e.place == wanted and e.left_s >= FOR_GOOD_S]
         return next((name for entry in entries if (name := _interface(entry)) is not None), None)
 

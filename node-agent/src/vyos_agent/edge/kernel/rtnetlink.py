@@ -93,9 +93,9 @@ class Route:
     """The outgoing interface."""
 
 
-def place(vip: Address, link: Link | None) -> tuple[str, int]:
+def place(address: Address, link: Link | None) -> tuple[str, int]:
     """Return the `Entry.place` of a shared address on its interface."""
-    return vip.address, link.index if link is not None and is_link_local(vip.address) else 0
+    return address.ip, link.index if link is not None and is_link_local(address.ip) else 0
 
 
 @dataclasses.dataclass(frozen=True)

@@ -50,13 +50,13 @@ class Announcer:
         """Close the socket."""
         self._sock.close()
 
-    def announce(self, vips: Iterable[Address]) -> int:
+    def announce(self, addresses: Iterable[Address]) -> int:
         """Announce each address once, except on interfaces that are down. Returns the number of frames sent."""
         sent = 0
-        for vip in vips:
-            link = self._look(vip.interface)
+        for address in addresses:
+            link = self._look(address.interface)
             if link is not None and link.up and link.type == ARPHRD_ETHER and len(link.mac) == 6:
-                sent += sum(self._send(link, frame) for frame in frames(vip.address, link))
+                sent += sum(self._send(link, frame) for frame in frames(address.ip, link))
         return sent
 
     def _send(self, link: Link, frame: bytes) -> bool:

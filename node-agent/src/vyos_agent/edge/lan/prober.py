@@ -79,10 +79,10 @@ class Part:
 class AddressProbe:
     """The checks of one address of one cluster."""
 
-    def __init__(self, vip: Address, watch: ClusterProbes) -> None:
-        self.vip = vip
-        self.ip: IpAddress = ipaddress.ip_address(vip.address)
-        self.interface = vip.interface or ""  # only addresses with an interface are checked
+    def __init__(self, address: Address, watch: ClusterProbes) -> None:
+        self.address = address
+        self.ip: IpAddress = ipaddress.ip_address(address.ip)
+        self.interface = address.interface or ""  # only addresses with an interface are checked
         self.watch = watch
         self.part = Part(None, mine=False)
         self.verdict: WrongAnswer | None = None
@@ -134,13 +134,13 @@ class ClusterProbes:
 
     def set(self, parts: Mapping[Address, Part]) -> None:
         """Set this member's role for each address. Cheap if nothing has changed."""
-        if {vip: probe.part for vip, probe in self.probes.items()} != parts:
+        if {address: probe.part for address, probe in self.probes.items()} != parts:
             self.prober.set(self, parts)
 
     @property
     def answers(self) -> dict[str, str]:
         """The wrong answers by address."""
-        return {vip.scoped: str(p.verdict) for vip, p in self.probes.items() if p.verdict is not None}
+        return {address.scoped: str(p.verdict) for address, p in self.probes.items() if p.verdict is not None}
 
     def close(self) -> None:
         """Stop checking."""
@@ -187,12 +187,12 @@ class Prober:
     def set(self, watch: ClusterProbes, parts: Mapping[Address, Part]) -> None:
         """Set this member's roles for the addresses of one cluster."""
         at_ms = self._clock()
-        for vip in watch.probes.keys() - parts.keys():
-            del watch.probes[vip]
-        for vip, part in parts.items():
-            probe = watch.probes.get(vip) or AddressProbe(vip, watch)
-            if probe.part != part or vip not in watch.probes:
-                watch.probes[vip] = probe
+        for address in watch.probes.keys() - parts.keys():
+            del watch.probes[address]
+        for address, part in parts.items():
+            probe = watch.probes.get(address) or AddressProbe(address, watch)
+            if probe.part != part or address not in watch.probes:
+                watch.probes[address] = probe
                 probe.part, probe.since_ms, probe.begun_ms = part, at_ms, None
                 probe.verdict, probe.misses = None, 0
                 probe.next_ms = at_ms + FIRST_MS + int(next(self._first_jitter) * FIRST_MS)
@@ -205,22 +205,22 @@ class Prober:
 
     def report(self, watch: ClusterProbes, strangers: Mapping[Address, bytes]) -> None:
         """Report a conflict for each address that both this node and another host have."""
-        for vip, mac in strangers.items():
-            probe = watch.probes.get(vip)
+        for address, mac in strangers.items():
+            probe = watch.probes.get(address)
             if probe is not None and probe.part.mine:
                 self._rival(probe, mac, self._clock())
 
     async def strangers(
-        self, watch: ClusterProbes, vips: Collection[Address], living: Collection[str] = ()
+        self, watch: ClusterProbes, addresses: Collection[Address], living: Collection[str] = ()
     ) -> dict[Address, bytes]:
         """Return those of the addresses that another host has, and its MAC.
 
         `living`: members whose answers are ignored. Their frames say what they own, so any other address that they have
         is left over from an earlier incarnation.
         """
-        names = {vip.interface for vip in vips}
+        names = {address.interface for address in addresses}
         links = {name: link for name in names if name and (link := self._look(name)) is not None and link.up}
-        own = {(v.interface, ipaddress.ip_address(v.address)): v for v in vips if v.interface in links}
+        own = {(v.interface, ipaddress.ip_address(v.ip)): v for v in addresses if v.interface in links}
         beacons = {
             (name, ipaddress.ip_address(text))
             for name in links
@@ -244,7 +244,7 @@ class Prober:
         members = {mac for target in beacons for mac in macs[target]}
         if any(macs[target] - members for target in own):
             members |= own_macs()
-        return {vip: min(others) for target, vip in own.items() if (others := macs[target] - members)}
+        return {address: min(others) for target, address in own.items() if (others := macs[target] - members)}
 
     @contextlib.contextmanager
     def _recording(self, targets: Collection[Target]) -> Iterator[dict[Target, Set[bytes]]]:
@@ -314,7 +314,7 @@ class Prober:
         probe.begun_ms = None
         verdict = probe.judge()
         if probe.answered and probe.part.owner is not None:
-            probe.watch.on_verified(probe.vip, probe.part.owner)
+            probe.watch.on_verified(probe.address, probe.part.owner)
         unsettled = verdict is not None and (probe.part.mine or verdict != probe.verdict)
         wait_ms = AGAIN_MS if unsettled or probe.misses == 1 else ROUND_MS
         probe.next_ms = at_ms + wait_ms + int(jitter * wait_ms / 4)
@@ -332,7 +332,7 @@ class Prober:
         if verdict is probe.verdict:
             return False
         probe.verdict = verdict
-        name, address = probe.watch.name, probe.vip.address
+        name, address = probe.watch.name, probe.address.ip
         if verdict is None:
             About(logger, name).info("%s: the answers on the LAN are correct again", address)
         else:
@@ -400,7 +400,7 @@ class Prober:
             if (record := self._records.get((name, reply.ip))) is not None:
                 _note(record.macs, reply.mac, RECORDED_MAX)
             for probe in self._awaited[name].get(reply.ip, ()):
-                if probe.watch.probes.get(probe.vip) is probe:  # the listener may not be updated yet
+                if probe.watch.probes.get(probe.address) is probe:  # the listener may not be updated yet
                     self._take(probe, reply, listener.link, ours)
 
     def _take(
@@ -419,7 +419,7 @@ class Prober:
         if probe.begun_ms is None and probe.next_ms > at_ms + AGAIN_MS:
             probe.next_ms = at_ms + AGAIN_MS  # the conflict may be over soon
             self._arm()
-        probe.watch.on_rival(probe.vip, mac)
+        probe.watch.on_rival(probe.address, mac)
         if self._find(probe, WrongAnswer.TWO_MACS):
             probe.watch.on_change()
 

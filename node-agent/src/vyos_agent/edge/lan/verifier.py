@@ -21,7 +21,7 @@ GAP_MS = 10_000
 """The shortest interval between such announcements, so that two nodes do not react to each other in a fast loop."""
 
 
-class Ownership:
+class Verifier:
     """Checks the owners of one cluster's addresses. Call `see` whenever the core's report changes."""
 
     def __init__(
@@ -36,7 +36,7 @@ class Ownership:
         on_verified: Callable[[Address, str], None],
         clock: Callable[[], int] = now,
     ) -> None:
-        """`on_conflict(vip, mac)` is called when another node claims an address of this node, at most once per GAP_MS.
+        """`on_conflict(address, mac)` is called when another node claims one of the addresses, at most once per GAP_MS.
         The other functions are those of `ClusterProbes`."""
         self._prober = prober
         self._on_conflict = on_conflict
@@ -54,28 +54,28 @@ class Ownership:
         groups = {group.name: group for group in core.groups}
         self._watch.set(
             {
-                vip: Part(report.owner, mine=report.state in OWNING)
+                address: Part(report.owner, mine=report.state in OWNING)
                 for report in node.report().groups
                 if report.name in groups
-                for vip in groups[report.name].vips
-                if vip.interface is not None and vip not in report.withheld
+                for address in groups[report.name].addresses
+                if address.interface is not None and address not in report.withheld
             }
         )
 
-    def first_claim(self, vips: Collection[Address]) -> None:
+    def first_claim(self, addresses: Collection[Address]) -> None:
         """Ask the LAN whether addresses without a known owner are in use, and report each answer as a conflict."""
-        self.ask(vips, lambda found: self._prober.report(self._watch, found))
+        self.ask(addresses, lambda found: self._prober.report(self._watch, found))
 
-    def ask(self, vips: Collection[Address], answered: Callable[[Mapping[Address, bytes]], None]) -> None:
+    def ask(self, addresses: Collection[Address], answered: Callable[[Mapping[Address, bytes]], None]) -> None:
         """Ask the LAN which of these addresses other hosts have. `answered` is called once, with their MACs."""
-        task = asyncio.get_running_loop().create_task(self._ask(vips, answered))
+        task = asyncio.get_running_loop().create_task(self._ask(addresses, answered))
         self._asking.add(task)
         task.add_done_callback(self._asking.discard)
 
-    async def _ask(self, vips: Collection[Address], answered: Callable[[Mapping[Address, bytes]], None]) -> None:
+    async def _ask(self, addresses: Collection[Address], answered: Callable[[Mapping[Address, bytes]], None]) -> None:
         peers = self._node.report().peers if self._node is not None else ()
         living = [peer.name for peer in peers if peer.state not in AWAY]
-        answered(await self._prober.strangers(self._watch, vips, living))
+        answered(await self._prober.strangers(self._watch, addresses, living))
 
     @property
     def answers(self) -> dict[str, str]:
@@ -89,14 +89,14 @@ class Ownership:
         self._watch.close()
         self._node = None
 
-    def _rival(self, vip: Address, mac: bytes) -> None:
+    def _rival(self, address: Address, mac: bytes) -> None:
         """Announce the address again if this node owns it. During a handover, answers from both nodes are normal."""
         at_ms = self._clock()
-        last_ms = self._told_ms.get(vip)
+        last_ms = self._told_ms.get(address)
         if self._node is None or (last_ms is not None and at_ms - last_ms < GAP_MS):
             return
-        owned = any(vip in g.vips and g.state is State.OWNER for g in self._node.report().groups)
+        owned = any(address in g.addresses and g.state is State.OWNER for g in self._node.report().groups)
         if owned and self._node.may_hold(at_ms):
-            self._told_ms[vip] = at_ms
-            self._announcer.announce((vip,))
-            self._on_conflict(vip, mac)
+            self._told_ms[address] = at_ms
+            self._announcer.announce((address,))
+            self._on_conflict(address, mac)

@@ -6,7 +6,7 @@ import asyncio
 import importlib
 import sys
 
-CHECKS = "vyos_agent.edge.checks.checks"
+CHECKS = "vyos_agent.edge.health.checks"
 UNITS = "vyos_agent.edge.host.units"
 HOST_COMMAND = "vyos_agent.edge.host.host_command"
 

@@ -50,7 +50,7 @@ def cluster(
         cluster=config.cluster,
         generation=report.generation,
         groups=tuple(
-            protocol.GroupMetrics(g.name, g.state, g.state in OWNING, g.epoch, len(g.vips)) for g in report.groups
+            protocol.GroupMetrics(g.name, g.state, g.state in OWNING, g.epoch, len(g.addresses)) for g in report.groups
         ),
         peers={peer.name: peer.state for peer in report.peers if peer.name in members},
         interfaces=interfaces(report),

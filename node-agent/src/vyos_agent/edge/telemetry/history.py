@@ -71,7 +71,7 @@ class MoveRecord:
     epoch: int
     at_ms: int
     wall_ms: int
-    vips: frozenset[Address]
+    addresses: frozenset[Address]
     outcome: Reason | None = None
     verified: set[Address] = dataclasses.field(default_factory=set)
     steps_ms: dict[Step, int] = dataclasses.field(default_factory=dict)
@@ -101,7 +101,7 @@ class MoveContext:
     at_ms: int
     wall_ms: int
     """Wall-clock milliseconds since 1970 of the decision."""
-    vips: Collection[Address]
+    addresses: Collection[Address]
     """The group's addresses."""
     last_beat_ms: int | None
     """When the peer named in the decision was last heard, or None if never or if no peer is named."""
@@ -134,28 +134,28 @@ class History:
         elif decision.before is State.YIELDING:
             self._close(decision.group, Step.REMOVED, context.at_ms)
 
-    def held(self, vips: Iterable[Address], at_ms: int) -> None:
+    def held(self, addresses: Iterable[Address], at_ms: int) -> None:
         """Record which of the cluster's addresses the kernel holds."""
-        self._since_ms = {vip: self._since_ms.get(vip, at_ms) for vip in vips}
+        self._since_ms = {address: self._since_ms.get(address, at_ms) for address in addresses}
         for move in [m for m in self._open.values() if m.kind in _TAKES]:
             self._look(move)
 
-    def announced(self, vips: Collection[Address], at_ms: int) -> None:
+    def announced(self, addresses: Collection[Address], at_ms: int) -> None:
         """Record that these addresses were announced."""
-        for move in [m for m in self._open.values() if m.kind in _TAKES and not m.vips.isdisjoint(vips)]:
+        for move in [m for m in self._open.values() if m.kind in _TAKES and not m.addresses.isdisjoint(addresses)]:
             move.note(Step.ANNOUNCED, at_ms)
             self._look(move)
 
-    def verified(self, vip: Address, owner: str, at_ms: int) -> None:
+    def verified(self, address: Address, owner: str, at_ms: int) -> None:
         """Record that the new owner answers for an address, as a standby found by ARP or NDP.
 
         Only the previous owner records this.
         """
-        move = next((m for m in reversed(self._moves) if vip in m.vips), None)
+        move = next((m for m in reversed(self._moves) if address in m.addresses), None)
         if move is None or move.outcome is not Reason.HANDED_OVER or move.peer != owner:
             return
-        move.verified.add(vip)
-        if Step.REMOVED in move.steps_ms and move.verified >= move.vips:
+        move.verified.add(address)
+        if Step.REMOVED in move.steps_ms and move.verified >= move.addresses:
             move.note(Step.VERIFIED, at_ms)
 
     # -- output
@@ -206,7 +206,7 @@ class History:
     def _begin(self, kind: MoveKind, decision: Decided, context: MoveContext) -> MoveRecord:
         d = decision
         move = MoveRecord(
-            d.group, kind, d.reason, d.peer, d.epoch, context.at_ms, context.wall_ms, frozenset(context.vips)
+            d.group, kind, d.reason, d.peer, d.epoch, context.at_ms, context.wall_ms, frozenset(context.addresses)
         )
         self._open[d.group] = move
         return move
@@ -218,7 +218,7 @@ class History:
 
     def _look(self, move: MoveRecord) -> None:
         """Complete the move if all addresses are in the kernel and announced."""
-        if move.vips <= self._since_ms.keys() and move.vips:
-            move.note(Step.ADDRESSES, max(self._since_ms[vip] for vip in move.vips))
-        if not move.vips or {Step.ADDRESSES, Step.ANNOUNCED} <= move.steps_ms.keys():
+        if move.addresses <= self._since_ms.keys() and move.addresses:
+            move.note(Step.ADDRESSES, max(self._since_ms[address] for address in move.addresses))
+        if not move.addresses or {Step.ADDRESSES, Step.ANNOUNCED} <= move.steps_ms.keys():
             self._open.pop(move.group, None)

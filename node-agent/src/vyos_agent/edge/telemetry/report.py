@@ -93,7 +93,7 @@ class ClusterReporter:
             epoch=group.epoch or None,
             since_ms=self._wall_ms(("group", group.name, group.since_ms), group.since_ms),
             reason=group.reason,
-            addresses=tuple(vip.text for vip in group.vips),
+            addresses=tuple(address.text for address in group.addresses),
             services=units if group.services is Serving.RUNNING else (),
         )
 

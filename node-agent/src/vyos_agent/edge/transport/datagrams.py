@@ -14,7 +14,7 @@ import time
 from collections.abc import Callable, Iterable
 
 from vyos_agent.core import wire
-from vyos_agent.core.events import Frame
+from vyos_agent.core.events import Datagram
 from vyos_agent.core.model import LinkName
 from vyos_agent.edge import socket_filter
 from vyos_agent.edge.process.clock import NS_PER_MS
@@ -61,7 +61,7 @@ class Reader:
         del self._sockets[sock.fileno()]
         self._poll.unregister(sock)
 
-    def frames(self, now: int) -> tuple[Frame, ...]:
+    def frames(self, now: int) -> tuple[Datagram, ...]:
         """Return at most FRAMES_MAX frames, oldest first. Never blocks.
 
         It takes one datagram from each socket in turn, so that a flood on one interface does not block the others.
@@ -71,7 +71,7 @@ class Reader:
         stepped = abs(self._offset_ns - before_ns) > STEP_NS
         floor = now if stepped or self._drained_ms is None else self._drained_ms
         self._drained_ms = now
-        frames: list[Frame] = []
+        frames: list[Datagram] = []
         left = FRAMES_MAX
         while ready := self._poll.poll(0)[:left]:
             left -= len(ready)
@@ -85,7 +85,7 @@ class Reader:
                     self._note(link, data, address[0])
                 seconds, nanoseconds = STAMP.unpack_from(control[0][2]) if control else (0, wall_ns)
                 age_ms = (wall_ns - seconds * 1_000_000_000 - nanoseconds) // NS_PER_MS
-                frames.append(Frame(data, link, min(now, max(floor, now - age_ms))))
+                frames.append(Datagram(data, link, min(now, max(floor, now - age_ms))))
         frames.sort(key=_ARRIVAL)
         return tuple(frames)
 

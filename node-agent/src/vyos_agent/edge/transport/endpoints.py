@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any
 from vyos_agent.core.model import UNICAST, Keyring, LinkName
 
 if TYPE_CHECKING:
-    from vyos_agent.edge.config.configure_request import Item
+    from vyos_agent.edge.config.configure_request import DesiredCluster
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -76,7 +76,7 @@ def interface(link: LinkName) -> str | None:
     return link if isinstance(link, str) else link.interface
 
 
-def endpoints_of(item: Item) -> Endpoints:
+def endpoints_of(item: DesiredCluster) -> Endpoints:
     """Return the endpoints and the key of a configuration."""
     config, key = item.config, item.keys.send
     group = str(ipaddress.ip_address(config.mcast_group))

@@ -12,9 +12,9 @@ import functools
 import logging
 from collections.abc import Callable, Mapping
 
-from vyos_agent.core.events import Frame
+from vyos_agent.core.events import Datagram
 from vyos_agent.core.model import UNICAST, LinkName
-from vyos_agent.edge.config.configure_request import Item
+from vyos_agent.edge.config.configure_request import DesiredCluster
 from vyos_agent.edge.kernel.link_monitor import Links
 from vyos_agent.edge.kernel.rtnetlink import Link
 from vyos_agent.edge.transport import unicast
@@ -22,7 +22,7 @@ from vyos_agent.edge.transport.datagrams import FRAMES_MAX
 from vyos_agent.edge.transport.endpoints import Endpoints
 from vyos_agent.edge.transport.multicast import Multicast, open_socket
 from vyos_agent.edge.transport.unicast import Unicast
-from vyos_agent.release_plan import Datagram
+from vyos_agent.guardian.plan import PreparedDatagram
 from vyos_api.runtime.log_format import About
 
 logger = logging.getLogger(__name__)
@@ -34,7 +34,9 @@ RETRY_S = 1.0
 class Heartbeats:
     """The sockets of one endpoint. Call `apply` when the configuration changes, and `listen` to receive frames."""
 
-    def __init__(self, item: Item, endpoints: Endpoints, links: Links, hub: Unicast, wake: Callable[[], None]) -> None:
+    def __init__(
+        self, item: DesiredCluster, endpoints: Endpoints, links: Links, hub: Unicast, wake: Callable[[], None]
+    ) -> None:
         self._item = item
         self.endpoints = endpoints
         self._links = links
@@ -52,7 +54,7 @@ class Heartbeats:
 
     # -- lifecycle
 
-    async def apply(self, item: Item, endpoints: Endpoints) -> None:
+    async def apply(self, item: DesiredCluster, endpoints: Endpoints) -> None:
         """Open the sockets of these endpoints. Sockets that are no longer needed remain open until `settle`."""
         self._item, self.endpoints = item, endpoints
         await self._open_sockets()
@@ -93,7 +95,7 @@ class Heartbeats:
 
     # -- frames
 
-    def drain(self, at_ms: int) -> tuple[Frame, ...]:
+    def drain(self, at_ms: int) -> tuple[Datagram, ...]:
         """Return the frames that have arrived, oldest first."""
         found = self._multicast.drain(at_ms)
         self._backlog = len(found) == FRAMES_MAX
@@ -108,7 +110,7 @@ class Heartbeats:
         self.unicast_accepted = self._unicast.send(datagrams[UNICAST])
         return self.unicast_accepted or sent
 
-    def prepared(self, datagrams: Mapping[LinkName, tuple[bytes, ...]]) -> list[Datagram]:
+    def prepared(self, datagrams: Mapping[LinkName, tuple[bytes, ...]]) -> list[PreparedDatagram]:
         """Return the datagrams with which the guardian can send this frame."""
         found = self._multicast.prepared(datagrams)
         if self.endpoints.unicast:

@@ -7,7 +7,7 @@ from collections.abc import Callable
 
 from vyos_agent.core.events import LinkChanged
 from vyos_agent.core.model import LinkName
-from vyos_agent.edge.config.configure_request import Item
+from vyos_agent.edge.config.configure_request import DesiredCluster
 from vyos_agent.edge.kernel.link_monitor import Links
 from vyos_agent.edge.kernel.node_addresses import NodeAddresses
 from vyos_agent.edge.process.clock import now
@@ -30,9 +30,9 @@ class LinkStates:
         self._unsure = True
         self._heartbeats = heartbeats
         self._on_change = tell
-        self._item: Item | None = None
+        self._item: DesiredCluster | None = None
 
-    def events(self, item: Item) -> list[LinkChanged]:
+    def events(self, item: DesiredCluster) -> list[LinkChanged]:
         """Return the state of every link that this member uses."""
         self._item, self._unsure = item, True
         names = dict.fromkeys([*interfaces(item), *self._heartbeats.core.interfaces])
@@ -71,7 +71,7 @@ class LinkStates:
         names = self._item.config.interfaces if self._item is not None else ()
         return {name: why for name in names if (why := self._reported[name][1]) is not None}
 
-    def _state(self, name: LinkName, item: Item) -> tuple[LinkChanged, Trouble | None]:
+    def _state(self, name: LinkName, item: DesiredCluster) -> tuple[LinkChanged, Trouble | None]:
         """Return the state for the core, and why the link cannot carry heartbeats."""
         here = interface(name)
         if here is None:
@@ -100,15 +100,15 @@ class LinkStates:
         link = self._links.get(name)
         return link is not None and link.up
 
-    def _unicast_is_up(self, item: Item) -> bool:
+    def _unicast_is_up(self, item: DesiredCluster) -> bool:
         """Return whether unicast frames arrive or an interface has a carrier. They may use any interface."""
         heard_ms = self._heartbeats.unicast_heard_ms
         lately = heard_ms is not None and now() - heard_ms < item.core.dead_ms
         return lately or any(self._is_up(name) for name in item.config.interfaces)
 
 
-def interfaces(item: Item) -> tuple[str, ...]:
+def interfaces(item: DesiredCluster) -> tuple[str, ...]:
     """Return every interface that a member uses: those with heartbeats, then those of its groups' addresses."""
     groups = [g for g in item.core.groups if item.core.me in g.members]
-    found = (v.interface for g in groups for v in g.vips if v.interface is not None)
+    found = (v.interface for g in groups for v in g.addresses if v.interface is not None)
     return tuple(dict.fromkeys([*item.config.interfaces, *found]))

@@ -16,12 +16,12 @@ import socket
 import struct
 from collections.abc import Iterable, Mapping, Sequence
 
-from vyos_agent.core.events import Frame
+from vyos_agent.core.events import Datagram
 from vyos_agent.core.model import LinkName, wire_id
 from vyos_agent.edge import socket_filter
 from vyos_agent.edge.transport import datagrams
 from vyos_agent.edge.transport.endpoints import Endpoints
-from vyos_agent.release_plan import PLANS_MAX, Ancillary, Datagram, Destination
+from vyos_agent.guardian.plan import PLANS_MAX, Ancillary, Destination, PreparedDatagram
 
 logger = logging.getLogger(__name__)
 
@@ -112,7 +112,7 @@ class Multicast:
             accepted |= isinstance(link, str) and self._send(link, parts, target)
         return accepted
 
-    def prepared(self, frames: Mapping[LinkName, Sequence[bytes]]) -> list[Datagram]:
+    def prepared(self, frames: Mapping[LinkName, Sequence[bytes]]) -> list[PreparedDatagram]:
         """Return the datagrams with which the guardian can send a frame's parts on each interface."""
         group, port, ttl = self.endpoints.group, self.endpoints.port, self.endpoints.ttl
         return [
@@ -141,7 +141,7 @@ class Multicast:
             self.failing[interface] = name
             logger.warning("%s: cannot send heartbeats: %s (logged once per change)", interface, error.strerror)
 
-    def drain(self, now: int) -> tuple[Frame, ...]:
+    def drain(self, now: int) -> tuple[Datagram, ...]:
         """Return the queued frames of one turn, oldest first, with their time of arrival. Never blocks."""
         return self._reader.frames(now)
 

@@ -15,15 +15,15 @@ import logging
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 
 from vyos_agent.core import wire
-from vyos_agent.core.events import Frame
+from vyos_agent.core.events import Datagram
 from vyos_agent.core.model import Config, Keyring, LinkName, VirtualLink
-from vyos_agent.edge.config.configure_request import Item
+from vyos_agent.edge.config.configure_request import DesiredCluster
 from vyos_agent.edge.kernel.link_monitor import Links
 from vyos_agent.edge.kernel.rtnetlink import Link
 from vyos_agent.edge.transport.endpoints import Endpoints, endpoints_of, interface
 from vyos_agent.edge.transport.heartbeats import Heartbeats
 from vyos_agent.edge.transport.unicast import Unicast
-from vyos_agent.release_plan import Datagram
+from vyos_agent.guardian.plan import PreparedDatagram
 from vyos_api.runtime.log_format import About
 
 logger = logging.getLogger(__name__)
@@ -58,7 +58,7 @@ class Former:
             if self.label(name) in datagrams
         }
 
-    def taken(self, frame: Frame, core: Config) -> Frame | None:
+    def taken(self, frame: Datagram, core: Config) -> Datagram | None:
         """Convert a received frame for the core.
 
         Returns None if it is not sealed with a key of these endpoints, or if the configured endpoints have the same
@@ -71,7 +71,7 @@ class Former:
         here = self.endpoints.links.index(frame.interface) if frame.interface in self.endpoints.links else NO_LINK
         number = core.interfaces.index(label) if link == here else NO_LINK
         data = wire.reseal(frame.data, number, key_id, core.keyring.keys[key_id])
-        return Frame(data, label, frame.at_ms)
+        return Datagram(data, label, frame.at_ms)
 
     def sealed(self, data: bytes) -> bool:
         """Return whether a frame is sealed with this key."""
@@ -86,7 +86,7 @@ class Former:
 class StagedHeartbeats:
     """The current and the former endpoints of one cluster, with the methods of `Heartbeats`."""
 
-    def __init__(self, item: Item, links: Links, hub: Unicast, wake: Callable[[], None]) -> None:
+    def __init__(self, item: DesiredCluster, links: Links, hub: Unicast, wake: Callable[[], None]) -> None:
         self._item = item
         self._links, self._hub, self._wake = links, hub, wake
         self._loop = asyncio.get_running_loop()
@@ -103,13 +103,13 @@ class StagedHeartbeats:
 
     # -- lifecycle
 
-    async def begin(self, item: Item, saved: Sequence[Endpoints]) -> None:
+    async def begin(self, item: DesiredCluster, saved: Sequence[Endpoints]) -> None:
         """Open the sockets. `saved` has the endpoints in use before a restart, newest first."""
         found = [w for w in saved if not self._endpoints.reaches(w, item.core.keyring)]
         former = [self._made(w, self._heartbeats_of(item, w)) for w in found]
         await self._open(item, self._endpoints, self.current, former[:FORMER_MAX])
 
-    async def apply(self, item: Item) -> None:
+    async def apply(self, item: DesiredCluster) -> None:
         """Use the endpoints of this configuration, and keep the former ones if necessary.
 
         The caller must then pass `core` to the core immediately, because frames already use it.
@@ -126,7 +126,9 @@ class StagedHeartbeats:
         await self._open(item, new, current, kept)
         self._end([f for f in former if f not in kept and f.heartbeats is not current])
 
-    async def _open(self, item: Item, endpoints: Endpoints, current: Heartbeats, former: list[Former]) -> None:
+    async def _open(
+        self, item: DesiredCluster, endpoints: Endpoints, current: Heartbeats, former: list[Former]
+    ) -> None:
         self._opening = True
         try:
             await current.apply(item, endpoints)
@@ -158,7 +160,7 @@ class StagedHeartbeats:
 
     # -- frames
 
-    def drain(self, at_ms: int) -> tuple[Frame, ...]:
+    def drain(self, at_ms: int) -> tuple[Datagram, ...]:
         """Return the frames that have arrived, oldest first."""
         frames = self.current.drain(at_ms)
         if not self._former:
@@ -175,7 +177,7 @@ class StagedHeartbeats:
             return self.current.send(datagrams)
         return any([heartbeats.send(out) for heartbeats, out in self._shares(datagrams)])
 
-    def prepared(self, datagrams: Mapping[LinkName, tuple[bytes, ...]]) -> list[Datagram]:
+    def prepared(self, datagrams: Mapping[LinkName, tuple[bytes, ...]]) -> list[PreparedDatagram]:
         """Return the datagrams with which the guardian can send this frame."""
         if not self._former:
             return self.current.prepared(datagrams)
@@ -247,7 +249,7 @@ class StagedHeartbeats:
     def _all(self) -> list[Heartbeats]:
         return [self.current, *(each.heartbeats for each in self._former)]
 
-    def _heartbeats_of(self, item: Item, endpoints: Endpoints) -> Heartbeats:
+    def _heartbeats_of(self, item: DesiredCluster, endpoints: Endpoints) -> Heartbeats:
         return Heartbeats(item, endpoints, self._links, self._hub, self._wake)
 
     def _made(self, found: Endpoints, heartbeats: Heartbeats) -> Former:

@@ -16,12 +16,12 @@ import socket
 from collections.abc import Callable, Iterable, Iterator, Sequence
 
 from vyos_agent.core import wire
-from vyos_agent.core.events import Frame
+from vyos_agent.core.events import Datagram
 from vyos_agent.core.model import UNICAST
 from vyos_agent.edge import socket_filter
 from vyos_agent.edge.process import clock
 from vyos_agent.edge.transport import datagrams
-from vyos_agent.release_plan import Datagram
+from vyos_agent.guardian.plan import PreparedDatagram
 from vyos_api.runtime.log_format import About
 
 logger = logging.getLogger(__name__)
@@ -40,7 +40,7 @@ class UnicastPort:
         self.cluster_id = cluster_id
         self.name = name
         self.wake = wake
-        self.queue: collections.deque[Frame] = collections.deque()
+        self.queue: collections.deque[Datagram] = collections.deque()
         self.port = 0
         self.members: dict[str, tuple[str, ...]] = {}
         self.heard_ms: int | None = None
@@ -69,13 +69,13 @@ class UnicastPort:
         them."""
         return any([self._send(address, parts) for found in self.members.values() for address in found])
 
-    def prepared(self, parts: Sequence[bytes]) -> Iterator[Datagram]:
+    def prepared(self, parts: Sequence[bytes]) -> Iterator[PreparedDatagram]:
         """Yield the datagrams with which the guardian can send a frame's parts to every address of every member."""
         for address in (address for found in self.members.values() for address in found):
             family = socket.AF_INET if _version(address) == 4 else socket.AF_INET6
             yield from ((int(family), self.port, (address, self.port), (), data) for data in parts)
 
-    def drain(self, now: int) -> tuple[Frame, ...]:
+    def drain(self, now: int) -> tuple[Datagram, ...]:
         """Return the frames that have arrived. Never blocks."""
         if not self.used:
             return ()
@@ -86,7 +86,7 @@ class UnicastPort:
             self.heard_ms = now
         return found
 
-    def take(self, frame: Frame) -> None:
+    def take(self, frame: Datagram) -> None:
         """Queue a received frame, or drop it if the queue is full."""
         if not self._waking:  # later, because a cluster's turn may be reading the socket
             self._waking = True

@@ -1,0 +1,70 @@
+"""Health checks of a group: their results on this node, and their part in the ranking of members.
+
+The edge runs the checks and decides when one has failed. Here, a failed check either ranks this member below those that
+pass more checks (`onFailure: Demote`), or excludes it from the candidates (`onFailure: Release`). A frame has one
+number for passed checks and reached monitors, so that releases without health checks can read it (docs/protocol.md,
+section 9).
+"""
+
+from __future__ import annotations
+
+from vyos_agent.core.election.ranking import Candidate
+from vyos_agent.core.events import Results
+from vyos_agent.core.model import Group
+
+
+class CheckResults:
+    """The results of this node's checks, as the edge reports them."""
+
+    def __init__(self) -> None:
+        self._results: Results = {}
+
+    def report(self, results: Results) -> None:
+        """Record all results."""
+        self._results = results
+
+    def of(self, group: Group) -> dict[str, bool | None]:
+        """Return whether each check of the group passes; None: it has no result yet."""
+        found = self._results.get(group.name, {})
+        return {check.name: found.get(check.name) for check in group.checks}
+
+    def passed(self, group: Group) -> int:
+        """Return how many checks of the group have not failed. One without a result counts as passed ([CHECK-2])."""
+        return sum(passes is not False for passes in self.of(group).values())
+
+    def judged(self, group: Group) -> bool:
+        """Whether every check of the group has a result."""
+        return None not in self.of(group).values()
+
+    def lag_ms(self, group: Group) -> int:
+        """Return how much later than this member others may notice the same failures ([CHECK-4])."""
+        found = self.of(group)
+        return max((check.lag_ms for check in group.checks if found[check.name] is False), default=0)
+
+    def healthy(self, group: Group) -> bool | None:
+        """Return whether this member passes every check that an owner must pass; None: a result is missing."""
+        found = self.of(group)
+        required = [found[check.name] for check in group.checks if check.releases]
+        return False if False in required else None if None in required else True
+
+
+def rating(passed: int, reached: int, monitors: int) -> int:
+    """Return one number for passed checks and reached monitors, in which one check outweighs all monitors."""
+    return passed * (monitors + 1) + reached
+
+
+def passed_in(rating_: int, monitors: int) -> int:
+    """Return the number of passed checks in a rating."""
+    return rating_ // (monitors + 1)
+
+
+def reached_in(rating_: int, monitors: int) -> int:
+    """Return the number of reached monitors in a rating."""
+    return rating_ % (monitors + 1)
+
+
+def passes_more(one: Candidate, other: Candidate, group: Group) -> bool:
+    """Whether one member passes more checks than the other, with the same lists of checks and monitors."""
+    monitors = len(group.monitors)
+    same = one.list_hash == other.list_hash
+    return same and passed_in(one.monitors, monitors) > passed_in(other.monitors, monitors)

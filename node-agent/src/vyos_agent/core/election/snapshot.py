@@ -1,0 +1,312 @@
+"""The input of every decision: the condition of this node, and what all peers report about one group."""
+
+from __future__ import annotations
+
+import dataclasses
+from collections.abc import Iterable, Mapping
+
+import msgspec
+
+from vyos_agent.core import wire
+from vyos_agent.core.election import health_checks
+from vyos_agent.core.election.health_checks import CheckResults
+from vyos_agent.core.election.ranking import Candidate, Claim, list_hash, strongest
+from vyos_agent.core.membership.peer import Peer, RelayedFrame, SentLog, ahead, is_newer
+from vyos_agent.core.membership.peers import Peers
+from vyos_agent.core.model import Config, Group, GroupId, LinkName, MemberId
+from vyos_api.node_config import Address
+from vyos_api.states_and_reasons import OWNING, State
+
+
+class LocalHealth:
+    """The links, monitors, checks and permanent addresses of this node, as the daemon reports them.
+
+    Until the first report a link counts as up, and a monitor has no verdict.
+    """
+
+    def __init__(self) -> None:
+        self._links: dict[LinkName, bool] = {}
+        self._mute: set[LinkName] = set()
+        """The interfaces that cannot send a heartbeat."""
+        self.occupied: frozenset[str] = frozenset()
+        """Addresses of the cluster that are permanently configured on this machine."""
+        self.monitors: Mapping[str, bool] = {}
+        self.checks = CheckResults()
+
+    def see_link(self, interface: LinkName, *, up: bool, carries: bool | None = None) -> None:
+        """Note an interface's carrier. `carries`: whether it can send a heartbeat; None: it can if it is up."""
+        self._links[interface] = up
+        if carries or (carries is None and up):
+            self._mute.discard(interface)
+        else:
+            self._mute.add(interface)
+
+    def carries(self, interfaces: Iterable[LinkName]) -> bool:
+        """Whether one of these interfaces can send a heartbeat."""
+        return not self._mute.issuperset(interfaces)
+
+    def occupies(self, group: Group) -> bool:
+        """Whether one of the group's addresses is permanently configured on this machine."""
+        return bool(self.occupied) and any(v.scoped in self.occupied for v in group.addresses)
+
+    def up(self, interface: LinkName | None) -> bool:
+        """Whether an interface has a carrier. None: no interface was found for an address."""
+        return interface is not None and self._links.get(interface, True)
+
+    def linked(self, group: Group) -> bool:
+        """Whether the interfaces of all of a group's addresses have a carrier."""
+        return all(self.up(v.interface) for v in group.addresses)
+
+    def up_links(self, interfaces: Iterable[LinkName]) -> frozenset[int]:
+        """Return the numbers of the heartbeat links that have a carrier."""
+        return frozenset(i for i, name in enumerate(interfaces) if self.up(name))
+
+    def standing(self, me: MemberId, rank: int, group: Group) -> Candidate:
+        """Return this node as a candidate. A monitor without a verdict counts as reachable ([ELECT-8])."""
+        reachable = sum(self.monitors.get(address) is not False for address in group.monitors)
+        rating = health_checks.rating(self.checks.passed(group), reachable, len(group.monitors))
+        return Candidate(me, rank, rating, list_hash(group.monitors, tuple(check.name for check in group.checks)))
+
+    def judged(self, group: Group) -> bool:
+        """Whether every monitor and every check of the group has a verdict."""
+        return all(address in self.monitors for address in group.monitors) and self.checks.judged(group)
+
+    def links(self, config: Config) -> dict[LinkName, bool]:
+        """Return the carrier of every heartbeat interface, then of the other interfaces of this node's addresses."""
+        addresses = (v for g in config.groups if config.me in g.members for v in g.addresses)
+        mine = {v.interface for v in addresses if v.interface is not None}
+        return {name: self.up(name) for name in dict.fromkeys([*config.interfaces, *sorted(mine)])}
+
+
+@dataclasses.dataclass(frozen=True, slots=True)
+class NodeSnapshot:
+    """The condition of this node at one instant. It is the same for every group."""
+
+    now: int
+    me: MemberId
+    config: Config
+    names: Mapping[MemberId, str]
+    listened: bool
+    """All members are believed, or the initial dead interval is over; and `roused` is true."""
+    roused: bool
+    """There was no stall, or every member heard since has acknowledged this node again."""
+    awake: bool
+    """This node may judge its peers: the listening time after a stall is over."""
+    isolated: bool
+    """No heartbeat link has had a carrier for the dead interval."""
+    heard: bool
+    """This incarnation has heard another member, believed or not."""
+    acknowledged: bool
+    """Every member that was heard has acknowledged this incarnation."""
+    may_claim_first: bool
+    """This node has listened since it could send frames, so it may claim a group that never had an owner
+    ([ELECT-14])."""
+    same_generation: bool
+    """Every living member has this node's configuration, or a newer one."""
+    configured_ms: int
+    """When this node got its configuration."""
+    dead: frozenset[MemberId]
+    left: frozenset[MemberId]
+    """Members that announced their leave."""
+    sent: SentLog
+    held: frozenset[Address]
+    """The addresses of this cluster that the kernel holds, by its last answer."""
+    maybe_held: frozenset[Address] | None
+    """The addresses that the kernel may hold, including those requested since its last answer; None: no answer yet."""
+    relocated: frozenset[Address]
+    """Addresses that this node holds until the owner of another group has them."""
+    voting: bool = False
+    """Whether the members vote (section 26)."""
+    quorum_needed: bool = False
+    """Whether an owner needs votes already."""
+    quorum_possible: bool = True
+    """Whether a new claim of this member could get enough votes."""
+    without_voters: frozenset[GroupId] = frozenset()
+    """The groups for which it could not. A member has no vote in a group that its configuration lacks."""
+
+
+@dataclasses.dataclass(frozen=True, slots=True)
+class GroupSnapshot:
+    """The condition of one group, and of this node, at one instant."""
+
+    node: NodeSnapshot
+    view: GroupView
+    mine: Candidate
+    """This node as a candidate."""
+    judged: bool
+    """Every monitor and every check of the group has a verdict."""
+    healthy: bool | None
+    """This node passes every check that an owner must pass ([CHECK-3]). None: a result is missing."""
+    check_lag_ms: int
+    """How much later than this member others may notice the same failures of checks."""
+    linked: bool
+    """The interfaces of all of the group's addresses have a carrier."""
+    occupied: bool
+    """One of the group's addresses is permanently configured on this machine."""
+
+    @property
+    def now(self) -> int:
+        """The time of this snapshot."""
+        return self.node.now
+
+    @property
+    def may_claim_first(self) -> bool:
+        """Whether this member may claim the group if it never had an owner ([ELECT-14], [ELECT-16])."""
+        return self.node.may_claim_first and not self.view.occupied
+
+    def name(self, member: MemberId) -> str | None:
+        """Return a member's name; None: the configuration does not name it."""
+        return self.node.names.get(member)
+
+
+RELEASING_EPOCH = 0
+"""The epoch that is passed on for a member that is still releasing the group ([LIFE-9]). Real claims begin at 1."""
+
+
+class Standing(msgspec.Struct, frozen=True):
+    """One living peer, and the group's entry in its newest frame."""
+
+    peer: Peer
+    entry: wire.GroupEntry
+    candidate: Candidate
+    direct: bool
+    """This node receives its frames over a link that is up, and not only reports about it."""
+
+
+@dataclasses.dataclass(frozen=True, slots=True)
+class GroupView:
+    """What the peers report about one group. This node itself is not included."""
+
+    claims: tuple[Claim, ...]
+    """The claims of living owners, heard directly or reported by another member."""
+    releasing_until_ms: int | None
+    """Until when another member may still hold an address, because it is releasing the group or has restarted. No
+    member claims the group before then."""
+    unknown_until_ms: int | None
+    """Until when a member's role in the group is unknown, because its frames have not named the group yet. No member
+    claims the group before then ([SKEW-3])."""
+    candidates: tuple[Candidate, ...]
+    """Standby members that could take the group now."""
+    silent: tuple[Candidate, ...]
+    """Living members of the group, by this node's configuration, whose frames never named it ([SKEW-6])."""
+    coming: tuple[Candidate, ...]
+    """Members that are still listening. They count only if the group never had an owner."""
+    heard_claim: Claim | None
+    """What this node passes on: the strongest claim heard directly, or else a member that is still releasing the
+    group."""
+    epoch: int
+    """The highest epoch that a believed member reports."""
+    standings: Mapping[MemberId, Standing]
+    occupied: frozenset[MemberId]
+    """Living members on which one of the group's addresses is permanently configured. They prevent a first claim
+    ([ELECT-16])."""
+
+    @property
+    def blocked_until_ms(self) -> int | None:
+        """Until when no member may claim the group, if no more frames arrive."""
+        blocked = (self.releasing_until_ms, self.unknown_until_ms)
+        return max((b for b in blocked if b is not None), default=None)
+
+    def direct(self, member: MemberId) -> Standing | None:
+        """Return a member that is heard directly. Only such a member can take part in a handover ([HAND-12])."""
+        standing = self.standings.get(member)
+        return standing if standing is not None and standing.direct else None
+
+
+def view(peers: Peers, group: Group, reachable: frozenset[MemberId], generation: int, now: int) -> GroupView:
+    """Collect what the peers report about a group.
+
+    `reachable`: the peers that this node hears over a link that is up. `generation`: the generation of its
+    configuration.
+    """
+    living = peers.living()
+    ranks = {p.id: group.rank(p.id) for p in living if p.id in group.member_ids and p.generation != generation}
+    standings = {
+        p.id: _standing(p, e, ranks.get(p.id, e.rank), reachable)
+        for p in living
+        if (e := p.groups.get(group.id)) is not None
+    }
+    claims = {m: Claim(m, s.entry.epoch, s.entry.rank) for m, s in standings.items() if s.entry.state in OWNING}
+    yielding = [s for s in standings.values() if s.entry.state is State.YIELDING]
+    heard_claim = strongest([*claims.values(), *(Claim(s.peer.id, RELEASING_EPOCH, s.entry.rank) for s in yielding)])
+    _relayed(peers, living, group.id, generation, now, claims)
+    going = [g.until_ms for p in living if (g := p.former_claims.get(group.id)) is not None]
+    going += [s.peer.last_ms + s.peer.dead_ms for s in yielding]
+    # A group that a member has not named yet may follow in another part of its frame, within two keepalives.
+    silent = [p for p in living if p.id in group.member_ids and p.id not in standings]
+    named_ms = peers.groups_since_ms.get(group.id, 0)
+    unknown = [max(p.since_ms, named_ms) + 2 * p.keepalive_ms for p in silent]
+    able = [s for m, s in standings.items() if m in peers.members and not s.peer.leaving and s.entry.candidate]
+    return GroupView(
+        claims=tuple(claims.values()),
+        releasing_until_ms=max((ms for ms in going if ms > now), default=None),
+        unknown_until_ms=max((ms for ms in unknown if ms > now), default=None),
+        candidates=tuple(s.candidate for s in able if s.entry.state is State.STANDBY),
+        silent=tuple(Candidate(p.id, group.rank(p.id)) for p in silent),
+        coming=tuple(s.candidate for s in able if s.entry.state is State.LISTENING),
+        heard_claim=heard_claim,
+        epoch=max([s.entry.epoch for s in standings.values()] + [c.epoch for c in claims.values()], default=0),
+        standings=standings,
+        occupied=frozenset(m for m, s in standings.items() if s.entry.occupied),
+    )
+
+
+def _standing(peer: Peer, entry: wire.GroupEntry, rank: int, reachable: frozenset[MemberId]) -> Standing:
+    """Combine a peer with its entry. `rank`: the stated one, or this node's if the configurations differ."""
+    candidate = Candidate(peer.id, rank, entry.monitors, entry.list_hash)
+    return Standing(peer, entry, candidate, peer.id in reachable)
+
+
+def _relayed(
+    peers: Peers, living: list[Peer], group: GroupId, generation: int, now: int, claims: dict[MemberId, Claim]
+) -> None:
+    """Apply reports about third members, if the reporter has newer frames of them than this node.
+
+    If the two have heard different incarnations, it is unknown which one is newer, so the higher claim counts
+    ([LIFE-8]). A report that a member claims nothing counts only from a member with the same configuration. In another
+    one the group may not exist, and a member without the group ignores its claims ([LIFE-7]).
+    """
+    reporters = [(p, entry) for p in living if p.newer_frames and (entry := p.groups.get(group)) is not None]
+    claimants = sorted(claims.keys() | {entry.claim_owner for _, entry in reporters})
+    reports = [
+        (reporter, reported, about, relay)
+        for reporter, reported in reporters
+        for about in claimants
+        if (relay := reporter.newer_frames.get(about)) is not None
+    ]
+    # Reports with newer frames come later, and replace those with older ones ([LIFE-10]).
+    reports.sort(key=lambda r: ahead(r[3].entry.sequence, peer.newest if (peer := peers.table.get(r[2])) else 0))
+    for reporter, reported, about, relay in reports:
+        peer = peers.table.get(about)
+        if not is_newer(peer, relay.entry) or not _lately(peer, reporter, relay, now):
+            continue
+        if not reporter.names(group, relay.sequence):
+            continue
+        if reported.claim_owner == about:
+            heard = claims.get(about)
+            same_life = peer is None or peer.incarnation == relay.entry.incarnation
+            if same_life or heard is None or reported.claim_epoch > heard.epoch:
+                claims[about] = Claim(about, reported.claim_epoch, reported.claim_rank)
+        elif not reported.claim_owner and reporter.generation == generation and _knows_better(peer, reporter, relay):
+            claims.pop(about, None)
+
+
+def _lately(peer: Peer | None, reporter: Peer, relay: RelayedFrame, now: int) -> bool:
+    """Whether the reporter's frame of a member that is not believed here is within that member's dead interval."""
+    if peer is not None and peer.believed:
+        return True
+    dead_ms = max(reporter.dead_ms, peer.dead_ms if peer is not None else 0)
+    return now - (relay.at_ms - relay.entry.age_ms) < dead_ms
+
+
+def _knows_better(peer: Peer | None, reporter: Peer, relay: RelayedFrame) -> bool:
+    """Whether the reporter has a newer frame of a member, and the report about it is complete.
+
+    Parts arrive one by one, and a part that arrives too early replaces the one before it. For a frame in several parts
+    the reporter must therefore be two frames ahead, because the newest one may lack the part that matters.
+    """
+    if peer is None or peer.incarnation != relay.entry.incarnation:
+        return False
+    parts = max(peer.parts, reporter.parts)
+    margin = 1 if parts == 1 else 2 * parts
+    return reporter.whole >= relay.sequence and ahead(relay.entry.sequence, peer.newest) >= margin

@@ -1,1 +1,0 @@
-"""Health checks of groups: TCP connections, HTTP requests and executables."""

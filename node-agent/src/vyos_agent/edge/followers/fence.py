@@ -1,0 +1,290 @@
+"""Fence expired owners with nftables (`fence: Nftables`): the kernel drops packets for addresses whose lease has ended.
+
+Each cluster has one table of the netdev family, the only one that sees IPv4, IPv6 and ARP. It drops incoming packets
+for a shared address unless the address is in a set of live ones. Elements of that set time out with millisecond
+precision and are renewed by packets instead of transactions: this process sends a marked packet to the address, and an
+egress rule updates the set and drops the packet. A renewal takes 4 microseconds and does not change the ruleset's
+generation. Transactions every 10 ms would prevent other users of nftables from listing a large ruleset: `nft list
+ruleset` with 3,000 chains did not finish within 30 s.
+
+The nft program loads the ruleset. A daemon in a container runs the host's nft.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import dataclasses
+import errno
+import hashlib
+import ipaddress
+import logging
+import re
+import socket
+import struct
+from collections.abc import Callable, Iterable, Mapping, Sequence
+
+from vyos_agent.core.model import Config
+from vyos_agent.edge.host import hooks
+from vyos_agent.edge.host.hooks import Executor
+from vyos_agent.edge.kernel.rtnetlink import Link
+from vyos_agent.edge.lan import announcer
+from vyos_agent.edge.process.clock import now
+from vyos_api.node_config import Address, is_link_local
+from vyos_api.runtime.log_format import About
+
+logger = logging.getLogger(__name__)
+
+NFT = "/usr/sbin/nft"
+NFT_S = 10.0
+MARK = 0x7679
+PROTOCOL = 253
+"""Reserved for experiments (RFC 3692). Together with the mark and the destination, it identifies our renewals."""
+SO_MARK = 36
+NOWHERE = b"\x02\x00\x00\x00\x00\x00"
+"""A hardware address that no host has."""
+STALL_MS = 100
+"""How late a renewal may be, if the intervals allow it. The timeouts of set elements are as precise as the kernel's
+ticks (4 ms at 250 Hz)."""
+AGAIN_S = 30.0
+UNQUOTABLE = frozenset('"*\\')
+"""Characters that the kernel allows in interface names, but that nft's quoted strings cannot contain."""
+
+
+def life_ms(*, dead_ms: int, keepalive_ms: int) -> int:
+    """Return how long an address answers without a renewal: until a member that missed the owner's last two frames may
+    take over, but always longer than a keepalive interval."""
+    return max(dead_ms - 2 * keepalive_ms, keepalive_ms + min(keepalive_ms, STALL_MS))
+
+
+@dataclasses.dataclass(frozen=True, slots=True)
+class Wanted:
+    """The contents of a table."""
+
+    addresses: frozenset[Address]
+    links: frozenset[tuple[int, str]]
+    """Indexes and names of the interfaces. A chain disappears with its interface, so a new interface needs a new
+    chain."""
+    life_ms: int
+
+
+class Fence:
+    """The fence of one cluster. Call `configure` when the configuration or an interface changes, and `renew` with each
+    Hold and RenewFence."""
+
+    def __init__(
+        self,
+        uid: str,
+        name: str,
+        executor: Executor,
+        look: Callable[[str | None], Link | None],
+        on_change: Callable[[], None],
+        clock: Callable[[], int] = now,
+    ) -> None:
+        self.problem = ""
+        """Why the fence is missing although it is configured; "" if it is not missing."""
+        self._name = name
+        self._table = f"vyos-cluster-{hashlib.sha256(uid.encode()).hexdigest()[:12]}"
+        self._executor = executor
+        self._look = look
+        self._on_change = on_change
+        self._clock = clock
+        self._wanted: Wanted | None = None
+        self._loaded: Wanted | None = None
+        self._loaded_ms = 0
+        self._keepalive_ms = 0
+        self._renewed_ms: dict[Address, int] = {}
+        self._sock: socket.socket | None = None
+        self._task: asyncio.Task[None] | None = None
+        self._moved = asyncio.Event()
+
+    def configure(self, core: Config) -> None:
+        """Fence the addresses of this member's groups, or remove the fence unless `core.fenced`."""
+        mine = [v for g in core.groups if core.me in g.members for v in g.addresses if v.interface is not None]
+        self._keepalive_ms = core.keepalive_ms
+        life = life_ms(dead_ms=core.dead_ms, keepalive_ms=core.keepalive_ms)
+        links = frozenset(link for address in mine if (link := self._look(address.interface)) is not None)
+        found = frozenset((link.index, link.name) for link in links)
+        self._wanted = Wanted(frozenset(mine), found, life) if core.fenced and mine else None
+        if self._wanted != self._loaded or self._task is not None:
+            self._begin()
+
+    def renew(self, addresses: Iterable[Address]) -> None:
+        """Let these addresses answer for one more lifetime. Never blocks."""
+        if self._wanted is None:
+            return
+        at_ms = self._clock()
+        for address in addresses:
+            self._renewed_ms[address] = at_ms
+            self._send(address)
+
+    async def close(self) -> None:
+        """Remove the table. The addresses have been released already, or expire with their lifetimes."""
+        self._wanted = None
+        self._moved.set()
+        task = self._task
+        if task is None and self._loaded is not None:
+            task = asyncio.get_running_loop().create_task(self._work())
+        if task is not None:
+            await asyncio.wait([task], timeout=NFT_S)
+            task.cancel()
+            await asyncio.gather(task, return_exceptions=True)
+        if self._sock is not None:
+            self._sock.close()
+            self._sock = None
+
+    def _begin(self) -> None:
+        self._moved.set()
+        if self._task is None:
+            self._task = asyncio.get_running_loop().create_task(self._work(), name=f"fence of {self._name}")
+
+    async def _work(self) -> None:
+        """Apply the latest configuration to the kernel, and retry after failures."""
+        while self._wanted != self._loaded:
+            self._moved.clear()
+            wanted, began_ms = self._wanted, self._clock()
+            text = _unquotable(wanted) or await self._load(wanted)
+            if not text:
+                self._loaded, self._loaded_ms = wanted, self._clock()
+                # The new table does not contain these renewals. An owner renews in each keepalive interval, so an older
+                # renewal means that this member has lost the address.
+                since_ms = max(began_ms, self._clock() - self._keepalive_ms)
+                for address in [address for address, at_ms in self._renewed_ms.items() if at_ms >= since_ms]:
+                    self._send(address)
+                About(logger, self._name).info("fence %s", "is up" if wanted else "is removed")
+            self._tell(f"nft: {text}" if text and wanted is not None else "")
+            if text and wanted is None:
+                break  # the host is shutting down or has no nft: nothing can be removed
+            if text:
+                try:
+                    async with asyncio.timeout(AGAIN_S):
+                        await self._moved.wait()
+                except TimeoutError:
+                    pass
+        self._task = None
+
+    async def _load(self, wanted: Wanted | None) -> str:
+        """Replace the table. Returns what went wrong, or "" for success."""
+        try:
+            if self._sock is None:  # without it, no address in the table could be renewed
+                kind = socket.SOCK_RAW | socket.SOCK_NONBLOCK | socket.SOCK_CLOEXEC
+                self._sock = socket.socket(socket.AF_PACKET, kind, 0)
+                self._sock.setsockopt(socket.SOL_SOCKET, SO_MARK, MARK)
+            return await self._executor.run([NFT, self._text(wanted)], {"PATH": hooks.PATH}, NFT_S)
+        except OSError as error:
+            return error.strerror or str(error)
+
+    def _tell(self, problem: str) -> None:
+        if problem != self.problem:
+            if problem:
+                About(logger, self._name).error("no fence: %s; trying again", problem)
+            self.problem = problem
+            self._on_change()
+
+    def _send(self, address: Address) -> None:
+        link = self._look(address.interface)
+        loaded = self._loaded
+        if (
+            link is None
+            or loaded is None
+            or address not in loaded.addresses
+            or (link.index, link.name) not in loaded.links
+        ):
+            return  # no rule exists yet; a new table contains the live addresses from the start
+        assert self._sock is not None, "it is opened before a table is loaded"
+        try:
+            self._sock.sendto(frame(address.ip, link.mac), (link.name, 0))
+        except OSError as error:
+            if error.errno not in (errno.ENOBUFS, errno.ENETDOWN, errno.ENXIO, errno.ENODEV):
+                raise  # ENOBUFS: the rule has dropped the packet, as intended
+            return
+        # The packet has left the node.
+        if link.mac and self._clock() - self._loaded_ms >= AGAIN_S * 1000:
+            About(logger, self._name).warning("another program has removed the fence: loading it again")
+            self._loaded = None
+            self._begin()
+
+    # -- the ruleset
+
+    def _text(self, wanted: Wanted | None) -> str:
+        """Return one transaction that replaces the table and includes the addresses that are live now."""
+        gone = f"add table netdev {self._table}; delete table netdev {self._table}"
+        if wanted is None:
+            return gone
+        at_ms, life = self._clock(), wanted.life_ms
+        left_ms = {v: life - (at_ms - self._renewed_ms[v]) for v in wanted.addresses if v in self._renewed_ms}
+        zones: dict[str, list[Address]] = {"4": [], "6": []}
+        for address in sorted(wanted.addresses, key=lambda v: v.scoped):
+            zones.setdefault(self._zone(address), []).append(address)
+        alive = {v: ms for v, ms in left_ms.items() if ms > 0}
+        body = f"{_sets(zones, alive, life)} {_chains(sorted(wanted.links), zones, life)}"
+        return f"{gone}; table netdev {self._table} {{ {body} }}"
+
+    def _zone(self, address: Address) -> str:
+        """Return the suffix of the sets that contain an address: each interface has its own for link-local ones."""
+        if is_link_local(address.ip):
+            link = self._look(address.interface)
+            return f"6_{link.index if link is not None else 0}"
+        return "6" if ":" in address.ip else "4"
+
+
+def _unquotable(wanted: Wanted | None) -> str:
+    """Return why this cannot be written as a ruleset. The kernel's name for an interface may differ from the configured
+    one."""
+    names = sorted(name for _, name in wanted.links) if wanted is not None else []
+    found = next((name for name in names if not UNQUOTABLE.isdisjoint(name)), None)
+    return "" if found is None else f"it cannot take the interface name {found!r}: rename the interface"
+
+
+def frame(address: str, mac: bytes) -> bytes:
+    """Build an Ethernet frame with an empty IP packet to this address."""
+    ip = ipaddress.ip_address(address)
+    if ip.version == 4:
+        head = struct.pack("!BBHHHBBH4s4s", 0x45, 0, 20, 0, 0, 1, PROTOCOL, 0, bytes(4), ip.packed)
+        return NOWHERE + mac + struct.pack("!H", 0x0800) + head
+    head = struct.pack("!IHBB16s16s", 6 << 28, 0, PROTOCOL, 1, bytes(16), ip.packed)
+    return NOWHERE + mac + struct.pack("!H", announcer.ETH_P_IPV6) + head
+
+
+KEYS = {"4": "typeof ip daddr", "6": "typeof @nh,192,128"}
+"""IPv6 addresses are matched as raw bytes, so that targets of neighbour solicitations can be looked up in the same
+sets."""
+
+
+def _sets(zones: Mapping[str, Sequence[Address]], left_ms: Mapping[Address, int], life: int) -> str:
+    found: list[str] = []
+    for zone, mine in zones.items():
+        key = KEYS[zone[0]]
+        fenced = ", ".join(_element(v) for v in mine)
+        alive = ", ".join(f"{_element(v)} timeout {left_ms[v]}ms" for v in mine if v in left_ms)
+        found.append(f"set fenced{zone} {{ {key}; {f'elements = {{ {fenced} }};' if fenced else ''} }}")
+        flags = f"size 65535; flags dynamic,timeout; timeout {life}ms;"
+        found.append(f"set live{zone} {{ {key}; {flags} {f'elements = {{ {alive} }};' if alive else ''} }}")
+    return "; ".join(found) + ";"
+
+
+def _element(address: Address) -> str:
+    ip = ipaddress.ip_address(address.ip)
+    return str(ip) if ip.version == 4 else f"0x{int(ip):032x}"
+
+
+def _chains(links: Iterable[tuple[int, str]], zones: Iterable[str], life: int) -> str:
+    ours = f"meta mark {MARK:#x} meta protocol"
+    local = "fib daddr . iif type local"  # a router that forwards packets to the owner must not drop them
+    out = [
+        f"{ours} ip ip protocol {PROTOCOL} ip daddr @fenced4 update @live4 {{ ip daddr timeout {life}ms }} drop",
+        f"{ours} ip6 ip6 nexthdr {PROTOCOL} @nh,192,128 @fenced6 update @live6 {{ @nh,192,128 timeout {life}ms }} drop",
+    ]
+    come = [
+        f"ip daddr @fenced4 ip daddr != @live4 {local} drop",
+        f"meta protocol ip6 @nh,192,128 @fenced6 @nh,192,128 != @live6 {local} drop",
+        "arp operation request arp daddr ip @fenced4 arp daddr ip != @live4 drop",
+        "icmpv6 type nd-neighbor-solicit @nh,384,128 @fenced6 @nh,384,128 != @live6 drop",
+    ]
+    text = ""
+    for number, (index, name) in enumerate(links):
+        for hook, rules in (("egress", out), ("ingress", come)):
+            head = f'type filter hook {hook} device "{name}" priority -300;'
+            link_local = [re.sub("@(fenced6|live6)", rf"@\1_{index}", r) for r in rules if "@fenced6" in r]
+            found = [*rules, *(link_local if f"6_{index}" in zones else ())]
+            text += f"chain {hook}{number} {{ {head} {'; '.join(found)}; }} ; "
+    return text

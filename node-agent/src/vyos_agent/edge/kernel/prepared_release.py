@@ -1,0 +1,109 @@
+"""Prepare how the guardian releases one cluster's addresses if this process dies or hangs.
+
+The event loop prepares the frames, and the address worker reports which addresses the kernel may have.
+"""
+
+from __future__ import annotations
+
+import logging
+import threading
+from collections.abc import Collection, Iterable
+
+from vyos_agent.edge.kernel import rtnetlink
+from vyos_agent.edge.kernel.rtnetlink import Entry
+from vyos_agent.guardian.plan import Calls, PreparedDatagram, ReleasePlans
+from vyos_api.runtime.log_format import About
+
+logger = logging.getLogger(__name__)
+
+
+class PreparedRelease:
+    """The plan of one cluster."""
+
+    def __init__(self, plans: ReleasePlans, name: str) -> None:
+        self._plans = plans
+        self._name = name
+        self._number = plans.open()
+        if self._number is None:
+            self._warn("this node serves too many clusters")
+        self._looked = self._noticed = self.count
+        self._lock = threading.Lock()
+        # Protected by the lock:
+        self._entries: frozenset[Entry] = frozenset()
+        self._kept: frozenset[tuple[str, int]] = frozenset()
+        self._requests: tuple[bytes, ...] = ()
+        self._datagrams: tuple[PreparedDatagram, ...] = ()
+        self._calls: Calls = ("", ())
+
+    @property
+    def count(self) -> int:
+        """How often the guardian has released these addresses."""
+        return self._plans.releases[self._number] if self._number is not None else 0
+
+    # -- called by the event loop
+
+    @property
+    def done(self) -> bool:
+        """Whether the guardian has released the addresses and the core has not processed this yet."""
+        return self.count != self._noticed
+
+    def look(self) -> bool:
+        """Return `done` at the beginning of a turn. At the end of the turn, the core has processed it."""
+        self._looked = self.count
+        return self._looked != self._noticed
+
+    def ran(self, run_by_ms: int) -> None:
+        """Record the end of a turn. The guardian acts if there is no other turn before `run_by_ms`."""
+        self._noticed = self._looked
+        if self._number is not None and self._datagrams:
+            self._plans.schedule(self._number, run_by_ms)
+
+    def prepare(
+        self, datagrams: Iterable[PreparedDatagram], kept: Iterable[tuple[str, int]], calls: Calls = ("", ())
+    ) -> None:
+        """Replace what the guardian sends. `kept`: the `Entry.place` of each address that it keeps. `calls` stop host
+        services."""
+        with self._lock:
+            self._datagrams, self._calls = tuple(datagrams), calls
+            self._choose(self._entries, frozenset(kept))
+            self._write()
+
+    def cancel(self) -> None:
+        """Let the guardian do nothing until `prepare` is called again."""
+        self._datagrams = ()
+        if self._number is not None:
+            self._plans.schedule(self._number, 0)
+
+    def close(self) -> None:
+        """Delete the plan."""
+        with self._lock:
+            if self._number is not None:
+                self._plans.close(self._number)
+                self._number = None
+
+    # -- called by the address worker
+
+    def cover(self, entries: Collection[Entry], *, more: bool = False) -> None:
+        """Set the addresses that the kernel may have. With `more`, they are about to be added to the known ones."""
+        with self._lock:
+            before = self._requests
+            self._choose(self._entries.union(entries) if more else frozenset(entries), self._kept)
+            if self._requests is not before:
+                self._write()
+
+    def _choose(self, entries: frozenset[Entry], kept: frozenset[tuple[str, int]]) -> None:
+        """Encode the removals again after a change."""
+        if (entries, kept) != (self._entries, self._kept):
+            self._entries, self._kept = entries, kept
+            self._requests = tuple(rtnetlink.removal(e) for e in entries if e.place not in kept)
+
+    def _write(self) -> None:
+        if self._number is None or not self._datagrams:
+            return
+        if not self._plans.write(self._number, (self._requests, self._datagrams, self._calls)):
+            self._warn("it has too many addresses")
+            self.cancel()
+
+    def _warn(self, why: str) -> None:
+        text = "if this process dies, the kernel removes the addresses when their lifetimes end: %s for the guardian"
+        About(logger, self._name).warning(text, why)

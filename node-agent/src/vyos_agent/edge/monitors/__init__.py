@@ -1,1 +1,0 @@
-"""Reachability of the monitored addresses by ICMP echo."""

@@ -1,0 +1,101 @@
+"""Memory that the heartbeat daemon shares with its guardian: what to do if the daemon dies or hangs.
+
+There is a plan for each cluster. The daemon replaces it before each frame that it sends. There are two copies of each
+plan, and the older one is overwritten. If the daemon dies while it writes one, the guardian uses the other.
+
+The guardian imports this module, so it uses only small modules of the standard library.
+"""
+
+from __future__ import annotations
+
+import marshal
+import mmap
+import os
+import struct
+import zlib
+
+from vyos_agent.guardian.alarms import Alarms
+
+PLANS_MAX = 256
+"""Clusters beyond this number have no plan."""
+COPY_BYTES = 1 << 16
+"""Space for one copy: 1,000 addresses and the largest frame on two links. Unused pages take no memory."""
+HEADER = struct.Struct("=QII")
+"""The number of the copy, the length of its plan, and the CRC-32 of the number and the plan."""
+TABLE_BYTES = 8 * PLANS_MAX
+
+Destination = tuple[str | int, ...]
+Ancillary = tuple[tuple[int, int, bytes], ...]
+PreparedDatagram = tuple[int, int, Destination, Ancillary, bytes]
+"""Address family, local port, destination, ancillary data (interface and TTL), content."""
+Calls = tuple[str, tuple[bytes, ...]]
+"""The path of a D-Bus socket, and the messages to send there."""
+Plan = tuple[tuple[bytes, ...], tuple[PreparedDatagram, ...], Calls]
+"""Netlink requests that remove the addresses, the datagrams to send afterwards, and the calls that stop host
+services."""
+
+
+class ReleasePlans:
+    """The plans of all clusters. Create it before the fork. Each value has one writer."""
+
+    def __init__(self, alarms: Alarms | None = None) -> None:
+        """`alarms` wake the guardian when a plan is due. None: there is no guardian."""
+        self._alarms = alarms
+        self.guardian = os.getpid()
+        self._memory = mmap.mmap(-1, 2 * TABLE_BYTES + 2 * PLANS_MAX * COPY_BYTES)
+        tables = memoryview(self._memory)
+        self.run_by_ms = tables[:TABLE_BYTES].cast("q")
+        """Written by the daemon: the monotonic time at which each plan is due if the daemon has not run since, or 0 if
+        there is no plan."""
+        self.releases = tables[TABLE_BYTES : 2 * TABLE_BYTES].cast("q")
+        """Written by the guardian: how often it has started to carry out each plan."""
+        self._free = list(range(PLANS_MAX))
+        self._counts = [0] * PLANS_MAX
+
+    def open(self) -> int | None:
+        """Reserve a plan and return its number, or None if all are in use."""
+        return self._free.pop(0) if self._free else None
+
+    def close(self, number: int) -> None:
+        """Delete a plan."""
+        self.schedule(number, 0)
+        self._free.append(number)
+
+    def schedule(self, number: int, run_by_ms: int) -> None:
+        """Set when a plan is due; 0: never."""
+        if run_by_ms != self.run_by_ms[number]:
+            self.run_by_ms[number] = run_by_ms
+            if self._alarms is not None:
+                self._alarms.set(number, run_by_ms)
+
+    def write(self, number: int, plan: Plan) -> bool:
+        """Replace a plan. Returns False if it is too large; the former one then remains."""
+        data = marshal.dumps(plan)
+        if HEADER.size + len(data) > COPY_BYTES:
+            return False
+        count = self._counts[number] = self._counts[number] + 1
+        at = _offset(number, count % 2)
+        HEADER.pack_into(self._memory, at, count, len(data), _checksum(count, data))
+        self._memory[at + HEADER.size : at + HEADER.size + len(data)] = data
+        return True
+
+    def read(self, number: int) -> Plan | None:
+        """Return the newest complete copy of a plan, or None if there is none."""
+        count, data = max(self._copy(number, 0), self._copy(number, 1))
+        plan: Plan | None = marshal.loads(data) if count else None
+        return plan
+
+    def _copy(self, number: int, copy: int) -> tuple[int, bytes]:
+        """Return the number and the content of one copy, or (0, b"") if it is incomplete."""
+        at = _offset(number, copy)
+        count, length, checksum = HEADER.unpack_from(self._memory, at)
+        data = self._memory[at + HEADER.size : at + HEADER.size + min(length, COPY_BYTES)]
+        return (count, data) if count and checksum == _checksum(count, data) else (0, b"")
+
+
+def _offset(number: int, copy: int) -> int:
+    return 2 * TABLE_BYTES + (2 * number + copy) * COPY_BYTES
+
+
+def _checksum(count: int, data: bytes) -> int:
+    return zlib.crc32(data, count & 0xFFFFFFFF)

@@ -1,0 +1,240 @@
+"""The guardian: the heartbeat daemon's parent process, which releases the daemon's addresses if it dies or hangs.
+
+The daemon prepares everything in shared memory (`plan`). The guardian removes the addresses, and only then
+sends the frames that announce this. Another member then takes over immediately, instead of waiting for the dead
+interval. The rules are in docs/protocol.md, section 28.
+
+In a container, the guardian is PID 1. It therefore forwards signals, reaps orphaned processes, and exits with the
+daemon's exit code.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import errno
+import fcntl
+import os
+import resource
+import signal
+import socket
+import struct
+import sys
+import time
+
+from vyos_agent.guardian.alarms import Alarms
+from vyos_agent.guardian.plan import PLANS_MAX, Calls, PreparedDatagram, ReleasePlans
+
+PASSED_ON = frozenset({signal.SIGTERM, signal.SIGINT, signal.SIGHUP})
+OWN = frozenset({signal.SIGCHLD, signal.SIGIO})
+"""Signals that report the end of the daemon."""
+AWAITED = PASSED_ON | OWN
+FILES_MAX = 16_384
+"""Enough open files for 256 clusters with 8 interfaces each, and for their former endpoints after a change. systemd's
+default limit is 1024."""
+RESTART = 113
+"""The exit code with which the daemon requests a restart."""
+PRIORITY = 3
+"""Real-time priority above the daemon's own (edge/process/realtime.py), so that a busy daemon cannot block it."""
+DOUBT_S = 0.002
+"""Delay before a daemon that seems to hang is checked again. Both processes may have waited for a CPU."""
+REPEAT_S = 0.02
+REPEATS = 3
+"""Each frame is sent three times, at intervals of REPEAT_S, because frames can be lost ([SEND-5])."""
+CALL_S = 1.0
+"""Time limit for each answer from systemd. A restart of the daemon waits for it."""
+BATCH_MAX = 64
+"""Maximum number of netlink requests in one datagram. Their refusals must fit into the default receive buffer."""
+NETLINK_HEADER = struct.Struct("=IHHII")
+GONE = frozenset({errno.EADDRNOTAVAIL, errno.ENODEV})
+"""Errors that mean that the address to remove does not exist."""
+
+
+def start() -> ReleasePlans:
+    """Fork the daemon, and return only in its process. The caller becomes the guardian and ends with the daemon."""
+    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+    files = min(hard, FILES_MAX)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (max(soft, files), hard))
+    alarms = Alarms(PLANS_MAX)
+    plans = ReleasePlans(alarms)
+    blocked = signal.pthread_sigmask(signal.SIG_BLOCK, AWAITED)
+    reader, writer = os.pipe()
+    daemon = os.fork()
+    if daemon == 0:
+        signal.pthread_sigmask(signal.SIG_SETMASK, blocked - OWN)
+        # The pipe reveals the daemon's death. A dying process closes its highest descriptors first, and closing its
+        # heartbeat sockets takes up to 60 ms, because that needs the kernel's RTNL lock.
+        fcntl.fcntl(writer, fcntl.F_DUPFD_CLOEXEC, files - 1)
+        os.close(writer)
+        os.close(reader)
+        return plans
+    os.close(writer)
+    fcntl.fcntl(reader, fcntl.F_SETOWN, os.getpid())
+    fcntl.fcntl(reader, fcntl.F_SETFL, os.O_ASYNC)  # sends SIGIO when the daemon's end is closed
+    os._exit(Guardian(daemon, plans).run(alarms))
+
+
+class Guardian:
+    """Watches one daemon."""
+
+    def __init__(self, daemon: int, plans: ReleasePlans) -> None:
+        self._daemon = daemon
+        self._plans = plans
+        self._done: dict[int, int] = {}
+        """The `run_by_ms` for which each plan was last carried out, so that this happens only once."""
+        self._stopping = False
+
+    def run(self, alarms: Alarms) -> int:
+        """Wait until the daemon ends, and return the exit code for this process."""
+        _set_priority()
+        events = alarms.events(AWAITED)
+        while True:
+            number = next(events)
+            if number is None:
+                self._look()
+            elif number == signal.SIGIO:
+                self.release(self._due(sys.maxsize))
+            elif number != signal.SIGCHLD:
+                self._stopping |= number != signal.SIGHUP
+                os.kill(self._daemon, number)
+            elif (status := self._reap()) is not None:
+                self.release(self._due(sys.maxsize))
+                return self._follow(os.waitstatus_to_exitcode(status))
+
+    def _follow(self, code: int) -> int:
+        """Restart the daemon if it requested that. Otherwise, return its exit code as a shell does."""
+        if code == RESTART and not self._stopping:
+            # Replace this program, so that its supervisor sees no exit and adds no delay. Signals stay pending.
+            os.execv(sys.executable, [sys.executable, *sys.orig_argv[1:]])
+        return {RESTART: 0}.get(code, code if code >= 0 else 128 - code)
+
+    def _reap(self) -> int | None:
+        """Return the daemon's wait status, or None if only other processes have ended."""
+        while True:
+            pid, status = os.waitpid(-1, os.WNOHANG)
+            if pid in (0, self._daemon):
+                return status if pid else None
+
+    # -- a daemon that hangs
+
+    def _due(self, at_ms: int) -> list[int]:
+        """Return the plans that are due at this time and have not been carried out yet."""
+        return [n for n, by_ms in enumerate(self._plans.run_by_ms) if 0 < by_ms <= at_ms and self._done.get(n) != by_ms]
+
+    def _look(self) -> None:
+        if self._due(_now_ms()):
+            time.sleep(DOUBT_S)
+            self.release(self._due(_now_ms()))
+
+    # -- the release
+
+    def release(self, numbers: list[int]) -> None:
+        """Carry out these plans."""
+        datagrams: list[PreparedDatagram] = []
+        calls: list[Calls] = []
+        for number in numbers:
+            self._done[number] = self._plans.run_by_ms[number]
+            plan = self._plans.read(number)  # first, because the daemon replaces it after a release
+            self._plans.releases[number] += 1
+            if plan is not None and remove(plan[0]):
+                send(plan[1])
+                datagrams += plan[1]
+                calls.append(plan[2])
+        for _ in range(REPEATS - 1 if datagrams else 0):
+            time.sleep(REPEAT_S)
+            send(datagrams)
+        with contextlib.suppress(OSError):  # the leases of the services expire anyway
+            for path, messages in calls:
+                if messages:
+                    call(path, messages)
+
+
+def remove(requests: tuple[bytes, ...]) -> bool:
+    """Remove addresses. Returns whether it is certain that the kernel no longer has any of them."""
+    refusals: set[int] = set()
+    try:
+        with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW | socket.SOCK_NONBLOCK, socket.NETLINK_ROUTE) as sock:
+            for begin in range(0, len(requests), BATCH_MAX):
+                sock.send(b"".join(requests[begin : begin + BATCH_MAX]))  # returns when the kernel has processed them
+                refusals |= _refusals(sock)
+    except OSError:
+        return False
+    return refusals <= GONE
+
+
+def _refusals(sock: socket.socket) -> set[int]:
+    """Return the error numbers in the kernel's answers. It answers only refused requests."""
+    found: set[int] = set()
+    while True:
+        try:
+            answers = sock.recv(1 << 16)
+        except BlockingIOError:
+            return found
+        at = 0
+        while at + NETLINK_HEADER.size < len(answers):
+            length, *_ = NETLINK_HEADER.unpack_from(answers, at)
+            found.add(-struct.unpack_from("=i", answers, at + NETLINK_HEADER.size)[0])
+            at += (length + 3) & ~3
+
+
+def send(datagrams: list[PreparedDatagram] | tuple[PreparedDatagram, ...]) -> None:
+    """Send datagrams as the daemon does. Errors are ignored: another link may work."""
+    sockets: dict[tuple[int, int], socket.socket] = {}
+    for family, port, target, ancillary, data in datagrams:
+        try:
+            if (family, port) not in sockets:
+                sockets[family, port] = _open(family, port)
+            sockets[family, port].sendmsg([data], ancillary, 0, target)
+        except OSError:
+            continue
+    for sock in sockets.values():
+        sock.close()
+
+
+def _open(family: int, port: int) -> socket.socket:
+    sock = socket.socket(family, socket.SOCK_DGRAM | socket.SOCK_NONBLOCK)
+    sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+    if family == socket.AF_INET:
+        sock.setsockopt(socket.IPPROTO_IP, socket.IP_MULTICAST_LOOP, 0)
+    else:
+        sock.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_MULTICAST_LOOP, 0)
+        sock.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 1)
+    sock.bind(("", port))
+    return sock
+
+
+def call(path: str, messages: tuple[bytes, ...]) -> None:
+    """Send messages to a D-Bus socket, and wait for the answers: systemd ignores disconnected callers.
+
+    Raises OSError.
+    """
+    with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as sock:
+        sock.settimeout(CALL_S)
+        sock.connect(path)
+        sock.sendall(b"\0AUTH EXTERNAL %s\r\n" % str(os.getuid()).encode().hex().encode())
+        sock.recv(512)  # OK and the bus's ID
+        sock.sendall(b"BEGIN\r\n" + b"".join(messages))
+        answers = b""
+        while _count(answers) < len(messages) and (more := sock.recv(1 << 16)):
+            answers += more
+
+
+def _count(answers: bytes) -> int:
+    """Return the number of complete replies, including errors (D-Bus specification, message format)."""
+    count = at = 0
+    while at + 16 <= len(answers):
+        body, fields = struct.unpack_from("=4xI4xI", answers, at)
+        count += answers[at + 1] in (2, 3)
+        at += 16 + (fields + 7 & ~7) + body
+    return count if at <= len(answers) else count - 1
+
+
+def _set_priority() -> None:
+    """Request real-time scheduling, and a name that differs from the daemon's."""
+    with contextlib.suppress(OSError):  # if this is not permitted, it runs with ordinary priority
+        os.sched_setscheduler(0, os.SCHED_RR | os.SCHED_RESET_ON_FORK, os.sched_param(PRIORITY))
+    with open("/proc/self/comm", "w") as name:
+        name.write("guardian")
+
+
+def _now_ms() -> int:
+    return time.monotonic_ns() // 1_000_000

@@ -1,0 +1,149 @@
+"""Rules of health checks (docs/protocol.md section 9)."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import pytest
+
+from protocol.lab import D, K, Lab, ScriptedPeer, config, group, owner, owning
+from vyos_agent.core.election import health_checks, ranking
+from vyos_agent.core.events import Checked, Monitored
+from vyos_agent.core.model import Cause, Check, Config
+from vyos_agent.core.wire import Handover
+from vyos_api.limits import GROUP_CHECKS, MONITORS
+from vyos_api.states_and_reasons import Reason, State
+
+WEB, DNS = Check("web", releases=False), Check("dns", releases=False)
+NEEDED = Check("web", releases=True)
+ADDRESSES = ("192.0.2.1", "192.0.2.2")
+LIST = ranking.list_hash(ADDRESSES, ("web", "dns"))
+
+
+def checked(*checks: Check, **fields: Any) -> Config:
+    return config(groups=[group(checks=checks, monitors=ADDRESSES, **fields)])
+
+
+def report(lab: Lab, **results: bool) -> Lab:
+    lab.feed(Checked({"g": results}))
+    return lab
+
+
+def reaches(peer: ScriptedPeer, passed: int, monitors: int = 2) -> ScriptedPeer:
+    """Let a standby say how many checks it passes, and how many monitors it reaches."""
+    return peer.set_state(State.STANDBY, monitors=3 * passed + monitors, list_hash=LIST)
+
+
+def passing(check: Check, **fields: Any) -> tuple[Lab, ScriptedPeer]:
+    """Return an owner that passes this check, and a peer that stands by."""
+    lab = report(Lab(config(groups=[group(checks=[check])])), web=True)
+    peer = lab.scripted_peer("b").set_state(State.STANDBY, **fields)
+    lab.meet(peer).run(2 * K)
+    assert lab.state() is State.OWNER
+    return lab, peer
+
+
+@pytest.mark.rule("CHECK-1")
+def test_checks_and_monitors_are_sent_as_one_number() -> None:
+    lab, _ = owning(config_=checked(WEB, DNS))
+    lab.feed(Monitored(dict.fromkeys(ADDRESSES, False)))
+    assert (lab.entry().monitors, lab.entry().list_hash) == (2 * 3 + 0, LIST)
+    report(lab, web=True, dns=False)
+    assert lab.entry().monitors == 1 * 3 + 0
+    assert ranking.list_hash(ADDRESSES, ()) == ranking.list_hash(ADDRESSES) != LIST
+    assert health_checks.rating(GROUP_CHECKS, MONITORS, MONITORS) < 256, "the field has one byte"
+
+
+@pytest.mark.rule("CHECK-2")
+def test_check_without_a_result_counts_as_passed_but_not_ready() -> None:
+    lab, _ = owner(lab=Lab(checked(WEB, DNS)))
+    lab.feed(Monitored(dict.fromkeys(ADDRESSES, True)))
+    report(lab, web=True)
+    assert lab.entry().monitors == 2 * 3 + 2
+    assert lab.entry().candidate
+    assert not lab.entry().ready
+    report(lab, web=True, dns=False)
+    assert lab.entry().ready
+
+
+@pytest.mark.rule("CHECK-3")
+def test_member_that_fails_a_required_check_claims_no_group() -> None:
+    lab, peer = owner(lab=Lab(config(groups=[group(checks=[NEEDED])])))
+    for passes, able in ((None, False), (True, True), (False, False)):
+        if passes is not None:
+            report(lab, web=passes)
+        assert lab.entry().candidate is able
+    peer.set_state(State.ASKING, epoch=5, handover=Handover.ASK, cause=Cause.LEAVING, target=lab.me).send_frame()
+    lab.run(K)
+    assert lab.entry().handover is Handover.REFUSE
+    peer.stop_sending()
+    lab.run(3 * D)
+    assert lab.state() is State.STANDBY
+    report(lab, web=True)
+    lab.run(2 * K)
+    assert lab.state() is State.OWNER
+
+
+@pytest.mark.rule("CHECK-3")
+def test_owner_that_fails_a_required_check_releases() -> None:
+    lab, _ = passing(NEEDED, candidate=False, ready=False)
+    report(lab, web=False)
+    assert lab.state() is State.ASKING, "without a better target, any member that stands by is asked"
+    lab.run(10 * K)
+    assert lab.state() is State.STANDBY
+    assert lab.holds() == frozenset()
+    assert lab.decided()[-1].reason is Reason.CHECK_FAILED
+
+
+@pytest.mark.rule("CHECK-4")
+@pytest.mark.parametrize(
+    ("passed", "monitors", "reason"),
+    [(2, 0, Reason.CHECK_FAILED), (1, 2, None), (0, 2, None)],
+    ids=["more checks", "a tie", "fewer checks"],
+)
+def test_group_moves_to_a_member_that_passes_more_checks(passed: int, monitors: int, reason: Reason | None) -> None:
+    lab, (peer,) = owning(config_=checked(WEB, DNS))
+    lab.feed(Monitored(dict.fromkeys(ADDRESSES, True)))
+    reaches(peer, passed, monitors).send_frame()
+    report(lab, web=False, dns=True)
+    lab.run(2 * K - 10)
+    assert lab.state() is State.OWNER, "a check that recovers soon moves nothing"
+    lab.run(20)
+    assert lab.state() is (State.OWNER if reason is None else State.ASKING)
+    if reason is not None:
+        assert lab.decided()[-1].reason is reason
+
+
+@pytest.mark.rule("CHECK-5")
+@pytest.mark.parametrize(
+    ("check", "cause"), [(WEB, Cause.MONITORS), (NEEDED, Cause.MAINTENANCE)], ids=["Demote", "Release"]
+)
+def test_failed_check_is_the_cause_of_the_move(check: Check, cause: Cause) -> None:
+    lab, _ = passing(check, monitors=1, list_hash=ranking.list_hash((), ("web",)))
+    report(lab, web=False)
+    lab.run(3 * K)
+    assert (lab.entry().handover, lab.entry().cause) == (Handover.ASK, cause)
+
+
+@pytest.mark.rule("CHECK-5")
+@pytest.mark.parametrize(
+    ("check", "cause", "passed", "maintenance", "reason"),
+    [
+        (WEB, Cause.MONITORS, 0, "", Reason.CHECK_FAILED),
+        (WEB, Cause.MONITORS, 1, "", Reason.MONITORS_LOST),
+        (WEB, Cause.MAINTENANCE, 0, "", Reason.MAINTENANCE),
+        (NEEDED, Cause.MAINTENANCE, 0, "", Reason.CHECK_FAILED),
+        (NEEDED, Cause.MAINTENANCE, 0, "b", Reason.MAINTENANCE),
+    ],
+)
+def test_target_reports_the_failed_check_as_reason(
+    check: Check, cause: Cause, passed: int, maintenance: str, reason: Reason
+) -> None:
+    lab, peer = owner(lab=Lab(config(groups=[group(checks=[check], maintenance=frozenset(maintenance))])))
+    report(lab, web=True).run(K)
+    list_hash = ranking.list_hash((), ("web",))
+    fields: dict[str, Any] = {"epoch": 5, "cause": cause, "target": lab.me, "monitors": passed, "list_hash": list_hash}
+    peer.set_state(State.GIVING, handover=Handover.GO, **fields).send_frame()
+    lab.run(10)
+    assert lab.state() is State.OWNER
+    assert lab.decided()[-1].reason is reason

@@ -1,0 +1,52 @@
+"""The order of competing claims, and the order of candidates."""
+
+from __future__ import annotations
+
+import itertools
+
+import pytest
+
+from vyos_agent.core.election import ranking
+from vyos_agent.core.election.ranking import BetterMembers, Candidate
+from vyos_agent.core.model import MemberId
+
+A, B, C = MemberId(1), MemberId(2), MemberId(3)
+
+
+@pytest.mark.parametrize(
+    ("one", "other", "more", "outranks"),
+    [
+        pytest.param(Candidate(A, 0, 2, 9), Candidate(B, 1, 1, 9), True, False, id="better in both: for its monitors"),
+        pytest.param(Candidate(B, 1, 2, 9), Candidate(A, 0, 1, 9), True, False, id="more monitors, worse rank"),
+        pytest.param(Candidate(A, 0, 1, 9), Candidate(B, 1, 2, 9), False, False, id="fewer monitors, better rank"),
+        pytest.param(Candidate(A, 0, 2, 9), Candidate(B, 1, 2, 9), False, True, id="as many, better rank"),
+        pytest.param(Candidate(A, 0, 1, 9), Candidate(B, 1, 2, 8), False, True, id="other monitors, better rank"),
+        pytest.param(Candidate(A, 0, 1, 9), Candidate(B, 0, 1, 9), False, False, id="a tie moves nothing"),
+        pytest.param(Candidate(B, 0, 0, 9), Candidate(A, 0, 0, 9), False, False, id="none against none neither"),
+    ],
+)
+def test_comparison_of_candidates(one: Candidate, other: Candidate, more: bool, outranks: bool) -> None:
+    assert (one.reaches_more(other), one.outranks(other)) == (more, outranks)
+
+
+def test_every_candidate_has_a_unique_position() -> None:
+    candidates = [Candidate(A, 0, 1, 9), Candidate(B, 1, 3, 9), Candidate(C, 2, 3, 9)]
+    for order in itertools.permutations(candidates):
+        assert {c.member: ranking.position(order, c) for c in order} == {B: 0, C: 1, A: 2}
+    assert [ranking.wait_ms(i, 1000) for i in range(3)] == [0, 1050, 2100]
+
+
+def test_hash_of_monitors_does_not_depend_on_their_order() -> None:
+    assert ranking.list_hash(("10.0.0.1", "10.0.0.2")) == ranking.list_hash(("10.0.0.2", "10.0.0.1")) != 0
+    assert ranking.list_hash(("10.0.0.1",)) != ranking.list_hash(("10.0.0.2",))
+    assert ranking.list_hash(()) == 0
+
+
+def test_member_that_was_not_better_in_between_waits_again() -> None:
+    watch = BetterMembers()
+    watch.see([A, B], 100)
+    watch.see([B], 200)
+    watch.see([A, B], 300)
+    assert (watch.since_ms(A), watch.since_ms(B), watch.since_ms(C)) == (300, 100, None)
+    watch.restart()
+    assert watch.since_ms(B) is None
