@@ -11,7 +11,7 @@ PYTHON ?= $(shell /usr/bin/python3 -c 'import ensurepip, tomllib' 2>/dev/null &&
 # Python compiles a module once, not at each start of a program, even where the environment says otherwise
 export PYTHONDONTWRITEBYTECODE =
 BIN := .venv/bin
-GROUND := testbed/ground
+TESTBED := testbed/testbed
 PYTEST := $(BIN)/python -m pytest
 DIST ?= dist
 # Tests that need neither root nor an API server
@@ -21,8 +21,8 @@ LONG := e2e_long or e2e_kind or e2e_vm or soak
 LOCAL := (apiserver or install or netns) and not (e2e or $(LONG))
 E2E := e2e and not ($(LONG))
 # The end-to-end tests mostly wait, so each of these testbeds runs a part of them (testbed/README.md)
-GROUNDS ?= 1 2 3
-ON_GROUNDS = --dist loadfile $(foreach number,$(GROUNDS),--tx popen//env:GROUND_NUMBER=$(number))
+TESTBEDS ?= 1 2 3
+ON_TESTBEDS = --dist loadfile $(foreach number,$(TESTBEDS),--tx popen//env:TESTBED_NUMBER=$(number))
 
 .PHONY: help
 help: ## list the targets
@@ -40,9 +40,9 @@ test: deps setup bins ## run all tests except the long ones; includes `make chec
 
 .PHONY: test-e2e test-others test-local
 test-e2e: setup
-	@$(GROUND) build
-	$(PYTEST) $(ON_GROUNDS) --durations=20 -m "$(E2E)" tests/e2e tests/release
-	@$(GROUND) check-cache
+	@$(TESTBED) build
+	$(PYTEST) $(ON_TESTBEDS) --durations=20 -m "$(E2E)" tests/e2e tests/release
+	@$(TESTBED) check-cache
 test-others: setup
 	@mkdir -p build; code=0; \
 	MAKEFLAGS= $(MAKE) --no-print-directory check test-local >build/test-others.log 2>&1 || code=$$?; \
@@ -76,7 +76,7 @@ e2e: deps setup ## run only the end-to-end tests
 .PHONY: e2e-long
 e2e-long: deps setup ## run the end-to-end tests that take minutes each
 	$(PYTEST) -m e2e_long
-	GROUND_KUBERNETES=1.31 $(PYTEST) -m "not e2e_long" tests/e2e/test_kubernetes_version.py tests/api \
+	TESTBED_KUBERNETES=1.31 $(PYTEST) -m "not e2e_long" tests/e2e/test_kubernetes_version.py tests/api \
 	  tests/chart/test_policy.py tests/chart/test_fences.py tests/chart/test_release.py tests/chart/test_remote_control.py \
 	  tests/sync/test_apiserver.py tests/e2e/test_failover.py
 
@@ -193,7 +193,7 @@ dist: setup ## build the wheel and the sdist in DIST (dist)
 
 .PHONY: chart
 chart: ## package the chart in DIST (dist); builds helm if it is not installed
-	@command -v helm >/dev/null || eval "$$($(GROUND) env)"; helm package charts/vyos-cluster --destination $(DIST)
+	@command -v helm >/dev/null || eval "$$($(TESTBED) env)"; helm package charts/vyos-cluster --destination $(DIST)
 
 .PHONY: sbom
 sbom: EXTRAS ?= operator agent cli
@@ -220,11 +220,11 @@ RELEASE = $(BIN)/python -m hack.release --version "$(VERSION)" --base-image "$(B
 
 .PHONY: bins
 bins: deps ## install Kubernetes and helm, and build etcd, once per machine
-	@$(GROUND) bins
+	@$(TESTBED) bins
 
 .PHONY: down
 down: ## remove what an interrupted demo or test left behind
-	@for number in 0 1 2 3; do GROUND_NUMBER=$$number $(GROUND) down; done
+	@for number in 0 1 2 3; do TESTBED_NUMBER=$$number $(TESTBED) down; done
 	@[ ! -x $(BIN)/python ] || PYTHONPATH=tests $(BIN)/python -m testbed.kind down
 
 .PHONY: clean
@@ -233,7 +233,7 @@ clean: ## remove build results and .venv (keeps the testbed's cache: testbed/REA
 
 .PHONY: deps
 deps: ## install the Debian packages that the testbed needs
-	@$(GROUND) deps
+	@$(TESTBED) deps
 
 .venv/.ready: requirements/dev.lock pyproject.toml
 	@echo "setup: .venv from requirements/dev.lock"

@@ -15,13 +15,13 @@ import time
 import yaml
 
 from testbed import layout
-from testbed.api import Ground, running
+from testbed.api import Testbed, running
 from testbed.cli import INSTALL
 from testbed.kind import __main__ as kind_demo
 from testbed.kind.cluster import has_docker
 from testbed.product import AGENTS_NAMESPACE, NAMESPACE, ROOT, Product
 from testbed.programs import packages
-from testbed.shell import GroundError, exit_code, say
+from testbed.shell import TestbedError, exit_code, say
 
 EXAMPLE = "examples/demo.yaml"
 ADDRESS = "192.168.0.123"
@@ -45,55 +45,55 @@ def _unmet_requirement() -> str | None:
 def _tour() -> int:
     if missing := _unmet_requirement():
         if not has_docker():
-            raise GroundError(f"this needs either {missing}, or Docker and kind (docs/start.md#on-kind)")
+            raise TestbedError(f"this needs either {missing}, or Docker and kind (docs/start.md#on-kind)")
         say(f"using kind, because Docker responds, and routers in network namespaces would need {missing}")
         return kind_demo.main([])
     say("using routers in network namespaces, because they need no Docker; to use kind, run `make kind-demo`")
     packages.install()
-    with running() as ground:
-        show(ground)
-    say("everything was removed. To try it yourself, run `testbed/ground up`, and then install the chart:")
+    with running() as testbed:
+        show(testbed)
+    say("everything was removed. To try it yourself, run `testbed/testbed up`, and then install the chart:")
     say(f"  {INSTALL}")
     return 0
 
 
-def show(ground: Ground) -> None:
-    """Run the demo on a testbed. Raises GroundError if a step takes too long."""
-    product = Product(ground)
+def show(testbed: Testbed) -> None:
+    """Run the demo on a testbed. Raises TestbedError if a step takes too long."""
+    product = Product(testbed)
     say("installing the chart: the operator, and an agent on every router ...")
     product.install()
     say(f"the operator runs in namespace {NAMESPACE}, the agents in {AGENTS_NAMESPACE}")
-    _run(ground, "apply", "-f", EXAMPLE)
+    _run(testbed, "apply", "-f", EXAMPLE)
     product.wait_condition("edge", "Available")
-    _run(ground, "get", "vyosclusters")
-    owner = ground.wait_holder(ADDRESS)
-    _addresses(ground, owner)
+    _run(testbed, "get", "vyosclusters")
+    owner = testbed.wait_holder(ADDRESS)
+    _addresses(testbed, owner)
     dead = next(d for d in yaml.safe_load_all((ROOT / EXAMPLE).read_text()) if d["kind"] == "VyosCluster")
     say(f"a client at {layout.address('client')} pings {ADDRESS} every {INTERVAL_MS} ms")
-    with ground.probe(ADDRESS, interval_ms=INTERVAL_MS) as probe:
+    with testbed.probe(ADDRESS, interval_ms=INTERVAL_MS) as probe:
         time.sleep(BEFORE_S)
         say(f"cutting the power of {owner} (deadInterval: {dead['spec']['deadInterval']}) ...")
-        ground.fault.power_off(owner)
-        heir = ground.wait_holder(ADDRESS, 30, other_than=owner)
+        testbed.fault.power_off(owner)
+        heir = testbed.wait_holder(ADDRESS, 30, other_than=owner)
         time.sleep(AFTER_S)
-    _addresses(ground, heir)
+    _addresses(testbed, heir)
     product.wait_owner("edge", "cluster", heir)
-    _run(ground, "get", "vyosclusters")
+    _run(testbed, "get", "vyosclusters")
     for event in product.events("edge"):
         say(f"  event {event['reason']}: {event['message']}")
     say(f"{heir} now owns {ADDRESS}. The client got no reply for {probe.longest_gap_ms} ms")
     say(f"({probe})")
 
 
-def _run(ground: Ground, *arguments: str) -> None:
+def _run(testbed: Testbed, *arguments: str) -> None:
     """Print a kubectl command and its output."""
     print(f"\n$ kubectl {' '.join(arguments)}", flush=True)
-    print(ground.kubectl(*(str(ROOT / a) if a == EXAMPLE else a for a in arguments)), flush=True)
+    print(testbed.kubectl(*(str(ROOT / a) if a == EXAMPLE else a for a in arguments)), flush=True)
 
 
-def _addresses(ground: Ground, node: str) -> None:
+def _addresses(testbed: Testbed, node: str) -> None:
     print(f"\n{node}$ ip -brief address show dev eth0", flush=True)
-    print(ground.exec(node, "ip", "-brief", "-4", "address", "show", "dev", "eth0"), flush=True)
+    print(testbed.exec(node, "ip", "-brief", "-4", "address", "show", "dev", "eth0"), flush=True)
 
 
 if __name__ == "__main__":

@@ -1,14 +1,14 @@
 """The interface of the testbed for tests: controls the nodes, injects faults, and observes addresses from outside.
 
-    def test_power_cut(ground: Ground) -> None:
-        owner = ground.wait_holder("192.168.0.123")
-        with ground.probe("192.168.0.123") as probe:
-            ground.fault.power_off(owner)
-            ground.wait_holder("192.168.0.123", 5, other_than=owner)
+    def test_power_cut(testbed: Testbed) -> None:
+        owner = testbed.wait_holder("192.168.0.123")
+        with testbed.probe("192.168.0.123") as probe:
+            testbed.fault.power_off(owner)
+            testbed.wait_holder("192.168.0.123", 5, other_than=owner)
         assert probe.longest_gap_ms < 3000
-        ground.mend()
+        testbed.mend()
 
-The fixture `ground` is in tests/conftest.py. Every wait has a timeout, and its error names the condition.
+The fixture `testbed` is in tests/conftest.py. Every wait has a timeout, and its error names the condition.
 """
 
 import abc
@@ -80,7 +80,7 @@ class Cluster(abc.ABC):
         return next(iter(self.wait(one, timeout_s, f"one holder of {address}")))
 
 
-class Ground(Cluster):
+class Testbed(Cluster):
     """A running testbed."""
 
     nodes = NODES
@@ -174,10 +174,10 @@ def environment() -> dict[str, str]:
 
 
 @contextmanager
-def running() -> Iterator[Ground]:
+def running() -> Iterator[Testbed]:
     """Run the testbed during a `with` block, and remove it at the end."""
     lifecycle.up()
     try:
-        yield Ground()
+        yield Testbed()
     finally:
         lifecycle.down()

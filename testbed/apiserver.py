@@ -27,7 +27,7 @@ from typing import Any
 from testbed.control_plane import controlplane
 from testbed.control_plane.pki import Pki, control_plane_pki
 from testbed.programs.bins import bins
-from testbed.shell import GroundError, run, scaled, wait
+from testbed.shell import TestbedError, run, scaled, wait
 
 CLUSTERS = "/apis/cluster.vyos.io/v1alpha1/vyosclusters"
 """The path of all VyosClusters in the API."""
@@ -36,7 +36,7 @@ READY_S = 120.0  # normally 3 to 5 s; longer on a busy machine
 _CONTROLLERS = "garbage-collector-controller,namespace-controller,serviceaccount-controller"
 
 
-class Refused(GroundError):
+class Refused(TestbedError):
     """An HTTP error of the API server: its code, and the text of the response."""
 
     def __init__(self, code: int, text: str) -> None:
@@ -65,19 +65,19 @@ class ApiServer:
     def kubectl(
         self, *arguments: str, stdin: str | None = None, kubeconfig: Path | None = None, timeout_s: float = 60
     ) -> str:
-        """Run kubectl as the admin or with another kubeconfig, and return its output. Raises GroundError on failure."""
+        """Run kubectl as the admin or with another kubeconfig, and return its output, or raise TestbedError."""
         program = str(bins() / "kubectl")
         env = {**os.environ, "NO_PROXY": "*"}
         config = f"--kubeconfig={kubeconfig or self.kubeconfig}"
         return run(program, config, *arguments, stdin=stdin, env=env, timeout_s=timeout_s)
 
     def request(self, method: str, path: str, body: object = None, content_type: str = "application/json") -> bytes:
-        """Send a request as the admin, with a body as JSON, and return the response. Raises Refused or GroundError."""
+        """Send a request as the admin, with a body as JSON, and return the response. Raises Refused or TestbedError."""
         data = None if body is None else json.dumps(body).encode()
         try:
             code, text = self._exchange(method, path, data, {"Content-Type": content_type})
         except (OSError, http.client.HTTPException) as error:
-            raise GroundError(f"{method} {path}: {error}") from error
+            raise TestbedError(f"{method} {path}: {error}") from error
         if code >= 400:
             raise Refused(code, text.decode())
         return text
@@ -116,11 +116,11 @@ class ApiServer:
         return json.loads(self.request("GET", f"{path}?{urllib.parse.urlencode(query)}"))
 
     def changes(self, path: str, since: str) -> list[Any]:
-        """Return the watch events of a collection since a resourceVersion. Takes a second. Raises GroundError."""
+        """Return the watch events of a collection since a resourceVersion. Takes a second. Raises TestbedError."""
         lines = self.request("GET", f"{path}?watch=true&resourceVersion={since}&timeoutSeconds=1").splitlines()
         events = [json.loads(line) for line in lines]
         if any(event["type"] == "ERROR" for event in events):
-            raise GroundError(f"watch of {path}: {events}")
+            raise TestbedError(f"watch of {path}: {events}")
         return events
 
     def kubeconfig_as(self, user: str, *groups: str) -> Path:
@@ -187,7 +187,7 @@ def controllers_work(api: ApiServer) -> bool:
     """Return True if the controllers have created the default ServiceAccount."""
     try:
         return bool(api.get("/api/v1/namespaces/default/serviceaccounts/default"))
-    except GroundError:
+    except TestbedError:
         return False
 
 
@@ -198,10 +198,10 @@ def _wait_ready(api: ApiServer, processes: list[subprocess.Popen[bytes]]) -> Non
     try:
         wait(ready_or_dead, READY_S, "/readyz of the API server")
         if any(process.poll() is not None for process in processes):
-            raise GroundError("etcd or kube-apiserver ended at once")
-    except GroundError as error:
+            raise TestbedError("etcd or kube-apiserver ended at once")
+    except TestbedError as error:
         tails = "\n".join(f"--- {log.name}\n{log.read_text(errors='replace')[-1500:]}" for log in api.logs.iterdir())
-        raise GroundError(f"{error}\n{tails}") from None
+        raise TestbedError(f"{error}\n{tails}") from None
 
 
 def free_ports(count: int) -> list[int]:

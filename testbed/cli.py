@@ -1,4 +1,4 @@
-"""The command `testbed/ground`."""
+"""The command `testbed/testbed`."""
 
 import inspect
 import subprocess
@@ -12,9 +12,9 @@ from testbed.instruments.probe import Probe
 from testbed.machines import nodes
 from testbed.programs import packages
 from testbed.programs.bins import bins
-from testbed.shell import GroundError, exit_code, say, step
+from testbed.shell import TestbedError, exit_code, say, step
 
-INSTALL = "testbed/ground helm install vyos-cluster charts/vyos-cluster --namespace vyos-cluster --create-namespace"
+INSTALL = "testbed/testbed helm install vyos-cluster charts/vyos-cluster --namespace vyos-cluster --create-namespace"
 """Command that installs the chart. The testbed has the images under the chart's default names."""
 
 
@@ -36,7 +36,7 @@ class Commands:
     def check_cache(self) -> None:
         """Fail if a build has left a mount in the cache. Run it when no build is running."""
         if left := lifecycle.build_mounts():
-            raise GroundError(f"a build has left mounts behind; unmount them: {' '.join(left)}")
+            raise TestbedError(f"a build has left mounts behind; unmount them: {' '.join(left)}")
 
     def up(self) -> None:
         """Start three routers, a control plane and a client, and wait until the nodes are Ready."""
@@ -77,7 +77,7 @@ class Commands:
         print(probe)
 
     def env(self) -> None:
-        """Print settings for a shell: eval "$(testbed/ground env)"."""
+        """Print settings for a shell: eval "$(testbed/testbed env)"."""
         print(f"export KUBECONFIG={lifecycle.KUBECONFIG} PATH={bins()}:$PATH")
 
     def fault(self, *arguments: str) -> int | None:
@@ -87,7 +87,7 @@ class Commands:
 
 def main(arguments: list[str]) -> int:
     """Run one command and return its exit code."""
-    return exit_code("ground", lambda: _call(Commands(), arguments), "interrupted")  # `up` removes what it started
+    return exit_code("testbed", lambda: _call(Commands(), arguments), "interrupted")  # `up` removes what it started
 
 
 def _call(target: Commands | Faults, arguments: Sequence[str]) -> int | None:
@@ -100,11 +100,11 @@ def _call(target: Commands | Faults, arguments: Sequence[str]) -> int | None:
         return None
     name, *rest = arguments
     if name not in methods:
-        raise GroundError(f"{name!r} is not valid; choose from {', '.join(methods)}")
+        raise TestbedError(f"{name!r} is not valid; choose from {', '.join(methods)}")
     try:
         inspect.signature(methods[name]).bind(*rest)
     except TypeError as error:
-        raise GroundError(f"{name}: {error}") from None
+        raise TestbedError(f"{name}: {error}") from None
     code: int | None = methods[name](*rest)
     return code
 
@@ -116,5 +116,5 @@ def _usage(parameter: inspect.Parameter) -> str:
 
 
 def _client(name: str, arguments: Sequence[str]) -> int:
-    lifecycle.api_server()  # raises GroundError if the testbed is not running
+    lifecycle.api_server()  # raises TestbedError if the testbed is not running
     return subprocess.run([str(bins() / name), *arguments], env=environment()).returncode

@@ -7,7 +7,7 @@
               vc-client 192.168.0.9 -------+    |    |            |    |    |
               vc-node1  192.168.0.11 -----------+   ...    .11 ---+   ...  ...
 
-Several testbeds can run on one machine. GROUND_NUMBER selects one: the names of number 1 begin with `vc1-`, and its
+Several testbeds can run on one machine. TESTBED_NUMBER selects one: the names of number 1 begin with `vc1-`, and its
 link to the root namespace has the addresses 10.89.255.5 and .6.
 """
 
@@ -15,7 +15,7 @@ import os
 import sys
 
 NUMBERS = range(4)
-CHOICE = "GROUND_NUMBER"
+CHOICE = "TESTBED_NUMBER"
 
 
 def _chosen() -> int:

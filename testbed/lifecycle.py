@@ -19,7 +19,7 @@ from testbed.machines import cgroups, daemons, network, nodes, seed
 from testbed.paths import STATE, cache, locked
 from testbed.programs import packages
 from testbed.programs.bins import bins
-from testbed.shell import GroundError, in_parallel, say, wait
+from testbed.shell import TestbedError, in_parallel, say, wait
 from testbed.tree import node_tree
 
 KUBECONFIG = STATE / "pki" / "root.conf"
@@ -66,11 +66,11 @@ def _mounts() -> list[str]:
 
 
 def check() -> None:
-    """Raise GroundError if the testbed cannot run on this machine. The message says how to fix it."""
+    """Raise TestbedError if the testbed cannot run on this machine. The message says how to fix it."""
     if os.geteuid() != 0:
-        raise GroundError("the testbed creates network namespaces and mounts: run it as root")
+        raise TestbedError("the testbed creates network namespaces and mounts: run it as root")
     if absent := packages.missing():
-        raise GroundError(f"not installed: {' '.join(absent)}; `testbed/ground deps` installs them")
+        raise TestbedError(f"not installed: {' '.join(absent)}; `testbed/testbed deps` installs them")
     cgroups.check()
 
 
@@ -85,7 +85,7 @@ def up() -> None:
     """Start the testbed, with images loaded and all nodes Ready. After a failure, remove what was started."""
     check()
     if is_up():
-        raise GroundError("a testbed is already running, or was not removed; run `testbed/ground down` first")
+        raise TestbedError("a testbed is already running, or was not removed; run `testbed/testbed down` first")
     images = build()
     start = time.monotonic()
     try:
@@ -161,7 +161,7 @@ def _raise_inotify_limit() -> None:
 def _restore_inotify_limit() -> None:
     """Restore the limit after the last testbed, unless the administrator has changed it."""
     with locked("inotify"):
-        if _INOTIFY_BEFORE.exists() and not any(STATE.parent.glob("vc*-ground")):
+        if _INOTIFY_BEFORE.exists() and not any(STATE.parent.glob("vc*-testbed")):
             if _INOTIFY.read_text().strip() == _INOTIFY_INSTANCES:
                 _INOTIFY.write_text(_INOTIFY_BEFORE.read_text())
             _INOTIFY_BEFORE.unlink()
@@ -170,7 +170,7 @@ def _restore_inotify_limit() -> None:
 def api_server() -> ApiServer:
     """Return an object for access to the testbed's API server from the root namespace."""
     if not KUBECONFIG.exists():
-        raise GroundError("the testbed is not running; start it with `testbed/ground up`")
+        raise TestbedError("the testbed is not running; start it with `testbed/testbed up`")
     return ApiServer(layout.API_URL, Pki(STATE / "pki"), kubeconfig=KUBECONFIG, logs=STATE / "log")
 
 
@@ -231,7 +231,7 @@ def renew_clients() -> None:
 
 def _serves_pods(node: str) -> bool:
     """Return True if the kubelet answers and knows all pods of its node, as `kubectl logs` and `exec` require."""
-    with contextlib.suppress(GroundError):
+    with contextlib.suppress(TestbedError):
         known = {pod["metadata"]["uid"] for pod in api_server().get(f"/api/v1/nodes/{node}/proxy/pods")["items"] or ()}
         pods = api_server().get("/api/v1/pods", fieldSelector=f"spec.nodeName={node}")["items"]
         return all(pod["metadata"]["uid"] in known for pod in pods)
@@ -249,7 +249,7 @@ def revive_api_server() -> None:
 
 def ready(node: str) -> bool:
     """Return True if the node has been Ready since its last boot. The status of an earlier boot does not count."""
-    with contextlib.suppress(GroundError):
+    with contextlib.suppress(TestbedError):
         status = api_server().get(f"/api/v1/nodes/{node}")["status"]
         states = {condition["type"]: condition["status"] for condition in status.get("conditions", ())}
         return status["nodeInfo"]["bootID"] == nodes.boot_id(node) and states.get("Ready") == "True"
@@ -264,4 +264,4 @@ def _gave_up(node: str) -> bool:
     if daemons.alive(f"power-{node}"):
         return False
     log = daemons.log_file(f"power-{node}").read_text(errors="replace")
-    raise GroundError(f"{node} ended while booting:\n{log[-2000:]}")
+    raise TestbedError(f"{node} ended while booting:\n{log[-2000:]}")

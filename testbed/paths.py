@@ -15,7 +15,7 @@ from testbed.layout import PREFIX
 
 HERE = Path(__file__).resolve().parent
 REPO = HERE.parent
-STATE = Path(f"/run/{PREFIX}-ground")
+STATE = Path(f"/run/{PREFIX}-testbed")
 
 
 def cache() -> Path:

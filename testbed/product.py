@@ -14,10 +14,10 @@ from typing import Any
 
 import yaml
 
-from testbed.api import Cluster, Ground
+from testbed.api import Cluster, Testbed
 from testbed.apiserver import CLUSTERS
 from testbed.containers.images import VERSION
-from testbed.shell import GroundError, say
+from testbed.shell import TestbedError, say
 
 ROOT = Path(__file__).resolve().parents[1]
 CHART = ROOT / "charts/vyos-cluster"
@@ -123,7 +123,7 @@ class Release:
         pods = self._kubernetes.read(path, fieldSelector=f"spec.nodeName={node}")["items"]
         living = [p["metadata"]["name"] for p in pods if "deletionTimestamp" not in p["metadata"]]
         if len(living) != 1:
-            raise GroundError(f"expected one agent pod on {node}, found {len(living)}")
+            raise TestbedError(f"expected one agent pod on {node}, found {len(living)}")
         return str(living[0])
 
     def ask(self, node: str, request: Manifest) -> Manifest:
@@ -195,10 +195,10 @@ class Release:
 
         try:
             return self._kubernetes.wait(met, timeout_s, f"{kind}={status} ({reason or 'any reason'}) of {name}")
-        except GroundError as error:
+        except TestbedError as error:
             found = self.status(name).get("conditions", ())
             texts = (f"{c['type']}={c['status']} ({c['reason']}): {c['message']}" for c in found)
-            raise GroundError("\n".join((str(error), *texts))) from None
+            raise TestbedError("\n".join((str(error), *texts))) from None
 
     def owner(self, name: str, group: str) -> str | None:
         """Return the owner of a group according to the status."""
@@ -218,9 +218,9 @@ class Release:
 class Product(Release):
     """A Helm release on the testbed."""
 
-    def __init__(self, ground: Ground) -> None:
-        super().__init__(ground)
-        self.ground = ground
+    def __init__(self, testbed: Testbed) -> None:
+        super().__init__(testbed)
+        self.testbed = testbed
 
     @contextmanager
     def cluster(self, manifest: Manifest, *, settle: bool = True) -> Iterator[str]:
@@ -233,8 +233,8 @@ class Product(Release):
                 self.wait_condition(name, "Available")
             yield name
         finally:
-            if not self.ground.api.ready():
-                self.ground.mend()
+            if not self.testbed.api.ready():
+                self.testbed.mend()
             self.delete(name)
 
 

@@ -22,11 +22,11 @@ POLL_S = 0.05
 CAGE = "unshare --mount --propagation=private --pid --fork --kill-child=KILL --mount-proc --".split()  # noqa: SIM905
 
 
-SLOWNESS = "GROUND_SLOWNESS"
+SLOWNESS = "TESTBED_SLOWNESS"
 """Environment variable that multiplies all timeouts, for example 20 in a virtual machine without hardware support."""
 
 
-class GroundError(Exception):
+class TestbedError(Exception):
     """An error of the testbed. The message says what failed and how to fix it."""
 
 
@@ -34,7 +34,7 @@ def scaled(timeout_s: float) -> float:
     """Return a timeout for this machine, which may be slow."""
     text = os.environ.get(SLOWNESS) or "1"
     if not re.fullmatch(r"[1-9][0-9]{0,2}", text):
-        raise GroundError(f"{SLOWNESS}={text!r}: use a whole number from 1 to 999")
+        raise TestbedError(f"{SLOWNESS}={text!r}: use a whole number from 1 to 999")
     return timeout_s * int(text)
 
 
@@ -55,7 +55,7 @@ def step(what: str) -> Iterator[None]:
 def run(
     *command: str, stdin: str | None = None, env: Mapping[str, str] | None = None, timeout_s: float | None = None
 ) -> str:
-    """Run a command and return its output. If it fails, raise GroundError with its error output."""
+    """Run a command and return its output. If it fails, raise TestbedError with its error output."""
     timeout_s = None if timeout_s is None else scaled(timeout_s)
     try:
         done = subprocess.run(
@@ -69,12 +69,12 @@ def run(
             timeout=timeout_s,
         )
     except FileNotFoundError:
-        raise GroundError(f"{command[0]} is not installed; `testbed/ground deps` installs missing packages") from None
+        raise TestbedError(f"{command[0]} is not installed; `testbed/testbed deps` installs missing packages") from None
     except subprocess.TimeoutExpired:
-        raise GroundError(f"{' '.join(command)}: no answer within {timeout_s} s") from None
+        raise TestbedError(f"{' '.join(command)}: no answer within {timeout_s} s") from None
     if done.returncode != 0:
         words = (done.stderr.strip() or done.stdout.strip())[-3000:]
-        raise GroundError(f"{' '.join(command)}: exit code {done.returncode}\n{words}")
+        raise TestbedError(f"{' '.join(command)}: exit code {done.returncode}\n{words}")
     return done.stdout
 
 
@@ -130,7 +130,7 @@ def wait(condition: Callable[[], T | None], timeout_s: float, what: str, every_s
         if answer:
             return answer
         if time.monotonic() >= end:
-            raise GroundError(f"timeout after {timeout_s:g} s: {what} (last result: {answer!r})")
+            raise TestbedError(f"timeout after {timeout_s:g} s: {what} (last result: {answer!r})")
         time.sleep(every_s)
 
 
@@ -144,7 +144,7 @@ def exit_code(name: str, work: Callable[[], int | None], interrupted: str) -> in
     except BrokenPipeError:  # the reader has closed the pipe, as `head` does
         os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
         return 1
-    except GroundError as error:
+    except TestbedError as error:
         print(f"{name}: {error}", file=sys.stderr)
         return 1
     except KeyboardInterrupt:

@@ -35,7 +35,7 @@ _MASKED = [
     ),
 ]
 _SYSTEM = "/lib/systemd/system"
-_ENABLED = {"containerd": _SYSTEM, "ssh": _SYSTEM, "ground-images": "..", "kubelet": "..", "kube-proxy": ".."}
+_ENABLED = {"containerd": _SYSTEM, "ssh": _SYSTEM, "testbed-images": "..", "kubelet": "..", "kube-proxy": ".."}
 
 # Files that mmdebstrap copied from this machine, and files that must differ between the nodes
 _NOT_OURS = ["etc/resolv.conf", "etc/hostname", "etc/machine-id", "var/lib/dbus/machine-id"]

@@ -1,4 +1,4 @@
-"""Fixtures that several test folders share: an API server without nodes, the complete test bed, and a release on it.
+"""Fixtures that several test folders share: an API server without nodes, the complete testbed, and a release on it.
 
 A test whose requirements are missing fails with the reason; it is not skipped. Without root, exclude the tests that
 need it by their marker (`-m "not e2e"`).
@@ -15,12 +15,12 @@ import pytest
 from hypothesis import HealthCheck, settings
 
 from testbed import lifecycle
-from testbed.api import Ground, running
+from testbed.api import Testbed, running
 from testbed.apiserver import ApiServer
 from testbed.apiserver import apiserver as run_apiserver
 from testbed.machines import nodes
 from testbed.product import AGENTS_NAMESPACE, NAMESPACE, OPERATORS, Product
-from testbed.shell import GroundError
+from testbed.shell import TestbedError
 
 # `make test` uses fixed seeds, so that its results are reproducible. `make
 # explore` (hack/explore.py) uses new seeds.
@@ -39,9 +39,9 @@ FAILED = pytest.StashKey[bool]()
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
-    """Add --keep-ground, for work on end-to-end tests, and --rewrite-transcripts, for changes of the core."""
-    text = "use the ground that is up (or bring it up), with images as they are now, and leave it up"
-    parser.addoption("--keep-ground", action="store_true", help=text)
+    """Add --keep-testbed, for work on end-to-end tests, and --rewrite-transcripts, for changes of the core."""
+    text = "use the testbed that is up (or bring it up), with images as they are now, and leave it up"
+    parser.addoption("--keep-testbed", action="store_true", help=text)
     parser.addoption("--rewrite-transcripts", action="store_true", help="rewrite the simulator's golden transcripts")
 
 
@@ -71,15 +71,15 @@ def apiserver(request: pytest.FixtureRequest) -> Iterator[ApiServer]:
         with _on_terminal(request):
             try:
                 api = stack.enter_context(run_apiserver(controller_manager=True))
-            except GroundError as error:
+            except TestbedError as error:
                 pytest.fail(f"no API server to test with: {error}", pytrace=False)
         yield api
 
 
 @pytest.fixture(scope="session")
-def ground(request: pytest.FixtureRequest) -> Iterator[Ground]:
-    """Return the running test bed, shared by the whole session. Mark tests that use it with `e2e`."""
-    keep = request.config.getoption("--keep-ground")
+def testbed(request: pytest.FixtureRequest) -> Iterator[Testbed]:
+    """Return the running testbed, shared by the whole session. Mark tests that use it with `e2e`."""
+    keep = request.config.getoption("--keep-testbed")
     with ExitStack() as stack:
         stack.enter_context(_sigterm_as_interrupt())
         with _on_terminal(request):
@@ -90,20 +90,20 @@ def ground(request: pytest.FixtureRequest) -> Iterator[Ground]:
                     nodes.load_images()
                 else:
                     lifecycle.up()
-            except GroundError as error:
-                pytest.fail(f"no ground to test on: {error}", pytrace=False)
-        yield Ground()
+            except TestbedError as error:
+                pytest.fail(f"no testbed to test on: {error}", pytrace=False)
+        yield Testbed()
     if not keep:
         assert not lifecycle.traces()
 
 
 @pytest.fixture(scope="session")
-def release(ground: Ground, request: pytest.FixtureRequest) -> Product:
+def release(testbed: Testbed, request: pytest.FixtureRequest) -> Product:
     """Install the chart and wait until it runs.
 
     It is removed with the testbed; tests/e2e/test_uninstall.py tests its uninstallation.
     """
-    product = Product(ground)
+    product = Product(testbed)
     with _on_terminal(request):
         product.install_if_missing()
     lifecycle.restart_controller_manager()
@@ -120,7 +120,7 @@ def product(release: Product, request: pytest.FixtureRequest) -> Iterator[Produc
     yield release
     if request.node.stash.get(FAILED, False):
         _print_diagnostics(release)
-    release.ground.mend()
+    release.testbed.mend()
     if release.installed():
         release.wait_rollout()
 
@@ -136,7 +136,7 @@ def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, pytest.TestR
 
 def _print_diagnostics(product: Product) -> None:
     """Print the state that helps to find the cause. Pytest shows it with the failure."""
-    kubectl = product.ground.kubectl
+    kubectl = product.testbed.kubectl
     looks = [
         ("get", "vyosclusters", "-oyaml"),
         ("get", "pods", "-A", "-owide"),
@@ -149,19 +149,19 @@ def _print_diagnostics(product: Product) -> None:
             ("logs", f"-n{AGENTS_NAMESPACE}", pod, "--all-containers", "--prefix", "--tail=60")
             for pod in kubectl(*pods).split()
         ]
-    except GroundError as error:
+    except TestbedError as error:
         print(error)
     for look in looks:
         print(f"--- kubectl {' '.join(look)}")
         try:
             print(kubectl(*look))
-        except GroundError as error:
+        except TestbedError as error:
             print(error)
 
 
 @contextmanager
 def _sigterm_as_interrupt() -> Iterator[None]:
-    """Treat SIGTERM as a keyboard interrupt, so that pytest runs the fixtures' cleanup, which stops the test bed."""
+    """Treat SIGTERM as a keyboard interrupt, so that pytest runs the fixtures' cleanup, which stops the testbed."""
 
     def interrupt(number: int, frame: FrameType | None) -> None:
         raise KeyboardInterrupt

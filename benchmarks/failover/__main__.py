@@ -18,7 +18,7 @@ from benchmarks.failover.results.rows import Row
 from benchmarks.failover.results.store import BUILD, Store, remember, write
 from benchmarks.failover.systems import SYSTEMS
 from benchmarks.failover.words import SETTINGS, Fault
-from testbed.shell import GroundError, exit_code, say
+from testbed.shell import TestbedError, exit_code, say
 from vyos_api.limits import GROUPS
 from vyos_api.runtime import env_settings
 
@@ -40,7 +40,7 @@ def _run(options: argparse.Namespace) -> None:
         summary.publish()
         return
     if os.geteuid() != 0:
-        raise GroundError("the routers are network namespaces of this machine: run it as root (sudo make bench)")
+        raise TestbedError("the routers are network namespaces of this machine: run it as root (sudo make bench)")
     if options.what == "soak":
         soak.run(options.rest_minutes, options.load_minutes, options.systems)
     elif options.what == "large":
@@ -51,7 +51,7 @@ def _run(options: argparse.Namespace) -> None:
 
 def _large(members: Sequence[int], groups: Sequence[int], count: int | None) -> None:
     if max(members) > 1 + min(groups) * large.SECONDARIES:
-        raise GroundError(f"GROUPS={min(groups)} cannot name {max(members)} members: use more groups")
+        raise TestbedError(f"GROUPS={min(groups)} cannot name {max(members)} members: use more groups")
     run = machine.prepare(["vyoscluster"]) | {"run": "make bench-large"}
     found: list[Row] = []
     BUILD.mkdir(exist_ok=True)
@@ -79,7 +79,7 @@ def _bench(options: argparse.Namespace) -> None:
     rests = [] if limits.faults or limits.n else plan.rests(counts, limits)
     systems = sorted({job.system for job in todo} | {job.system for job in rests})
     if not systems:
-        raise GroundError("no trial matches SYSTEMS, SETTINGS and FAULTS")
+        raise TestbedError("no trial matches SYSTEMS, SETTINGS and FAULTS")
     store = Store(name, machine.prepare(systems) | {"run": f"make {name}", "lanes": count})
     say(f"{sum(job.trials for job in todo)} trials and {len(rests)} pairs at rest, in at most {minutes:g} minutes")
     deadline_s = begin_s + minutes * 60

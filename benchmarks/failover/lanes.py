@@ -29,7 +29,7 @@ from benchmarks.failover.environment.lan import PREFIX, Lan, lan
 from benchmarks.failover.environment.probe import Prober
 from benchmarks.failover.plan import Job, Large, Rest, Work
 from benchmarks.failover.session import Unsteady, session
-from testbed.shell import GroundError, say
+from testbed.shell import TestbedError, say
 
 END_S = 15
 Tell = Callable[[str, Any], None]
@@ -56,7 +56,7 @@ def _answer(
         process = open_.pop(pipe)
         process.join(END_S)
         if process.exitcode:
-            raise GroundError(f"a lane ended with exit code {process.exitcode}") from None
+            raise TestbedError(f"a lane ended with exit code {process.exitcode}") from None
         return
     if what != "next":
         take(what, content)

@@ -25,7 +25,7 @@ from sim.machine.host import Host
 from sim.memo import shared_decoding
 from sim.world import World
 from testbed.instruments.sockets import socket_in
-from testbed.shell import GroundError, say, wait
+from testbed.shell import TestbedError, say, wait
 from vyos_api.node_config import Address
 
 SETTING = SETTINGS["default"]
@@ -50,7 +50,7 @@ def measure(job: Large, directory: Path) -> Row:
         else:
             _run(job, Path(tempfile.mkdtemp(dir=directory)), row)
         say(f"{job}: done")
-    except (GroundError, TimeoutError) as error:
+    except (TestbedError, TimeoutError) as error:
         say(f"{job}: failed: {error}")
     return row | {"load": round(os.getloadavg()[0], 2), "date": time.strftime("%Y-%m-%dT%H:%M:%S")}
 
@@ -155,7 +155,7 @@ def _simulate(job: Large, row: Row) -> None:
     world.loss, world.tape = LOSS, []
     world.run(MEASURE_S * 1000)
     if any(world.holders(address) != {OWNER} for address in addresses):
-        raise GroundError(f"{OWNER} is not the only owner of all groups")
+        raise TestbedError(f"{OWNER} is not the only owner of all groups")
     row["bytes_per_s"] = round(sum(ETHERNET_BYTES + HEADERS_BYTES + len(data) for *_, data in world.tape) / MEASURE_S)
     last_ms = max(frame.at_ms for frame in world.network.tape if frame.source == OWNER)
     world.hosts[OWNER].power_off()

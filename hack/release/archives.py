@@ -33,7 +33,7 @@ def _write(folder: Path, file: io.BufferedIOBase | gzip.GzipFile, epoch: int) ->
 
 
 def unpack(archive: Path, folder: Path) -> None:
-    """Extract an archive into a folder. Raises GroundError.
+    """Extract an archive into a folder. Raises TestbedError.
 
     This uses tar, because the `tarfile` of Debian 12 has no filter against paths outside the folder.
     """

@@ -13,7 +13,7 @@ from hack.release.archives import pack
 from testbed import debian
 from testbed.containers.images import DOCKERFILES, LABEL, buildah
 from testbed.paths import REPO
-from testbed.shell import CAGE, GroundError, run, step
+from testbed.shell import CAGE, TestbedError, run, step
 
 MACHINES = {"amd64": "x86_64", "arm64": "aarch64"}
 """Architectures of the images, and their names in `uname -m`."""
@@ -69,10 +69,10 @@ class Builder:
             image = self._run("pull", "-q", "--policy=always", f"--arch={architecture}", reference)
             found = self._run("inspect", "--type=image", "--format={{.OCIv1.Architecture}}", image)
             if found != architecture:
-                raise GroundError(f"the image is for {found}")
-        except GroundError as error:
+                raise TestbedError(f"the image is for {found}")
+        except TestbedError as error:
             needed = " and ".join(MACHINES)
-            raise GroundError(
+            raise TestbedError(
                 f"BASE_IMAGE={reference} must be for {needed}: no image for {architecture}\n{error}"
             ) from None
         return image
@@ -91,7 +91,7 @@ class Builder:
         """Return the path of the interpreter in an image. It must have the version for which packages are installed."""
         path = run(*CAGE, "sh", "-euc", _PYTHON, image, *self._buildah).strip()
         if Path(path).name != environment.VERSION:
-            raise GroundError(
+            raise TestbedError(
                 f"the base image has {Path(path).name or 'no python3 in /usr/local/bin or /usr/bin'}, and .venv has "
                 f"{environment.VERSION}; both must have the same version: change BASE_IMAGE, or run `make clean`, and "
                 "then `make release` with PYTHON=..."

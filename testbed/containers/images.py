@@ -14,7 +14,7 @@ from pathlib import Path
 
 from testbed import debian
 from testbed.paths import HERE, REPO, cache, digest, locked
-from testbed.shell import CAGE, GroundError, run, step
+from testbed.shell import CAGE, TestbedError, run, step
 
 VERSION = next(
     line.split('"')[1]
@@ -87,7 +87,7 @@ def _key(name: str) -> str:
 def copied(dockerfile: Path) -> list[Path]:
     """Return the files and folders that a Dockerfile copies from the repository."""
     if not dockerfile.exists():
-        raise GroundError(f"{dockerfile} does not exist; the image cannot be built")
+        raise TestbedError(f"{dockerfile} does not exist; the image cannot be built")
     found: list[Path] = []
     text = re.sub(r"\\\n", " ", dockerfile.read_text())
     for line in re.findall(r"^(?:COPY|ADD)\s+(.*)$", text, re.MULTILINE | re.IGNORECASE):
@@ -97,7 +97,7 @@ def copied(dockerfile: Path) -> list[Path]:
         for source in [word for word in words if not word.startswith("--")][:-1]:
             matches = sorted(REPO.glob(source.strip("/")))
             if not matches:
-                raise GroundError(f"{dockerfile} copies {source}, which is not in the repository")
+                raise TestbedError(f"{dockerfile} copies {source}, which is not in the repository")
             found += matches
     return found
 
@@ -108,7 +108,7 @@ def labels(repository: Path = REPO) -> list[str]:
     try:
         commit = run(*git, "rev-parse", "HEAD").strip()
         changed = run(*git, "status", "--porcelain")
-    except GroundError:
+    except TestbedError:
         return []  # not a Git repository, for example a source archive
     return [] if changed else [f"{LABEL}.revision={commit}"]
 

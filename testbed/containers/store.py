@@ -22,7 +22,7 @@ def store() -> Path:
     folder = cache() / "store" / digest(tree.name, _FILL)
     incomplete = folder.with_suffix(".incomplete")
     with locked("store"):
-        if all(_key(folder / f".ground-{name}") == _key(archives / f"{name}.key") for name in IMAGES):
+        if all(_key(folder / f".testbed-{name}") == _key(archives / f"{name}.key") for name in IMAGES):
             return folder
         if incomplete.exists():  # an earlier run was interrupted
             shutil.rmtree(folder)

@@ -13,10 +13,10 @@ def etcd(data: Path, client_port: int, peer_port: int) -> list[str]:
     """Return the command line of etcd, which listens only on loopback."""
     client, peer = f"http://127.0.0.1:{client_port}", f"http://127.0.0.1:{peer_port}"
     return [
-        "etcd", "--name=ground", f"--data-dir={data}", "--log-level=warn",
+        "etcd", "--name=testbed", f"--data-dir={data}", "--log-level=warn",
         "--unsafe-no-fsync",  # the data need not survive a power cut
         f"--listen-client-urls={client}", f"--advertise-client-urls={client}",
-        f"--listen-peer-urls={peer}", f"--initial-advertise-peer-urls={peer}", f"--initial-cluster=ground={peer}",
+        f"--listen-peer-urls={peer}", f"--initial-advertise-peer-urls={peer}", f"--initial-cluster=testbed={peer}",
     ]  # fmt: skip
 
 

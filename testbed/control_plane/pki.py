@@ -21,7 +21,7 @@ class Pki:
         (folder / "openssl.cnf").write_text("[req]\ndistinguished_name = dn\n[dn]\n")
         if not self.crt("ca").exists():
             usage = "keyUsage=critical,keyCertSign,cRLSign,digitalSignature"
-            self._request("ca", "/CN=ground-ca", "basicConstraints=critical,CA:TRUE", usage)
+            self._request("ca", "/CN=testbed-ca", "basicConstraints=critical,CA:TRUE", usage)
 
     def crt(self, name: str) -> Path:
         """Return the path of a certificate."""
@@ -54,10 +54,10 @@ class Pki:
         self.conf(name).write_text(
             f"""apiVersion: v1
 kind: Config
-clusters: [{{name: ground, cluster: {{server: "{url}", certificate-authority: ca.crt}}}}]
+clusters: [{{name: testbed, cluster: {{server: "{url}", certificate-authority: ca.crt}}}}]
 users: [{{name: {user}, user: {{client-certificate: {user}.crt, client-key: {user}.key}}}}]
-contexts: [{{name: ground, context: {{cluster: ground, user: {user}}}}}]
-current-context: ground
+contexts: [{{name: testbed, context: {{cluster: testbed, user: {user}}}}}]
+current-context: testbed
 """
         )
         return self.conf(name)

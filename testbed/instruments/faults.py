@@ -1,4 +1,4 @@
-"""Faults of the testbed, and the methods that undo them. `ground fault NAME ARGUMENTS` calls these methods.
+"""Faults of the testbed, and the methods that undo them. `testbed fault NAME ARGUMENTS` calls these methods.
 
 A machine is node1, node2, node3, ctl (the API server) or client. Without an interface, a fault affects all interfaces
 of the machine. Every method returns in less than a second, and does not wait for the effect.
@@ -10,9 +10,9 @@ from itertools import product
 from testbed import lifecycle
 from testbed.layout import LAN_NETNS, PORTS
 from testbed.machines import cgroups, daemons, network, nodes
-from testbed.shell import GroundError, quiet, run
+from testbed.shell import TestbedError, quiet, run
 
-_TABLE = "bridge ground"
+_TABLE = "bridge testbed"
 
 
 class Faults:
@@ -128,7 +128,7 @@ class Faults:
 def _ports(machine: str, interface: str = "") -> list[str]:
     """Return the names of the switch ports of a machine."""
     if machine not in PORTS:
-        raise GroundError(f"unknown machine {machine!r}; the machines are {', '.join(PORTS)}")
+        raise TestbedError(f"unknown machine {machine!r}; the machines are {', '.join(PORTS)}")
     if interface and interface not in PORTS[machine]:
-        raise GroundError(f"{machine} has no interface {interface!r}; its interfaces are {', '.join(PORTS[machine])}")
+        raise TestbedError(f"{machine} has no interface {interface!r}; its interfaces are {', '.join(PORTS[machine])}")
     return [f"{machine}.{name}" for name in ([interface] if interface else PORTS[machine])]

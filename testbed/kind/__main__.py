@@ -24,7 +24,7 @@ def _run() -> None:
 
 
 def show(kind: Kind) -> None:
-    """Run the demo on a cluster. Raises GroundError if a step takes too long."""
+    """Run the demo on a cluster. Raises TestbedError if a step takes too long."""
     print(kind.kubectl("get", "nodes"), flush=True)
     say("installing the chart: the operator, and an agent on every node ...")
     product = kind.install()

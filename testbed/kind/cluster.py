@@ -21,7 +21,7 @@ from testbed.machines import cgroups
 from testbed.paths import REPO, cache
 from testbed.product import Release
 from testbed.programs import packages
-from testbed.shell import GroundError, quiet, run, step
+from testbed.shell import TestbedError, quiet, run, step
 
 NAME = "vyos-cluster"
 """Name of the cluster. It differs from kind's default, so that it does not conflict with a user's cluster."""
@@ -106,7 +106,7 @@ class Kind(Cluster):
         """Return True if the address answers a ping from Docker's bridge, outside the cluster."""
         try:
             self.run("ping", "-c", "1", "-W", "1", address, timeout_s=10)
-        except GroundError:
+        except TestbedError:
             return False
         return True
 
@@ -139,8 +139,8 @@ class Kind(Cluster):
         try:
             ready = ("wait", "--for=condition=Ready", "nodes", "--all", f"--timeout={READY_S}s")
             self.kubectl(*ready, timeout_s=READY_S + 30)
-        except GroundError as error:
-            raise GroundError(f"{error}\n{self.kubectl('get', 'nodes,pods', '-A', '-owide')}") from None
+        except TestbedError as error:
+            raise TestbedError(f"{error}\n{self.kubectl('get', 'nodes,pods', '-A', '-owide')}") from None
 
     def delete(self) -> None:
         """Delete the cluster, if there is one."""
@@ -148,21 +148,21 @@ class Kind(Cluster):
 
 
 def ready() -> Kind:
-    """Prepare kind on this machine, and remove an earlier cluster. Raises GroundError if a program is missing."""
+    """Prepare kind on this machine, and remove an earlier cluster. Raises TestbedError if a program is missing."""
     if has_docker():
         for program, hint in _HINTS.items():
             if shutil.which(program) is None:
-                raise GroundError(f"{program} is not installed: {hint}")
+                raise TestbedError(f"{program} is not installed: {hint}")
         (cache() / "kind").mkdir(exist_ok=True)
         kind = Kind(own=False)
         kind.delete()
         return kind
     if os.geteuid() != 0:
-        raise GroundError(
+        raise TestbedError(
             "Docker does not respond, and a private Docker daemon needs root: start Docker, or run this as root"
         )
     if cgroups.IS_V2:
-        raise GroundError("Docker does not respond, and a private Docker daemon needs cgroup v1: start Docker")
+        raise TestbedError("Docker does not respond, and a private Docker daemon needs cgroup v1: start Docker")
     packages.install()
     images()
     daemon.up()

@@ -19,7 +19,7 @@ from testbed.kind.image import node_image
 from testbed.machines import cgroups
 from testbed.paths import cache, locked
 from testbed.programs.bins import bins
-from testbed.shell import GroundError, children, quiet, run, step, wait
+from testbed.shell import TestbedError, children, quiet, run, step, wait
 from testbed.tree import node_tree
 
 IMAGE = "kindest/node:own"
@@ -61,7 +61,7 @@ def down() -> None:
     global _process
     pid = _outer()
     if pid is not None:
-        with contextlib.suppress(GroundError):  # the daemon may hang or may not have started; the next start cleans up
+        with contextlib.suppress(TestbedError):  # the daemon may hang or may not have started; the next start cleans up
             _clear()
         os.kill(pid, signal.SIGKILL)
     if _process is not None:
@@ -79,10 +79,10 @@ def inside() -> list[str]:
     """Return the prefix for commands that run in the daemon's namespaces."""
     pid = _outer()
     if pid is None:
-        raise GroundError("the Docker daemon of testbed/kind does not run")
+        raise TestbedError("the Docker daemon of testbed/kind does not run")
     inner = children(pid)
     if not inner:
-        raise GroundError(f"the Docker daemon of testbed/kind did not start:\n{_log()}")
+        raise TestbedError(f"the Docker daemon of testbed/kind did not start:\n{_log()}")
     return ["nsenter", f"--target={inner[0]}", *_NAMESPACES, f"--wd={HERE.parents[1]}", "--"]
 
 
@@ -121,7 +121,7 @@ def _tools() -> Path:
     """
     out = cache() / "kind" / "tools"
     if shutil.which("iptables") is None:
-        raise GroundError("iptables is not installed; Docker needs it: apt-get install iptables")
+        raise TestbedError("iptables is not installed; Docker needs it: apt-get install iptables")
     with locked("kind-tools"):
         if not (out / "dockerd").exists():
             shutil.rmtree(out, ignore_errors=True)
@@ -129,8 +129,8 @@ def _tools() -> Path:
                 os.chmod(work, 0o755)
                 try:
                     run("sh", "-c", 'cd "$0" && apt-get -q download docker.io', work)
-                except GroundError as error:
-                    raise GroundError(f"{error}\nIf the package was not found, run: apt-get update") from None
+                except TestbedError as error:
+                    raise TestbedError(f"{error}\nIf the package was not found, run: apt-get update") from None
                 (package,) = Path(work).glob("docker.io_*.deb")
                 run("dpkg", "-x", str(package), f"{work}/tree")
                 (Path(work) / "tools").mkdir()
@@ -176,13 +176,13 @@ def _start(tools: Path) -> None:
 
     def answers() -> bool:
         if started.poll() is not None:
-            raise GroundError(f"the Docker daemon ended:\n{_log()}")
+            raise TestbedError(f"the Docker daemon ended:\n{_log()}")
         return _outer() is not None and quiet("env", *_assignments(), *_entered("docker", "version"))
 
     try:
         wait(answers, 60, "the Docker daemon to answer", every_s=0.2)
-    except GroundError as error:
-        raise GroundError(f"{error}\n{_log()}") from None
+    except TestbedError as error:
+        raise TestbedError(f"{error}\n{_log()}") from None
     _clear()  # if an earlier daemon was killed, this one restarts its containers
 
 
@@ -199,7 +199,7 @@ def _assignments() -> list[str]:
 def _entered(*command: str) -> list[str]:
     try:
         return [*inside(), *command]
-    except GroundError:
+    except TestbedError:
         return ["false"]  # the daemon is not running yet
 
 

@@ -1,4 +1,4 @@
-"""Control groups of the testbed: `vc-ground/host/NAME` for each daemon on the machine, `vc-ground/NODE` for each node.
+"""Control groups of the testbed: `vc-testbed/host/NAME` for each daemon on the machine, `vc-testbed/NODE` per node.
 
 Every process of the testbed is in one of them, so that `down` finds and ends all of them without PID files. The testbed
 uses the version of cgroups that the machine has: v1 has one hierarchy per controller, v2 has one for all.
@@ -11,10 +11,10 @@ import time
 from pathlib import Path
 
 from testbed.layout import PREFIX
-from testbed.shell import GroundError
+from testbed.shell import TestbedError
 
 ROOT = Path("/sys/fs/cgroup")
-GROUP = f"{PREFIX}-ground"
+GROUP = f"{PREFIX}-testbed"
 CONTROLLERS = ("cpu", "cpuset", "io", "memory", "pids")
 """The controllers of v2 that a node needs."""
 V1_CONTROLLERS = ("freezer", "cpu", "cpuacct", "cpuset", "memory", "devices", "blkio", "pids", "systemd")
@@ -32,14 +32,14 @@ _FREEZER = ("cgroup.freeze", "0", "1") if IS_V2 else ("freezer.state", "THAWED",
 
 
 def check() -> None:
-    """Raise GroundError if the machine lacks a controller."""
+    """Raise TestbedError if the machine lacks a controller."""
     if IS_V2:
         present = (ROOT / "cgroup.controllers").read_text().split()
         absent = [controller for controller in CONTROLLERS if controller not in present]
     else:
         absent = [folder.name for folder in HIERARCHIES if not (folder / "cgroup.procs").exists()]
     if absent:
-        raise GroundError(f"no cgroup controller {', '.join(absent)} in {ROOT}: the testbed needs all of them")
+        raise TestbedError(f"no cgroup controller {', '.join(absent)} in {ROOT}: the testbed needs all of them")
 
 
 def make(name: str) -> None:
@@ -129,7 +129,7 @@ def end(name: str) -> None:
         # so that no process runs again for a moment.
         thaw_all(name)
         if time.monotonic() > deadline:
-            raise GroundError(f"these processes of {GROUP}/{name} did not end after SIGKILL: {pids}")
+            raise TestbedError(f"these processes of {GROUP}/{name} did not end after SIGKILL: {pids}")
         time.sleep(0.02)
     for hierarchy in HIERARCHIES:
         _remove(hierarchy / GROUP / name, deadline)
@@ -159,6 +159,6 @@ def _remove(folder: Path, deadline: float) -> None:
             with contextlib.suppress(OSError):  # still busy or already removed: try again
                 path.rmdir()
         if folder.exists() and time.monotonic() > deadline:
-            raise GroundError(f"cgroup {folder} is still busy")
+            raise TestbedError(f"cgroup {folder} is still busy")
         if folder.exists():
             time.sleep(0.02)

@@ -11,7 +11,7 @@ from pathlib import Path
 
 from testbed.machines import cgroups
 from testbed.paths import STATE
-from testbed.shell import GroundError, wait
+from testbed.shell import TestbedError, wait
 
 
 def log_file(name: str) -> Path:
@@ -45,7 +45,7 @@ def pid(name: str) -> int:
     for candidate in pids:
         if _parent(candidate) not in pids:
             return candidate
-    raise GroundError(f"{name} is not running; see {log_file(name)}")
+    raise TestbedError(f"{name} is not running; see {log_file(name)}")
 
 
 def started_ticks(name: str) -> int:

@@ -12,7 +12,7 @@ from testbed.layout import NODES
 from testbed.machines import cgroups, daemons, network, seed
 from testbed.paths import HERE, cache
 from testbed.programs.bins import bins
-from testbed.shell import GroundError, children, run, wait
+from testbed.shell import TestbedError, children, run, wait
 from testbed.tree import node_tree
 
 DISKS_SUFFIX = "-nodes"
@@ -32,9 +32,9 @@ def disk(node: str) -> Path:
 
 
 def check(node: str) -> str:
-    """Return the name if it is that of a node; otherwise raise GroundError."""
+    """Return the name if it is that of a node; otherwise raise TestbedError."""
     if node not in NODES:
-        raise GroundError(f"unknown node {node!r}; the nodes are {', '.join(NODES)}")
+        raise TestbedError(f"unknown node {node!r}; the nodes are {', '.join(NODES)}")
     return node
 
 
@@ -52,7 +52,7 @@ def new_disk(node: str, images_store: Path) -> None:
 def power_on(node: str) -> None:
     """Switch a node on. Returns when the node starts to boot; it becomes Ready some seconds later."""
     if daemons.alive(f"power-{check(node)}"):
-        raise GroundError(f"{node} is already on")
+        raise TestbedError(f"{node} is already on")
     network.uncable(node)  # the node may have shut itself down
     for folder in ("upper", "work", "root"):
         (disk(node) / folder).mkdir(parents=True, exist_ok=True)
@@ -91,7 +91,7 @@ def revive(node: str) -> None:
 def _units_started(node: str) -> bool:
     try:
         execute(node, "systemctl", "start", *_UNITS)
-    except GroundError:  # the node is booting
+    except TestbedError:  # the node is booting
         return False
     return True
 
@@ -102,9 +102,9 @@ def command(node: str, *words: str) -> list[str]:
     # power.py -> unshare -> PID 1
     pid1 = next((pid for unshare in children(supply) for pid in children(unshare)), None)
     if pid1 is None:
-        raise GroundError(f"{node} is off")
+        raise TestbedError(f"{node} is off")
     if cgroups.is_frozen(node):
-        raise GroundError(f"{node} hangs: no command can run on it")
+        raise TestbedError(f"{node} hangs: no command can run on it")
     enter = ["nsenter", f"--target={pid1}", "--all", "--", "env", "-i", f"PATH={_PATH}", "TERM=dumb", *words]
     script = cgroups.enter_script(cgroups.of_commands(node))
     return ["sh", "-c", f'{script}; exec "$@"', "sh", *enter]
@@ -119,7 +119,7 @@ def boot_id(node: str) -> str | None:
     """Return the ID of a node's current boot, or None if the node is off or hangs."""
     try:
         return execute(node, "cat", "/proc/sys/kernel/random/boot_id").strip()
-    except GroundError:
+    except TestbedError:
         return None
 
 
@@ -127,10 +127,10 @@ def load_images() -> None:
     """Build changed images, and load them into all running nodes."""
     images()
     names = [node for node in NODES if daemons.alive(f"power-{node}")]
-    loading = [subprocess.Popen(command(node, "ground-images"), stdout=subprocess.DEVNULL) for node in names]
+    loading = [subprocess.Popen(command(node, "testbed-images"), stdout=subprocess.DEVNULL) for node in names]
     failed = [node for node, process in zip(names, loading, strict=True) if process.wait() != 0]
     if failed:
-        raise GroundError(f"the images could not be loaded into {', '.join(failed)}, see above")
+        raise TestbedError(f"the images could not be loaded into {', '.join(failed)}, see above")
 
 
 def import_image(node: str, archive: Path) -> None:
@@ -139,7 +139,7 @@ def import_image(node: str, archive: Path) -> None:
         words = command(node, "ctr", "-n", "k8s.io", "images", "import", "-")
         done = subprocess.run(words, stdin=content, capture_output=True, text=True)
     if done.returncode != 0:
-        raise GroundError(f"{archive} could not be imported into {node}: {done.stderr.strip()}")
+        raise TestbedError(f"{archive} could not be imported into {node}: {done.stderr.strip()}")
 
 
 def container(node: str, name: str) -> str:
@@ -166,7 +166,7 @@ def _find_container(node: str, name: str) -> tuple[str, str]:
     for container_id in _ctr(node, "containers", "ls", "-q", f'labels."io.kubernetes.container.name"=={name}').split():
         if cgroup := cgroups.of_container(node, container_id):
             return container_id, cgroup
-    raise GroundError(f"no container {name!r} runs on {node}")
+    raise TestbedError(f"no container {name!r} runs on {node}")
 
 
 def _ctr(node: str, *words: str) -> str:

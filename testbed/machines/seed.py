@@ -26,7 +26,7 @@ def make_identities(pki: Pki) -> None:
         pki.client(node, f"system:node:{node}", "system:nodes")
         pki.kubeconfig(node, _API_URL, node)
         pki.server(f"{node}-serving", f"/CN={node}", f"DNS:{node}", f"IP:{layout.address(node)}")
-    run("ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-C", "ground", "-f", str(SSH_KEY))
+    run("ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-C", "testbed", "-f", str(SSH_KEY))
 
 
 def write(node: str, folder: Path) -> None:
@@ -34,17 +34,17 @@ def write(node: str, folder: Path) -> None:
     shutil.rmtree(folder, ignore_errors=True)
     shutil.copytree(HERE / "node", folder)
     values = {"NODE": node, "POD_NETWORK": layout.pod_network(node), "ALL_PODS": layout.POD_NETWORK}
-    for name in ("etc/cni/net.d/10-ground.conflist", "etc/kubernetes/kube-proxy.yaml"):
+    for name in ("etc/cni/net.d/10-testbed.conflist", "etc/kubernetes/kube-proxy.yaml"):
         text = (folder / name).read_text()
         for word, value in values.items():
             text = text.replace(f"@{word}@", value)
         (folder / name).write_text(text)
     address = layout.address(node)
-    machine_id = hashlib.md5(f"ground-{node}".encode(), usedforsecurity=False).hexdigest()
+    machine_id = hashlib.md5(f"testbed-{node}".encode(), usedforsecurity=False).hexdigest()
     _write(folder / "etc/hostname", f"{node}\n")
     _write(folder / "etc/machine-id", f"{machine_id}\n")
     _write(folder / "etc/hosts", f"127.0.0.1 localhost\n{address} {node}\n")
-    _write(folder / "etc/default/ground", f"NODE={node}\nNODE_IP={address}\n")
+    _write(folder / "etc/default/testbed", f"NODE={node}\nNODE_IP={address}\n")
     _write(folder / "root/.ssh/authorized_keys", SSH_KEY.with_suffix(".pub").read_text())
     for secret in (folder / "root", folder / "root/.ssh"):
         secret.chmod(0o700)

@@ -7,10 +7,10 @@ from pathlib import Path
 
 from testbed.paths import HERE, cache, digest, locked
 from testbed.programs import golang, wheels
-from testbed.shell import GroundError, run, step
+from testbed.shell import TestbedError, run, step
 
 KUBERNETES = "v1.34.3"  # the default version
-CHOICE = "GROUND_KUBERNETES"  # environment variable that selects the version, for example 1.31
+CHOICE = "TESTBED_KUBERNETES"  # environment variable that selects the version, for example 1.31
 COMPONENTS = ("kube-apiserver", "kube-controller-manager", "kube-scheduler", "kube-proxy", "kubelet")
 _PROGRAMS = (*COMPONENTS, "kubectl", "kubeadm", "helm")
 _HELM = "kubernetes-helm[sha256='fe3c66055645592d83f85603ad03392cb1df5fa205786f6b3dd5e8548009a899']"  # 3.19.0
@@ -32,13 +32,13 @@ _PACKAGES = {
 
 
 def version() -> str:
-    """Return the selected Kubernetes version. GROUND_KUBERNETES=1.31 selects an older one."""
+    """Return the selected Kubernetes version. TESTBED_KUBERNETES=1.31 selects an older one."""
     wanted = os.environ.get(CHOICE)
     if not wanted:
         return KUBERNETES
     known = {one.removeprefix("v").rpartition(".")[0]: one for one in _PACKAGES}
     if wanted not in known:
-        raise GroundError(f"{CHOICE}={wanted!r}: not available; use one of {', '.join(known)}")
+        raise TestbedError(f"{CHOICE}={wanted!r}: not available; use one of {', '.join(known)}")
     return known[wanted]
 
 
@@ -62,7 +62,7 @@ def bins() -> Path:
 def _install(folder: Path, packages: tuple[str, ...]) -> None:
     """Install the programs of conda packages in the subdirectory bin."""
     if platform.machine() != "x86_64":
-        raise GroundError(f"this machine is {platform.machine()}; the testbed needs x86_64")
+        raise TestbedError(f"this machine is {platform.machine()}; the testbed needs x86_64")
     with step("install Kubernetes and helm"), wheels.installed(HERE / "rattler.lock") as environment:
         # -P: this directory's modules must not hide those of a library
         run(str(environment / "bin/python"), "-P", str(HERE / "programs/conda.py"), str(folder), *packages)

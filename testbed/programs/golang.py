@@ -10,7 +10,7 @@ from pathlib import Path
 
 from testbed.paths import HERE, cache, digest, locked
 from testbed.programs import wheels
-from testbed.shell import GroundError, run, say, step
+from testbed.shell import TestbedError, run, say, step
 
 OLDEST = (1, 24)  # the highest `go` line of the go.mod files
 LOCK = HERE / "go.lock"
@@ -33,7 +33,7 @@ def go() -> str:
 
 
 def build(module: Path, package: str, flags: str, out: Path, env: Mapping[str, str] = os.environ) -> None:
-    """Build one program with the versions in the module's go.mod and go.sum. Raises GroundError if it fails."""
+    """Build one program with the versions in the module's go.mod and go.sum. Raises TestbedError if it fails."""
     program = go()
     with step(f"go build {out.name}"):
         command = [program, "build", "-v", "-trimpath", f"-ldflags=-s -w {flags}".strip(), "-o", str(out), package]
@@ -46,7 +46,7 @@ def build(module: Path, package: str, flags: str, out: Path, env: Mapping[str, s
         ) as running:
             errors = _follow(running, out.name, total)
         if running.returncode != 0:
-            raise GroundError(f"go build in {module.relative_to(HERE.parent)} failed:\n{errors}")
+            raise TestbedError(f"go build in {module.relative_to(HERE.parent)} failed:\n{errors}")
 
 
 def _follow(running: subprocess.Popen[str], name: str, total: int) -> str:
@@ -70,7 +70,7 @@ def _version(program: str) -> tuple[int, ...]:
     """Return the version of a Go toolchain, or (0,) if it does not run."""
     try:
         text = run(program, "env", "GOVERSION", env={**os.environ, "GOTOOLCHAIN": "local"})
-    except GroundError:
+    except TestbedError:
         return (0,)
     found = re.match(r"go(\d+)\.(\d+)", text)
     return tuple(map(int, found.groups())) if found else (0,)

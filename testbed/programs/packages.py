@@ -7,7 +7,7 @@ import subprocess
 from collections.abc import Iterable
 from pathlib import Path
 
-from testbed.shell import GroundError, run, step
+from testbed.shell import TestbedError, run, step
 
 # package: purpose
 PACKAGES = {
@@ -45,7 +45,7 @@ def missing(wanted: Iterable[str] = tuple(PACKAGES)) -> list[str]:
             ["dpkg-query", "-W", "-f", "${Package} ${db:Status-Status}\n", *names], capture_output=True, text=True
         )
     except FileNotFoundError:
-        raise GroundError("dpkg-query not found: the testbed needs Debian or Ubuntu; elsewhere, use kind") from None
+        raise TestbedError("dpkg-query not found: the testbed needs Debian or Ubuntu; elsewhere, use kind") from None
     installed = {line.split()[0] for line in shown.stdout.splitlines() if line.endswith(" installed")}
     return [package for package in names if package not in installed]
 
@@ -56,7 +56,7 @@ def install(wanted: Iterable[str] = tuple(PACKAGES)) -> None:
     if not packages:
         return
     if os.geteuid() != 0:
-        raise GroundError(f"not installed: {' '.join(packages)}; run as root: testbed/ground deps")
+        raise TestbedError(f"not installed: {' '.join(packages)}; run as root: testbed/testbed deps")
     env = {**os.environ, "DEBIAN_FRONTEND": "noninteractive"}
     for package in SERVICES.keys() & set(packages):
         _mask(UNITS / SERVICES[package])

@@ -12,7 +12,7 @@ from pathlib import Path
 from types import TracebackType
 from typing import Any, Self
 
-from testbed.shell import GroundError
+from testbed.shell import TestbedError
 
 _POLL_S = 0.05
 _identifiers = itertools.count(1)
@@ -41,12 +41,12 @@ class Control:
         self._socket.close()
 
     def ask(self, command: str, **arguments: Any) -> Any:
-        """Send a command and return its result. Raises GroundError, also if there is no answer in time."""
+        """Send a command and return its result. Raises TestbedError, also if there is no answer in time."""
         self._socket.sendall(json.dumps({"execute": command, "arguments": arguments}).encode() + b"\n")
         while True:
             answer = self._line(command)
             if "error" in answer:
-                raise GroundError(f"{self._path.name}: {command}: {answer['error']['desc']}")
+                raise TestbedError(f"{self._path.name}: {command}: {answer['error']['desc']}")
             if "return" in answer:  # otherwise, it is QEMU's greeting or an event
                 return answer["return"]
 
@@ -72,14 +72,14 @@ class Control:
         while b"\n" not in self._received:
             left_s = self._end_s - time.monotonic()
             if left_s <= 0:
-                raise GroundError(f"{self._path.name}: no answer to {command} in time")
+                raise TestbedError(f"{self._path.name}: no answer to {command} in time")
             self._socket.settimeout(left_s)
             try:
                 data = self._socket.recv(1 << 16)
             except TimeoutError:
                 continue
             if not data:
-                raise GroundError(f"{self._path.name}: the connection ended during {command}")
+                raise TestbedError(f"{self._path.name}: the connection ended during {command}")
             self._received += data
         line, _, self._received = self._received.partition(b"\n")
         answer: dict[str, Any] = json.loads(line)

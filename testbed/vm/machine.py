@@ -3,7 +3,7 @@
 import subprocess
 from pathlib import Path
 
-from testbed.shell import GroundError, run, wait
+from testbed.shell import TestbedError, run, wait
 from testbed.vm import system
 from testbed.vm.client import Lan
 from testbed.vm.control import Control
@@ -40,7 +40,7 @@ class Machine:
     def power_on(self) -> None:
         """Start the machine. Returns before it has booted."""
         if self._process is not None:
-            raise GroundError(f"{self.name} is already on")
+            raise TestbedError(f"{self.name} is already on")
         # With --pdeathsig, the guest ends with this process, also after kill -9.
         command = ["setpriv", "--pdeathsig=KILL", "--", "qemu-system-x86_64", *self._options()]
         with (self._folder / f"{self.name}-qemu.log").open("ab") as log:
@@ -81,7 +81,7 @@ class Machine:
             agent.sync()
             code, out, err = agent.execute(command, stdin)
         if code != 0:
-            raise GroundError(f"{self.name}: {' '.join(command)}: exit code {code}\n{err.strip() or out.strip()}")
+            raise TestbedError(f"{self.name}: {' '.join(command)}: exit code {code}\n{err.strip() or out.strip()}")
         return out
 
     def write(self, path: str, text: str) -> None:
@@ -94,10 +94,10 @@ class Machine:
 
     def _booted(self) -> bool:
         if self._process is None or self._process.poll() is not None:
-            raise GroundError(f"{self.name}: QEMU ended; see {self._folder}/{self.name}-qemu.log")
+            raise TestbedError(f"{self.name}: QEMU ended; see {self._folder}/{self.name}-qemu.log")
         try:
             return self.exec("cat", _BOOT_ID, timeout_s=10) != self._ended_boot
-        except (GroundError, OSError):  # the guest agent does not run yet
+        except (TestbedError, OSError):  # the guest agent does not run yet
             return False
 
     def _monitor(self, command: str, **arguments: object) -> None:

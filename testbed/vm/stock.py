@@ -17,7 +17,7 @@ from testbed.containers.store import store
 from testbed.paths import HERE, REPO, cache, locked
 from testbed.programs import packages
 from testbed.programs.bins import bins
-from testbed.shell import CAGE, GroundError, exit_code, run, say, step
+from testbed.shell import CAGE, TestbedError, exit_code, run, say, step
 from testbed.tree import node_tree
 
 _PACKAGES = [
@@ -41,7 +41,7 @@ def main() -> int:
 def _run(name: str, job: str) -> int:
     packages.install(packages.VM_PACKAGES)
     if run("git", "-C", str(REPO), "status", "--porcelain"):
-        raise GroundError("the machine gets a clone of this repository: commit your changes first")
+        raise TestbedError("the machine gets a clone of this repository: commit your changes first")
     with locked(f"vm-stock-{name}"):
         folder = cache() / f"vm/stock-{name}"
         shutil.rmtree(folder, ignore_errors=True)  # also after a run that was killed
@@ -93,7 +93,7 @@ def _boot(folder: Path, log_file: Path) -> int:
                     return 0 if end[1] == "0" else 1
         finally:
             machine.kill()
-    raise GroundError("the machine ended before its job did")
+    raise TestbedError("the machine ended before its job did")
 
 
 def _qemu(folder: Path) -> list[str]:

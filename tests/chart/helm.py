@@ -1,4 +1,4 @@
-"""Run the test bed's helm with directories of its own, and use the service accounts of an installed release."""
+"""Run the testbed's helm with directories of its own, and use the service accounts of an installed release."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ import yaml
 
 from testbed.apiserver import CLUSTERS, ApiServer, Refused
 from testbed.programs.bins import KUBERNETES, bins
-from testbed.shell import GroundError, run, wait
+from testbed.shell import TestbedError, run, wait
 
 ROOT = Path(__file__).parents[2]
 CHART = ROOT / "charts/vyos-cluster"
@@ -33,7 +33,7 @@ Manifest = dict[str, Any]
 
 
 def helm(*arguments: str) -> str:
-    """Run helm. Raise GroundError with its error output if it fails."""
+    """Run helm. Raise TestbedError with its error output if it fails."""
     with tempfile.TemporaryDirectory(prefix="vyos-cluster-helm-") as home:
         places = {f"HELM_{kind}_HOME": f"{home}/{kind}" for kind in ("CACHE", "CONFIG", "DATA")}
         return run(str(bins() / "helm"), *arguments, env=os.environ | places, timeout_s=60)
@@ -73,12 +73,12 @@ def apply(api: ApiServer, *objects: Manifest) -> None:
 
 
 def patch(who: Path, resource: Any, name: str, change: Any, **options: Any) -> None:
-    """Patch an object as the user of a kubeconfig. Raises GroundError with the API server's reason and message."""
+    """Patch an object as the user of a kubeconfig. Raises TestbedError with the API server's reason and message."""
     client = lightkube.Client(lightkube.KubeConfig.from_file(who))
     try:
         client.patch(resource, name, change, **options)
     except lightkube.ApiError as error:
-        raise GroundError(f"({error.status.reason}) {error.status.message}") from None
+        raise TestbedError(f"({error.status.reason}) {error.status.message}") from None
     finally:
         client.close()
 

@@ -152,7 +152,7 @@ def stack(api: ApiServer, folder: Path) -> Iterator[Stack]:
 def prometheus(stack: Stack, rules: Path, folder: Path) -> Iterator[Prometheus]:
     """Run a Prometheus that scrapes the stack and evaluates these rules every second."""
     program = shutil.which("prometheus")
-    assert program is not None, "prometheus is not installed; `testbed/ground deps` installs it"
+    assert program is not None, "prometheus is not installed; `testbed/testbed deps` installs it"
     port = free_port()
     config = {
         "global": {"scrape_interval": "1s", "evaluation_interval": "1s"},

@@ -17,7 +17,7 @@ from chart import helm
 from chart.helm import AGENT, AGENT_NAMESPACE, CHART, HOOK, NAME, RELEASE_NAMESPACE, hooks, one, render
 from testbed.apiserver import ApiServer
 from testbed.apiserver import apiserver as run_apiserver
-from testbed.shell import GroundError, wait
+from testbed.shell import TestbedError, wait
 from vyos_operator.helm_test import checks, failover
 from vyos_operator.helm_test.failover import Trial
 from vyos_operator.kube.kube_client import ApiError, KubeClient, configuration
@@ -59,7 +59,7 @@ def run(kubeconfig: Path, *more: str) -> subprocess.CompletedProcess[str]:
 def may_create(api: ApiServer) -> bool:
     try:
         return "yes" in api.kubectl("auth", "can-i", "create", "vyosclusters", WHO)
-    except GroundError:  # kubectl exits with an error if the answer is no
+    except TestbedError:  # kubectl exits with an error if the answer is no
         return False
 
 
@@ -188,7 +188,7 @@ class TestAtTheApiServer:
             ("get", "daemonset/other", AGENT_NAMESPACE),
             ("get", "vyosclusters", "default"),
         ):
-            with pytest.raises(GroundError):
+            with pytest.raises(TestbedError):
                 api.kubectl("auth", "can-i", verb, what, f"-n{namespace}", WHO)
 
     def test_missing_crd_is_reported(self, api: ApiServer, account: Path) -> None:

@@ -5,7 +5,7 @@ import re
 import pytest
 
 from chart.helm import one, render, template
-from testbed.shell import GroundError
+from testbed.shell import TestbedError
 from vyos_agent.edge.config import command_line
 
 pytestmark = pytest.mark.apiserver  # the fixture also installs helm
@@ -38,5 +38,5 @@ def test_list_of_units_is_passed_to_the_daemon(values: str, allowed: tuple[str, 
     ],
 )
 def test_invalid_list_of_units_is_refused(value: str, where: str) -> None:
-    with pytest.raises(GroundError, match=re.escape(where)):
+    with pytest.raises(TestbedError, match=re.escape(where)):
         template(f"--set-json=agents.hostServices={value}")

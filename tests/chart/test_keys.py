@@ -16,7 +16,7 @@ from chart import helm
 from chart.helm import AGENT_NAMESPACE
 from chart.stack import cluster, operator_process
 from testbed.apiserver import CLUSTERS, ApiServer
-from testbed.shell import GroundError, wait
+from testbed.shell import TestbedError, wait
 from vyos_agent.kube_sync.api.kube_client import VyosCluster
 from vyos_api import names
 from vyos_api.keys import sealed_keys
@@ -90,9 +90,9 @@ def test_agent_cannot_get_keys_of_a_foreign_cluster(apiserver: ApiServer, agents
             with pytest.raises(SealedKeysError):
                 sealed_keys.unseal(text, uid, claimed, PRIVATE_KEYS["node1"])
 
-    with pytest.raises(GroundError, match="cannot get resource"):
+    with pytest.raises(TestbedError, match="cannot get resource"):
         apiserver.kubectl("get", "secret", NAME, f"--namespace={AGENT_NAMESPACE}", kubeconfig=attacker)
-    with pytest.raises(GroundError, match=r"may change only status\.nodes"):
+    with pytest.raises(TestbedError, match=r"may change only status\.nodes"):
         publish(attacker, "node2", PRIVATE_KEYS["node1"])
 
     publish(attacker, "node1", PRIVATE_KEYS["node1"])  # it may do this, but it is still not a member

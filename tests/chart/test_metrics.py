@@ -211,7 +211,7 @@ def test_missing_operators_are_no_leader(tmp_path: Path) -> None:
 def check_alert(name: str, cases: list[tuple[dict[str, str], str, bool]], tmp_path: Path, interval: str = "1m") -> None:
     """Run promtool on cases of (series, time, whether the alert fires)."""
     promtool = shutil.which("promtool")
-    assert promtool is not None, "promtool is not installed; `testbed/ground deps` installs it"
+    assert promtool is not None, "promtool is not installed; `testbed/testbed deps` installs it"
     # Test count(ALERTS) instead of using exp_alerts, which would also compare the annotations.
     tests = [
         {

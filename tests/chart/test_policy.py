@@ -12,7 +12,7 @@ from chart import helm
 from chart.helm import AGENT, AGENT_NAMESPACE, RELEASE_NAMESPACE, token
 from chart.tries import OPERATOR
 from testbed.apiserver import CLUSTERS, ApiServer
-from testbed.shell import GroundError, wait
+from testbed.shell import TestbedError, wait
 from vyos_agent.kube_sync.api.kube_client import VyosCluster
 from vyos_api import names
 
@@ -84,7 +84,7 @@ def patch(
 def in_force(api: ApiServer, who: Path) -> bool:
     try:
         patch(api, who, {"status": {"owners": "mine"}})
-    except GroundError as error:
+    except TestbedError as error:
         return "an agent may change only status.nodes and status.groups" in str(error)
     patch(api, api.kubeconfig, {"status": {"owners": "g1=node1"}})
     return False
@@ -172,7 +172,7 @@ class TestMayNot:
         self, apiserver: ApiServer, agents: dict[str, Path], manager: str, status: dict[str, Any], message: str
     ) -> None:
         before = shown(apiserver)
-        with pytest.raises(GroundError, match=message):
+        with pytest.raises(TestbedError, match=message):
             apply(apiserver, agents["node1"], manager, **status)
         assert shown(apiserver) == before
 
@@ -182,7 +182,7 @@ class TestMayNot:
         third = {"name": "g3", "primary": "node1", "secondaries": ["node2"], "services": ["192.168.0.125/24/eth0"]}
         add = [{"op": "add", "path": "/spec/groups/-", "value": third}]
         apiserver.kubectl("patch", "vyoscluster", "edge", "--type=json", "-p", json.dumps(add))
-        with pytest.raises(GroundError, match="an epoch may rise by at most 1000 in one write"):
+        with pytest.raises(TestbedError, match="an epoch may rise by at most 1000 in one write"):
             apply(apiserver, agents["node1"], names.group_manager("g3"), groups=[group("node1", 1001, name="g3")])
         apply(apiserver, agents["node1"], names.group_manager("g3"), groups=[group("node1", 1000, name="g3")])
 
@@ -196,13 +196,13 @@ class TestMayNot:
         ]
         before = shown(apiserver)
         for kind, change in changes:
-            with pytest.raises(GroundError, match=rf"{FORBIDDEN}|must keep its entry"):
+            with pytest.raises(TestbedError, match=rf"{FORBIDDEN}|must keep its entry"):
                 patch(apiserver, agents["node1"], change, kind=kind)
         assert shown(apiserver) == before
 
     def test_token_that_is_not_bound_to_a_pod_is_refused(self, apiserver: ApiServer) -> None:
         unbound = apiserver.kubeconfig_with_token(token(apiserver))
-        with pytest.raises(GroundError, match="the agent's token is not bound to a node"):
+        with pytest.raises(TestbedError, match="the agent's token is not bound to a node"):
             apply(apiserver, unbound, names.node_manager("node1"), nodes=[{"name": "node1", "peers": "0/1"}])
 
 
@@ -221,5 +221,5 @@ def test_other_subresources_are_refused(apiserver: ApiServer, account: str, deni
     """These are not in test_fences.py, because an administrator's dry run of them fails too."""
     can_i = ("auth", "can-i", f"--as=system:serviceaccount:{account}")
     assert "yes" in apiserver.kubectl(*can_i, *["patch", "vyosclusters.cluster.vyos.io", "--subresource=status"])
-    with pytest.raises(GroundError, match="exit code 1"):
+    with pytest.raises(TestbedError, match="exit code 1"):
         apiserver.kubectl(*can_i, *denied.split())

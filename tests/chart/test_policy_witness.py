@@ -11,7 +11,7 @@ from lightkube.types import PatchType
 from chart import helm
 from chart.helm import AGENT, AGENT_NAMESPACE, token
 from testbed.apiserver import ApiServer
-from testbed.shell import GroundError, wait
+from testbed.shell import TestbedError, wait
 from vyos_api import names
 
 pytestmark = pytest.mark.apiserver
@@ -43,7 +43,7 @@ def patch(who: Path, change: dict[str, Any], name: str = "edge") -> None:
 def in_force(api: ApiServer, who: Path) -> bool:
     try:
         patch(who, {"spec": {"holderIdentity": "node9"}})
-    except GroundError as error:
+    except TestbedError as error:
         return "may name only itself" in str(error)
     patch(api.kubeconfig, {"spec": {"holderIdentity": None}})
     return False
@@ -64,7 +64,7 @@ def test_member_may_acquire_the_lease(apiserver: ApiServer, agents: dict[str, Pa
 @pytest.mark.usefixtures("edge")
 def test_only_the_holder_may_release_the_lease(agents: dict[str, Path]) -> None:
     patch(agents["node1"], held("node1"))
-    with pytest.raises(GroundError, match="the agent on node2 may name only itself"):
+    with pytest.raises(TestbedError, match="the agent on node2 may name only itself"):
         patch(agents["node2"], held("", 1))
     patch(agents["node1"], held("", 1))
 
@@ -98,7 +98,7 @@ def test_only_the_holder_may_release_the_lease(agents: dict[str, Path]) -> None:
 def test_invalid_lease_updates_are_refused(
     apiserver: ApiServer, agents: dict[str, Path], name: str, change: dict[str, Any], message: str
 ) -> None:
-    with pytest.raises(GroundError, match=message):
+    with pytest.raises(TestbedError, match=message):
         patch(agents["node1"], change, name)
 
 
@@ -107,11 +107,11 @@ def test_agent_may_not_create_or_delete_a_lease(apiserver: ApiServer) -> None:
     can_i = ("auth", "can-i", f"--as=system:serviceaccount:{AGENT_NAMESPACE}:{AGENT}", f"--namespace={AGENT_NAMESPACE}")
     assert "yes" in apiserver.kubectl(*can_i, "patch", "leases.coordination.k8s.io")
     for verb in ("create", "update", "delete"):
-        with pytest.raises(GroundError, match="exit code 1"):
+        with pytest.raises(TestbedError, match="exit code 1"):
             apiserver.kubectl(*can_i, verb, "leases.coordination.k8s.io")
 
 
 @pytest.mark.usefixtures("edge")
 def test_token_that_is_not_bound_to_a_node_is_refused(apiserver: ApiServer) -> None:
-    with pytest.raises(GroundError, match="the agent's token is not bound to a node"):
+    with pytest.raises(TestbedError, match="the agent's token is not bound to a node"):
         patch(apiserver.kubeconfig_with_token(token(apiserver)), held("node1"))

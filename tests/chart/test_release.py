@@ -8,7 +8,7 @@ import pytest
 from chart.helm import AGENT_NAMESPACE, CHART, NAME, RELEASE_NAMESPACE, VALUES, helm, one, render
 from testbed.apiserver import ApiServer
 from testbed.apiserver import apiserver as run_apiserver
-from testbed.shell import GroundError, wait
+from testbed.shell import TestbedError, wait
 
 pytestmark = pytest.mark.apiserver
 LABEL = "pod-security.kubernetes.io/enforce=restricted"
@@ -85,7 +85,7 @@ class TestPodSecurity:
 
     def test_agents_are_refused_in_the_operators_namespace(self, api: ApiServer) -> None:
         api.kubectl("label", "namespace", RELEASE_NAMESPACE, "--overwrite", LABEL)
-        with pytest.raises(GroundError, match="violates PodSecurity"):
+        with pytest.raises(TestbedError, match="violates PodSecurity"):
             admit(api, "DaemonSet", RELEASE_NAMESPACE)
 
 

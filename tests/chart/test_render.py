@@ -11,7 +11,7 @@ import vyos_operator.settings
 from benchmarks.scale.installation import MALLOC
 from chart.helm import AGENT, AGENT_NAMESPACE, CHART, CRD, RELEASE_NAMESPACE, VALUES, helm, one, render, template
 from testbed.programs.bins import KUBERNETES
-from testbed.shell import GroundError
+from testbed.shell import TestbedError
 from vyos_agent.edge.config import command_line
 from vyos_agent.kube_sync import settings as sync_settings
 from vyos_agent.kube_sync.status import status_entries
@@ -222,7 +222,7 @@ def test_labels_are_strings() -> None:
 
 
 def test_kubernetes_before_1_31_is_refused() -> None:
-    with pytest.raises(GroundError, match=r"requires kubeVersion: >=1\.31\.0-0"):
+    with pytest.raises(TestbedError, match=r"requires kubeVersion: >=1\.31\.0-0"):
         template("--kube-version=v1.30.9")
 
 
@@ -284,7 +284,7 @@ class TestContainers:
 
     def test_heartbeat_has_no_cpu_limit(self, containers: dict[str, Any]) -> None:
         assert "cpu" not in containers["heartbeat"]["resources"]["limits"]
-        with pytest.raises(GroundError, match="/agents/heartbeat/resources"):
+        with pytest.raises(TestbedError, match="/agents/heartbeat/resources"):
             template("--set=agents.heartbeat.resources.limits.cpu=1")
 
     @pytest.mark.parametrize("name", ["heartbeat", "kube-sync", "operator"])
@@ -323,7 +323,7 @@ class TestPods:
         assert names == [agent_pods.HEARTBEAT, agent_pods.KUBE_SYNC]
 
     def test_common_labels_do_not_change_the_agent_selector(self) -> None:
-        with pytest.raises(GroundError, match="/commonLabels"):
+        with pytest.raises(TestbedError, match="/commonLabels"):
             template('--set-json=commonLabels={"app.kubernetes.io/part-of":"routers"}')
         assert "part-of: vyos-cluster" in template('--set-json=commonLabels={"example.com/team":"routers"}')
 
@@ -416,7 +416,7 @@ class TestNamespaces:
         assert one(objects, "Deployment")["metadata"]["namespace"] == RELEASE_NAMESPACE
 
     def test_agents_and_operator_need_different_namespaces(self) -> None:
-        with pytest.raises(GroundError, match=r"agents\.namespace must not be the release's namespace"):
+        with pytest.raises(TestbedError, match=r"agents\.namespace must not be the release's namespace"):
             template(f"--set=agents.namespace={RELEASE_NAMESPACE}")
 
     def test_agents_namespace_can_already_exist(self) -> None:
@@ -456,7 +456,7 @@ class TestValues:
             *("agents.", "agents.image.", "agents.paths.", "agents.priorityClass."),
             *("agents.heartbeat.", "agents.kubeSync.", "agents.kubeSync.resources."),
         ]
-        with pytest.raises(GroundError) as caught:
+        with pytest.raises(TestbedError) as caught:
             template(*(f"--set={parent}x=1" for parent in parents))
         found = re.findall("at '(.*)': additional properties 'x' not allowed", str(caught.value))
         assert sorted(found) == sorted(f"/{parent}".replace(".", "/").rstrip("/") for parent in parents)
@@ -502,7 +502,7 @@ class TestValues:
     )
     def test_invalid_values_are_named(self, places: dict[str, str]) -> None:
         """One run of helm names all invalid values. Other values for the same places need another run."""
-        with pytest.raises(GroundError) as caught:
+        with pytest.raises(TestbedError) as caught:
             template(*(f"--set={values}" for values in places.values()))
         assert [place for place in places if f"at '{place}'" not in str(caught.value)] == []
 

@@ -6,8 +6,8 @@ The line above the fence states which tests run it:
     <!-- run: here -->                     a test runs it in a copy of the page's files (test_run.py)
     <!-- run: api server -->               a test runs it against a real API server with the chart (test_api_server.py)
     <!-- run: lab -->                      a test runs it with a lab that the page starts (test_lab.py)
-    <!-- run: ground -->                   a test runs it on three routers under Kubernetes (e2e/test_documents.py)
-    <!-- run: api server, ground -->       both of these tests run it
+    <!-- run: testbed -->                   a test runs it on three routers under Kubernetes (e2e/test_documents.py)
+    <!-- run: api server, testbed -->       both of these tests run it
     <!-- not run: why -->                  no test runs it, for this reason
 
 The output in a ```console fence is compared with what its commands print, except for spaces, times and ages. If a fence

@@ -5,12 +5,12 @@ from collections.abc import Iterator
 import pytest
 
 from e2e.watch import Holders
-from testbed.api import Ground
+from testbed.api import Testbed
 
 
 @pytest.fixture
-def holders(ground: Ground) -> Iterator[Holders]:
+def holders(testbed: Testbed) -> Iterator[Holders]:
     """Return a recorder that shows which routers held an address, according to their kernels."""
-    recorder = Holders(ground)
+    recorder = Holders(testbed)
     yield recorder
     recorder.stop()

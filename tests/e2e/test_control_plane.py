@@ -15,7 +15,7 @@ from e2e.watch import Holders
 from testbed import layout
 from testbed.machines import network, nodes
 from testbed.product import AGENTS_NAMESPACE, NAMESPACE, OPERATOR, OPERATORS, ROOT, Product, group, manifest
-from testbed.shell import GroundError
+from testbed.shell import TestbedError
 from vyos_api import names
 
 pytestmark = pytest.mark.e2e
@@ -35,85 +35,85 @@ def test_operator_restart_moves_no_group(product: Product, holders: Holders) -> 
     This test runs before the outages, because Kubernetes' controllers wait half a minute after an outage before they
     look again.
     """
-    ground = product.ground
+    testbed = product.testbed
     with product.cluster(pair("restart", SHARED)) as name:
-        before = ground.get("vyoscluster", name)
+        before = testbed.get("vyoscluster", name)
         holders.watch(SHARED)
-        with ground.probe(SHARED) as probe:
-            ground.kubectl(f"-n{NAMESPACE}", "rollout", "restart", OPERATOR)
+        with testbed.probe(SHARED) as probe:
+            testbed.kubectl(f"-n{NAMESPACE}", "rollout", "restart", OPERATOR)
             product.wait_rollout()
             time.sleep(2)
         assert probe.lost == 0, probe
         assert holders.history(SHARED) == ["0 ms: node1"]
-        after = ground.get("vyoscluster", name)
+        after = testbed.get("vyoscluster", name)
         assert after["status"]["groups"] == before["status"]["groups"]
 
 
 def test_failover_without_api_server_updates_status_afterwards(product: Product, holders: Holders) -> None:
-    ground = product.ground
+    testbed = product.testbed
     with product.cluster(pair("outage", SHARED)) as name:
-        ground.fault.api_stop()
+        testbed.fault.api_stop()
         holders.watch(SHARED)
-        with ground.probe(SHARED) as probe:
+        with testbed.probe(SHARED) as probe:
             time.sleep(1)
-            ground.fault.power_off("node1")
-            ground.wait_holder(SHARED, 10, other_than="node1")
+            testbed.fault.power_off("node1")
+            testbed.wait_holder(SHARED, 10, other_than="node1")
             time.sleep(1)
         assert probe.longest_gap_ms <= DEAD_MS + 1000, probe
         assert holders.overlap_ms(SHARED) == 0, holders.history(SHARED)
-        ground.fault.api_start()
-        ground.wait(ground.api.ready, 30, "the API server")
+        testbed.fault.api_start()
+        testbed.wait(testbed.api.ready, 30, "the API server")
         product.wait_owner(name, "g", "node2", 30)
 
 
 def test_agent_starts_from_saved_configuration_without_api_server(product: Product, holders: Holders) -> None:
     """An agent that starts without the API server uses the configuration that it saved on the node's disk."""
-    ground = product.ground
+    testbed = product.testbed
     with product.cluster(pair("kept", SHARED)):
-        ground.fault.api_stop()
+        testbed.fault.api_stop()
         before = nodes.container("node2", "heartbeat")
-        ground.fault.kill("node2", "heartbeat")
-        ground.wait(lambda: has_restarted("node2", before), 60, "the kubelet to start heartbeat again")
+        testbed.fault.kill("node2", "heartbeat")
+        testbed.wait(lambda: has_restarted("node2", before), 60, "the kubelet to start heartbeat again")
         time.sleep(
             2 * DEAD_MS / 1000
         )  # the agent cannot be queried without the API server; by then it must have heard node1
         holders.watch(SHARED)
-        ground.fault.power_off("node1")
-        ground.wait_holder(SHARED, 10, other_than="node1")
+        testbed.fault.power_off("node1")
+        testbed.wait_holder(SHARED, 10, other_than="node1")
         assert holders.overlap_ms(SHARED) == 0, holders.history(SHARED)
 
 
 def test_adding_an_address_does_not_interrupt_existing_ones(product: Product, holders: Holders) -> None:
-    ground = product.ground
+    testbed = product.testbed
     with product.cluster(pair("edit", SHARED)) as name:
         holders.watch(SHARED)
-        with ground.probe(SHARED) as probe:
+        with testbed.probe(SHARED) as probe:
             product.apply(pair("edit", SHARED, SECOND))
-            assert ground.wait_holder(SECOND, 30) == "node1"
+            assert testbed.wait_holder(SECOND, 30) == "node1"
             product.wait_condition(name, "Programmed")
             time.sleep(1)
         assert probe.lost == 0, probe
         assert holders.history(SHARED) == ["0 ms: node1"]
         product.apply(pair("edit", SHARED))
-        ground.wait(lambda: not ground.holders(SECOND), 30, f"{SECOND} to go")
-        assert ground.holders(SHARED) == {"node1"}
+        testbed.wait(lambda: not testbed.holders(SECOND), 30, f"{SECOND} to go")
+        assert testbed.holders(SHARED) == {"node1"}
 
 
 def test_deleting_a_cluster_removes_its_addresses_and_objects(product: Product) -> None:
-    ground = product.ground
+    testbed = product.testbed
     with product.cluster(pair("deleted", SHARED)) as name:
         children = ("configmaps,secrets", f"-n{AGENTS_NAMESPACE}", "-lcluster.vyos.io/cluster=deleted")
-        assert len(ground.get(*children)["items"]) == 3  # a configuration for each member, and the key
+        assert len(testbed.get(*children)["items"]) == 3  # a configuration for each member, and the key
         product.delete(name)
-        ground.wait(lambda: not ground.holders(SHARED), 30, f"{SHARED} to go")
-        ground.wait(lambda: not ground.get(*children)["items"], 30, "its objects to go")
+        testbed.wait(lambda: not testbed.holders(SHARED), 30, f"{SHARED} to go")
+        testbed.wait(lambda: not testbed.get(*children)["items"], 30, "its objects to go")
         for node in PAIR:
             product.wait_no_clusters(node)
 
 
 def test_operator_restores_deleted_objects_without_moving_groups(product: Product, holders: Holders) -> None:
     """The operator restores deleted configurations and keys. Meanwhile, the agents use the last valid ones."""
-    ground = product.ground
+    testbed = product.testbed
     with product.cluster(pair("emptied", SHARED)) as name:
         children = ("configmaps,secrets", f"-n{AGENTS_NAMESPACE}", f"-lcluster.vyos.io/cluster={name}")
         before, groups = contents(product, *children), product.status(name)["groups"]
@@ -121,10 +121,10 @@ def test_operator_restores_deleted_objects_without_moving_groups(product: Produc
         moves = product.ask("node1", {"op": "history", "cluster": name})["clusters"][0]["moves"]
         assert [move["kind"] for move in moves] == ["Taken"]
         holders.watch(SHARED)
-        with ground.probe(SHARED) as probe:
+        with testbed.probe(SHARED) as probe:
             time.sleep(0.5)
-            ground.kubectl("delete", *children)
-            ground.wait(lambda: contents(product, *children) == before, 20, "the same objects to be back")
+            testbed.kubectl("delete", *children)
+            testbed.wait(lambda: contents(product, *children) == before, 20, "the same objects to be back")
             time.sleep(DEAD_MS / 1000 + 1)  # a member without a configuration would be considered dead by now
         assert probe.lost == 0, probe
         assert holders.history(SHARED) == ["0 ms: node1"]
@@ -153,9 +153,9 @@ def test_invalid_spec_keeps_previous_configuration(product: Product, holders: Ho
 
 def test_heartbeat_with_wrong_secret_is_ignored_and_counted(product: Product, holders: Holders, tmp_path: Path) -> None:
     """A member with a wrong secret is ignored. It runs a complete daemon on the LAN, and claims to be the primary."""
-    ground = product.ground
+    testbed = product.testbed
     with product.cluster(pair("forged", SHARED)) as name:
-        found = ground.get("vyoscluster", name)
+        found = testbed.get("vyoscluster", name)
         spec = found["spec"] | {"preSharedSecret": {"value": "not the secret"}}
         metadata = {key: found["metadata"][key] for key in ("name", "uid", "generation")}
         file = tmp_path / "forged.yaml"
@@ -168,7 +168,7 @@ def test_heartbeat_with_wrong_secret_is_ignored_and_counted(product: Product, ho
         daemon = subprocess.Popen(command, cwd=ROOT)
         try:
             for node in PAIR:
-                ground.wait(functools.partial(counts_bad_tags, product, node), 20, f"BadTag at {node}")
+                testbed.wait(functools.partial(counts_bad_tags, product, node), 20, f"BadTag at {node}")
         finally:
             daemon.terminate()
             daemon.wait(10)
@@ -178,20 +178,20 @@ def test_heartbeat_with_wrong_secret_is_ignored_and_counted(product: Product, ho
 
 def test_pre_shared_secret_is_not_readable_by_agents(product: Product) -> None:
     """The pre-shared secret is in no ConfigMap, status, Event or log, and agents have no permission to read Secrets."""
-    ground = product.ground
+    testbed = product.testbed
     secret = "secret of hidden"
     with product.cluster(pair("hidden", SHARED)):
         account = f"system:serviceaccount:{AGENTS_NAMESPACE}:vyos-cluster-agent"
         for namespace in (NAMESPACE, AGENTS_NAMESPACE):
-            with pytest.raises(GroundError, match="no"):
-                ground.kubectl("auth", "can-i", "get", "secrets", f"-n{namespace}", f"--as={account}")
+            with pytest.raises(TestbedError, match="no"):
+                testbed.kubectl("auth", "can-i", "get", "secrets", f"-n{namespace}", f"--as={account}")
         texts = [
-            ground.kubectl("get", "configmaps,secrets", f"-n{AGENTS_NAMESPACE}", "-oyaml"),
-            ground.kubectl("get", "events", "-A", "-oyaml"),
+            testbed.kubectl("get", "configmaps,secrets", f"-n{AGENTS_NAMESPACE}", "-oyaml"),
+            testbed.kubectl("get", "events", "-A", "-oyaml"),
             str(product.status("hidden")),
-            ground.kubectl("logs", f"-n{NAMESPACE}", OPERATORS, "--tail=-1"),
+            testbed.kubectl("logs", f"-n{NAMESPACE}", OPERATORS, "--tail=-1"),
             *(
-                ground.kubectl("logs", f"-n{AGENTS_NAMESPACE}", product.agent(node), "--all-containers")
+                testbed.kubectl("logs", f"-n{AGENTS_NAMESPACE}", product.agent(node), "--all-containers")
                 for node in PAIR
             ),
         ]
@@ -202,7 +202,7 @@ def has_restarted(node: str, before: str) -> bool:
     """Return whether the node runs another heartbeat container than before."""
     try:
         return nodes.container(node, "heartbeat") != before
-    except GroundError:
+    except TestbedError:
         return False
 
 
@@ -210,7 +210,7 @@ def contents(product: Product, *which: str) -> dict[tuple[str, str], object]:
     """Return the data of some objects, by kind and name, without the encrypted keys, which differ each time."""
     return {
         (o["kind"], o["metadata"]["name"]): {k: v for k, v in o["data"].items() if k != names.SEALED_KEYS_KEY}
-        for o in product.ground.get(*which)["items"]
+        for o in product.testbed.get(*which)["items"]
     }
 
 

@@ -20,7 +20,7 @@ SETTLED_S = 3
 
 
 def test_cordon_moves_only_clusters_with_on_cordon_standby(product: Product, holders: Holders) -> None:
-    ground = product.ground
+    testbed = product.testbed
     moving = group("g", ("node1", "node2"), f"{SHARED}/24/eth0", auto_failback=True)
     staying = group("g", ("node1", "node2"), f"{OTHER_SHARED}/24/eth0", auto_failback=True)
     with (
@@ -30,21 +30,21 @@ def test_cordon_moves_only_clusters_with_on_cordon_standby(product: Product, hol
         holders.watch(SHARED)
         holders.watch(OTHER_SHARED)
         try:
-            with ground.probe(SHARED, interval_ms=PROBE_MS) as probe:
+            with testbed.probe(SHARED, interval_ms=PROBE_MS) as probe:
                 time.sleep(0.3)
-                ground.kubectl("cordon", "node1")
-                ground.wait_holder(SHARED, 20, other_than="node1")
-                ground.wait(lambda: ground.holders(SHARED) == {"node2"}, 30, "node1 to release it")
+                testbed.kubectl("cordon", "node1")
+                testbed.wait_holder(SHARED, 20, other_than="node1")
+                testbed.wait(lambda: testbed.holders(SHARED) == {"node2"}, 30, "node1 to release it")
                 time.sleep(0.5)
             assert probe.longest_gap_ms < NOTICEABLE_MS, probe
             product.wait_owner(name, "g", "node2")
             found = next(g for g in product.status(name)["groups"] if g["name"] == "g")
             assert found["reason"] == "Cordoned"
         finally:
-            ground.kubectl("uncordon", "node1")
-        with ground.probe(SHARED, interval_ms=PROBE_MS) as probe:
-            ground.wait_holder(SHARED, 30, other_than="node2")
-            ground.wait(lambda: ground.holders(SHARED) == {"node1"}, 30, "node2 to release it")
+            testbed.kubectl("uncordon", "node1")
+        with testbed.probe(SHARED, interval_ms=PROBE_MS) as probe:
+            testbed.wait_holder(SHARED, 30, other_than="node2")
+            testbed.wait(lambda: testbed.holders(SHARED) == {"node1"}, 30, "node2 to release it")
             time.sleep(0.5)
         assert probe.longest_gap_ms < NOTICEABLE_MS, probe
         assert holders.without_holder_ms(SHARED) < NOTICEABLE_MS, holders.history(SHARED)
@@ -56,7 +56,7 @@ def test_drain_moves_groups_but_does_not_evict_the_agent(product: Product, holde
 
     The agent belongs to a DaemonSet, so it stays and continues as a standby.
     """
-    ground = product.ground
+    testbed = product.testbed
     moving = group("g", ("node1", "node2"), f"{SHARED}/24/eth0")
     staying = group("g", ("node1", "node2"), f"{OTHER_SHARED}/24/eth0")
     with (
@@ -65,19 +65,19 @@ def test_drain_moves_groups_but_does_not_evict_the_agent(product: Product, holde
     ):
         agent = product.agent("node1")
         product.apply(guest("node1"))
-        ground.kubectl("wait", "--for=condition=Ready", "pod/guest", "--timeout=30s")
+        testbed.kubectl("wait", "--for=condition=Ready", "pod/guest", "--timeout=30s")
         for address in (SHARED, OTHER_SHARED):
             holders.watch(address)
         try:
             with (
-                ground.probe(SHARED, interval_ms=PROBE_MS) as probe,
-                ground.probe(OTHER_SHARED, interval_ms=PROBE_MS) as other_probe,
+                testbed.probe(SHARED, interval_ms=PROBE_MS) as probe,
+                testbed.probe(OTHER_SHARED, interval_ms=PROBE_MS) as other_probe,
             ):
                 time.sleep(0.3)
-                ground.kubectl("drain", "node1", "--ignore-daemonsets", "--force", "--timeout=50s")
-                ground.wait(lambda: ground.holders(SHARED) == {"node2"}, 20, "node1 to give its group to node2")
+                testbed.kubectl("drain", "node1", "--ignore-daemonsets", "--force", "--timeout=50s")
+                testbed.wait(lambda: testbed.holders(SHARED) == {"node2"}, 20, "node1 to give its group to node2")
                 time.sleep(0.5)
-            assert "guest" not in ground.kubectl("get", "pods", "-oname"), "the drain must have evicted the pod"
+            assert "guest" not in testbed.kubectl("get", "pods", "-oname"), "the drain must have evicted the pod"
             assert probe.longest_gap_ms < NOTICEABLE_MS, probe
             assert holders.without_holder_ms(SHARED) < NOTICEABLE_MS, holders.history(SHARED)
             assert holders.history(OTHER_SHARED) == ["0 ms: node1"], "by default a drain must not move the group"
@@ -86,12 +86,12 @@ def test_drain_moves_groups_but_does_not_evict_the_agent(product: Product, holde
             product.wait_owner(name, "g", "node2")
             for cluster in (name, other):
                 product.wait_condition(cluster, "Degraded", "False")
-                ground.wait(lambda c=cluster: product.status(c)["members"] == "2/2", 10, "node1 to be a member still")  # type: ignore[misc]
+                testbed.wait(lambda c=cluster: product.status(c)["members"] == "2/2", 10, "node1 to be a member still")  # type: ignore[misc]
         finally:
-            ground.kubectl("uncordon", "node1")
-            ground.kubectl("delete", "pod", "guest", "--ignore-not-found", "--now")
+            testbed.kubectl("uncordon", "node1")
+            testbed.kubectl("delete", "pod", "guest", "--ignore-not-found", "--now")
         time.sleep(SETTLED_S)
-        assert ground.holders(SHARED) == {"node2"}, "without autoFailback the group must stay"
+        assert testbed.holders(SHARED) == {"node2"}, "without autoFailback the group must stay"
 
 
 def guest(node: str) -> dict[str, object]:

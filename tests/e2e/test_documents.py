@@ -1,4 +1,4 @@
-"""Run the documents' blocks that are marked `run: ground`, on three routers under Kubernetes with the chart.
+"""Run the documents' blocks that are marked `run: testbed`, on three routers under Kubernetes with the chart.
 
 The chart is already installed, because its images have names that exist only on this machine. A page that applies no
 cluster itself therefore begins with the steps of docs/start.md after `helm install`.
@@ -17,7 +17,7 @@ from testbed.api import environment
 from testbed.product import NAMESPACE, Product
 
 pytestmark = pytest.mark.e2e
-HOW = "ground"
+HOW = "testbed"
 START = "docs/start.md"
 CLUSTER = "edge"
 PAGES = [page for page in reading.pages() if marked(page, HOW)]
@@ -47,7 +47,7 @@ def begin(product: Product, folder: Path) -> None:
 def end(product: Product) -> None:
     """Remove everything that a page created."""
     product.delete(CLUSTER)
-    product.ground.kubectl("delete", "secret", "edge-psk", f"-n{NAMESPACE}", "--ignore-not-found")
+    product.testbed.kubectl("delete", "secret", "edge-psk", f"-n{NAMESPACE}", "--ignore-not-found")
 
 
 @pytest.mark.timeout(300, func_only=True)

@@ -25,29 +25,29 @@ THREE = ("node1", "node2", "node3")
 def test_exactly_one_router_holds_the_address(product: Product, holders: Holders) -> None:
     with product.cluster(manifest("rest", group("g", THREE, f"{SHARED}/24/eth0"))):
         holders.watch(SHARED)
-        with product.ground.probe(SHARED) as probe:
+        with product.testbed.probe(SHARED) as probe:
             time.sleep(REST_S)
         assert holders.history(SHARED) == ["0 ms: node1"]
         assert probe.lost == 0, probe
-        assert product.ground.client_arp(SHARED) == product.ground.mac("node1")
+        assert product.testbed.client_arp(SHARED) == product.testbed.mac("node1")
 
 
 def test_power_loss_moves_the_address_and_updates_the_status(product: Product, holders: Holders) -> None:
-    ground = product.ground
+    testbed = product.testbed
     with product.cluster(manifest("power", group("g", ("node1", "node2"), f"{SHARED}/24/eth0"))) as name:
         holders.watch(SHARED)
-        with ground.probe(SHARED) as probe:
+        with testbed.probe(SHARED) as probe:
             time.sleep(1)
             off_s = time.monotonic()
-            ground.fault.power_off("node1")
-            ground.wait_holder(SHARED, other_than="node1")
+            testbed.fault.power_off("node1")
+            testbed.wait_holder(SHARED, other_than="node1")
             left_s = off_s + DEAD_MS / 1000 + STALE_S - time.monotonic()
-            ground.wait(lambda: stale(product, name) == "node1", left_s, "node1's entry to be called stale")
+            testbed.wait(lambda: stale(product, name) == "node1", left_s, "node1's entry to be called stale")
             time.sleep(1)
         assert probe.longest_gap_ms <= DEAD_MS + 1000, probe
         assert holders.overlap_ms(SHARED) == 0, holders.history(SHARED)
-        assert ground.holders(SHARED) == {"node2"}
-        assert ground.client_arp(SHARED) == ground.mac("node2")
+        assert testbed.holders(SHARED) == {"node2"}
+        assert testbed.client_arp(SHARED) == testbed.mac("node2")
         product.wait_owner(name, "g", "node2")
         entry = next(g for g in product.status(name)["groups"] if g["name"] == "g")
         assert entry["reason"] == "PeerDead"
@@ -55,29 +55,29 @@ def test_power_loss_moves_the_address_and_updates_the_status(product: Product, h
         assert entry["addresses"] == [f"{SHARED}/24/eth0"]
         degraded = product.wait_condition(name, "Degraded")
         assert "node1" in degraded["message"]
-        ground.wait(lambda: product.status(name)["members"] == "1/2", 10, "node1 to be reported as missing")
+        testbed.wait(lambda: product.status(name)["members"] == "1/2", 10, "node1 to be reported as missing")
         product.wait_condition(name, "Available")
-        heading, line = ground.kubectl("get", "vyosclusters", name).splitlines()
+        heading, line = testbed.kubectl("get", "vyosclusters", name).splitlines()
         assert heading.split() == ["NAME", "OWNERS", "AVAILABLE", "MEMBERS", "AGE"]
         assert line.split()[:4] == [name, "g=node2", "True", "1/2"]
         event = ("PeerDead", "node1 sent no heartbeats for the dead interval, so node2 took over group g (epoch 2).")
-        ground.wait(lambda: event in [(e["reason"], e["message"]) for e in product.events(name)], 10, str(event))
-        described = ground.kubectl("describe", "vyosclusters", name)
+        testbed.wait(lambda: event in [(e["reason"], e["message"]) for e in product.events(name)], 10, str(event))
+        described = testbed.kubectl("describe", "vyosclusters", name)
         assert event[1] in described.partition("Events:")[2]
 
 
 @pytest.mark.parametrize("signal", ["pod deleted", "TERM"])
 def test_agent_hands_over_on_sigterm(product: Product, holders: Holders, signal: str) -> None:
-    ground = product.ground
+    testbed = product.testbed
     with product.cluster(manifest("term", group("g", ("node1", "node2"), f"{SHARED}/24/eth0"))) as name:
         holders.watch(SHARED)
-        with ground.probe(SHARED) as probe:
+        with testbed.probe(SHARED) as probe:
             time.sleep(1)
             if signal == "TERM":
-                ground.fault.kill("node1", "heartbeat", "TERM")
+                testbed.fault.kill("node1", "heartbeat", "TERM")
             else:
-                ground.kubectl("delete", "pod", f"-n{AGENTS_NAMESPACE}", product.agent("node1"), "--wait=false")
-            ground.wait_holder(SHARED, other_than="node1")
+                testbed.kubectl("delete", "pod", f"-n{AGENTS_NAMESPACE}", product.agent("node1"), "--wait=false")
+            testbed.wait_holder(SHARED, other_than="node1")
             time.sleep(1)
         assert probe.longest_gap_ms < DEAD_MS / 2, (
             probe
@@ -86,42 +86,42 @@ def test_agent_hands_over_on_sigterm(product: Product, holders: Holders, signal:
         assert holders.overlap_ms(SHARED) < HANDOVER_MS, holders.history(SHARED)
         product.wait_owner(name, "g", "node2")
         product.wait_rollout()
-        ground.wait(lambda: product.status(name)["members"] == "2/2", 30, "node1 to be a member again")
-        assert ground.holders(SHARED) == {"node2"}  # autoFailback is false
+        testbed.wait(lambda: product.status(name)["members"] == "2/2", 30, "node1 to be a member again")
+        assert testbed.holders(SHARED) == {"node2"}  # autoFailback is false
 
 
 @pytest.mark.parametrize("auto_failback", [True, False])
 def test_address_returns_only_with_auto_failback(product: Product, holders: Holders, auto_failback: bool) -> None:
-    ground = product.ground
+    testbed = product.testbed
     groups = group("g", ("node1", "node2"), f"{SHARED}/24/eth0", auto_failback=auto_failback)
     with product.cluster(manifest("failback", groups)) as name:
-        ground.fault.power_off("node1")
-        ground.wait_holder(SHARED, other_than="node1")
-        ground.fault.power_on("node1")
+        testbed.fault.power_off("node1")
+        testbed.wait_holder(SHARED, other_than="node1")
+        testbed.fault.power_on("node1")
         holders.watch(SHARED)
-        with ground.probe(SHARED) as probe:
+        with testbed.probe(SHARED) as probe:
             if auto_failback:
-                ground.wait_holder(SHARED, 60, other_than="node2")
+                testbed.wait_holder(SHARED, 60, other_than="node2")
                 product.wait_owner(name, "g", "node1")
                 assert product.status(name)["groups"][0]["reason"] == "Failback"
             else:
-                ground.wait(lambda: product.status(name)["members"] == "2/2", 60, "node1 to be a member again")
+                testbed.wait(lambda: product.status(name)["members"] == "2/2", 60, "node1 to be a member again")
                 time.sleep(2 * DEAD_MS / 1000)
-                assert ground.holders(SHARED) == {"node2"}
+                assert testbed.holders(SHARED) == {"node2"}
         assert holders.overlap_ms(SHARED) < HANDOVER_MS, holders.history(SHARED)
         assert probe.longest_gap_ms < 1000, probe
 
 
 def test_second_secondary_takes_over_after_two_failures(product: Product, holders: Holders) -> None:
-    ground = product.ground
+    testbed = product.testbed
     with product.cluster(manifest("three", group("g", THREE, f"{SHARED}/24/eth0"))) as name:
         holders.watch(SHARED)
-        with ground.probe(SHARED) as probe:
-            ground.fault.power_off("node1")
-            assert ground.wait_holder(SHARED, other_than="node1") == "node2"
+        with testbed.probe(SHARED) as probe:
+            testbed.fault.power_off("node1")
+            assert testbed.wait_holder(SHARED, other_than="node1") == "node2"
             time.sleep(1)
-            ground.fault.power_off("node2")
-            assert ground.wait_holder(SHARED, other_than="node2") == "node3"
+            testbed.fault.power_off("node2")
+            assert testbed.wait_holder(SHARED, other_than="node2") == "node3"
             time.sleep(1)
         assert all(gap <= DEAD_MS + 1000 for gap in probe.gaps_ms()), probe
         assert holders.overlap_ms(SHARED) == 0, holders.history(SHARED)
@@ -129,39 +129,39 @@ def test_second_secondary_takes_over_after_two_failures(product: Product, holder
 
 
 def test_third_member_takes_over_after_simultaneous_failure_of_two(product: Product, holders: Holders) -> None:
-    ground = product.ground
+    testbed = product.testbed
     with product.cluster(manifest("both", group("g", THREE, f"{SHARED}/24/eth0"))):
         holders.watch(SHARED)
-        with ground.probe(SHARED) as probe:
+        with testbed.probe(SHARED) as probe:
             time.sleep(1)
             begun_s = time.monotonic()
-            ground.fault.power_off("node1")
-            ground.fault.power_off("node2")
+            testbed.fault.power_off("node1")
+            testbed.fault.power_off("node2")
             cuts_ms = (time.monotonic() - begun_s) * 1000  # one after the other
-            assert ground.wait_holder(SHARED) == "node3"
+            assert testbed.wait_holder(SHARED) == "node3"
             time.sleep(1)
         assert probe.longest_gap_ms <= cuts_ms + DEAD_MS + 1000, probe
         assert holders.overlap_ms(SHARED) == 0, holders.history(SHARED)
 
 
 def test_two_groups_on_different_members_fail_over_to_each_other(product: Product, holders: Holders) -> None:
-    ground = product.ground
+    testbed = product.testbed
     first, second = SHARED, "192.168.0.124"
     groups = [
         group("one", ("node1", "node2"), f"{first}/24/eth0"),
         group("two", ("node2", "node1"), f"{second}/24/eth0"),
     ]
     with product.cluster(manifest("pair", *groups)) as name:
-        assert (ground.holders(first), ground.holders(second)) == ({"node1"}, {"node2"})
+        assert (testbed.holders(first), testbed.holders(second)) == ({"node1"}, {"node2"})
         holders.watch(first)
         holders.watch(second)
-        with ground.probe(first) as untouched, ground.probe(second) as moved:
-            ground.fault.power_off("node2")
-            ground.wait_holder(second, other_than="node2")
+        with testbed.probe(first) as untouched, testbed.probe(second) as moved:
+            testbed.fault.power_off("node2")
+            testbed.wait_holder(second, other_than="node2")
             time.sleep(1)
         assert untouched.lost == 0, untouched
         assert moved.longest_gap_ms <= DEAD_MS + 1000, moved
-        assert (ground.holders(first), ground.holders(second)) == ({"node1"}, {"node1"})
+        assert (testbed.holders(first), testbed.holders(second)) == ({"node1"}, {"node1"})
         assert holders.overlap_ms(second) == 0, holders.history(second)
         product.wait_owner(name, "two", "node1")
         assert product.owner(name, "one") == "node1"
@@ -169,16 +169,16 @@ def test_two_groups_on_different_members_fail_over_to_each_other(product: Produc
 
 def test_frozen_agent_loses_its_address_before_the_takeover(product: Product, holders: Holders) -> None:
     """The kernel removes the addresses of a frozen daemon. When the daemon continues, it accepts the new owner."""
-    ground = product.ground
+    testbed = product.testbed
     with product.cluster(manifest("kill", group("g", ("node1", "node2"), f"{SHARED}/24/eth0"))):
         holders.watch(SHARED)
-        ground.fault.pause("node1", "heartbeat")
-        ground.wait_holder(SHARED, other_than="node1")
+        testbed.fault.pause("node1", "heartbeat")
+        testbed.wait_holder(SHARED, other_than="node1")
         time.sleep(1)
-        assert ground.holders(SHARED) == {"node2"}, holders.history(SHARED)
-        ground.fault.resume("node1", "heartbeat")
+        assert testbed.holders(SHARED) == {"node2"}, holders.history(SHARED)
+        testbed.fault.resume("node1", "heartbeat")
         time.sleep(2)
-        assert ground.holders(SHARED) == {"node2"}
+        assert testbed.holders(SHARED) == {"node2"}
         assert holders.overlap_ms(SHARED) == 0, holders.history(SHARED)
 
 
@@ -186,7 +186,7 @@ def test_no_router_holds_an_address_outside_any_cluster(product: Product) -> Non
     for node in NODES:
         product.wait_no_clusters(node)  # it may still serve the cluster of an earlier test
     for node in NODES:
-        assert SHARED not in product.ground.exec(node, "ip", "-brief", "address")
+        assert SHARED not in product.testbed.exec(node, "ip", "-brief", "address")
 
 
 def stale(product: Product, name: str) -> str:

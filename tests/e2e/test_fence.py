@@ -27,27 +27,27 @@ def test_nftables_fence_silences_a_frozen_owner(product: Product, holders: Holde
     The client has a permanent neighbour entry for the old owner, which does not forward requests to the new one. Each
     answer is therefore from the old owner.
     """
-    ground = product.ground
+    testbed = product.testbed
     intervals = {"keepaliveInterval": f"{KEEPALIVE_MS}ms", "deadInterval": f"{DEAD_MS}ms"}
     fenced = manifest("fenced", group("g", PAIR, f"{SHARED}/24/eth0"), fence="Nftables", **intervals)
     with product.cluster(fenced) as name:
         for node in PAIR:
-            ground.wait(lambda node=node: fences(product, node), 20, f"the table on {node}")  # type: ignore[misc]
+            testbed.wait(lambda node=node: fences(product, node), 20, f"the table on {node}")  # type: ignore[misc]
         time.sleep(1)  # lets the effects of a late renewal on a busy machine pass
-        owner = ground.wait_holder(SHARED)
+        owner = testbed.wait_holder(SHARED)
         (other,) = set(PAIR) - {owner}
         assert not [d for n in product.status(name)["nodes"] for d in n["deviations"] if d["kind"] == "Fence"]
-        entry = (SHARED, "lladdr", ground.mac(owner), "dev", "eth0", "nud", "permanent")
+        entry = (SHARED, "lladdr", testbed.mac(owner), "dev", "eth0", "nud", "permanent")
         network.ip(netns("client"), "neigh", "replace", *entry)
         holders.watch(SHARED)
         try:
-            with ground.probe(SHARED, interval_ms=PROBE_MS, hops=1) as probe:
+            with testbed.probe(SHARED, interval_ms=PROBE_MS, hops=1) as probe:
                 time.sleep(0.5)
-                ground.fault.pause(owner, "heartbeat")
+                testbed.fault.pause(owner, "heartbeat")
                 # long enough for the takeover on a busy machine; the fence does not depend on it
-                ground.exec(owner, "ip", "address", "change", f"{SHARED}/32", "dev", "eth0", *LIFETIME)
-                ground.wait(lambda: other in ground.holders(SHARED), 10, f"{other} to take over")
-                ground.wait(lambda: ground.holders(SHARED) == {other}, 10, f"{owner}'s kernel to remove it")
+                testbed.exec(owner, "ip", "address", "change", f"{SHARED}/32", "dev", "eth0", *LIFETIME)
+                testbed.wait(lambda: other in testbed.holders(SHARED), 10, f"{other} to take over")
+                testbed.wait(lambda: testbed.holders(SHARED) == {other}, 10, f"{owner}'s kernel to remove it")
         finally:
             network.ip(netns("client"), "neigh", "del", SHARED, "dev", "eth0")
         assert probe.answered > 0.3 * 1000 / PROBE_MS, probe
@@ -57,17 +57,17 @@ def test_nftables_fence_silences_a_frozen_owner(product: Product, holders: Holde
         assert holders.overlap_ms(SHARED) > 0, (
             "both kernels must hold the address, or the test does not show that the fence works"
         )
-        with ground.probe(SHARED) as probe:
+        with testbed.probe(SHARED) as probe:
             time.sleep(0.5)
         assert probe.answered, probe
-        assert ground.client_arp(SHARED) == ground.mac(other)
-        ground.fault.resume(owner, "heartbeat")
-        ground.wait(lambda: product.status(name)["members"] == "2/2", 30, f"{owner} to be a member again")
+        assert testbed.client_arp(SHARED) == testbed.mac(other)
+        testbed.fault.resume(owner, "heartbeat")
+        testbed.wait(lambda: product.status(name)["members"] == "2/2", 30, f"{owner} to be a member again")
     for node in PAIR:
-        ground.wait(lambda node=node: not fences(product, node), 20, f"the table on {node} to go")  # type: ignore[misc]
+        testbed.wait(lambda node=node: not fences(product, node), 20, f"the table on {node} to go")  # type: ignore[misc]
 
 
 def fences(product: Product, node: str) -> list[str]:
     """Return the fences in a node's kernel."""
-    tables = product.ground.exec(node, "nft", "list", "tables", "netdev").splitlines()
+    tables = product.testbed.exec(node, "nft", "list", "tables", "netdev").splitlines()
     return [line for line in tables if "vyos-cluster-" in line]

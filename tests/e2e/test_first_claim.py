@@ -32,13 +32,13 @@ def unavailable(product: Product, name: str, reason: str) -> Manifest:
         found = product.condition(name, "Available")
         return found if (found.get("status"), found.get("reason")) == ("False", reason) else None
 
-    return product.ground.wait(met, REPORT_TIMEOUT_S, reason)
+    return product.testbed.wait(met, REPORT_TIMEOUT_S, reason)
 
 
 def stays_unclaimed(product: Product, *others: str) -> None:
     end_s = time.monotonic() + INIT_S + 2 * DEAD_S
     while time.monotonic() < end_s:
-        assert product.ground.holders(SHARED) == set(others)
+        assert product.testbed.holders(SHARED) == set(others)
         time.sleep(0.2)
 
 
@@ -69,14 +69,14 @@ def test_no_first_claim_while_the_heartbeat_interface_does_not_exist(product: Pr
         assert found["message"].startswith(message.format(" and ".join(MEMBERS))), found
         assert product.condition(name, "Degraded")["status"] == "True"
         warnings = {message.format(node) for node in MEMBERS}
-        product.ground.wait(
+        product.testbed.wait(
             lambda: event_messages(product, name, "NoHeartbeatLink") == warnings, REPORT_TIMEOUT_S, "both Events"
         )
         right = json.dumps({"spec": {"interfaces": ["eth0"]}})
-        product.ground.kubectl("patch", "vyoscluster", name, "--type=merge", "-p", right)
+        product.testbed.kubectl("patch", "vyoscluster", name, "--type=merge", "-p", right)
         product.wait_condition(name, "Available")
         product.wait_condition(name, "Degraded", "False")
-        assert product.ground.holders(SHARED) == {"node1"}
+        assert product.testbed.holders(SHARED) == {"node1"}
 
 
 def test_no_first_claim_while_a_member_has_the_address_permanently(product: Product) -> None:
@@ -90,12 +90,12 @@ def test_no_first_claim_while_a_member_has_the_address_permanently(product: Prod
         unavailable(product, name, "AddressOccupied")
         stays_unclaimed(product, "node2")
         assert message in unavailable(product, name, "AddressOccupied")["message"]
-        product.ground.wait(
+        product.testbed.wait(
             lambda: event_messages(product, name, "AddressOccupied") == {message}, REPORT_TIMEOUT_S, "the Event"
         )
     with product.cluster(own):
         product.wait_condition(name, "Degraded", "False")
-        assert product.ground.holders(SHARED) == {"node1"}
+        assert product.testbed.holders(SHARED) == {"node1"}
         with permanent_address("node2", "lo", 32):
             product.wait_condition(name, "Degraded")
             assert product.condition(name, "Degraded")["reason"] == "AddressOccupied"
@@ -113,14 +113,14 @@ def test_owner_does_not_add_an_address_that_another_host_has(product: Product) -
         assert SHARED in message
         assert OTHER_SHARED not in message
         stays_unclaimed(product)
-        assert (product.owner(name, "g"), product.ground.holders(OTHER_SHARED)) == ("node1", {"node1"})
-        product.ground.wait(lambda: event_messages(product, name, "AddressOccupied"), REPORT_TIMEOUT_S, "the Event")
+        assert (product.owner(name, "g"), product.testbed.holders(OTHER_SHARED)) == ("node1", {"node1"})
+        product.testbed.wait(lambda: event_messages(product, name, "AddressOccupied"), REPORT_TIMEOUT_S, "the Event")
     with product.cluster(wanted):
-        assert product.ground.holders(SHARED) == {"node1"}
+        assert product.testbed.holders(SHARED) == {"node1"}
 
 
 def test_owner_adds_an_address_that_another_host_has_with_conflict_policy_report(product: Product) -> None:
     wanted = manifest("taken", group("g", MEMBERS, f"{SHARED}/24/eth0"), conflictPolicy="Report")
     with permanent_address("client", "eth0", 24), product.cluster(wanted) as name:
-        assert product.ground.holders(SHARED) == {"node1"}
+        assert product.testbed.holders(SHARED) == {"node1"}
         product.wait_condition(name, "Verified", "False")

@@ -39,48 +39,48 @@ VRRP_DEAD_MS = 3_600
 @pytest.fixture
 def converted(product: Product, tmp_path: Path) -> Iterator[Manifest]:
     """Run keepalived on two routers, and return what `vyos-cluster convert` makes of their configurations."""
-    ground = product.ground
-    ground.wait(lambda: not ground.holders(SHARED), 30, "the cluster of the previous test to release the address")
+    testbed = product.testbed
+    testbed.wait(lambda: not testbed.holders(SHARED), 30, "the cluster of the previous test to release the address")
     for node, priority in PRIORITIES.items():
         text = CONF.format(priority=priority, address=SHARED)
         (tmp_path / node).write_text(text)
-        ground.exec(node, "tee", CONF_PATH, stdin=text)
-        ground.exec(node, "systemctl", "enable", "--now", "keepalived")
+        testbed.exec(node, "tee", CONF_PATH, stdin=text)
+        testbed.exec(node, "systemctl", "enable", "--now", "keepalived")
     try:
-        ground.wait(lambda: ground.holders(SHARED) == {"node1"}, 30, "node1 to be the master")
+        testbed.wait(lambda: testbed.holders(SHARED) == {"node1"}, 30, "node1 to be the master")
         command = [str(Path(sys.executable).with_name("vyos-cluster")), "convert"]
         found = yaml.safe_load(subprocess.check_output([*command, *(f"{n}={tmp_path / n}" for n in PRIORITIES)]))
         found["spec"]["preSharedSecret"] = {"value": "a new secret"}
         yield found
     finally:
         for node in PRIORITIES:
-            ground.exec(node, "systemctl", "stop", "keepalived")
-            ground.exec(node, "rm", CONF_PATH)
+            testbed.exec(node, "systemctl", "stop", "keepalived")
+            testbed.exec(node, "rm", CONF_PATH)
 
 
 @pytest.mark.parametrize("policy", ["Refuse", "Report"])
 def test_only_the_last_step_of_the_migration_interrupts_clients(
     product: Product, converted: Manifest, holders: Holders, policy: str, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    ground = product.ground
+    testbed = product.testbed
     converted["spec"]["conflictPolicy"] = policy
     (group,) = converted["spec"]["groups"]
     group["maintenance"] = list(PRIORITIES)
     holders.watch(SHARED)
     with product.cluster(converted, settle=False) as name:
-        ground.wait(lambda: product.status(name).get("members") == "2/2", 40, "both members to be alive")
-        ground.exec("node2", "systemctl", "disable", "--now", "keepalived")
+        testbed.wait(lambda: product.status(name).get("members") == "2/2", 40, "both members to be alive")
+        testbed.exec("node2", "systemctl", "disable", "--now", "keepalived")
         del group["maintenance"]
         product.apply(converted)
         product.wait_condition(name, "Programmed")
         product.wait_condition(name, "Available", "False", reason="AddressOccupied")
         assert holders.history(SHARED) == ["0 ms: node1"]
-        with ground.probe(SHARED, interval_ms=1) as probe:
+        with testbed.probe(SHARED, interval_ms=1) as probe:
             time.sleep(0.5)  # the probe needs answers before the gap
-            ground.exec("node1", "systemctl", "disable", "--now", "keepalived")
+            testbed.exec("node1", "systemctl", "disable", "--now", "keepalived")
             product.wait_condition(name, "Available")
             time.sleep(0.5)
-        assert ground.holders(SHARED) == {"node1"}
+        assert testbed.holders(SHARED) == {"node1"}
         assert holders.overlap_ms(SHARED) == 0, holders.history(SHARED)
         assert probe.longest_gap_ms < VRRP_DEAD_MS, (probe, holders.history(SHARED))
     with capsys.disabled():

@@ -32,7 +32,7 @@ def cluster(product: Product, name: str, *, auto_failback: bool = False) -> dict
 
 def terminate(product: Product, owner: str) -> None:
     """Stop the owner's agent with SIGTERM to its processes, as an upgrade does. Its next pod starts as a standby."""
-    product.ground.kubectl("delete", "pod", f"-n{AGENTS_NAMESPACE}", product.agent(owner), "--wait=false")
+    product.testbed.kubectl("delete", "pod", f"-n{AGENTS_NAMESPACE}", product.agent(owner), "--wait=false")
 
 
 def force_standby(product: Product, owner: str) -> None:
@@ -45,23 +45,23 @@ def force_active(product: Product, owner: str) -> None:
 
 def probe_move(product: Product, move: Move) -> Probe:
     """Move the group from its present owner, wait until the move is complete, and return the client's probe."""
-    ground = product.ground
-    owner = ground.wait_holder(SHARED)
-    with ground.probe(SHARED, interval_ms=PROBE_MS) as probe:
+    testbed = product.testbed
+    owner = testbed.wait_holder(SHARED)
+    with testbed.probe(SHARED, interval_ms=PROBE_MS) as probe:
         time.sleep(0.3)
         move(product, owner)
-        ground.wait_holder(SHARED, 10, other_than=owner)
-        ground.wait(functools.partial(has_released, product, owner), 30, f"{owner} to release it")
+        testbed.wait_holder(SHARED, 10, other_than=owner)
+        testbed.wait(functools.partial(has_released, product, owner), 30, f"{owner} to release it")
         time.sleep(0.5)
     return probe
 
 
 def probe_failback(product: Product) -> Probe:
     """Wait until node1 has the address again, now that it may return, and return the client's probe."""
-    ground = product.ground
-    with ground.probe(SHARED, interval_ms=PROBE_MS) as probe:
-        ground.wait_holder(SHARED, 60, other_than="node2")
-        ground.wait(lambda: ground.holders(SHARED) == {"node1"}, 30, "node2 to release it")
+    testbed = product.testbed
+    with testbed.probe(SHARED, interval_ms=PROBE_MS) as probe:
+        testbed.wait_holder(SHARED, 60, other_than="node2")
+        testbed.wait(lambda: testbed.holders(SHARED) == {"node1"}, 30, "node2 to release it")
         time.sleep(0.5)
     return probe
 
@@ -72,21 +72,21 @@ def probe_partition(product: Product, holders: Holders, owner: str) -> tuple[Pro
     Return the probe of a client on the other side, and for how many milliseconds both held the address after the
     reconnection.
     """
-    ground, other = product.ground, OTHER[owner]
-    ground.fault.partition(owner, f"{other},client,ctl")
-    ground.wait(lambda: ground.holders(SHARED) == {owner, other}, 30, "each side to own the group")
+    testbed, other = product.testbed, OTHER[owner]
+    testbed.fault.partition(owner, f"{other},client,ctl")
+    testbed.wait(lambda: testbed.holders(SHARED) == {owner, other}, 30, "each side to own the group")
     time.sleep(1)
-    with ground.probe(SHARED, interval_ms=PROBE_MS) as probe:
+    with testbed.probe(SHARED, interval_ms=PROBE_MS) as probe:
         time.sleep(0.3)
-        ground.fault.heal()
+        testbed.fault.heal()
         healed_s = time.monotonic()
-        ground.wait(lambda: ground.holders(SHARED) == {other}, 30, "one owner")
+        testbed.wait(lambda: testbed.holders(SHARED) == {other}, 30, "one owner")
         time.sleep(1)
     return probe, round(max(0.0, holders.removed_s(SHARED, owner) - healed_s) * 1000)
 
 
 def has_released(product: Product, node: str) -> bool:
-    return node not in product.ground.holders(SHARED)
+    return node not in product.testbed.holders(SHARED)
 
 
 MOVES = [terminate, force_standby, force_active]
@@ -104,11 +104,11 @@ def test_planned_move_does_not_interrupt_clients(product: Product, holders: Hold
 
 
 def test_failback_does_not_interrupt_clients(product: Product, holders: Holders) -> None:
-    ground = product.ground
+    testbed = product.testbed
     with product.cluster(cluster(product, "failback", auto_failback=True)):
-        ground.fault.power_off("node1")
-        ground.wait_holder(SHARED, 10, other_than="node1")
-        ground.fault.power_on("node1")
+        testbed.fault.power_off("node1")
+        testbed.wait_holder(SHARED, 10, other_than="node1")
+        testbed.fault.power_on("node1")
         holders.watch(SHARED)
         probe = probe_failback(product)
         assert probe.longest_gap_ms < NOTICEABLE_MS, probe
@@ -138,7 +138,7 @@ def test_measure_moves(
     lost: list[int] = []
     gaps: list[int] = []
     healings: list[int] = []
-    ground = product.ground
+    testbed = product.testbed
     with product.cluster(cluster(product, "figures", auto_failback=move == "failback")) as name:
         holders.watch(SHARED)
         for _ in range(RUNS):
@@ -146,14 +146,14 @@ def test_measure_moves(
                 probe = probe_move(product, move)
             elif move == "failback":
                 force_standby(product, "node1")
-                ground.wait_holder(SHARED, 10, other_than="node1")
+                testbed.wait_holder(SHARED, 10, other_than="node1")
                 probe = probe_failback(product)
             else:
-                probe, took_ms = probe_partition(product, holders, ground.wait_holder(SHARED))
+                probe, took_ms = probe_partition(product, holders, testbed.wait_holder(SHARED))
                 healings.append(took_ms)
             lost.append(probe.lost)
             gaps.append(probe.longest_gap_ms)
-            ground.wait(lambda: product.status(name)["members"] == "2/2", 90, "both members")
+            testbed.wait(lambda: product.status(name)["members"] == "2/2", 90, "both members")
     what = move if isinstance(move, str) else move.__name__
     with capsys.disabled():
         print(

@@ -25,11 +25,11 @@ def executable(product: Product) -> Iterator[None]:
     """Install the check's executable on both routers, as an administrator does."""
     script = f"umask 022; mkdir -p $(dirname {EXECUTABLE}); cat > {EXECUTABLE}; chmod 755 {EXECUTABLE}"
     for node in PAIR:
-        product.ground.exec(node, "sh", "-c", script, stdin=f"#!/bin/sh\ntest ! -e {BROKEN} || exit 7\n")
+        product.testbed.exec(node, "sh", "-c", script, stdin=f"#!/bin/sh\ntest ! -e {BROKEN} || exit 7\n")
     yield
-    product.ground.mend()
+    product.testbed.mend()
     for node in PAIR:
-        product.ground.exec(node, "rm", "-f", EXECUTABLE, BROKEN)
+        product.testbed.exec(node, "rm", "-f", EXECUTABLE, BROKEN)
 
 
 def example(name: str, **check: object) -> Manifest:
@@ -44,37 +44,41 @@ def passing(product: Product, name: str) -> dict[str, str]:
 
 
 def test_failed_check_moves_the_group_without_a_gap(product: Product, holders: Holders) -> None:
-    ground = product.ground
+    testbed = product.testbed
     with product.cluster(example("checked")) as name:
         product.wait_owner(name, "g", "node1")
-        ground.wait(lambda: passing(product, name) == {"node1": "1/1", "node2": "1/1"}, 30, "the check to pass on both")
+        testbed.wait(
+            lambda: passing(product, name) == {"node1": "1/1", "node2": "1/1"}, 30, "the check to pass on both"
+        )
         holders.watch(SHARED)
-        ground.exec("node1", "touch", BROKEN)
+        testbed.exec("node1", "touch", BROKEN)
         product.wait_owner(name, "g", "node2")
-        ground.wait(lambda: ground.holders(SHARED) == {"node2"}, 10, "node1 to remove the address")
+        testbed.wait(lambda: testbed.holders(SHARED) == {"node2"}, 10, "node1 to remove the address")
         assert holders.without_holder_ms(SHARED) == 0, holders.history(SHARED)
         assert product.status(name)["groups"][0]["reason"] == "CheckFailed"
         degraded = product.wait_condition(name, "Degraded")
         assert (degraded["reason"], CAUSE in degraded["message"]) == ("CheckFailed", True), degraded
-        ground.wait(
+        testbed.wait(
             lambda: "CheckFailed" in [event["reason"] for event in product.events(name)], 20, "the Event of the move"
         )
-        ground.exec("node2", "touch", BROKEN)
-        ground.wait(lambda: passing(product, name) == {"node1": "0/1", "node2": "0/1"}, 30, "the check to fail on both")
-        ground.exec("node2", "rm", BROKEN)
-        ground.exec("node1", "rm", BROKEN)
+        testbed.exec("node2", "touch", BROKEN)
+        testbed.wait(
+            lambda: passing(product, name) == {"node1": "0/1", "node2": "0/1"}, 30, "the check to fail on both"
+        )
+        testbed.exec("node2", "rm", BROKEN)
+        testbed.exec("node1", "rm", BROKEN)
         product.wait_condition(name, "Degraded", "False")
         assert holders.history(SHARED)[-1].endswith(": node2"), "neither a tie nor a recovery moves the group"
 
 
 def test_required_check_that_fails_on_all_members_leaves_no_owner(product: Product) -> None:
-    ground = product.ground
+    testbed = product.testbed
     with product.cluster(example("required", onFailure="Release")) as name:
-        ground.wait_holder(SHARED, 30)  # the first member whose check has passed
+        testbed.wait_holder(SHARED, 30)  # the first member whose check has passed
         for node in PAIR:
-            ground.exec(node, "touch", BROKEN)
-        ground.wait(lambda: not ground.holders(SHARED), 20, "both routers to release the address")
+            testbed.exec(node, "touch", BROKEN)
+        testbed.wait(lambda: not testbed.holders(SHARED), 20, "both routers to release the address")
         product.wait_condition(name, "Available", "False", reason="NoOwner")
-        ground.exec("node2", "rm", BROKEN)
-        assert ground.wait_holder(SHARED, 20) == "node2"
+        testbed.exec("node2", "rm", BROKEN)
+        assert testbed.wait_holder(SHARED, 20) == "node2"
         product.wait_condition(name, "Available")

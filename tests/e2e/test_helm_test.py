@@ -16,7 +16,7 @@ ADDRESS = "192.0.2.123"
 
 
 def test_helm_test_moves_and_removes_its_test_address(product: Product) -> None:
-    ground = product.ground
+    testbed = product.testbed
     _set(product, interface="eth0")
     try:
         command = [str(bins() / "helm"), "test", NAME, f"--namespace={NAMESPACE}", "--timeout=240s"]
@@ -29,12 +29,12 @@ def test_helm_test_moves_and_removes_its_test_address(product: Product) -> None:
     assert f"node1 owns {ADDRESS}/32/eth0" in output
     assert "node2 took over " in output
     assert f"only node2 answers for {ADDRESS}/32 on the LAN" in output
-    assert ground.kubectl("get", "vyosclusters,clusterroles", "-oname").count("vyos-cluster-test") == 0
-    ground.wait(lambda: not ground.holders(ADDRESS), 20, f"{ADDRESS} to go")
+    assert testbed.kubectl("get", "vyosclusters,clusterroles", "-oname").count("vyos-cluster-test") == 0
+    testbed.wait(lambda: not testbed.holders(ADDRESS), 20, f"{ADDRESS} to go")
 
 
 def _set(product: Product, interface: str) -> None:
     """Set the chart's value test.interface, on which no running pod depends."""
     where = (f"--namespace={NAMESPACE}", "--reset-then-reuse-values", f"--set=test.interface={interface}")
-    product.ground.helm("upgrade", NAME, str(CHART), *where)
+    product.testbed.helm("upgrade", NAME, str(CHART), *where)
     product.wait_rollout()

@@ -49,27 +49,27 @@ def hooks(release: Product) -> Iterator[None]:
     The agents look for a new before-acquire every 5 s (docs/hooks.md), and log when they find it.
     """
     release.install_if_missing()
-    exec_ = release.ground.exec
+    exec_ = release.testbed.exec
     for node in PAIR:
         for event in EVENTS:
             script = f"umask 022; mkdir -p {FOLDER}; cat > {FOLDER}/{event}; chmod 755 {FOLDER}/{event}"
             exec_(node, "sh", "-c", script, stdin=HOOK)
     for node in PAIR:
-        release.ground.wait(lambda node=node: FOUND in log(release, node), 30, f"the hook to be found on {node}")  # type: ignore[misc]
+        release.testbed.wait(lambda node=node: FOUND in log(release, node), 30, f"the hook to be found on {node}")  # type: ignore[misc]
     yield
-    release.ground.mend()
+    release.testbed.mend()
     for node in PAIR:
         exec_(node, "rm", "-f", LOG, *(f"{FOLDER}/{event}" for event in EVENTS))
 
 
 def log(product: Product, node: str) -> str:
     """Return the log of a node's heartbeat daemon."""
-    return product.ground.kubectl("logs", f"-n{AGENTS_NAMESPACE}", product.agent(node), "-c=heartbeat", "--tail=-1")
+    return product.testbed.kubectl("logs", f"-n{AGENTS_NAMESPACE}", product.agent(node), "-c=heartbeat", "--tail=-1")
 
 
 def calls(product: Product, node: str, cluster: str) -> list[HookRun]:
     """Return the hooks that ran on a node for a cluster, in the order in which they ended."""
-    text = product.ground.exec(node, "sh", "-c", f"cat {LOG} 2> /dev/null || true")
+    text = product.testbed.exec(node, "sh", "-c", f"cat {LOG} 2> /dev/null || true")
     found = []
     for entry in text.split(f"{END}\n")[:-1]:  # without the entry that is being written
         argv, held, *rest = entry.removeprefix("ARGV=").splitlines()
@@ -80,7 +80,7 @@ def calls(product: Product, node: str, cluster: str) -> list[HookRun]:
 
 def hooks_in_journal(product: Product, node: str) -> set[str]:
     """Return the hooks whose output is in a node's journal."""
-    journal = product.ground.exec(node, "journalctl", "--no-pager", "--unit=vyos-cluster-hook-*")
+    journal = product.testbed.exec(node, "journalctl", "--no-pager", "--unit=vyos-cluster-hook-*")
     return {event for event in EVENTS if f"output of the hook {event}" in journal}
 
 
@@ -89,7 +89,7 @@ def force(product: Product) -> None:
 
 
 def power_off(product: Product) -> None:
-    product.ground.fault.power_off("node1")
+    product.testbed.fault.power_off("node1")
 
 
 @pytest.mark.parametrize(
@@ -99,15 +99,15 @@ def power_off(product: Product) -> None:
 def test_systemd_on_the_node_runs_hooks_in_order(
     product: Product, move: Callable[[Product], None], reason: str
 ) -> None:
-    ground = product.ground
+    testbed = product.testbed
     found = manifest(f"hooked-{reason.lower()}", group("g", PAIR, f"{SHARED}/24/eth0"))
     found["spec"]["keepaliveInterval"] = "1s"  # a handover waits four intervals for the hook before-acquire
     with product.cluster(found) as name:
         product.wait_owner(name, "g", "node1")
         assert not calls(product, "node2", name)
         move(product)
-        ground.wait_holder(SHARED, 15, other_than="node1")
-        ground.wait(lambda: len(calls(product, "node2", name)) == 2, 15, "both hooks to have run on node2")
+        testbed.wait_holder(SHARED, 15, other_than="node1")
+        testbed.wait(lambda: len(calls(product, "node2", name)) == 2, 15, "both hooks to have run on node2")
         before, after = calls(product, "node2", name)
         assert (before.argv, after.argv) == (f"before-acquire {name} g", f"acquire {name} g")
         assert before.held == 0, "the address must not be added before the hook has ended"
@@ -125,10 +125,10 @@ def test_systemd_on_the_node_runs_hooks_in_order(
         assert after.variables == {"VYOS_CLUSTER_EVENT": "acquire", **variables}
         assert product.status(name)["groups"][0]["reason"] == reason
         assert "/usr/sbin" in after.environment["PATH"]
-        ground.wait(
+        testbed.wait(
             lambda: hooks_in_journal(product, "node2") >= {"before-acquire", "acquire"},
             30,
             "the hooks' output in the journal",
         )
         if move is force:
-            ground.wait(lambda: calls(product, "node1", name)[-1].argv == f"release {name} g", 15, "node1's release")
+            testbed.wait(lambda: calls(product, "node1", name)[-1].argv == f"release {name} g", 15, "node1's release")

@@ -32,19 +32,19 @@ def restart_ssh(product: Product) -> Iterator[None]:
     The agents must have left the cluster before, or they stop it again.
     """
     yield
-    product.ground.mend()
+    product.testbed.mend()
     product.wait_rollout()
     for node in PAIR:
         product.wait_no_clusters(node)
     for node in PAIR:
-        product.ground.exec(node, "systemctl", "start", UNIT)
+        product.testbed.exec(node, "systemctl", "start", UNIT)
 
 
 def serving(product: Product) -> set[str]:
     """Return the nodes on which the service runs."""
     found = set()
     for node in PAIR:
-        state = product.ground.exec(node, "systemctl", "show", "-P", "ActiveState", UNIT).strip()
+        state = product.testbed.exec(node, "systemctl", "show", "-P", "ActiveState", UNIT).strip()
         if state in ("active", "reloading", "deactivating"):
             found.add(node)
     return found
@@ -52,7 +52,7 @@ def serving(product: Product) -> set[str]:
 
 def state_changed_us(product: Product, node: str, change: str) -> int:
     """Return when a node's systemd recorded a change of the service's state. All nodes share the clock."""
-    return int(product.ground.exec(node, "systemctl", "show", "-P", f"{change}TimestampMonotonic", UNIT))
+    return int(product.testbed.exec(node, "systemctl", "show", "-P", f"{change}TimestampMonotonic", UNIT))
 
 
 def login(product: Product, address: str) -> str:
@@ -65,36 +65,36 @@ def login(product: Product, address: str) -> str:
 
 
 def own_address(product: Product, node: str) -> str:
-    addresses = product.ground.get("node", node)["status"]["addresses"]
+    addresses = product.testbed.get("node", node)["status"]["addresses"]
     return next(str(a["address"]) for a in addresses if a["type"] == "InternalIP")
 
 
 def test_ssh_connects_to_the_owner_before_and_after_failover(product: Product, holders: Holders) -> None:
-    ground = product.ground
+    testbed = product.testbed
     with product.cluster(example("ssh")) as name:
-        ground.wait(lambda: serving(product) == {"node1"}, 20, "ssh to run at the owner only")
+        testbed.wait(lambda: serving(product) == {"node1"}, 20, "ssh to run at the owner only")
         assert login(product, SHARED) == "node1"
         assert "refused" in login(product, own_address(product, "node2")), "ssh must not run on the standby"
         entry = next(g for g in product.status(name)["groups"] if g["name"] == "cluster")
-        ground.wait(
+        testbed.wait(
             lambda: [g["services"] for g in product.status(name)["groups"]] == [[UNIT]], 20, "the status to name it"
         )
         assert entry["owner"] == "node1"
         holders.watch(SHARED)
-        ground.fault.power_off("node1")
-        ground.wait_holder(SHARED, 10, other_than="node1")
-        ground.wait(lambda: login(product, SHARED) == "node2", 20, "ssh at the new owner")
+        testbed.fault.power_off("node1")
+        testbed.wait_holder(SHARED, 10, other_than="node1")
+        testbed.wait(lambda: login(product, SHARED) == "node2", 20, "ssh at the new owner")
         assert holders.overlap_ms(SHARED) == 0, holders.history(SHARED)
 
 
 def test_unit_started_on_a_standby_is_stopped(product: Product) -> None:
-    ground = product.ground
+    testbed = product.testbed
     with product.cluster(example("boot")):
-        ground.wait(lambda: serving(product) == {"node1"}, 20, "ssh to run at the owner only")
-        ground.exec(
+        testbed.wait(lambda: serving(product) == {"node1"}, 20, "ssh to run at the owner only")
+        testbed.exec(
             "node2", "systemctl", "start", "--no-block", UNIT
         )  # the agent cancels this start, or stops the unit afterwards
-        ground.wait(lambda: serving(product) == {"node1"}, 20, "the standby's to be stopped again")
+        testbed.wait(lambda: serving(product) == {"node1"}, 20, "the standby's to be stopped again")
 
 
 def test_services_of_a_frozen_agent_stop_before_the_takeover(product: Product) -> None:
@@ -102,21 +102,21 @@ def test_services_of_a_frozen_agent_stop_before_the_takeover(product: Product) -
 
     Systemd stops the service before the standby starts its own.
     """
-    ground = product.ground
+    testbed = product.testbed
     with product.cluster(example("kill")):
-        ground.wait(lambda: serving(product) == {"node1"}, 20, "ssh to run at the owner only")
-        ground.fault.pause("node1", "heartbeat")
-        ground.wait(lambda: serving(product) == {"node2"}, 30, "ssh to run at the new owner only")
+        testbed.wait(lambda: serving(product) == {"node1"}, 20, "ssh to run at the owner only")
+        testbed.fault.pause("node1", "heartbeat")
+        testbed.wait(lambda: serving(product) == {"node2"}, 30, "ssh to run at the new owner only")
         assert state_changed_us(product, "node1", "InactiveEnter") < state_changed_us(product, "node2", "InactiveExit")
-        ground.fault.resume("node1", "heartbeat")
+        testbed.fault.resume("node1", "heartbeat")
         time.sleep(3)
         assert serving(product) == {"node2"}
 
 
 def test_unit_that_nodes_need_is_neither_started_nor_stopped(product: Product) -> None:
-    ground = product.ground
+    testbed = product.testbed
     with product.cluster(manifest("needed", group("cluster", PAIR, "kubelet", f"{SHARED}/24/eth0"))) as name:
-        assert ground.wait_holder(SHARED, 30) == "node1"
+        assert testbed.wait_holder(SHARED, 30) == "node1"
         condition = product.wait_condition(name, "Degraded", says="on node1 and node2")
         assert condition["reason"] == "ServiceNotAllowed"
         assert condition["message"].startswith(
@@ -124,33 +124,33 @@ def test_unit_that_nodes_need_is_neither_started_nor_stopped(product: Product) -
         )
         for node in PAIR:
             assert node in condition["message"]
-            assert ground.exec(node, "systemctl", "is-active", "kubelet").strip() == "active"
+            assert testbed.exec(node, "systemctl", "is-active", "kubelet").strip() == "active"
         assert "agents.hostServices.allow" in condition["message"]
 
 
 def test_dbus_restart_does_not_interrupt_the_service(product: Product) -> None:
-    ground = product.ground
+    testbed = product.testbed
     with product.cluster(example("dbus")):
-        ground.wait(lambda: serving(product) == {"node1"}, 20, "ssh to run at the owner only")
-        ground.exec("node1", "systemctl", "restart", "dbus.service")
+        testbed.wait(lambda: serving(product) == {"node1"}, 20, "ssh to run at the owner only")
+        testbed.exec("node1", "systemctl", "restart", "dbus.service")
         time.sleep(DEAD_S + 1)
         assert serving(product) == {"node1"}, "the lease must be renewed over a new connection"
-        ground.kubectl(f"-n{AGENTS_NAMESPACE}", "delete", "pod", product.agent("node1"), "--wait=false")
-        ground.wait(lambda: serving(product) == {"node2"}, 30, "the service to move with its group")
+        testbed.kubectl(f"-n{AGENTS_NAMESPACE}", "delete", "pod", product.agent("node1"), "--wait=false")
+        testbed.wait(lambda: serving(product) == {"node2"}, 30, "the service to move with its group")
 
 
 def test_member_without_the_unit_is_not_a_candidate(product: Product) -> None:
     """A member without the unit is not a candidate, and reports which unit is missing."""
-    ground = product.ground
+    testbed = product.testbed
     unit = "vyos-e2e-only.service"
     path = f"/run/systemd/system/{unit}"
-    ground.exec(
+    testbed.exec(
         "node2", "sh", "-c", f"printf '[Service]\\nExecStart=/bin/sleep 1000\\n' > {path}; systemctl daemon-reload"
     )
     try:
         spec = manifest("lacking", group("cluster", PAIR, unit.removesuffix(".service"), f"{SHARED}/24/eth0"))
         with product.cluster(spec) as name:
-            assert ground.wait_holder(SHARED, 30) == "node2"
+            assert testbed.wait_holder(SHARED, 30) == "node2"
             product.wait_condition(name, "Degraded", says=unit)
     finally:
-        ground.exec("node2", "sh", "-c", f"rm -f {path}; systemctl daemon-reload")
+        testbed.exec("node2", "sh", "-c", f"rm -f {path}; systemctl daemon-reload")

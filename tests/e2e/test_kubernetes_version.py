@@ -1,4 +1,4 @@
-"""The tests run on the Kubernetes version that GROUND_KUBERNETES chooses."""
+"""The tests run on the Kubernetes version that TESTBED_KUBERNETES chooses."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ import json
 
 import pytest
 
-from testbed.api import Ground
+from testbed.api import Testbed
 from testbed.apiserver import ApiServer
 from testbed.programs import bins
 
@@ -18,6 +18,6 @@ def test_api_server_has_the_selected_version(apiserver: ApiServer) -> None:
 
 
 @pytest.mark.e2e
-def test_nodes_have_the_selected_version(ground: Ground) -> None:
-    found = {n["status"]["nodeInfo"]["kubeletVersion"] for n in ground.get("nodes")["items"]}
+def test_nodes_have_the_selected_version(testbed: Testbed) -> None:
+    found = {n["status"]["nodeInfo"]["kubeletVersion"] for n in testbed.get("nodes")["items"]}
     assert found == {bins.version()}

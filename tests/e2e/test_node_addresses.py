@@ -19,7 +19,7 @@ LONGER_S = 6
 
 
 def test_address_of_a_node_is_refused_without_affecting_other_clusters(product: Product, holders: Holders) -> None:
-    ground = product.ground
+    testbed = product.testbed
     own = address("node2")
     with product.cluster(manifest("healthy", group("g", PAIR, f"{SHARED}/24/eth0"))):
         holders.watch(SHARED)
@@ -28,6 +28,6 @@ def test_address_of_a_node_is_refused_without_affecting_other_clusters(product: 
             assert found["reason"] == "AddressConflict"
             assert f"spec.groups[0].services[0]: {own} is the InternalIP of node2" in found["message"]
             time.sleep(LONGER_S)
-            assert f"{own}/" not in ground.exec("node1", "ip", "-4", "address", "show")
+            assert f"{own}/" not in testbed.exec("node1", "ip", "-4", "address", "show")
             assert product.status("healthy")["members"] == "2/2"
         assert holders.history(SHARED) == ["0 ms: node1"]

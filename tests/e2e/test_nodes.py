@@ -34,15 +34,15 @@ def cluster(name: str, members: tuple[str, ...] = PAIR, **spec: object) -> dict[
 
 
 def test_kubelet_restart_on_the_owner_keeps_the_node_address(product: Product, holders: Holders) -> None:
-    ground = product.ground
+    testbed = product.testbed
     with product.cluster(cluster("kubelet")):
         holders.watch(SHARED)
         before = _addresses(product, "node1")
         beat = _kubelet_beat(product, "node1")
-        ground.fault.service_stop("node1", "kubelet")
-        ground.fault.service_start("node1", "kubelet")
-        ground.wait(lambda: _kubelet_beat(product, "node1") != beat, 60, "the kubelet to report again")
-        ground.wait(lambda: ground.ready("node1"), 30, "node1 to be Ready")
+        testbed.fault.service_stop("node1", "kubelet")
+        testbed.fault.service_start("node1", "kubelet")
+        testbed.wait(lambda: _kubelet_beat(product, "node1") != beat, 60, "the kubelet to report again")
+        testbed.wait(lambda: testbed.ready("node1"), 30, "node1 to be Ready")
         assert _addresses(product, "node1") == before
         assert ("InternalIP", SHARED) not in before
         assert holders.history(SHARED) == ["0 ms: node1"]
@@ -55,36 +55,36 @@ def test_kubelet_restart_on_the_owner_keeps_the_node_address(product: Product, h
 
 @pytest.mark.parametrize("way", ["reboot", "shutdown"])
 def test_clean_shutdown_of_the_owner_hands_over(product: Product, holders: Holders, way: str) -> None:
-    ground = product.ground
+    testbed = product.testbed
     with product.cluster(cluster(way)) as name:
         holders.watch(SHARED)
-        with ground.probe(SHARED) as probe:
+        with testbed.probe(SHARED) as probe:
             time.sleep(0.5)
-            getattr(ground.fault, way)("node1")
-            ground.wait_holder(SHARED, 30, other_than="node1")
+            getattr(testbed.fault, way)("node1")
+            testbed.wait_holder(SHARED, 30, other_than="node1")
             time.sleep(1)
         assert probe.longest_gap_ms < DEAD_MS / 2, (
             probe
         )  # a takeover after a death would have taken the whole dead interval
         if way == "shutdown":
-            ground.wait(lambda: not daemons.alive("power-node1"), 60, "node1 to switch itself off")
-            ground.fault.power_on("node1")
-        ground.wait(lambda: ground.ready("node1"), 90, "node1 to be back")
+            testbed.wait(lambda: not daemons.alive("power-node1"), 60, "node1 to switch itself off")
+            testbed.fault.power_on("node1")
+        testbed.wait(lambda: testbed.ready("node1"), 90, "node1 to be back")
         product.wait_owner(name, "g", "node2")
         product.wait_rollout()
         product.wait_condition(name, "Degraded", "False", 60)
-        assert ground.holders(SHARED) == {"node2"}, "a member that returns must not take the group"
+        assert testbed.holders(SHARED) == {"node2"}, "a member that returns must not take the group"
 
 
 def test_node_deleted_and_registered_again_keeps_its_groups(product: Product, holders: Holders) -> None:
     """Deleting a Node object affects no group: the router continues to run, and its kubelet can register it again."""
-    ground = product.ground
+    testbed = product.testbed
     with product.cluster(cluster("deleted")) as name:
-        agent, uid = product.agent("node1"), ground.get("node", "node1")["metadata"]["uid"]
+        agent, uid = product.agent("node1"), testbed.get("node", "node1")["metadata"]["uid"]
         holders.watch(SHARED)
-        with ground.probe(SHARED, interval_ms=PROBE_MS) as probe:
+        with testbed.probe(SHARED, interval_ms=PROBE_MS) as probe:
             time.sleep(0.5)
-            ground.kubectl("delete", "node", "node1", "--timeout=20s")
+            testbed.kubectl("delete", "node", "node1", "--timeout=20s")
             try:
                 _wait_reason(product, name, "NodeNotFound")
                 assert "node1" in product.condition(name, "Accepted")["message"]
@@ -92,8 +92,8 @@ def test_node_deleted_and_registered_again_keeps_its_groups(product: Product, ho
                 _register(product, "node1")
             _wait_reason(product, name, "Accepted")
             product.wait_condition(name, "Programmed")
-            ground.wait(lambda: product.status(name)["members"] == "2/2", 30, "both members")
-        assert ground.get("node", "node1")["metadata"]["uid"] != uid
+            testbed.wait(lambda: product.status(name)["members"] == "2/2", 30, "both members")
+        assert testbed.get("node", "node1")["metadata"]["uid"] != uid
         assert product.agent("node1") == agent
         assert holders.history(SHARED) == ["0 ms: node1"]
         assert probe.longest_gap_ms < NOTICEABLE_MS, probe
@@ -107,18 +107,20 @@ def test_agent_hands_over_after_its_node_was_deleted(
 
     It ends as in an upgrade.
     """
-    ground = product.ground
+    testbed = product.testbed
     with product.cluster(cluster("deleted")) as name:
         holders.watch(SHARED)
-        with ground.probe(SHARED, interval_ms=PROBE_MS) as probe:
-            ground.kubectl("delete", "node", "node1", "--timeout=20s")
+        with testbed.probe(SHARED, interval_ms=PROBE_MS) as probe:
+            testbed.kubectl("delete", "node", "node1", "--timeout=20s")
             try:
                 _wait_reason(product, name, "NodeNotFound")
                 assert holders.history(SHARED) == ["0 ms: node1"], (
                     "the deletion of the Node alone must not move the group"
                 )
-                ground.wait(
-                    lambda: ground.holders(SHARED) == {"node2"}, ORPHANED_S, "the agent to be removed, and to hand over"
+                testbed.wait(
+                    lambda: testbed.holders(SHARED) == {"node2"},
+                    ORPHANED_S,
+                    "the agent to be removed, and to hand over",
                 )
                 time.sleep(1)
             finally:
@@ -128,10 +130,10 @@ def test_agent_hands_over_after_its_node_was_deleted(
         product.wait_rollout()
         _wait_reason(product, name, "Accepted")
         product.wait_owner(name, "g", "node2")
-        ground.wait(lambda: product.status(name)["members"] == "2/2", 60, "node1 to be a member again")
+        testbed.wait(lambda: product.status(name)["members"] == "2/2", 60, "node1 to be a member again")
         product.wait_condition(name, "Degraded", "False")
         time.sleep(AWAY_S)
-        assert ground.holders(SHARED) == {"node2"}, "a member that returns must not take the group"
+        assert testbed.holders(SHARED) == {"node2"}, "a member that returns must not take the group"
     with capsys.disabled():
         print(
             f"\nnode deleted: {probe.lost} of {len(probe.samples)} probes lost, longest {probe.longest_gap_ms:.0f} ms"
@@ -139,23 +141,23 @@ def test_agent_hands_over_after_its_node_was_deleted(
 
 
 def test_members_can_be_added_and_removed_at_runtime(product: Product, holders: Holders) -> None:
-    ground = product.ground
+    testbed = product.testbed
     with product.cluster(cluster("members")) as name:
         holders.watch(SHARED)
         product.apply(cluster("members", THREE))
         product.wait_condition(name, "Programmed")
-        ground.wait(lambda: product.status(name)["members"] == "3/3", 30, "node3 to be a member")
+        testbed.wait(lambda: product.status(name)["members"] == "3/3", 30, "node3 to be a member")
         assert holders.history(SHARED) == ["0 ms: node1"], "a new member must not take the group"
-        with ground.probe(SHARED) as probe:
+        with testbed.probe(SHARED) as probe:
             time.sleep(0.5)
             product.apply(cluster("members", ("node2", "node3")))
-            ground.wait(lambda: ground.holders(SHARED) == {"node2"}, 20, "the former member to give it away")
+            testbed.wait(lambda: testbed.holders(SHARED) == {"node2"}, 20, "the former member to give it away")
             time.sleep(1)
         assert probe.longest_gap_ms < DEAD_MS / 2, probe
         assert not any(line.endswith("node3") for line in holders.history(SHARED)), holders.history(SHARED)
         product.wait_condition(name, "Programmed")
-        ground.wait(lambda: product.status(name)["members"] == "2/2", 30, "the status to omit node1")
-        ground.wait(lambda: product.agent_report("node1")["clusters"] == [], 30, "node1 to leave the cluster")
+        testbed.wait(lambda: product.status(name)["members"] == "2/2", 30, "the status to omit node1")
+        testbed.wait(lambda: product.agent_report("node1")["clusters"] == [], 30, "node1 to leave the cluster")
 
 
 @pytest.mark.e2e_long
@@ -164,17 +166,17 @@ def test_node_that_was_off_does_not_claim_groups_of_a_deleted_cluster(product: P
 
     Its disk still has the configuration, but the API server reports the deletion before the node may claim.
     """
-    ground = product.ground
+    testbed = product.testbed
     with product.cluster(cluster("away")) as name:
-        ground.fault.power_off("node2")
+        testbed.fault.power_off("node2")
         product.delete(name)
-        ground.wait(lambda: not ground.holders(SHARED), 10, f"{SHARED} to go")
+        testbed.wait(lambda: not testbed.holders(SHARED), 10, f"{SHARED} to go")
         holders.watch(SHARED)
-        ground.fault.power_on("node2")
-        ground.wait(lambda: ground.ready("node2"), 90, "node2 to be back")
+        testbed.fault.power_on("node2")
+        testbed.wait(lambda: testbed.ready("node2"), 90, "node2 to be back")
         product.wait_rollout()
         time.sleep(AWAY_S)
-        assert ground.holders(SHARED) == set()
+        assert testbed.holders(SHARED) == set()
         assert product.agent_report("node2")["clusters"] == []
         assert holders.without_holder_ms(SHARED) > AWAY_S * 1000, holders.history(SHARED)
         assert len(holders.history(SHARED)) == 1, holders.history(SHARED)
@@ -182,41 +184,41 @@ def test_node_that_was_off_does_not_claim_groups_of_a_deleted_cluster(product: P
 
 @pytest.mark.e2e_long
 def test_operators_killed_during_a_change_finish_it_after_restart(product: Product, holders: Holders) -> None:
-    ground = product.ground
+    testbed = product.testbed
     with product.cluster(cluster("killed")) as name:
         holders.watch(SHARED)
         for round_, members in enumerate((THREE, PAIR, THREE)):
             product.apply(cluster("killed", members))
             time.sleep(0.1 * round_)
-            ground.kubectl("delete", "pod", f"-n{NAMESPACE}", OPERATORS, "--force", "--grace-period=0", "--wait=false")
+            testbed.kubectl("delete", "pod", f"-n{NAMESPACE}", OPERATORS, "--force", "--grace-period=0", "--wait=false")
         product.wait_rollout()
         product.wait_condition(name, "Programmed", timeout_s=60)
-        ground.wait(lambda: product.status(name)["members"] == "3/3", 60, "all three members")
+        testbed.wait(lambda: product.status(name)["members"] == "3/3", 60, "all three members")
         assert holders.history(SHARED) == ["0 ms: node1"]
 
 
 def test_operator_reports_missing_agents(product: Product) -> None:
-    ground = product.ground
+    testbed = product.testbed
     agents = (f"-n{AGENTS_NAMESPACE}", "patch", f"daemonset/{AGENT}", "--type=json")
     with product.cluster(cluster("no-agents")) as name:
-        before = ground.get(f"daemonset/{AGENT}", f"-n{AGENTS_NAMESPACE}")["spec"]["template"]["spec"]["nodeSelector"]
+        before = testbed.get(f"daemonset/{AGENT}", f"-n{AGENTS_NAMESPACE}")["spec"]["template"]["spec"]["nodeSelector"]
         path = "/spec/template/spec/nodeSelector"
         no_node = {"op": "replace", "path": path, "value": {**before, "vyos.io/no-node": "true"}}
-        ground.kubectl(*agents, f"-p={json.dumps([no_node])}")
+        testbed.kubectl(*agents, f"-p={json.dumps([no_node])}")
         try:
             found = product.wait_condition(name, "Available", "Unknown")
             assert found["reason"] == "NoAgents"
             assert all(node in found["message"] for node in PAIR)
-            ground.wait(lambda: not ground.holders(SHARED), 30, f"{SHARED} to go with the agents")
+            testbed.wait(lambda: not testbed.holders(SHARED), 30, f"{SHARED} to go with the agents")
         finally:
-            ground.kubectl(*agents, f"-p={json.dumps([{**no_node, 'value': before}])}")
+            testbed.kubectl(*agents, f"-p={json.dumps([{**no_node, 'value': before}])}")
         product.wait_rollout()
         product.wait_condition(name, "Available")
         product.wait_condition(name, "Degraded", "False")
 
 
 def _addresses(product: Product, node: str) -> list[tuple[str, str]]:
-    found = product.ground.get("node", node)["status"]["addresses"]
+    found = product.testbed.get("node", node)["status"]["addresses"]
     return [(a["type"], a["address"]) for a in found]
 
 
@@ -227,17 +229,17 @@ def _wait_reason(product: Product, name: str, reason: str) -> None:
         found = product.condition(name, "Accepted")
         return found.get("status") == "True" and found["reason"] == reason
 
-    product.ground.wait(met, 40, f"Accepted of {name} to say {reason}")
+    product.testbed.wait(met, 40, f"Accepted of {name} to say {reason}")
 
 
 def _register(product: Product, node: str) -> None:
     """Restart a kubelet, so that it creates its Node object again. It does so only when it starts."""
-    product.ground.fault.service_stop(node, "kubelet")
-    product.ground.fault.service_start(node, "kubelet")
-    product.ground.wait(lambda: product.ground.ready(node), 60, f"{node} to be registered and Ready")
+    product.testbed.fault.service_stop(node, "kubelet")
+    product.testbed.fault.service_start(node, "kubelet")
+    product.testbed.wait(lambda: product.testbed.ready(node), 60, f"{node} to be registered and Ready")
 
 
 def _kubelet_beat(product: Product, node: str) -> str:
     """Return when the kubelet last updated its Node. It does so when it starts, with the addresses that it found."""
-    found = product.ground.get("node", node)["status"]["conditions"]
+    found = product.testbed.get("node", node)["status"]["conditions"]
     return next(str(c["lastHeartbeatTime"]) for c in found if c["type"] == "Ready")

@@ -20,25 +20,25 @@ SHARED = "192.168.0.123"
 @pytest.fixture
 def spread(product: Product) -> Iterator[Product]:
     """Let the operators run on any node. In other tests, they run on a node that is never switched off."""
-    ground = product.ground
-    place = ground.get(OPERATOR, f"-n{NAMESPACE}")["spec"]["template"]["spec"]["nodeSelector"]
+    testbed = product.testbed
+    place = testbed.get(OPERATOR, f"-n{NAMESPACE}")["spec"]["template"]["spec"]["nodeSelector"]
     _select(product, None)
-    ground.wait(lambda: leader(product), 30, "one of the new operators to be the leader")
+    testbed.wait(lambda: leader(product), 30, "one of the new operators to be the leader")
     yield product
-    ground.mend()
+    testbed.mend()
     _select(product, place)
 
 
 def _select(product: Product, place: dict[str, str] | None) -> None:
     """Replace the nodeSelector of the operators."""
     patch = {"spec": {"template": {"spec": {"nodeSelector": place}}}}
-    product.ground.kubectl("patch", f"-n{NAMESPACE}", OPERATOR, "--type=merge", f"-p={json.dumps(patch)}")
+    product.testbed.kubectl("patch", f"-n{NAMESPACE}", OPERATOR, "--type=merge", f"-p={json.dumps(patch)}")
     product.wait_rollout()
 
 
 def operators(product: Product) -> dict[str, str]:
     """Return the node of each operator pod."""
-    pods = product.ground.get("pods", f"-n{NAMESPACE}", OPERATORS)["items"]
+    pods = product.testbed.get("pods", f"-n{NAMESPACE}", OPERATORS)["items"]
     return {
         p["metadata"]["name"]: p["spec"].get("nodeName", "") for p in pods if "deletionTimestamp" not in p["metadata"]
     }
@@ -46,7 +46,7 @@ def operators(product: Product) -> dict[str, str]:
 
 def holder(product: Product) -> str:
     """Return the name of the operator's pod that holds the Lease, or an empty string."""
-    lease = product.ground.get("lease", "vyos-cluster-operator", f"-n{NAMESPACE}")
+    lease = product.testbed.get("lease", "vyos-cluster-operator", f"-n{NAMESPACE}")
     return str(lease["spec"].get("holderIdentity") or "")
 
 
@@ -57,19 +57,19 @@ def leader(product: Product) -> str | None:
 
 def measure_status_pause_s(product: Product) -> float:
     """Switch off the leader's node, which also owns a group. Return the seconds until the status shows that."""
-    ground = product.ground
+    testbed = product.testbed
     assert len(set(operators(product).values())) == 2, "the operators must run on different nodes"
-    lost = ground.wait(lambda: leader(product), 30, "a leader")
+    lost = testbed.wait(lambda: leader(product), 30, "a leader")
     successor = next(node for node in NODES if node != lost)
     (standby,) = (name for name, node in operators(product).items() if node != lost)
     with product.cluster(manifest("standby", group("g", (lost, successor), f"{SHARED}/24/eth0"))) as name:
         assert product.status(name)["owners"] == f"g={lost}"
         off_s = time.monotonic()
-        ground.fault.power_off(lost)
-        ground.wait(lambda: product.status(name)["owners"] == f"g={successor}", 90, "the status to be written again")
+        testbed.fault.power_off(lost)
+        testbed.wait(lambda: product.status(name)["owners"] == f"g={successor}", 90, "the status to be written again")
         pause_s = time.monotonic() - off_s
         assert holder(product) == standby, "the standby must continue, not a pod that Kubernetes creates later"
-        ground.mend()
+        testbed.mend()
         product.wait_rollout()
     return pause_s
 

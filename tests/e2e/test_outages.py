@@ -13,7 +13,7 @@ from contextlib import contextmanager
 import pytest
 
 from e2e.watch import Holders
-from testbed.api import Ground
+from testbed.api import Testbed
 from testbed.instruments import clock
 from testbed.product import AGENTS_NAMESPACE, NAMESPACE, Product, group, manifest
 
@@ -36,33 +36,33 @@ CATCH_UP_S = 20
 
 
 @contextmanager
-def hanging(ground: Ground) -> Iterator[None]:
+def hanging(testbed: Testbed) -> Iterator[None]:
     """The API server accepts connections, and answers nothing."""
-    ground.fault.api_hang()
+    testbed.fault.api_hang()
     try:
         yield
     finally:
-        ground.fault.api_resume()
+        testbed.fault.api_resume()
 
 
 @contextmanager
-def failing(ground: Ground) -> Iterator[None]:
+def failing(testbed: Testbed) -> Iterator[None]:
     """The API server runs without its etcd, and answers with 500 and 504."""
-    ground.fault.etcd_hang()
+    testbed.fault.etcd_hang()
     try:
         yield
     finally:
-        ground.fault.etcd_resume()
+        testbed.fault.etcd_resume()
 
 
 @contextmanager
-def gone(ground: Ground) -> Iterator[None]:
+def gone(testbed: Testbed) -> Iterator[None]:
     """The API server is stopped, so that connections are refused."""
-    ground.fault.api_stop()
+    testbed.fault.api_stop()
     try:
         yield
     finally:
-        ground.fault.api_start()
+        testbed.fault.api_start()
 
 
 OUTAGES = {"hanging": hanging, "failing": failing, "gone": gone}
@@ -77,22 +77,22 @@ def test_failover_during_an_api_server_outage(
 
 def test_etcd_restart_moves_no_group(product: Product, holders: Holders) -> None:
     """etcd restarts with its data, and all watches of the API server must be opened again."""
-    ground = product.ground
+    testbed = product.testbed
     with product.cluster(manifest("outage", group("g", PAIR, f"{SHARED}/24/eth0"))) as name:
         before, groups = _restarts(product, off=""), product.status(name)["groups"]
         holders.watch(SHARED)
-        with ground.probe(SHARED) as probe:
-            ground.fault.etcd_stop()
+        with testbed.probe(SHARED) as probe:
+            testbed.fault.etcd_stop()
             time.sleep(RESTART_S)
-            assert not ground.api.ready()
-            ground.fault.etcd_start()
-            ground.wait(ground.api.ready, 30, "the API server")
+            assert not testbed.api.ready()
+            testbed.fault.etcd_start()
+            testbed.wait(testbed.api.ready, 30, "the API server")
             time.sleep(1)
         assert probe.lost == 0, probe
         assert holders.history(SHARED) == ["0 ms: node1"]
         assert product.status(name)["groups"] == groups, "the owner and epoch must not change"
         product.ask("node1", {"op": "force", "to": "Standby"})
-        ground.wait_holder(SHARED, 10, other_than="node1")
+        testbed.wait_holder(SHARED, 10, other_than="node1")
         product.wait_owner(name, "g", "node2", CATCH_UP_S)
         assert _restarts(product, off="") == before, "no container may restart"
 
@@ -115,15 +115,15 @@ def test_clock_step_moves_no_group(
 
     New connections may fail, because a certificate may seem not to be valid yet.
     """
-    ground = product.ground
+    testbed = product.testbed
     with product.cluster(manifest("clock", group("g", PAIR, f"{SHARED}/24/eth0"))) as name:
         before = _restarts(product)
         holders.watch(SHARED)
-        with clock.stepped(by_s), ground.probe(SHARED) as probe:
+        with clock.stepped(by_s), testbed.probe(SHARED) as probe:
             time.sleep(OUTAGE_S)  # the wrong clock lasts for this time
             assert holders.history(SHARED) == ["0 ms: node1"], "a step of the clock must not move the group"
-            ground.fault.power_off("node1")
-            ground.wait_holder(SHARED, 10, other_than="node1")
+            testbed.fault.power_off("node1")
+            testbed.wait_holder(SHARED, 10, other_than="node1")
             time.sleep(1)
         assert probe.longest_gap_ms <= DEAD_MS + 1000, probe
         assert holders.overlap_ms(SHARED) == 0, holders.history(SHARED)
@@ -138,22 +138,22 @@ def test_clock_step_moves_no_group(
 def _fail_over_during(
     product: Product, holders: Holders, outage: str, outage_s: float, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    ground = product.ground
+    testbed = product.testbed
     with product.cluster(manifest("outage", group("g", PAIR, f"{SHARED}/24/eth0"))) as name:
         before = _restarts(product)
         holders.watch(SHARED)
-        with OUTAGES[outage](ground):
+        with OUTAGES[outage](testbed):
             time.sleep(outage_s / 2)  # half of the outage
             assert holders.history(SHARED) == ["0 ms: node1"], "an outage alone must not move the group"
-            with ground.probe(SHARED) as probe:
+            with testbed.probe(SHARED) as probe:
                 time.sleep(0.5)
-                ground.fault.power_off("node1")
-                ground.wait_holder(SHARED, 10, other_than="node1")
+                testbed.fault.power_off("node1")
+                testbed.wait_holder(SHARED, 10, other_than="node1")
                 time.sleep(1)
             assert probe.longest_gap_ms <= DEAD_MS + 1000, probe
             assert holders.overlap_ms(SHARED) == 0, holders.history(SHARED)
             time.sleep(outage_s / 2)  # half of the outage
-        ground.wait(ground.api.ready, 30, "the API server")
+        testbed.wait(testbed.api.ready, 30, "the API server")
         ready_s = time.monotonic()
         product.wait_owner(name, "g", "node2", CATCH_UP_S)
         took_s = time.monotonic() - ready_s
@@ -167,7 +167,7 @@ def _restarts(product: Product, off: str = "node1") -> dict[tuple[str, str], int
     """Return how often each container of the product has restarted, except on a node that is switched off."""
     found = {}
     for namespace in (NAMESPACE, AGENTS_NAMESPACE):
-        pods = product.ground.get("pods", f"-n{namespace}")["items"]
+        pods = product.testbed.get("pods", f"-n{namespace}")["items"]
         for pod in [p for p in pods if p["spec"]["nodeName"] != off]:
             for container in pod["status"].get("containerStatuses", ()):
                 found[str(pod["spec"]["nodeName"]), str(container["name"])] = int(container["restartCount"])

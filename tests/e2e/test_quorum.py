@@ -9,9 +9,9 @@ from collections.abc import Callable, Iterator
 import pytest
 
 from e2e.watch import Holders
-from testbed.api import Ground
+from testbed.api import Testbed
 from testbed.product import AGENTS_NAMESPACE, Manifest, Product, group, manifest
-from testbed.shell import GroundError, say
+from testbed.shell import TestbedError, say
 
 pytestmark = pytest.mark.e2e
 
@@ -33,12 +33,12 @@ def edge(product: Product) -> Iterator[str]:
         try:
             yield name
         finally:
-            product.ground.mend()  # also renews the controllers, which the deletion of the cluster waits for
+            product.testbed.mend()  # also renews the controllers, which the deletion of the cluster waits for
 
 
 def holder(product: Product, name: str) -> str:
     """Return the holder of the cluster's Lease; "" if it never had one."""
-    lease = product.ground.get("lease", name, f"-n{AGENTS_NAMESPACE}")
+    lease = product.testbed.get("lease", name, f"-n{AGENTS_NAMESPACE}")
     return str(lease.get("spec", {}).get("holderIdentity") or "")
 
 
@@ -57,22 +57,22 @@ def test_owner_keeps_the_group_when_only_members_lose_contact(
     product: Product, holders: Holders, edge: str, capsys: pytest.CaptureFixture[str]
 ) -> None:
     """The owner asks for the vote of the Kubernetes API before the other member has missed it, and stays the owner."""
-    ground = product.ground
-    owner = ground.wait_holder(SHARED)
+    testbed = product.testbed
+    owner = testbed.wait_holder(SHARED)
     (other,) = set(PAIR) - {owner}
     assert holder(product, edge) == "", "the witness must not be asked while the members hear each other"
     holders.watch(SHARED)
-    ground.fault.split(owner, other)
-    ground.wait(lambda: holder(product, edge) == owner, SETTLE_S, f"{owner} to get the vote")
-    ground.wait(lambda: missing_votes(product, edge) == {other}, SETTLE_S, f"{other} to report its missing vote")
+    testbed.fault.split(owner, other)
+    testbed.wait(lambda: holder(product, edge) == owner, SETTLE_S, f"{owner} to get the vote")
+    testbed.wait(lambda: missing_votes(product, edge) == {other}, SETTLE_S, f"{other} to report its missing vote")
     granted = {"votes": 2, "needed": 2, "witness": "Granted"}
-    ground.wait(lambda: votes(product, edge)[owner] == granted, SETTLE_S, f"{owner} to report its votes")
+    testbed.wait(lambda: votes(product, edge)[owner] == granted, SETTLE_S, f"{owner} to report its votes")
     time.sleep(2 * GRANT_S)  # several renewals
-    assert ground.holders(SHARED) == {owner}, holders.history(SHARED)
-    ground.fault.heal()
-    ground.wait(lambda: not missing_votes(product, edge), SETTLE_S, "both to have their votes again")
+    assert testbed.holders(SHARED) == {owner}, holders.history(SHARED)
+    testbed.fault.heal()
+    testbed.wait(lambda: not missing_votes(product, edge), SETTLE_S, "both to have their votes again")
     product.wait_condition(edge, "Available")
-    assert ground.holders(SHARED) == {owner}, holders.history(SHARED)
+    assert testbed.holders(SHARED) == {owner}, holders.history(SHARED)
     assert holders.overlap_ms(SHARED) == 0, holders.history(SHARED)
     with capsys.disabled():
         print(f"\n{holders.without_holder_ms(SHARED)} ms without an owner")
@@ -81,36 +81,36 @@ def test_owner_keeps_the_group_when_only_members_lose_contact(
 def test_isolated_owner_releases_and_the_other_member_takes_over(
     product: Product, holders: Holders, edge: str, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    ground = product.ground
-    owner = ground.wait_holder(SHARED)
+    testbed = product.testbed
+    owner = testbed.wait_holder(SHARED)
     (other,) = set(PAIR) - {owner}
     holders.watch(SHARED)
-    ground.fault.partition(owner, f"{other},ctl")
-    ground.wait(lambda: ground.holders(SHARED) == {other}, SETTLE_S, f"{other} to take over")
+    testbed.fault.partition(owner, f"{other},ctl")
+    testbed.wait(lambda: testbed.holders(SHARED) == {other}, SETTLE_S, f"{other} to take over")
     assert holder(product, edge) == other
     time.sleep(2 * GRANT_S)  # several renewals
-    assert ground.holders(SHARED) == {other}, holders.history(SHARED)
-    ground.fault.heal()
-    ground.wait(lambda: product.status(edge)["members"] == "2/2", 2 * SETTLE_S, f"{owner} to be a member again")
+    assert testbed.holders(SHARED) == {other}, holders.history(SHARED)
+    testbed.fault.heal()
+    testbed.wait(lambda: product.status(edge)["members"] == "2/2", 2 * SETTLE_S, f"{owner} to be a member again")
     product.wait_condition(edge, "Available")
-    assert ground.holders(SHARED) == {other}, holders.history(SHARED)
+    assert testbed.holders(SHARED) == {other}, holders.history(SHARED)
     assert holders.overlap_ms(SHARED) == 0, holders.history(SHARED)
     with capsys.disabled():
         print(f"\n{holders.without_holder_ms(SHARED)} ms without an owner")
 
 
 def test_api_server_outage_moves_no_group(product: Product, holders: Holders, edge: str) -> None:
-    ground = product.ground
-    owner = ground.wait_holder(SHARED)
+    testbed = product.testbed
+    owner = testbed.wait_holder(SHARED)
     holders.watch(SHARED)
-    ground.fault.api_stop()
+    testbed.fault.api_stop()
     try:
         time.sleep(2 * GRANT_S)  # longer than any vote counts
     finally:
-        ground.fault.api_start()
-    assert ground.holders(SHARED) == {owner}, holders.history(SHARED)
+        testbed.fault.api_start()
+    assert testbed.holders(SHARED) == {owner}, holders.history(SHARED)
     assert (holders.overlap_ms(SHARED), holders.without_holder_ms(SHARED)) == (0, 0), holders.history(SHARED)
-    ground.wait(ground.api.ready, 30, "the API server to be ready")
+    testbed.wait(testbed.api.ready, 30, "the API server to be ready")
     assert holder(product, edge) == "", "the witness must not be asked while the members hear each other"
 
 
@@ -120,36 +120,36 @@ FAULT_S = 7
 """Longer than the dead interval and the lifetime of an address together."""
 
 
-def _stop_api_then_owner(ground: Ground, owner: str, other: str) -> None:
-    ground.fault.api_stop()
-    ground.fault.power_off(owner)
+def _stop_api_then_owner(testbed: Testbed, owner: str, other: str) -> None:
+    testbed.fault.api_stop()
+    testbed.fault.power_off(owner)
 
 
-def _pause_kube_sync_then_split(ground: Ground, owner: str, other: str) -> None:
-    ground.fault.pause(owner, "kube-sync")
-    ground.fault.split(owner, other)
+def _pause_kube_sync_then_split(testbed: Testbed, owner: str, other: str) -> None:
+    testbed.fault.pause(owner, "kube-sync")
+    testbed.fault.split(owner, other)
 
 
-FAULTS: dict[str, Callable[[Ground, str, str], None]] = {
-    "isolated": lambda ground, owner, other: ground.fault.partition(owner, f"{other},ctl"),
-    "split": lambda ground, owner, other: ground.fault.split(owner, other),
+FAULTS: dict[str, Callable[[Testbed, str, str], None]] = {
+    "isolated": lambda testbed, owner, other: testbed.fault.partition(owner, f"{other},ctl"),
+    "split": lambda testbed, owner, other: testbed.fault.split(owner, other),
     "api-stopped-then-off": _stop_api_then_owner,
     "kube-sync-paused": _pause_kube_sync_then_split,
-    "frozen": lambda ground, owner, other: ground.fault.hang(owner),
+    "frozen": lambda testbed, owner, other: testbed.fault.hang(owner),
 }
 
 
-def _run(product: Product, holders: Holders, edge: str, fault: Callable[[Ground, str, str], None]) -> int:
+def _run(product: Product, holders: Holders, edge: str, fault: Callable[[Testbed, str, str], None]) -> int:
     """Inject a fault, and repair it after FAULT_S. Return for how many ms there was no owner until the repair."""
-    ground = product.ground
-    owner = ground.wait_holder(SHARED)
+    testbed = product.testbed
+    owner = testbed.wait_holder(SHARED)
     (other,) = set(PAIR) - {owner}
     holders.watch(SHARED)
-    fault(ground, owner, other)
+    fault(testbed, owner, other)
     time.sleep(FAULT_S)
     without_owner_ms = holders.without_holder_ms(SHARED)
-    ground.mend()
-    ground.wait(lambda: all(_hears_peer(product, node) for node in PAIR), 2 * SETTLE_S, "both members to be alive")
+    testbed.mend()
+    testbed.wait(lambda: all(_hears_peer(product, node) for node in PAIR), 2 * SETTLE_S, "both members to be alive")
     product.wait_condition(edge, "Available")
     time.sleep(GRANT_S + 1)  # until the vote of this run has expired, so that it does not delay the next run
     assert holders.overlap_ms(SHARED) == 0, holders.history(SHARED)
@@ -160,7 +160,7 @@ def _hears_peer(product: Product, node: str) -> bool:
     """Ask a node's daemon whether it hears the other member. After an outage, the status may be out of date."""
     try:
         return [cluster["peers"]["ready"] for cluster in product.agent_report(node)["clusters"]] == [1]
-    except GroundError:  # the agent has not started yet
+    except TestbedError:  # the agent has not started yet
         return False
 
 

@@ -66,7 +66,7 @@ def upgraded_from(product: Product, tmp_path: Path) -> Iterator[Product]:
 def test_helm_upgrade_from_the_first_release_does_not_interrupt_clients(
     upgraded_from: Product, holders: Holders, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    product, ground = upgraded_from, upgraded_from.ground
+    product, testbed = upgraded_from, upgraded_from.testbed
     groups = [
         group("a", THREE, f"{SHARED}/24/eth0", auto_failback=True),
         group("b", THREE[1:], f"{SECOND}/24/eth0"),
@@ -76,7 +76,10 @@ def test_helm_upgrade_from_the_first_release_does_not_interrupt_clients(
         before = {node: product.agent(node) for node in THREE}
         for address in (SHARED, SECOND):
             holders.watch(address)
-        with ground.probe(SHARED, interval_ms=PROBE_MS) as first, ground.probe(SECOND, interval_ms=PROBE_MS) as second:
+        with (
+            testbed.probe(SHARED, interval_ms=PROBE_MS) as first,
+            testbed.probe(SECOND, interval_ms=PROBE_MS) as second,
+        ):
             time.sleep(0.5)
             at = time.monotonic()
             product.upgrade()
@@ -116,15 +119,15 @@ def later(product: Product, tmp_path: Path) -> Iterator[str]:
 def test_cluster_can_be_edited_between_the_upgrades_of_operator_and_agents(
     product: Product, later: str, holders: Holders, first: str
 ) -> None:
-    ground = product.ground
+    testbed = product.testbed
     kept = group("a", THREE, f"{SHARED}/24/eth0")
     with product.cluster(manifest("order", kept)) as name:
         holders.watch(SHARED)
         product.upgrade(f"--set={first}.image.tag={later}")
         product.apply(manifest(name, kept, group("b", THREE, f"{SECOND}/24/eth0")))
         product.wait_condition(name, "Programmed")
-        ground.wait_holder(SECOND)
-        assert ("addedLater" in ground.kubectl("get", "configmaps", "-A", "-oyaml")) == (first == "operator")
+        testbed.wait_holder(SECOND)
+        assert ("addedLater" in testbed.kubectl("get", "configmaps", "-A", "-oyaml")) == (first == "operator")
         assert image(product, "node1").endswith(later) == (first == "agents")
         product.upgrade(f"--set=operator.image.tag={later},agents.image.tag={later}")
         product.wait_condition(name, "Degraded", "False")
@@ -133,5 +136,5 @@ def test_cluster_can_be_edited_between_the_upgrades_of_operator_and_agents(
 
 def image(product: Product, node: str) -> str:
     """Return the image of a node's agent."""
-    pod = product.ground.get("pod", product.agent(node), f"-n{AGENTS_NAMESPACE}")
+    pod = product.testbed.get("pod", product.agent(node), f"-n{AGENTS_NAMESPACE}")
     return str(next(c["image"] for c in pod["spec"]["containers"] if c["name"] == "heartbeat"))

@@ -27,7 +27,7 @@ MOVER = "mover"
 
 def run(product: Product, *words: str, kubeconfig: Path | None = None) -> subprocess.CompletedProcess[str]:
     """Run the kubectl plugin as an administrator, or with another kubeconfig."""
-    return kubectl(kubeconfig or product.ground.kubeconfig, "vyos-cluster", *words)
+    return kubectl(kubeconfig or product.testbed.kubeconfig, "vyos-cluster", *words)
 
 
 def kubectl(kubeconfig: Path, *words: str) -> subprocess.CompletedProcess[str]:
@@ -39,7 +39,7 @@ def kubectl(kubeconfig: Path, *words: str) -> subprocess.CompletedProcess[str]:
 @pytest.fixture
 def mover(product: Product) -> Iterator[Path]:
     """Return a kubeconfig of an account that has only the two roles of the chart's remoteControl."""
-    admin = product.ground.kubectl
+    admin = product.testbed.kubectl
     who = f"--serviceaccount=default:{MOVER}"
     product.upgrade("--set=remoteControl.enabled=true")
     try:
@@ -47,7 +47,7 @@ def mover(product: Product) -> Iterator[Path]:
         admin("create", "clusterrolebinding", MOVER, f"--clusterrole={ROLES}", who)
         admin("create", "rolebinding", MOVER, f"--namespace={AGENTS_NAMESPACE}", f"--role={ROLES}", who)
         token = admin("create", "token", MOVER, "--namespace=default").strip()
-        yield product.ground.api.kubeconfig_with_token(token)
+        yield product.testbed.api.kubeconfig_with_token(token)
     finally:
         for what in ("serviceaccount", "clusterrolebinding"):
             admin("delete", what, MOVER, "--namespace=default", "--ignore-not-found")
@@ -64,7 +64,7 @@ def test_kubectl_plugin_moves_groups(product: Product) -> None:
             "Attempting to release cluster resources\nremote/g: node1 -> node2\n",
             "",
         )
-        assert product.ground.wait_holder(SHARED) == "node2"
+        assert product.testbed.wait_holder(SHARED) == "node2"
         product.wait_owner("remote", "g", "node2")
         assert "Active on secondary node2" in run(product, "show", "status", "remote").stdout
         taken = run(product, "force", "active", "remote/g", "--node", "node1", "--wait", "20")
@@ -72,7 +72,7 @@ def test_kubectl_plugin_moves_groups(product: Product) -> None:
             0,
             "Requesting to take over cluster resources\nremote/g: node2 -> node1\n",
         )
-        assert product.ground.wait_holder(SHARED) == "node1"
+        assert product.testbed.wait_holder(SHARED) == "node1"
         product.wait_owner("remote", "g", "node1")
         text = run(product, "show", "status", "remote", "--node", "node2").stdout
         assert text.startswith("=== Status report on secondary node node2 ===")
@@ -94,15 +94,15 @@ def test_kubectl_plugin_moves_groups(product: Product) -> None:
 def test_kubectl_plugin_restarts_a_daemon(product: Product) -> None:
     with product.cluster(manifest("remote", group("g", ("node1", "node2"), f"{SHARED}/24/eth0"))):
         product.wait_owner("remote", "g", "node1")
-        before = product.ground.kubectl(*RESTARTS)
+        before = product.testbed.kubectl(*RESTARTS)
         done = run(product, "restart", "--node", "node1")
         assert (done.returncode, done.stdout, done.stderr) == (0, "Restarting cluster node...Success!\n", "")
         product.wait_owner("remote", "g", "node2")
-        assert product.ground.wait_holder(SHARED) == "node2"
-        product.ground.wait(lambda: product.status("remote")["members"] == "2/2", 30, "node1 to be a member again")
+        assert product.testbed.wait_holder(SHARED) == "node2"
+        product.testbed.wait(lambda: product.status("remote")["members"] == "2/2", 30, "node1 to be a member again")
         back = run(product, "force", "active", "g", "--node", "node1", "--wait", "30")
         assert back.returncode == 0, back.stderr
-        assert product.ground.kubectl(*RESTARTS) == before
+        assert product.testbed.kubectl(*RESTARTS) == before
 
 
 def test_remote_control_roles_allow_only_moving_groups(product: Product, mover: Path) -> None:
@@ -114,17 +114,17 @@ def test_remote_control_roles_allow_only_moving_groups(product: Product, mover: 
             done = kubectl(mover, *shell)
             return done.returncode != 0 and "only the daemon's ops" in done.stderr and not done.stdout
 
-        product.ground.wait(refused, 20, "the policy to be in force")
+        product.testbed.wait(refused, 20, "the policy to be in force")
         given = run(product, "force", "standby", "g", "--wait", "20", kubeconfig=mover)
         assert (given.returncode, given.stdout, given.stderr) == (
             0,
             "Attempting to release cluster resources\nremote/g: node1 -> node2\n",
             "",
         )
-        assert product.ground.wait_holder(SHARED) == "node2"
+        assert product.testbed.wait_holder(SHARED) == "node2"
         product.wait_owner("remote", "g", "node2")
         assert refused()
-        assert kubectl(product.ground.kubeconfig, *shell).stdout == "in\n", (
+        assert kubectl(product.testbed.kubeconfig, *shell).stdout == "in\n", (
             "an administrator must still be able to use debug shells"
         )
         for words in (("get", "secrets"), ("delete", "pod", product.agent("node1"))):

@@ -21,7 +21,7 @@ def cluster(secret: str) -> dict[str, object]:
 
 
 def test_changing_the_secret_does_not_interrupt_the_cluster(product: Product, holders: Holders) -> None:
-    ground = product.ground
+    testbed = product.testbed
 
     def keys() -> list[tuple[int, list[int]]]:
         return [(n["sendKey"], n["acceptKeys"]) for n in product.status(name)["nodes"]]
@@ -31,15 +31,15 @@ def test_changing_the_secret_does_not_interrupt_the_cluster(product: Product, ho
 
     with product.cluster(cluster(SECRETS[0])) as name:
         product.wait_condition(name, "Programmed")
-        ground.wait(lambda: keys() == [(1, [1])] * 3, 10, "every member to report its key")
+        testbed.wait(lambda: keys() == [(1, [1])] * 3, 10, "every member to report its key")
         holders.watch(SHARED)
         before, published = product.status(name)["groups"], public_keys()
-        with ground.probe(SHARED, interval_ms=1) as probe:
+        with testbed.probe(SHARED, interval_ms=1) as probe:
             time.sleep(0.3)
             # A restarted kube-sync has a new public key, with which the operator encrypts the heartbeat keys again
-            ground.fault.kill("node2", "kube-sync")
+            testbed.fault.kill("node2", "kube-sync")
             product.apply(cluster(SECRETS[1]))
-            ground.wait(lambda: keys() == [(2, [2])] * 3, 60, "every member to have only the new key")
+            testbed.wait(lambda: keys() == [(2, [2])] * 3, 60, "every member to have only the new key")
             time.sleep(4)  # longer than the dead interval: a member whose frames were refused would be dead by now
         assert probe.lost == 0, probe
         assert holders.history(SHARED) == ["0 ms: node1"]
@@ -48,7 +48,7 @@ def test_changing_the_secret_does_not_interrupt_the_cluster(product: Product, ho
         assert all(not n["deviations"] for n in product.status(name)["nodes"])
         product.wait_condition(name, "Programmed")
         logs = "".join(
-            ground.kubectl("logs", f"-n{AGENTS_NAMESPACE}", product.agent(n), "--all-containers", "--tail=-1")
+            testbed.kubectl("logs", f"-n{AGENTS_NAMESPACE}", product.agent(n), "--all-containers", "--tail=-1")
             for n in ("node1", "node2", "node3")
         )
         assert not any(secret in logs for secret in SECRETS)

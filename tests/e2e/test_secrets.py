@@ -33,7 +33,7 @@ def spellings(value: bytes) -> list[bytes]:
 
 
 def test_secrets_do_not_leak_into_logs_objects_or_command_lines(product: Product) -> None:
-    ground = product.ground
+    testbed = product.testbed
     spec = manifest(
         "hidden",
         group("g", ROUTERS, "192.168.0.123/24/eth0"),
@@ -50,28 +50,28 @@ def test_secrets_do_not_leak_into_logs_objects_or_command_lines(product: Product
     product.apply(secret(SECRETS[0]))
     try:
         with product.cluster(spec):
-            ground.wait(lambda: keys() == [(1, [1])] * 3, 20, "every member to report its key")
+            testbed.wait(lambda: keys() == [(1, [1])] * 3, 20, "every member to report its key")
             product.apply(secret(SECRETS[1]))
-            ground.wait(lambda: keys() == [(2, [2])] * 3, 40, "every member to have only the new key")
+            testbed.wait(lambda: keys() == [(2, [2])] * 3, 40, "every member to have only the new key")
             product.apply(secret(""))
             product.wait_condition("hidden", "Accepted", "False")
             product.apply(secret(SECRETS[1]))
             product.wait_condition("hidden", "Accepted")
             before = restarts(product, "node2")
             # `logs --previous` is not reliable: the kubelet deletes that log if it collects garbage during the restart.
-            killed = ground.kubectl("logs", f"-n{AGENTS_NAMESPACE}", product.agent("node2"), "-c=heartbeat")
+            killed = testbed.kubectl("logs", f"-n{AGENTS_NAMESPACE}", product.agent("node2"), "-c=heartbeat")
             assert killed
-            ground.fault.kill("node2", "heartbeat")
-            ground.wait(lambda: restarts(product, "node2") > before, 60, "the kubelet to start heartbeat again")
+            testbed.fault.kill("node2", "heartbeat")
+            testbed.wait(lambda: restarts(product, "node2") > before, 60, "the kubelet to start heartbeat again")
             product.wait_rollout()
-            uid = ground.get("vyoscluster", "hidden")["metadata"]["uid"]
+            uid = testbed.get("vyoscluster", "hidden")["metadata"]["uid"]
             derived = [heartbeat_key(s.encode(), uid) for s in SECRETS]
             places = {**objects(product), **logs(product), **command_lines(), "node2's former log": killed.encode()}
-            secrets = ground.get("secrets", f"-n{AGENTS_NAMESPACE}")
+            secrets = testbed.get("secrets", f"-n{AGENTS_NAMESPACE}")
             data = [base64.b64decode(v) for item in secrets["items"] for v in item.get("data", {}).values()]
             stored = b"\n".join([json.dumps(secrets).encode(), *data])
     finally:
-        ground.kubectl("delete", "secret", SECRET_NAME, f"-n{NAMESPACE}", "--ignore-not-found")
+        testbed.kubectl("delete", "secret", SECRET_NAME, f"-n{NAMESPACE}", "--ignore-not-found")
 
     assert any(CONTROL.encode() in text for name, text in places.items() if name.endswith("cmdline"))
     assert base64.b64encode(derived[1]) in stored, (
@@ -90,7 +90,7 @@ def test_secrets_do_not_leak_into_logs_objects_or_command_lines(product: Product
 
 
 def restarts(product: Product, node: str) -> int:
-    pod = product.ground.get("pod", product.agent(node), f"-n{AGENTS_NAMESPACE}")
+    pod = product.testbed.get("pod", product.agent(node), f"-n{AGENTS_NAMESPACE}")
     found = {c["name"]: int(c["restartCount"]) for c in pod["status"].get("containerStatuses", ())}
     return found.get("heartbeat", 0)
 
@@ -99,18 +99,18 @@ def objects(product: Product) -> dict[str, bytes]:
     """Return every object of the API that can be read without access to Secrets."""
     kinds = ("configmaps", "events", "events.events.k8s.io", "vyosclusters", "pods", "nodes", "daemonsets")
     shown = ("-A", "-oyaml", "--show-managed-fields")
-    return {kind: product.ground.kubectl("get", kind, *shown).encode() for kind in kinds}
+    return {kind: product.testbed.kubectl("get", kind, *shown).encode() for kind in kinds}
 
 
 def logs(product: Product) -> dict[str, bytes]:
     """Return the logs of the operators, all agents' containers, the routers' systems and the control plane."""
-    kubectl = product.ground.kubectl
+    kubectl = product.testbed.kubectl
     found = {"operators' logs": kubectl("logs", f"-n{NAMESPACE}", OPERATORS, "--tail=-1").encode()}
     for node in ROUTERS:
         pod = (f"-n{AGENTS_NAMESPACE}", product.agent(node))
         found[f"{node}'s logs"] = kubectl("logs", *pod, "--all-containers", "--tail=-1").encode()
     for node in ROUTERS:
-        journal = product.ground.exec(node, "journalctl", "--no-pager", "--boot", timeout_s=60)
+        journal = product.testbed.exec(node, "journalctl", "--no-pager", "--boot", timeout_s=60)
         assert journal
         found[f"{node}'s journal"] = journal.encode()
     plane = daemons.log_file("any").parent

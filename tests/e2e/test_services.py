@@ -16,7 +16,7 @@ import pytest
 
 from documents import reading
 from e2e.test_documents import CLUSTER, SERVICES, begin, end, follow
-from testbed.api import Ground
+from testbed.api import Testbed
 from testbed.containers.images import VERSION
 from testbed.product import Manifest, Product
 from testbed.shell import scaled
@@ -66,16 +66,16 @@ def pod(name: str, node: str) -> Manifest:
 
 def place(product: Product, node: str, name: str = "web") -> None:
     """Run the pod with this name on this node, and on no other."""
-    kubectl = product.ground.kubectl
+    kubectl = product.testbed.kubectl
     kubectl("delete", "pod", name, "--namespace=default", "--ignore-not-found")
     product.apply(pod(name, node))
     ready = ("--for=condition=Ready", f"--timeout={scaled(60)}s")
     kubectl("wait", f"pod/{name}", "--namespace=default", *ready, timeout_s=70)
 
 
-def ask(ground: Ground, port: int) -> str:
+def ask(testbed: Testbed, port: int) -> str:
     """Return the answer that the client gets on the shared address, or '' if there is none."""
-    with closing(ground.socket("client", socket.AF_INET, socket.SOCK_STREAM)) as sock:
+    with closing(testbed.socket("client", socket.AF_INET, socket.SOCK_STREAM)) as sock:
         sock.settimeout(2)
         try:
             sock.connect((SHARED, port))
@@ -87,21 +87,21 @@ def ask(ground: Ground, port: int) -> str:
             return ""
 
 
-def ingress(ground: Ground) -> list[dict[str, str]]:
+def ingress(testbed: Testbed) -> list[dict[str, str]]:
     """Return the addresses that the operator has assigned to the Service of type LoadBalancer."""
-    status = ground.get("service", "web", "--namespace=default")["status"]
+    status = testbed.get("service", "web", "--namespace=default")["status"]
     return list(status["loadBalancer"].get("ingress", []))
 
 
-def wait_answers(ground: Ground) -> None:
+def wait_answers(testbed: Testbed) -> None:
     for name, port in PORTS.items():
-        ground.wait(lambda port=port: ask(ground, port) == WORD, PATIENCE_S, f"{name} to answer on {SHARED}:{port}")  # type: ignore[misc]
+        testbed.wait(lambda port=port: ask(testbed, port) == WORD, PATIENCE_S, f"{name} to answer on {SHARED}:{port}")  # type: ignore[misc]
 
 
 @pytest.fixture
 def web(product: Product) -> Iterator[None]:
     """Run the pod to which the Services lead, and let the operator assign addresses to Services."""
-    kubectl = product.ground.kubectl
+    kubectl = product.testbed.kubectl
     product.upgrade("--set=operator.services.enabled=true")
     place(product, "node3")
     yield
@@ -110,17 +110,17 @@ def web(product: Product) -> Iterator[None]:
     product.upgrade("--set=operator.services.enabled=false")
 
 
-def set_proxy_mode(ground: Ground, mode: str) -> None:
+def set_proxy_mode(testbed: Testbed, mode: str) -> None:
     """Restart kube-proxy on all nodes in iptables or ipvs mode. It removes its nftables rules."""
-    for node in ground.nodes:
-        ground.exec(node, "sed", "-i", f"s/^mode: .*/mode: {mode}/", "/etc/kubernetes/kube-proxy.yaml")
-        ground.exec(node, "systemctl", "restart", "kube-proxy")
+    for node in testbed.nodes:
+        testbed.exec(node, "sed", "-i", f"s/^mode: .*/mode: {mode}/", "/etc/kubernetes/kube-proxy.yaml")
+        testbed.exec(node, "systemctl", "restart", "kube-proxy")
 
     def switched(node: str) -> bool:
-        tables, links = ground.exec(node, "nft", "list", "tables"), ground.exec(node, "ip", "link")
+        tables, links = testbed.exec(node, "nft", "list", "tables"), testbed.exec(node, "ip", "link")
         return "table ip kube-proxy" not in tables and ("kube-ipvs0" in links) == (mode == "ipvs")
 
-    ground.wait(lambda: all(map(switched, ground.nodes)), PATIENCE_S, f"kube-proxy to use {mode}")
+    testbed.wait(lambda: all(map(switched, testbed.nodes)), PATIENCE_S, f"kube-proxy to use {mode}")
 
 
 @pytest.fixture(params=["nftables", *(pytest.param(m, marks=pytest.mark.e2e_long) for m in ("iptables", "ipvs"))])
@@ -131,12 +131,12 @@ def proxy_mode(product: Product, request: pytest.FixtureRequest) -> Iterator[Non
         return
     if request.param == "ipvs" and not Path("/proc/net/ip_vs").exists():
         pytest.skip("the kernel module ip_vs is not loaded: load it, or run `make e2e-vm-ipvs`")
-    set_proxy_mode(product.ground, request.param)
+    set_proxy_mode(product.testbed, request.param)
     yield
     # kube-proxy does not remove all rules and interfaces of these modes. A boot does, and also restores its settings.
-    for node in product.ground.nodes:
-        product.ground.fault.power_off(node)
-    product.ground.mend()
+    for node in product.testbed.nodes:
+        product.testbed.fault.power_off(node)
+    product.testbed.mend()
 
 
 @pytest.mark.usefixtures("proxy_mode")
@@ -144,36 +144,36 @@ def proxy_mode(product: Product, request: pytest.FixtureRequest) -> Iterator[Non
 def test_service_answers_on_the_shared_address_before_and_after_failover(
     product: Product, web: None, tmp_path: Path
 ) -> None:
-    ground = product.ground
+    testbed = product.testbed
     try:
         follow(SERVICES, product, tmp_path / "page")
         # kube-proxy answers on any node that an earlier test left in the client's neighbour table
-        ground.client_forgets(SHARED)
-        assert [ask(ground, port) for port in PORTS.values()] == ["", ""]  # no node has the address yet
+        testbed.client_forgets(SHARED)
+        assert [ask(testbed, port) for port in PORTS.values()] == ["", ""]  # no node has the address yet
         begin(product, tmp_path / "start")
-        assert ground.holders(SHARED) == {"node1"}
-        wait_answers(ground)
-        assert ingress(ground) == [{"ip": SHARED, "ipMode": "SHARED"}]
-        ground.fault.power_off("node1")
-        assert ground.wait_holder(SHARED, 15, other_than="node1") == "node2"
-        wait_answers(ground)
-        assert ground.client_arp(SHARED) == ground.mac("node2")
-        assert ground.holders(SHARED) == {"node2"}
+        assert testbed.holders(SHARED) == {"node1"}
+        wait_answers(testbed)
+        assert ingress(testbed) == [{"ip": SHARED, "ipMode": "SHARED"}]
+        testbed.fault.power_off("node1")
+        assert testbed.wait_holder(SHARED, 15, other_than="node1") == "node2"
+        wait_answers(testbed)
+        assert testbed.client_arp(SHARED) == testbed.mac("node2")
+        assert testbed.holders(SHARED) == {"node2"}
     finally:
-        ground.mend()
+        testbed.mend()
         end(product)
-    ground.wait(lambda: ingress(ground) == [], PATIENCE_S, "the Service to lose the address of the deleted cluster")
+    testbed.wait(lambda: ingress(testbed) == [], PATIENCE_S, "the Service to lose the address of the deleted cluster")
 
 
 def move_pod(product: Product, owner: str, other: str) -> None:
     """Run the pod on one member instead of the other, and wait until the group is there and the Service answers."""
-    ground = product.ground
+    testbed = product.testbed
     place(product, owner)
-    ground.wait(lambda: ground.holders(SHARED) == {owner}, 30, f"the group to move to {owner}")
+    testbed.wait(lambda: testbed.holders(SHARED) == {owner}, 30, f"the group to move to {owner}")
     answer = f"the pod on {owner}"
-    ground.wait(lambda: ask(ground, PORTS["web"]) == answer, 30, f"an answer of {answer}")
+    testbed.wait(lambda: ask(testbed, PORTS["web"]) == answer, 30, f"an answer of {answer}")
     cause = f"Service default/web has no ready pod on {other}: "
-    ground.wait(lambda: cause in product.condition(CLUSTER, "Degraded").get("message", ""), 30, f"Degraded: {cause}")
+    testbed.wait(lambda: cause in product.condition(CLUSTER, "Degraded").get("message", ""), 30, f"Degraded: {cause}")
     product.wait_owner(CLUSTER, "cluster", owner)
 
 
@@ -182,20 +182,20 @@ def test_group_follows_the_pod_of_a_service_with_local_traffic_policy(
     product: Product, web: None, tmp_path: Path
 ) -> None:
     """With this policy, only a pod on the owner can answer. node3, where the pod runs first, is not a member."""
-    ground = product.ground
+    testbed = product.testbed
     try:
         begin(product, tmp_path / "start")
         follow(SERVICES, product, tmp_path / "page")
-        ground.wait(lambda: ask(ground, PORTS["web"]) == WORD, PATIENCE_S, "the Service to answer")
+        testbed.wait(lambda: ask(testbed, PORTS["web"]) == WORD, PATIENCE_S, "the Service to answer")
         follow(SERVICES, product, tmp_path / "local", [LOCAL])
         move_pod(product, "node2", "node1")
         move_pod(product, "node1", "node2")
         assert product.status(CLUSTER)["groups"][0]["reason"] == "CheckFailed"
         place(product, "node2", "second")
         product.wait_condition(CLUSTER, "Degraded", "False")
-        assert ask(ground, PORTS["web"]) == "the pod on node1"
-        ground.fault.power_off("node1")
-        ground.wait(lambda: ask(ground, PORTS["web"]) == "the pod on node2", PATIENCE_S, "an answer of the other pod")
+        assert ask(testbed, PORTS["web"]) == "the pod on node1"
+        testbed.fault.power_off("node1")
+        testbed.wait(lambda: ask(testbed, PORTS["web"]) == "the pod on node2", PATIENCE_S, "an answer of the other pod")
     finally:
-        ground.mend()
+        testbed.mend()
         end(product)

@@ -90,56 +90,56 @@ def wait_output(product: Product, node: str, text: str, code: int = 0) -> None:
         return shown[-1] == (code, text)
 
     try:
-        product.ground.wait(so, SETTLE_S, f"the report of {node}")
+        product.testbed.wait(so, SETTLE_S, f"the report of {node}")
     finally:
         assert shown[-1] == (code, text)
 
 
 def test_report_matches_vyos_before_and_after_failover(product: Product) -> None:
-    ground = product.ground
+    testbed = product.testbed
     groups = group("cluster", PAIR, f"{SHARED}/24/eth0", monitors=[MONITOR])
     wait_output(product, "node1", "Clustering is not configured\n")
     with product.cluster(manifest("status", groups)):
         active, here = "Active on primary node1", "Active on primary node1 (this node)"
         wait_output(product, "node1", primary(ACTIVE, STANDBY, here))
         wait_output(product, "node2", secondary(STANDBY, ACTIVE, active))
-        ground.fault.power_off("node1")
-        ground.wait_holder(SHARED, 15, other_than="node1")
+        testbed.fault.power_off("node1")
+        testbed.wait_holder(SHARED, 15, other_than="node1")
         here = "Active on secondary node2 (this node)"
         wait_output(product, "node2", secondary(ACTIVE, "Down", here))
-        ground.fault.power_on("node1")
-        ground.wait(lambda: ground.ready("node1"), 60, "node1 to be Ready")
-        ground.wait(lambda: product.status("status")["members"] == "2/2", 60, "node1 to be a member again")
+        testbed.fault.power_on("node1")
+        testbed.wait(lambda: testbed.ready("node1"), 60, "node1 to be Ready")
+        testbed.wait(lambda: product.status("status")["members"] == "2/2", 60, "node1 to be a member again")
         elsewhere = "Active on secondary node2"
         wait_output(product, "node1", primary(STANDBY, ACTIVE, elsewhere))
 
 
 def test_report_shows_a_lost_monitor_and_a_partition(product: Product) -> None:
-    ground = product.ground
+    testbed = product.testbed
     groups = group("cluster", PAIR, f"{SHARED}/24/eth0", monitors=[MONITOR])
     at_one, here = "Active on primary node1", "Active on primary node1 (this node)"
     with product.cluster(manifest("status", groups)):
         wait_output(product, "node1", primary(ACTIVE, STANDBY, here))
-        ground.fault.split("node2", "client")
+        testbed.fault.split("node2", "client")
         wait_output(product, "node2", secondary(LOST, ACTIVE, at_one, monitor="Unreachable"))
         wait_output(product, "node1", primary(ACTIVE, LOST, here))
-        ground.fault.heal()
+        testbed.fault.heal()
         wait_output(product, "node1", primary(ACTIVE, STANDBY, here))
         wait_output(product, "node2", secondary(STANDBY, ACTIVE, at_one))
-        ground.fault.partition("node1", "node2,ctl")
+        testbed.fault.partition("node1", "node2,ctl")
         wait_output(product, "node1", primary(ACTIVE, "Down", here))
         wait_output(product, "node2", secondary(ACTIVE, "Down", "Active on secondary node2 (this node)"))
-        ground.fault.heal()
+        testbed.fault.heal()
         wait_output(product, "node1", primary(STANDBY, ACTIVE, "Active on secondary node2"))
         wait_output(product, "node2", secondary(ACTIVE, STANDBY, "Active on secondary node2 (this node)"))
 
 
 def test_report_of_a_member_that_waits_for_its_peer(product: Product) -> None:
-    ground = product.ground
+    testbed = product.testbed
     groups = group("cluster", PAIR, f"{SHARED}/24/eth0", monitors=[MONITOR])
-    ground.fault.power_off("node2")
+    testbed.fault.power_off("node2")
     with product.cluster(manifest("status", groups, initDeadInterval="90s"), settle=False):
         shown = "Started (waiting for secondary)"
         wait_output(product, "node1", primary(shown, "Initializing", "Initializing", monitor="Initializing"), NO_OWNER)
-        ground.fault.power_on("node2")
+        testbed.fault.power_on("node2")
         wait_output(product, "node1", primary(ACTIVE, STANDBY, "Active on primary node1 (this node)"))

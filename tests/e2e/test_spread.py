@@ -15,20 +15,20 @@ TIMEOUT_S = 40
 
 
 def test_groups_are_spread_evenly_before_and_after_a_failure(product: Product) -> None:
-    ground = product.ground
+    testbed = product.testbed
     groups = [group(f"g{i}", NODES, f"192.168.0.{130 + i}/24/eth0", auto_failback=True) for i in range(6)]
 
     def wait_owners(expected: dict[str, int], when: str) -> None:
         def met() -> bool:
             return Counter(g["owner"] for g in product.status("spread").get("groups", ())) == expected
 
-        ground.wait(met, TIMEOUT_S, f"{expected} groups {when}")
+        testbed.wait(met, TIMEOUT_S, f"{expected} groups {when}")
 
     with product.cluster(manifest("spread", *groups, placement="Spread", onCordon="Standby")):
         wait_owners(dict.fromkeys(NODES, 2), "at rest")
         try:
-            ground.kubectl("cordon", "node1")
+            testbed.kubectl("cordon", "node1")
             wait_owners({"node2": 3, "node3": 3}, "without node1")
         finally:
-            ground.kubectl("uncordon", "node1")
+            testbed.kubectl("uncordon", "node1")
         wait_owners(dict.fromkeys(NODES, 2), "after the failback")

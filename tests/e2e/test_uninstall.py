@@ -27,34 +27,36 @@ def test_uninstall_removes_addresses_and_reinstall_restores_them(product: Produc
 
     A cluster that was deleted in between, while no operator ran, stays deleted.
     """
-    ground = product.ground
+    testbed = product.testbed
     with product.cluster(cluster("kept", SHARED)) as name, product.cluster(cluster("dropped", SECOND)) as dropped:
         product.uninstall(wait=False)
-        ground.wait(lambda: not ground.holders(SHARED) | ground.holders(SECOND), 30, "the addresses to go")
+        testbed.wait(lambda: not testbed.holders(SHARED) | testbed.holders(SECOND), 30, "the addresses to go")
         named = f"metadata.name={AGENTS_NAMESPACE}"
-        ground.wait(lambda: not ground.read("/api/v1/namespaces", fieldSelector=named)["items"], 90, "the agents to go")
+        testbed.wait(
+            lambda: not testbed.read("/api/v1/namespaces", fieldSelector=named)["items"], 90, "the agents to go"
+        )
         product.delete(dropped)  # fails if a finalizer blocks the deletion while no operator runs
-        assert ground.kubectl("get", "vyosclusters", "-oname").split() == [f"vyoscluster.cluster.vyos.io/{name}"]
+        assert testbed.kubectl("get", "vyosclusters", "-oname").split() == [f"vyoscluster.cluster.vyos.io/{name}"]
         product.install()
-        ground.wait_holder(SHARED, 60)
+        testbed.wait_holder(SHARED, 60)
         product.wait_condition(name, "Available")
         product.delete(name)
-        ground.wait(lambda: not ground.holders(SHARED), 10, f"{SHARED} to go")
-        assert not ground.holders(SECOND)
+        testbed.wait(lambda: not testbed.holders(SHARED), 10, f"{SHARED} to go")
+        assert not testbed.holders(SECOND)
 
 
 def test_uninstall_after_deleting_all_clusters_leaves_nothing(product: Product) -> None:
-    ground = product.ground
+    testbed = product.testbed
     with product.cluster(cluster("first", SHARED)) as name:
         product.delete(name)
         product.uninstall(wait=False)
-        assert not ground.kubectl("get", "vyosclusters", "-oname")
-        ground.wait(lambda: not ground.holders(SHARED), 30, f"{SHARED} to go")
-        ground.wait(lambda: not namespaces(product), 90, "both namespaces to go")
-        assert NAME not in ground.kubectl("get", GLOBAL, "-oname")
+        assert not testbed.kubectl("get", "vyosclusters", "-oname")
+        testbed.wait(lambda: not testbed.holders(SHARED), 30, f"{SHARED} to go")
+        testbed.wait(lambda: not namespaces(product), 90, "both namespaces to go")
+        assert NAME not in testbed.kubectl("get", GLOBAL, "-oname")
 
 
 def namespaces(product: Product) -> set[str]:
     """Return which of the release's namespaces exist."""
-    found = {name.removeprefix("namespace/") for name in product.ground.kubectl("get", "namespaces", "-oname").split()}
+    found = {name.removeprefix("namespace/") for name in product.testbed.kubectl("get", "namespaces", "-oname").split()}
     return found & {NAMESPACE, AGENTS_NAMESPACE}

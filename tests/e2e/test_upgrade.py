@@ -12,7 +12,7 @@ import pytest
 
 from e2e.watch import Holders
 from testbed.product import AGENT, AGENTS_NAMESPACE, Manifest, Product, group, manifest
-from testbed.shell import GroundError
+from testbed.shell import TestbedError
 
 pytestmark = pytest.mark.e2e
 
@@ -27,7 +27,7 @@ NOTICEABLE_MS = 500
 
 def pods_since(product: Product, version: str) -> dict[str, Manifest]:
     """Return the last state of each agent's pod that has changed since a resourceVersion, including deleted pods."""
-    pods = (event["object"] for event in product.ground.api.changes(PODS, version))
+    pods = (event["object"] for event in product.testbed.api.changes(PODS, version))
     return {pod["metadata"]["name"]: pod for pod in pods}
 
 
@@ -39,7 +39,7 @@ def wait_ended(product: Product, version: str, names: Collection[str]) -> list[M
         found = [pods[name] for name in names if name in pods and pods[name]["status"]["phase"] != "Running"]
         return found if len(found) == len(names) else None
 
-    return product.ground.wait(ended, 30, "the former pods to end")
+    return product.testbed.wait(ended, 30, "the former pods to end")
 
 
 def timeline(pod: Manifest) -> str:
@@ -56,23 +56,26 @@ def timeline(pod: Manifest) -> str:
 def test_rolling_restart_of_agents_does_not_interrupt_clients(
     product: Product, holders: Holders, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    ground = product.ground
+    testbed = product.testbed
     groups = [
         group("a", THREE, f"{SHARED}/24/eth0", auto_failback=True),
         group("b", THREE[1:], f"{SECOND}/24/eth0"),
     ]
     with product.cluster(manifest("rolling", *groups)) as name:
         before = {node: product.agent(node) for node in THREE}
-        version = ground.read(PODS)["metadata"]["resourceVersion"]
+        version = testbed.read(PODS)["metadata"]["resourceVersion"]
         for address in (SHARED, SECOND):
             holders.watch(address)
-        with ground.probe(SHARED, interval_ms=PROBE_MS) as first, ground.probe(SECOND, interval_ms=PROBE_MS) as second:
+        with (
+            testbed.probe(SHARED, interval_ms=PROBE_MS) as first,
+            testbed.probe(SECOND, interval_ms=PROBE_MS) as second,
+        ):
             time.sleep(0.5)
             at = time.monotonic()
-            ground.kubectl(f"-n{AGENTS_NAMESPACE}", "rollout", "restart", f"daemonset/{AGENT}")
+            testbed.kubectl(f"-n{AGENTS_NAMESPACE}", "rollout", "restart", f"daemonset/{AGENT}")
             try:
                 product.wait_rollout()
-            except GroundError as error:
+            except TestbedError as error:
                 lines = map(timeline, pods_since(product, version).values())
                 pytest.fail("\n".join([str(error), *lines]), pytrace=False)
             took_s = time.monotonic() - at

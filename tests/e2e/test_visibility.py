@@ -30,22 +30,22 @@ def test_kubectl_get_shows_a_move_quickly(
     product: Product, holders: Holders, capsys: pytest.CaptureFixture[str]
 ) -> None:
     """Each measured time includes one run of kubectl, as a person would wait for it."""
-    ground = product.ground
+    testbed = product.testbed
     took_ms: list[int] = []
     with product.cluster(manifest("shown", group("g", ("node1", "node2"), f"{SHARED}/24/eth0"))) as name:
         holders.watch(SHARED)
         for _ in range(MOVES):
-            owner = ground.wait_holder(SHARED)
+            owner = testbed.wait_holder(SHARED)
             new = OTHER[owner]
             time.sleep(REST_S)
             product.ask(new, {"op": "force", "to": "Active", "group": "g"})
             end_s = time.monotonic() + SHOWN_S
-            while f"g={new}" not in ground.kubectl("get", "vyoscluster", name, "--no-headers").split():
+            while f"g={new}" not in testbed.kubectl("get", "vyoscluster", name, "--no-headers").split():
                 assert time.monotonic() < end_s, product.status(name)
             shown_s = time.monotonic()
             added_s = holders.added_s(SHARED, new)
             took_ms.append(round((shown_s - added_s) * 1000))
-            ground.wait(functools.partial(_is_only_holder, product, new), 10, f"only {new} to hold {SHARED}")
+            testbed.wait(functools.partial(_is_only_holder, product, new), 10, f"only {new} to hold {SHARED}")
     p95_ms = statistics.quantiles(took_ms, n=20)[-1]
     figures = {
         "moves": MOVES,
@@ -61,4 +61,4 @@ def test_kubectl_get_shows_a_move_quickly(
 
 
 def _is_only_holder(product: Product, node: str) -> bool:
-    return product.ground.holders(SHARED) == {node}
+    return product.testbed.holders(SHARED) == {node}

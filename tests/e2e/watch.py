@@ -12,11 +12,11 @@ import threading
 import time
 from dataclasses import dataclass, field
 
-from testbed.api import Ground
+from testbed.api import Testbed
 from testbed.instruments.sockets import RTM_NEWADDR, address_messages, be_prompt
 from testbed.layout import NODES
 from testbed.machines import daemons
-from testbed.shell import GroundError
+from testbed.shell import TestbedError
 
 RTMGRP_ADDRESSES = 0x10 | 0x100
 """RTMGRP_IPV4_IFADDR and RTMGRP_IPV6_IFADDR of linux/rtnetlink.h."""
@@ -54,8 +54,8 @@ class Watched:
 class Holders:
     """Watch addresses on all routers while the context is active."""
 
-    def __init__(self, ground: Ground) -> None:
-        self._ground = ground
+    def __init__(self, testbed: Testbed) -> None:
+        self._testbed = testbed
         self._watched: dict[str, Watched] = {}
         self._stop = threading.Event()
         self._threads = [threading.Thread(target=self._listen, args=(node,), daemon=True) for node in NODES]
@@ -64,7 +64,7 @@ class Holders:
 
     def watch(self, address: str) -> None:
         """Start to watch an address, written without its prefix."""
-        self._watched[address] = Watched(frozenset(self._ground.holders(address)), time.monotonic())
+        self._watched[address] = Watched(frozenset(self._testbed.holders(address)), time.monotonic())
 
     def overlap_ms(self, address: str) -> int:
         """Return for how many milliseconds more than one router held the address."""
@@ -105,8 +105,8 @@ class Holders:
         be_prompt()
         while not self._stop.is_set():
             try:
-                sock = self._ground.socket(node, socket.AF_NETLINK, socket.SOCK_RAW, socket.NETLINK_ROUTE)
-            except (GroundError, OSError):
+                sock = self._testbed.socket(node, socket.AF_NETLINK, socket.SOCK_RAW, socket.NETLINK_ROUTE)
+            except (TestbedError, OSError):
                 self._note_all(node, off=True)
                 self._stop.wait(0.1)
                 continue
@@ -126,7 +126,7 @@ class Holders:
     def _note_all(self, node: str, *, off: bool) -> None:
         for address, watched in self._watched.items():
             held = watched.spans()[-1][2]
-            has = not off and node in self._ground.holders(address)
+            has = not off and node in self._testbed.holders(address)
             if has != (node in held):
                 watched.changes.append(Change(time.monotonic(), node, has))
 

@@ -82,7 +82,7 @@ def test_build_sets_the_revision_label(monkeypatch: pytest.MonkeyPatch, tmp_path
 
 
 @pytest.mark.e2e
-@pytest.mark.usefixtures("ground")  # builds the images, which may take minutes
+@pytest.mark.usefixtures("testbed")  # builds the images, which may take minutes
 @pytest.mark.parametrize("name", DOCKERFILES)
 def test_image_has_the_oci_labels(name: str) -> None:
     found = config(images.images() / f"{name}.tar")["Labels"]

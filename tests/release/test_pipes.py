@@ -23,7 +23,7 @@ BIN = Path(sys.executable).parent
         f"{BIN}/vyos-cluster-kube-sync --help",
         f"{BIN}/vyos-cluster-heartbeat --help",
         f"{sys.executable} -m vyos_api.schema.crd --print",
-        "testbed/ground fault",
+        "testbed/testbed fault",
     ],
 )
 def test_closed_output_pipe_causes_no_traceback(command: str) -> None:

@@ -24,7 +24,7 @@ from release.test_version import ROOT
 from testbed.containers.images import DOCKERFILES, IMAGES, buildah, images
 from testbed.machines import nodes
 from testbed.product import Product, group, manifest
-from testbed.shell import CAGE, GroundError, run
+from testbed.shell import CAGE, TestbedError, run
 from vyos_api import __version__
 
 WORKFLOWS = ROOT / ".github/workflows"
@@ -44,7 +44,7 @@ WORKFLOWS = ROOT / ".github/workflows"
 )
 def test_wrong_version_is_refused(wanted: str, problem: str) -> None:
     checks.version("0.1.0", "0.1.0")
-    with pytest.raises(GroundError, match=problem):
+    with pytest.raises(TestbedError, match=problem):
         checks.version(wanted, "0.1.0")
 
 
@@ -52,12 +52,12 @@ def test_uncommitted_changes_are_refused(tmp_path: Path) -> None:
     git(tmp_path, "init", "-q")
     checks.clean_tree(tmp_path)
     (tmp_path / "stray").touch()
-    with pytest.raises(GroundError, match="1 uncommitted changes, for example stray"):
+    with pytest.raises(TestbedError, match="1 uncommitted changes, for example stray"):
         checks.clean_tree(tmp_path)
 
 
 def test_missing_tool_is_named() -> None:
-    with pytest.raises(GroundError, match="not installed: no-such-tool; on Debian or Ubuntu: apt-get install"):
+    with pytest.raises(TestbedError, match="not installed: no-such-tool; on Debian or Ubuntu: apt-get install"):
         checks.tools(["sh", "no-such-tool"])
 
 
@@ -150,7 +150,7 @@ def test_base_image_must_have_all_architectures(bases: Path) -> None:
     builder = Builder(bases / "work", 1_700_000_000, "c" * 40, f"oci-archive:{bases / 'both.tar'}")
     assert {one.python for one in builder.bases.values()} == {f"/usr/bin/{environment.VERSION}"}
     assert len({one.image for one in builder.bases.values()}) == len(MACHINES)
-    with pytest.raises(GroundError, match=r"arm64\.tar must be for amd64 and arm64: no image for amd64"):
+    with pytest.raises(TestbedError, match=r"arm64\.tar must be for amd64 and arm64: no image for amd64"):
         Builder(bases / "work", 1_700_000_000, "c" * 40, f"oci-archive:{bases / 'arm64.tar'}")
 
 
@@ -206,27 +206,27 @@ class TestRelease:
         assert output == f"{program} {__version__}\n"
 
     def test_helm_accepts_the_chart(self, releases: list[Path]) -> None:
-        output = run(str(ROOT / "testbed/ground"), "env")
+        output = run(str(ROOT / "testbed/testbed"), "env")
         path = output.partition("PATH=")[2].partition(":")[0]
         shown = run(f"{path}/helm", "show", "chart", str(releases[0] / f"vyos-cluster-{__version__}.tgz"))
         assert yaml.safe_load(shown)["version"] == __version__
 
     @pytest.mark.timeout(600, func_only=True)
     def test_released_chart_and_images_fail_over(self, releases: list[Path], product: Product) -> None:
-        ground, address = product.ground, "192.168.0.123"
+        testbed, address = product.testbed, "192.168.0.123"
         product.uninstall()
-        for node in ground.nodes:
+        for node in testbed.nodes:
             for name in DOCKERFILES:
                 import_as_released(node, name, releases[0] / f"vyos-cluster-{name}-{__version__}.oci.tar")
         try:
             product.install(chart=releases[0] / f"vyos-cluster-{__version__}.tgz", tag="released")
             with product.cluster(manifest("released", group("a", ("node1", "node2"), f"{address}/24/eth0"))) as name:
-                assert ground.wait_holder(address) == "node1"
-                ground.fault.power_off("node1")
-                assert ground.wait_holder(address, other_than="node1") == "node2"
+                assert testbed.wait_holder(address) == "node1"
+                testbed.fault.power_off("node1")
+                assert testbed.wait_holder(address, other_than="node1") == "node2"
                 product.wait_owner(name, "a", "node2")
         finally:
-            ground.mend()
+            testbed.mend()
             product.upgrade()
 
 

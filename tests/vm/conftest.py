@@ -5,7 +5,7 @@ from contextlib import ExitStack
 
 import pytest
 
-from testbed.shell import GroundError
+from testbed.shell import TestbedError
 from testbed.vm.api import LOGS, running
 from vm.kinds import CARDS
 from vm.routers import Outages, Routers, started
@@ -24,7 +24,7 @@ def routers(request: pytest.FixtureRequest) -> Iterator[Routers]:
             try:
                 site = stack.enter_context(running("r1", "r2", cards=CARDS))
                 routers = stack.enter_context(started(site, outages))
-            except GroundError as error:
+            except TestbedError as error:
                 pytest.fail(f"no virtual machines to test on: {error}", pytrace=False)
         yield routers
 

@@ -9,7 +9,7 @@ from typing import Any
 
 import msgspec
 
-from testbed.shell import GroundError, say, wait
+from testbed.shell import TestbedError, say, wait
 from testbed.vm.api import Site
 from testbed.vm.client import Client
 from testbed.vm.machine import DATA, Machine
@@ -39,7 +39,7 @@ class Routers:
         self._outages = outages
 
     def ask(self, machine: Machine, op: str, **fields: Any) -> dict[str, Any]:
-        """Send a request to a router's daemon. Raises GroundError if it does not run."""
+        """Send a request to a router's daemon. Raises TestbedError if it does not run."""
         request = msgspec.json.encode({"op": op, **fields}).decode() + "\n"
         answer: dict[str, Any] = msgspec.json.decode(
             machine.exec("socat", "-t60", "-", f"UNIX-CONNECT:{_SOCKET}", stdin=request)
@@ -66,7 +66,7 @@ class Routers:
         clusters = [_configuration(kind, machine.name) for kind in KINDS]
         try:
             answer = self.ask(machine, "configure", clusters=clusters)
-        except GroundError:
+        except TestbedError:
             return False
         assert answer["refused"] == []
         return True
@@ -80,7 +80,7 @@ class Routers:
         """Return the clusters in which a router does not hear the other one."""
         try:
             clusters = self.clusters(machine)
-        except GroundError as error:  # not started yet
+        except TestbedError as error:  # not started yet
             return [str(error)]
         heard = {found["cluster"] for found in clusters if found["peers"]["ready"] == 1}
         return [kind.cluster for kind in KINDS if kind.cluster not in heard]
@@ -99,7 +99,7 @@ class Routers:
         return owned
 
     def clusters(self, machine: Machine) -> list[dict[str, Any]]:
-        """Return the report of a router about each cluster. Raises GroundError if its daemon does not run."""
+        """Return the report of a router about each cluster. Raises TestbedError if its daemon does not run."""
         found: list[dict[str, Any]] = self.ask(machine, "report")["report"]["clusters"]
         return found
 

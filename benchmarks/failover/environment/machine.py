@@ -14,7 +14,7 @@ from benchmarks.failover.environment import lan, oom
 from benchmarks.failover.systems import SYSTEMS
 from testbed.paths import REPO
 from testbed.programs import packages
-from testbed.shell import GroundError, run, say
+from testbed.shell import TestbedError, run, say
 from vyos_api import __version__
 
 TOOLS = ("iproute2", "procps", "util-linux")
@@ -66,7 +66,7 @@ def _version(names: Sequence[str]) -> str:
         return run("dpkg-query", "-W", "-f", "${Version}", names[0])
     try:
         commit = run("git", "-C", str(REPO), "describe", "--always", "--dirty").strip()
-    except GroundError:
+    except TestbedError:
         return __version__  # not a Git repository
     return f"{__version__} ({commit})"
 

@@ -10,7 +10,7 @@ from benchmarks.failover.results import table
 from benchmarks.failover.results.store import DOCS, HISTORY
 from benchmarks.failover.results.table import Row, number
 from benchmarks.failover.systems import SYSTEMS
-from testbed.shell import GroundError, say
+from testbed.shell import TestbedError, say
 
 PAGE, PUBLISHED = DOCS.with_suffix(".md"), DOCS / "newest.jsonl"
 BEGIN, END = "<!-- make bench-page writes from here -->", "<!-- to here -->"
@@ -23,12 +23,12 @@ LEVEL = 0.05
 def publish() -> None:
     """Merge the history into the published rows, and write the page."""
     if not HISTORY.exists():
-        raise GroundError(f"{HISTORY} does not exist: run make bench first")
+        raise TestbedError(f"{HISTORY} does not exist: run make bench first")
     lines = [line for path in (PUBLISHED, HISTORY) if path.exists() for line in path.read_text().splitlines()]
     rows = newest(map(json.loads, lines))
     before, _, rest = PAGE.read_text().partition(BEGIN)
     if END not in rest:
-        raise GroundError(f"{PAGE} has no place for the tables: add the lines {BEGIN} and {END}")
+        raise TestbedError(f"{PAGE} has no place for the tables: add the lines {BEGIN} and {END}")
     PUBLISHED.write_text("".join(json.dumps(row) + "\n" for row in rows))
     PAGE.write_text("\n\n".join([before + BEGIN, *paragraphs(rows), END + rest.partition(END)[2]]))
     say(f"wrote {PAGE} and {PUBLISHED}")

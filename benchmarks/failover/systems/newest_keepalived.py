@@ -10,7 +10,7 @@ import tempfile
 from pathlib import Path
 
 from testbed import paths
-from testbed.shell import GroundError, run, step
+from testbed.shell import TestbedError, run, step
 
 NAME = "keepalived-newest"
 SUITE = "unstable"
@@ -39,7 +39,7 @@ def _download(directory: Path) -> Path:
     """Return the archive of the upstream release."""
     mirrors = run("apt-get", "indextargets", "--format", "$(REPO_URI)", "Label: Debian").split()
     if not mirrors:
-        raise GroundError(f"apt knows no Debian mirror: run apt-get update, or set SYSTEMS without {NAME}")
+        raise TestbedError(f"apt knows no Debian mirror: run apt-get update, or set SYSTEMS without {NAME}")
     (directory / "lists/partial").mkdir(parents=True)
     (directory / "sources.list").write_text(f"deb-src [signed-by={KEYRING}] {mirrors[0]} {SUITE} main\n")
     options = {"Etc::SourceList": "sources.list", "Etc::SourceParts": "none", "State::Lists": "lists", "Cache": ""}
