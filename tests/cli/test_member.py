@@ -50,7 +50,7 @@ def start(found: Lan, name: str, **changes: Any) -> None:
         name, group, keepalive_ms=300, dead_ms=2500, init_dead_ms=values.UNTIL_ALL_ARE_HEARD_MS, **changes
     )
     found[name].start()
-    found[name].configure(values.order(config))
+    found[name].configure(values.entry(config))
 
 
 def both(found: Lan) -> None:

@@ -69,7 +69,7 @@ def order(*names: str, **changes: Any) -> dict[str, Any]:
     addresses = {"slow": SLOW, "other": OTHER}
     groups = [values.group(name, f"{addresses[name]}/24/eth0") for name in names]
     times = {"keepalive_ms": K, "dead_ms": D, "init_dead_ms": 300}
-    return values.order(values.config("r1", *groups, **{**times, **changes}))
+    return values.entry(values.config("r1", *groups, **{**times, **changes}))
 
 
 def shown() -> str:
@@ -140,7 +140,7 @@ async def test_removal_of_another_group_keeps_the_lifetime_of_a_waiting_address(
     await desk.configure(order("slow", "other"))
     await until(lambda: OTHER in shown())
     (cluster,) = clusters
-    cluster.hold({address: 0 for group in cluster.item.core.groups for address in group.addresses}, now())
+    cluster.hold({address: 0 for group in cluster.desired.core.groups for address in group.addresses}, now())
     assert SLOW not in shown(), "the address must wait for its hook"
     end()
     await until(lambda: SLOW in shown(), ADDED_S)

@@ -4,12 +4,9 @@ from __future__ import annotations
 
 import asyncio
 import errno
-import importlib
 import os
 import socket
-import sys
 import threading
-import types
 from collections.abc import AsyncIterator
 from pathlib import Path
 from typing import Any
@@ -43,7 +40,7 @@ from vyos_agent.edge.telemetry.report import ClusterReporter
 from vyos_agent.edge.transport.heartbeats import Heartbeats
 from vyos_agent.edge.transport.staged_heartbeats import StagedHeartbeats
 from vyos_api import control_protocol as protocol
-from vyos_api.node_config import Address, Check, NodeConfig, TcpProbe
+from vyos_api.node_config import Address, NodeConfig
 from vyos_api.runtime.backoff import Backoff
 from vyos_api.states_and_reasons import Serving
 
@@ -119,7 +116,7 @@ async def test_fence_is_renewed_between_renewals_of_the_addresses(desk: Desk) ->
 async def test_refused_configuration_keeps_the_previous_one(desk: Desk) -> None:
     await desk.configure(first(), second())
     await desk.owns("edge", "second")
-    bad = values.order(values.config("r1", generation=2, fence="Iptables"))
+    bad = values.entry(values.config("r1", generation=2, fence="Iptables"))
     message = "fence: Invalid enum value 'Iptables'"
     assert await desk.configure(bad, second()) == [f"edge@2: {message}"]
     assert "192.168.0.123/32" in shown()
@@ -128,7 +125,7 @@ async def test_refused_configuration_keeps_the_previous_one(desk: Desk) -> None:
     assert [c["generation"] for c in report["clusters"]] == [1, 1]
     assert await desk.configure({"config": "torn"}, second()) == ["@0: Expected `object`, got `str`"]
     assert list(await desk.clusters()) == ["edge", "second"], (
-        "a refused item may belong to any cluster, so none is stopped"
+        "a refused entry may belong to any cluster, so none is stopped"
     )
     assert await desk.configure(first(generation=2)) == []
     assert (await desk.report())["refused"] == []
@@ -149,7 +146,7 @@ async def test_failed_update_can_be_repeated(desk: Desk, monkeypatch: pytest.Mon
 
 async def test_address_of_a_cluster_with_a_refused_configuration_stays_reserved(desk: Desk) -> None:
     await desk.configure(first())
-    bad = values.order(values.config("r2"))
+    bad = values.entry(values.config("r2"))
     (other, taken) = await desk.configure(bad, second("192.168.0.123/24/eth0"))
     assert other.startswith("edge@1: node: this is for 'r2'")
     assert taken == "second@1: groups[0].addresses[0]: 192.168.0.123 belongs to cluster edge here; remove one"
@@ -293,8 +290,8 @@ async def test_each_run_has_its_own_incarnation(tmp_path: Path, monkeypatch: pyt
 async def test_state_directory_of_another_node(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
     state = StateStore(tmp_path)
     state.start()
-    item = values.item("r2")
-    state.save(item.core.cluster_id, item.config, item.keys)
+    desired = values.desired("r2")
+    state.save(desired.core.cluster_id, desired.config, desired.keys)
     state.stop()
     async with at_work(tmp_path) as desk:
         await desk.daemon.resume()
@@ -397,7 +394,7 @@ async def test_interface_that_is_replaced_during_the_start(
 async def test_address_without_an_interface(desk: Desk) -> None:
     veth("lan0", "lan1")
     unnamed = values.group("g", addresses=(Address("10.7.0.9", 24),))
-    await desk.configure(values.order(values.config("r1", unnamed, **ALONE)))
+    await desk.configure(values.entry(values.config("r1", unnamed, **ALONE)))
     missing = ("Address", "10.7.0.9/24", "NoInterface")
 
     def others(report: dict[str, Any]) -> list[tuple[str, str, str]]:
@@ -426,7 +423,7 @@ async def test_interface_that_is_found_before_a_cluster_is_tried_again(desk: Des
     unnamed = values.group("g", addresses=(Address("10.7.0.9", 24),))
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as other:
         other.bind(f"\0vyos-cluster/{values.UID}")
-        await desk.configure(values.order(values.config("r1", unnamed, **ALONE)))
+        await desk.configure(values.entry(values.config("r1", unnamed, **ALONE)))
         ip("addr", "add", "10.7.0.1/24", "dev", "lan0")
     await desk.owns("edge")
 
@@ -520,7 +517,7 @@ async def test_services_do_not_count_as_stopped_when_this_member_joins_the_group
 
     async def configure(generation: int, *members: str) -> None:
         group = values.group(members=members, units=("a.service",))
-        await desk.configure(values.order(values.config("r1", group, generation=generation, **ALONE)))
+        await desk.configure(values.entry(values.config("r1", group, generation=generation, **ALONE)))
 
     def state() -> Serving | None:
         return machines[-1].services.reported if machines else None
@@ -654,31 +651,6 @@ async def test_slow_disk_does_not_delay_other_clusters(desk: Desk, monkeypatch: 
     await desk.configure(first(), second())
     assert readers
     assert threading.current_thread() not in readers
-
-
-@pytest.mark.parametrize(
-    ("module", "change"),
-    [
-        ("vyos_agent.edge.health.checks", {"checks": (Check("web", TcpProbe("::1", 9), 1000, 500, 1, 1),)}),
-        ("vyos_agent.edge.host.units", {"units": ("web.service",)}),
-    ],
-)
-async def test_optional_code_is_loaded_outside_the_event_loop(
-    desk: Desk, monkeypatch: pytest.MonkeyPatch, module: str, change: dict[str, Any]
-) -> None:
-    """An import reads the disk, which would delay the heartbeats of all clusters."""
-    importlib.import_module(module)
-    monkeypatch.delitem(sys.modules, module)
-    monkeypatch.delattr(module)
-    importers: dict[str, threading.Thread] = {}
-
-    def find_spec(name: str, *_: object) -> None:
-        importers[name] = threading.current_thread()
-
-    monkeypatch.setattr(sys, "meta_path", [types.SimpleNamespace(find_spec=find_spec), *sys.meta_path])
-    await desk.configure(first(groups=(values.group(**change),)))
-    await until(lambda: module in importers)
-    assert importers[module] is not threading.current_thread()
 
 
 async def test_cluster_that_cannot_stop_does_not_affect_others(

@@ -47,7 +47,7 @@ LONG_MS = 20_000
 
 
 def core(*addresses: Address, keepalive_ms: int = K, dead_ms: int = D, fence: str = "Nftables") -> Config:
-    built = values.item("r1", keepalive_ms=keepalive_ms, dead_ms=dead_ms, fence=fence).core
+    built = values.desired("r1", keepalive_ms=keepalive_ms, dead_ms=dead_ms, fence=fence).core
     return dataclasses.replace(
         built, groups=(dataclasses.replace(built.groups[0], addresses=addresses or (SHARED, SHARED6)),)
     )

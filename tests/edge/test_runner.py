@@ -76,7 +76,7 @@ class Ports:
 
 
 def runner(ports: Ports, **changes: int) -> Runner:
-    core = values.item("r1", **changes).core
+    core = values.desired("r1", **changes).core
     return Runner(Node(core, incarnation=7, epochs={}, now=now()), ports, TimerWheel(lambda lag_ms: None))
 
 

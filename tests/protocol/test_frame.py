@@ -209,7 +209,7 @@ def test_member_ids_are_hashes_and_must_differ() -> None:
     else:
         pytest.fail("no two names with one identity")
     with pytest.raises(ConfigError, match="same identity"):
-        configs.resolve(values.config("x", values.group(members=(other, "x", name))), values.item("r1").keys)
+        configs.resolve(values.config("x", values.group(members=(other, "x", name))), values.desired("r1").keys)
 
 
 @pytest.mark.rule("WIRE-7")

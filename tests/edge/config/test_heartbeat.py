@@ -89,9 +89,9 @@ def test_invalid_file_error_names_the_field_without_the_secret(file: Path, old: 
 
 def test_unicast_requires_the_peers_addresses(file: Path) -> None:
     file.write_text(MANIFEST.replace("spec:", "spec:\n  unicast: true"))
-    item = standalone_config.load(file, "r1", {"r2": ["192.0.2.2", "2001:db8::2"], "r9": ["192.0.2.9"]})
-    assert item.config.nodes == {"r2": ("192.0.2.2", "2001:db8::2")}
-    assert item.core.interfaces == ("eth0", UNICAST)
+    desired = standalone_config.load(file, "r1", {"r2": ["192.0.2.2", "2001:db8::2"], "r9": ["192.0.2.9"]})
+    assert desired.config.nodes == {"r2": ("192.0.2.2", "2001:db8::2")}
+    assert desired.core.interfaces == ("eth0", UNICAST)
 
 
 def test_missing_or_binary_file(tmp_path: Path) -> None:
@@ -151,14 +151,11 @@ def test_daemon_memory_is_limited() -> None:
 
 
 def test_optional_modules_are_not_loaded() -> None:
-    """dbus-fast (host services) would need 3 MiB. The API's models (files) would need more than the daemon itself.
+    """The API's models (files) would need more than the daemon itself.
     typing_extensions, which msgspec prefers to the standard library, would need 5 MiB."""
     code = "import sys, vyos_agent.edge.program; print(*sys.modules)"
     loaded = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True).stdout.split()
-    assert not {"dbus_fast", "typing_extensions", "pydantic", "yaml", "lightkube", "kubernetes"} & set(loaded)
-    assert not [name for name in loaded if name.startswith("vyos_agent.edge.health.checks")], (
-        "no group has a health check"
-    )
+    assert not {"typing_extensions", "pydantic", "yaml", "lightkube", "kubernetes"} & set(loaded)
 
 
 @pytest.mark.parametrize("text", ["a b", "ssh,,x", "a/b"])
@@ -195,10 +192,10 @@ async def test_stop_during_a_reload_starts_no_cluster(file: Path, monkeypatch: p
     configured: list[DesiredClusters] = []
     reading, read = threading.Event(), threading.Event()
     options = command_line.parse(["--node=r1", f"--config={file}"])
-    item = standalone_config.load(file, "r1")
+    desired = standalone_config.load(file, "r1")
 
-    async def configure(_: Daemon, orders: DesiredClusters) -> tuple[()]:
-        configured.append(orders)
+    async def configure(_: Daemon, desired: DesiredClusters) -> tuple[()]:
+        configured.append(desired)
         return ()
 
     async def stop(daemon: Daemon) -> None:
@@ -209,13 +206,13 @@ async def test_stop_during_a_reload_starts_no_cluster(file: Path, monkeypatch: p
     def load(_: argparse.Namespace) -> DesiredCluster:
         reading.set()
         read.wait()
-        return item
+        return desired
 
     leave = Daemon.stop
     monkeypatch.setattr(Daemon, "configure", configure)
     monkeypatch.setattr(Daemon, "stop", stop)
     monkeypatch.setattr(program, "_load", load)
-    running = asyncio.create_task(program._run(options, item, None))  # noqa: SLF001 - `main` has its own event loop
+    running = asyncio.create_task(program._run(options, desired, None))  # noqa: SLF001 - `main` has its own event loop
     await until(lambda: configured)
     signal.raise_signal(signal.SIGHUP)
     await until(reading.is_set)

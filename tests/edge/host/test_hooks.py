@@ -259,7 +259,7 @@ def decided(before: State, after: State, reason: Reason = Reason.PEER_DEAD) -> D
 
 class Cluster:
     def __init__(self, hooks: Hooks) -> None:
-        self.core = values.item().core
+        self.core = values.desired().core
         self.again: list[frozenset[Address]] = []
         self.moves = GroupHooks(hooks, "edge", self._again)
 

@@ -37,30 +37,30 @@ def test_interface_is_chosen_by_subnet(address: str, subnets: list[Subnet], inte
 
 def sought(*texts: str) -> DesiredCluster:
     addresses = tuple(Address(*t.split("/")[:1], int(t.split("/")[1])) for t in texts)
-    return values.item("r1", values.group(addresses=(*addresses, Address("192.0.2.9", 24, "eth9"))))
+    return values.desired("r1", values.group(addresses=(*addresses, Address("192.0.2.9", 24, "eth9"))))
 
 
-def places(item: DesiredCluster) -> dict[str, str | None]:
-    return {v.ip: v.interface for v in item.core.groups[0].addresses}
+def places(desired: DesiredCluster) -> dict[str, str | None]:
+    return {v.ip: v.interface for v in desired.core.groups[0].addresses}
 
 
 def test_only_missing_interfaces_are_filled_in() -> None:
-    item = sought("10.1.2.9/24", "172.16.0.1/24")
-    assert places(item) == {"10.1.2.9": None, "172.16.0.1": None, "192.0.2.9": "eth9"}
-    located = Finder().locate(item, [WIDE, NARROW])
+    desired = sought("10.1.2.9/24", "172.16.0.1/24")
+    assert places(desired) == {"10.1.2.9": None, "172.16.0.1": None, "192.0.2.9": "eth9"}
+    located = Finder().locate(desired, [WIDE, NARROW])
     assert places(located) == {"10.1.2.9": "eth1", "172.16.0.1": None, "192.0.2.9": "eth9"}
-    assert located.config == item.config
+    assert located.config == desired.config
 
 
 def test_interface_is_kept_until_another_subnet_matches() -> None:
-    finder, item = Finder(), sought("10.1.2.9/24")
-    first = finder.locate(item, [WIDE, NARROW])
+    finder, desired = Finder(), sought("10.1.2.9/24")
+    first = finder.locate(desired, [WIDE, NARROW])
     assert finder.locate(first, []) == first
     assert places(finder.locate(first, [WIDE])) == {"10.1.2.9": "eth0", "192.0.2.9": "eth9"}
     finder.keep(())
-    assert places(finder.locate(item, []))["10.1.2.9"] is None
+    assert places(finder.locate(desired, []))["10.1.2.9"] is None
 
 
 def test_configuration_with_all_interfaces_is_unchanged() -> None:
-    item = values.item()
-    assert Finder().locate(item, [WIDE]) is item
+    desired = values.desired()
+    assert Finder().locate(desired, [WIDE]) is desired

@@ -74,7 +74,7 @@ def ownership(stub: Stub, clock: Clock) -> Verifier:
         on_verified=lambda address, owner: None,
         clock=clock,
     )
-    made.see(values.item().core, stub)  # type: ignore[arg-type]
+    made.see(values.desired().core, stub)  # type: ignore[arg-type]
     return made
 
 
@@ -110,9 +110,9 @@ def test_owner_without_authority_does_not_answer_a_conflict(ownership: Verifier,
 def test_expected_owner_of_each_address(ownership: Verifier, stub: Stub) -> None:
     assert stub.parts == {SHARED: Part("r1", mine=True)}
     stub.state = State.STANDBY
-    ownership.see(values.item().core, stub)  # type: ignore[arg-type]
+    ownership.see(values.desired().core, stub)  # type: ignore[arg-type]
     assert stub.parts == {SHARED: Part("r1", mine=False)}
-    core = values.item().core
+    core = values.desired().core
     lost = dataclasses.replace(core.groups[0], addresses=(dataclasses.replace(SHARED, interface=None),))
     ownership.see(dataclasses.replace(core, groups=(lost,)), stub)  # type: ignore[arg-type]
     assert stub.parts == {}

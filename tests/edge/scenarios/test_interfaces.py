@@ -46,7 +46,7 @@ def routers(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Lan]:
                 dead_ms=D,
                 init_dead_ms=4000,
             )
-            found[name].configure(values.order(order))
+            found[name].configure(values.entry(order))
         found.held_by("r1")
         found.all_hear_all()
         yield found

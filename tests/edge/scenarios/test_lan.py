@@ -43,7 +43,7 @@ def two(tmp_path: Path) -> Iterator[Lan]:
     with lan(tmp_path, "r1", "r2") as found:
         for router in found.routers.values():
             router.start()
-            router.configure(values.order(config(router.name, ("r1", "r2"))))
+            router.configure(values.entry(config(router.name, ("r1", "r2"))))
         found.held_by("r1")
         found.all_hear_all()
         yield found
@@ -54,7 +54,7 @@ def three(tmp_path: Path) -> Iterator[Lan]:
     with lan(tmp_path, "r1", "r2", "r3") as found:
         for router in found.routers.values():
             router.start()
-            router.configure(values.order(config(router.name, ("r1", "r2", "r3"))))
+            router.configure(values.entry(config(router.name, ("r1", "r2", "r3"))))
         found.held_by("r1")
         found.all_hear_all()
         yield found
@@ -149,12 +149,12 @@ def test_frames_with_a_wrong_secret_are_ignored_and_counted(two: Lan) -> None:
     for path in (two["r2"].directory / "state").iterdir():
         path.unlink()
     two["r2"].start()
-    two["r2"].configure(values.order(config("r2", ("r1", "r2"), generation=2), values.keys(bytes(32))))
+    two["r2"].configure(values.entry(config("r2", ("r1", "r2"), generation=2), values.keys(bytes(32))))
     wait(lambda: two["r1"].cluster()["drops"].get("BadTag", 0) > 3, "r1 to count")
     wait(lambda: two["r2"].cluster()["drops"].get("BadTag", 0) > 3, "r2 to count")
     assert ("Peer", "r2", "Left") in two["r1"].deviations()
     assert two["r1"].state() == "Owner"
-    two["r2"].configure(values.order(config("r2", ("r1", "r2"), generation=3)))
+    two["r2"].configure(values.entry(config("r2", ("r1", "r2"), generation=3)))
     two.all_hear_all()
     wait(
         lambda: {r.owner() for r in two.routers.values()} == two.watcher.holders(SHARED), "both to agree on one holder"
@@ -170,7 +170,7 @@ def test_truncated_state_file_is_reported_and_other_clusters_run(two: Lan) -> No
     assert two["r2"].cluster()["groups"] == []
     torn = "is ignored: it is damaged"
     wait(lambda: two["r2"].log.count(torn) == 2, "configuration and endpoints to be called torn")
-    two["r2"].configure(values.order(config("r2", ("r1", "r2"))))
+    two["r2"].configure(values.entry(config("r2", ("r1", "r2"))))
     wait(lambda: two["r2"].log.count(torn) == 3, "the epochs, too")
     wait(lambda: two["r2"].owner() == "r1", "r2 to hear r1")
     two.held_by("r1")
@@ -182,7 +182,7 @@ def test_second_daemon_for_the_same_cluster_is_refused(two: Lan) -> None:
     twin.directory.mkdir()
     try:
         twin.start()
-        answer = twin.ask("configure", clusters=[values.order(config("r1", ("r1", "r2")))])
+        answer = twin.ask("configure", clusters=[values.entry(config("r1", ("r1", "r2")))])
         assert answer is not None
         assert "another heartbeat daemon in this network namespace" in answer["refused"][0]["message"]
         two.held_by("r1")
@@ -233,7 +233,7 @@ def test_daemon_needs_only_three_capabilities(tmp_path: Path) -> None:
         router = found["r1"]
         router.under = ("setpriv", "--groups=65532", f"--bounding-set={given}", "--inh-caps=-all", "--no-new-privs")
         router.start("--control-gid", "65532")
-        router.configure(values.order(config("r1", ("r1", "r2"), init_dead_ms=D)))
+        router.configure(values.entry(config("r1", ("r1", "r2"), init_dead_ms=D)))
         found.held_by("r1")
         status = router.socket.stat()
         assert (status.st_mode & 0o777, status.st_gid) == (0o660, 65532)
@@ -296,7 +296,7 @@ def test_two_routers_without_kubernetes(tmp_path: Path) -> None:
 def test_json_lines_in_the_log(tmp_path: Path) -> None:
     with lan(tmp_path, "r1") as found:
         found["r1"].start("--log-format", "json", "--log-level", "DEBUG")
-        found["r1"].configure(values.order(config("r1", ("r1", "r2"), init_dead_ms=D)))
+        found["r1"].configure(values.entry(config("r1", ("r1", "r2"), init_dead_ms=D)))
         found.held_by("r1")
         assert found["r1"].deviations() == [("Peer", "r2", "Unheard")]
         assert found["r1"].end() == 0  # the daemon writes its log in a separate thread, and completes it when it ends

@@ -222,7 +222,7 @@ class Members:
         secret = manifest_file.read(text_of(spec)).secret
         key = heartbeat_key.heartbeat_key(secret, values.UID)
         config = self.config(spec, name)
-        self.lan[name].configure(values.order(config, KeySet(values.UID, (Key(1, "send", key),))))
+        self.lan[name].configure(values.entry(config, KeySet(values.UID, (Key(1, "send", key),))))
 
     def edit(self, spec: Spec, row: Edit) -> None:
         self.generation += 1

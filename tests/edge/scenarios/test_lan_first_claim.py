@@ -41,7 +41,7 @@ def configure(found: Lan, *names: str, addresses: tuple[str, ...] = (f"{SHARED}/
     group = values.group("cluster", *addresses, members=MEMBERS)
     for name in names or MEMBERS:
         times = {"keepalive_ms": K, "dead_ms": D, "init_dead_ms": INIT}
-        found[name].configure(values.order(values.config(name, group, **{**times, **changes})))
+        found[name].configure(values.entry(values.config(name, group, **{**times, **changes})))
 
 
 def stays_unclaimed(found: Lan, address: str = SHARED) -> None:

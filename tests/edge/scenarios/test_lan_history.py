@@ -39,7 +39,7 @@ def start(found: Lan, name: str, dead_ms: int = D) -> None:
     found[name].start()
     group = values.group("cluster", "192.168.0.123/24/eth0", "fd00::123/64/eth0")
     config = values.config(name, group, keepalive_ms=K, dead_ms=dead_ms, init_dead_ms=max(4000, dead_ms))
-    found[name].configure(values.order(config))
+    found[name].configure(values.entry(config))
 
 
 def moves(found: Lan, name: str) -> list[dict[str, Any]]:

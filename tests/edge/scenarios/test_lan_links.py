@@ -29,7 +29,7 @@ def run(found: Lan, *names: str, **changes: object) -> None:
     for name in names:
         config = values.config(name, keepalive_ms=K, dead_ms=D, init_dead_ms=4000)
         found[name].start()
-        found[name].configure(values.order(msgspec.structs.replace(config, **changes)))  # type: ignore[arg-type]
+        found[name].configure(values.entry(msgspec.structs.replace(config, **changes)))  # type: ignore[arg-type]
     found.held_by("r1")
     found.all_hear_all()
 
@@ -105,7 +105,7 @@ def test_link_local_address_on_two_interfaces_can_have_two_owners(tmp_path: Path
         times = {"keepalive_ms": K, "dead_ms": D, "init_dead_ms": values.UNTIL_ALL_ARE_HEARD_MS}
         for router in found.routers.values():
             router.start()
-            router.configure(values.order(values.config(router.name, *groups, fence="Nftables", **times)))
+            router.configure(values.entry(values.config(router.name, *groups, fence="Nftables", **times)))
         wait(lambda: held() == [["r1"], ["r2"]], "one owner on each interface")
         found.all_hear_all()
         os.kill(found["r2"].daemon, signal.SIGKILL)
@@ -114,7 +114,7 @@ def test_link_local_address_on_two_interfaces_can_have_two_owners(tmp_path: Path
         assert process is not None
         process.wait(START_S)
         found["r2"].start()
-        found["r2"].configure(values.order(values.config("r2", *groups, **times)))
+        found["r2"].configure(values.entry(values.config("r2", *groups, **times)))
         found.all_hear_all()
         found["r1"].ask("force", to="Standby", group="a")
         wait(lambda: held() == [["r2"], ["r1"]], "group a to move alone")

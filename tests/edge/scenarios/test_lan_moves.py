@@ -61,7 +61,7 @@ def routers(tmp_path: Path) -> Iterator[Lan]:
 def run(found: Lan, **changes: object) -> None:
     for router in found.routers.values():
         router.start()
-        router.configure(values.order(config(router.name, **changes)))  # type: ignore[arg-type]
+        router.configure(values.entry(config(router.name, **changes)))  # type: ignore[arg-type]
     found.held_by("r1")
     found.all_hear_all()
 
@@ -207,7 +207,7 @@ def test_host_service_never_runs_on_two_members(
 def test_guardian_ends_the_service_lease(serving: Lan, machines: dict[str, Host]) -> None:
     before, dead_ms = machines["r1"].leases(), 10_000
     for router in serving.routers.values():
-        router.configure(values.order(config(router.name, group={"units": (UNIT,)}, generation=2, dead_ms=dead_ms)))
+        router.configure(values.entry(config(router.name, group={"units": (UNIT,)}, generation=2, dead_ms=dead_ms)))
     wait(lambda: machines["r1"].leases() not in ([], before), "a longer lease")
     heard = serving["r2"].frames()
     wait(lambda: serving["r2"].frames() > heard + 1, "r1 to send another frame, and to prepare the end of that lease")
@@ -236,7 +236,7 @@ def test_member_without_the_unit_is_not_a_candidate(routers: Lan, machines: dict
     machines["r1"].ctl("daemon-reload")
     for router in routers.routers.values():
         router.start()
-        router.configure(values.order(config(router.name, group={"units": (UNIT,)})))
+        router.configure(values.entry(config(router.name, group={"units": (UNIT,)})))
     routers.held_by("r2")
     wait(
         lambda: ("Service", f"cluster: {UNIT} does not exist on this node", "Absent") in routers["r1"].deviations(),
@@ -250,7 +250,7 @@ def test_unit_that_is_not_allowed_is_not_changed(routers: Lan, machines: dict[st
         machine.ctl("start", UNIT)
     for router in routers.routers.values():
         router.start("--host-services=ssh,openvpn@*")
-        router.configure(values.order(config(router.name, group={"units": (UNIT,)})))
+        router.configure(values.entry(config(router.name, group={"units": (UNIT,)})))
     routers.held_by("r1")
     name = f"cluster: {UNIT}: the list of allowed units does not have it: {host_units.CURE}"
     for router in routers.routers.values():

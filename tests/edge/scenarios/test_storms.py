@@ -31,7 +31,7 @@ def routers(tmp_path: Path) -> Iterator[Lan]:
     with lan(tmp_path, "r1", "r2", "stranger") as found:
         for router in (found["r1"], found["r2"]):
             router.start()
-            router.configure(values.order(config(router.name, ("r1", "r2"))))
+            router.configure(values.entry(config(router.name, ("r1", "r2"))))
         found.held_by("r1")
         found.all_hear_all()
         yield found

@@ -27,12 +27,12 @@ REST_MS = 8 * ALONE["keepalive_ms"]
 
 
 def first(**changes: Any) -> dict[str, Any]:
-    return values.order(values.config("r1", **{**ALONE, **changes}))
+    return values.entry(values.config("r1", **{**ALONE, **changes}))
 
 
 def second(address: str = "192.168.0.200/24/eth0", **changes: Any) -> dict[str, Any]:
     config = values.config("r1", values.group("g2", address), cluster="second", uid=SECOND_UID, **ALONE)
-    return values.order(msgspec.structs.replace(config, **changes))
+    return values.entry(msgspec.structs.replace(config, **changes))
 
 
 class Desk:

@@ -74,6 +74,6 @@ class Desk:
 
 def config(*units: str, keepalive_ms: int = 500, dead_ms: int = 20_000) -> Config:
     """Return a configuration whose service lease a busy machine renews in time. Tests of the lease shorten it."""
-    core = values.item("r1", keepalive_ms=keepalive_ms, dead_ms=dead_ms).core
+    core = values.desired("r1", keepalive_ms=keepalive_ms, dead_ms=dead_ms).core
     groups = tuple(dataclasses.replace(g, units=units) for g in core.groups)
     return dataclasses.replace(core, groups=groups)

@@ -54,13 +54,13 @@ def keys(secret: bytes = SECRET, uid: str = UID) -> KeySet:
     return KeySet(uid, (Key(1, "send", secret),))
 
 
-def item(node: str = "r1", *groups: Group, secret: bytes = SECRET, **changes: Any) -> DesiredCluster:
+def desired(node: str = "r1", *groups: Group, secret: bytes = SECRET, **changes: Any) -> DesiredCluster:
     built = config(node, *groups, **changes)
-    return configure_request.item(built, keys(secret, built.uid), {}, node)
+    return configure_request.validate(built, keys(secret, built.uid), {}, node)
 
 
-def order(config: NodeConfig, key_set: KeySet | None = None, **more: Any) -> dict[str, Any]:
-    """Return one item of a `configure` request."""
+def entry(config: NodeConfig, key_set: KeySet | None = None, **more: Any) -> dict[str, Any]:
+    """Return one entry of a `configure` request."""
     key_set = key_set or keys(uid=config.uid)
     return {
         "config": node_config.to_dict(config),

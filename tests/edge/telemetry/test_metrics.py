@@ -152,7 +152,7 @@ def test_heartbeat_gaps_of_running_daemons(tmp_path: Path) -> None:
         for router in both.routers.values():
             router.start()
             config = values.config(router.name, keepalive_ms=200, dead_ms=5000, init_dead_ms=5000)
-            router.configure(values.order(config))
+            router.configure(values.entry(config))
         both.all_hear_all()
         r2 = both["r2"].exec("cat", "/sys/class/net/eth0/address").strip().replace(":", "")
         heard: list[float] = []

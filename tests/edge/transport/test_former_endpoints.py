@@ -64,7 +64,7 @@ def test_former_endpoints_survive_a_restart() -> None:
 
 
 def test_endpoints_of_a_configuration() -> None:
-    found = endpoints_of(values.item())
+    found = endpoints_of(values.desired())
     assert (found.group, found.port, found.links, found.key) == ("239.251.252.253", 694, ("eth0",), values.SECRET)
 
 

@@ -43,9 +43,9 @@ def links(monkeypatch: pytest.MonkeyPatch) -> Links:
 
 
 async def opened(links: Links) -> Heartbeats:
-    item = values.item()
-    heartbeats = Heartbeats(item, endpoints_of(item), links, Unicast(), lambda: None)  # type: ignore[arg-type]
-    await heartbeats.apply(item, endpoints_of(item))
+    desired = values.desired()
+    heartbeats = Heartbeats(desired, endpoints_of(desired), links, Unicast(), lambda: None)  # type: ignore[arg-type]
+    await heartbeats.apply(desired, endpoints_of(desired))
     heartbeats.listen()
     return heartbeats
 

@@ -257,17 +257,17 @@ class TestFailures:
 
 @pytest.mark.parametrize("end", ["not wanted", "backlog", "new configuration"])
 async def test_deferred_frames_wait_in_their_socket(pair: Pair, end: str) -> None:
-    item, woken = values.item(), asyncio.Event()
-    item = dataclasses.replace(item, core=dataclasses.replace(item.core, cluster_id=A))
+    desired, woken = values.desired(), asyncio.Event()
+    desired = dataclasses.replace(desired, core=dataclasses.replace(desired.core, cluster_id=A))
     endpoints = dataclasses.replace(pair.endpoints, interfaces=("eth0",))
     heartbeats = Heartbeats(
-        item,
+        desired,
         endpoints,
         Links(),  # type: ignore[arg-type]  # a fake without netlink
         Unicast(),
         woken.set,
     )
-    await heartbeats.apply(item, endpoints)
+    await heartbeats.apply(desired, endpoints)
     heartbeats.listen()
     heartbeats.defer(True)
     count = framing.FRAMES_MAX + 1 if end == "backlog" else 1

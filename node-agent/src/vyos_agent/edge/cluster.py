@@ -11,7 +11,7 @@ import functools
 import logging
 import secrets
 from collections.abc import Callable, Mapping
-from typing import TYPE_CHECKING, assert_never
+from typing import assert_never
 
 from vyos_agent.core.effects import Announce, AskLan, AskWitness, Decided, Persist, RenewFence, Serve
 from vyos_agent.core.events import (
@@ -38,6 +38,7 @@ from vyos_agent.core.node import Node
 from vyos_agent.core.report import NodeReport
 from vyos_agent.edge.config.configure_request import DesiredCluster
 from vyos_agent.edge.followers.fence import Fence
+from vyos_agent.edge.health.checks import Checks, ClusterChecks, Problems
 from vyos_agent.edge.health.monitors import Monitors
 from vyos_agent.edge.host.hooks import Executor, GroupHooks, Hooks
 from vyos_agent.edge.host.services import HostServices
@@ -69,9 +70,6 @@ from vyos_api.node_config import Address
 from vyos_api.runtime.log_format import About
 from vyos_api.states_and_reasons import OWNING, Force, Reason
 
-if TYPE_CHECKING:
-    from vyos_agent.edge.health.checks import Checks, ClusterChecks, Problems
-
 logger = logging.getLogger(__name__)
 
 STOP_S = (STOP_LIMIT_MS + RELEASE_LIMIT_MS) / 1000 + 1
@@ -90,8 +88,7 @@ class SharedResources:
     announcer: Announcer
     state: StateStore
     monitors: Monitors
-    checks: Callable[[], Checks]
-    """Returns the health checks. Their code is loaded only when a group has one."""
+    checks: Checks
     services: HostServices
     unicast: Unicast
     prober: Prober
@@ -106,7 +103,7 @@ class Cluster:
 
     def __init__(
         self,
-        item: DesiredCluster,
+        desired: DesiredCluster,
         shared: SharedResources,
         *,
         on_change: Callable[[], None],
@@ -114,7 +111,7 @@ class Cluster:
         on_end: Callable[[Cluster, Ending], None],
     ) -> None:
         """`on_end` is called when the core's node ends although `stop` was not called."""
-        self.item = item
+        self.desired = desired
         self._shared = shared
         self._on_change = on_change
         self._on_crash = on_crash
@@ -122,40 +119,42 @@ class Cluster:
         self.since_ms = now()
         """When this object was created."""
         self._loop = asyncio.get_running_loop()
-        self._lock = cluster_lock.lock(item.uid)
+        self._lock = cluster_lock.lock(desired.uid)
         self._reporter = ClusterReporter(lambda name: shared.links.get(name) is not None, now)
-        self._heartbeats = StagedHeartbeats(item, shared.links, shared.unicast, self._turn)
+        self._heartbeats = StagedHeartbeats(desired, shared.links, shared.unicast, self._turn)
         self._link_states = LinkStates(shared.links, shared.addresses, self._heartbeats, self._turn)
         self._occupied: dict[Address, str] = {}
         """Shared addresses that the administrator has set permanently on this node, and the interface of each."""
         self._in_use: dict[Address, bytes] = {}
         """Shared addresses that other hosts had at the latest check of the LAN, and the first MAC found for each."""
         shared.addresses.listeners.add(self.addresses_changed)
-        self._watch = shared.monitors.open(item.config.cluster, lambda verdicts: self._turn(Monitored(verdicts)))
+        self._watch = shared.monitors.open(desired.config.cluster, lambda verdicts: self._turn(Monitored(verdicts)))
         self._checks: ClusterChecks | None = None
         self._problems: Problems = {}
         """Why health checks fail on this node."""
         self._ownership = Verifier(
             shared.prober,
             shared.announcer,
-            item.config.cluster,
+            desired.config.cluster,
             beacon=self._heartbeats.source,
             on_change=self._report_changed,
             on_conflict=self._conflict,
             on_verified=lambda address, owner: self._observe(self._history.verified, address, owner, now()),
         )
-        self._hooks = GroupHooks(shared.hooks, item.config.cluster, self._hold_again)
-        self._fence = Fence(item.uid, item.config.cluster, shared.executor, shared.links.get, self._report_changed)
+        self._hooks = GroupHooks(shared.hooks, desired.config.cluster, self._hold_again)
+        self._fence = Fence(
+            desired.uid, desired.config.cluster, shared.executor, shared.links.get, self._report_changed
+        )
         self._grants = Grants()
         self._services = shared.services.open(
-            item.config.cluster, item.uid, self._turn, self.crashed, self._report_changed
+            desired.config.cluster, desired.uid, self._turn, self.crashed, self._report_changed
         )
         self._failed: dict[Address, str] = {}
         self._report: control_protocol.ClusterReport | None = None
         self._transitions = counters.TransitionCounter()
         self._history = History()
         self._since_wall_ms = wall_ms()
-        self._release = PreparedRelease(shared.plans, item.config.cluster)
+        self._release = PreparedRelease(shared.plans, desired.config.cluster)
         self._phase_ms: int | None = None
         self._gone = asyncio.Event()
         self._slot: AddressScope | None = None
@@ -165,15 +164,15 @@ class Cluster:
 
     async def start(self) -> None:
         """Open the sockets and begin to listen. Missing interfaces are joined when they appear."""
-        item, core = self.item, self.item.core
+        desired, core = self.desired, self.desired.core
         # Reading the disk may take seconds, and this thread sends the heartbeats of other clusters.
         epochs = await asyncio.to_thread(self._shared.state.epochs, core.cluster_id)
-        await self._heartbeats.begin(item, self._shared.state.endpoints(core.cluster_id))
+        await self._heartbeats.begin(desired, self._shared.state.endpoints(core.cluster_id))
         self._save_endpoints()
         await self._shared.addresses.look()
         node = Node(self._heartbeats.core, incarnation=secrets.randbits(64) or 1, epochs=epochs, now=now())
         self._slot = AddressScope(
-            item.config.cluster,
+            desired.config.cluster,
             _places(core),
             lambda at_ms: node.may_hold(at_ms) and not self._release.done,
             self._held,
@@ -183,30 +182,30 @@ class Cluster:
         self._configure_parts()
         self._runner = Runner(node, self, self._shared.timers)
         self._heartbeats.listen()
-        self._runner.turn(Hinted(item.claims), *self._link_states.events(item), self._look_at_addresses())
+        self._runner.turn(Hinted(desired.claims), *self._link_states.events(desired), self._look_at_addresses())
         self._watch_surroundings()
 
-    async def update(self, item: DesiredCluster) -> None:
+    async def update(self, desired: DesiredCluster) -> None:
         """Apply a new configuration of this cluster, or new claims from its status."""
-        before = self.item
-        if item.claims:
-            self._turn(Hinted(item.claims))
-        if (item.core, item.config) == (before.core, before.config):
+        before = self.desired
+        if desired.claims:
+            self._turn(Hinted(desired.claims))
+        if (desired.core, desired.config) == (before.core, before.config):
             return
         await self._shared.addresses.look()
         # Open the new endpoints before the core uses them; the former ones are closed later.
-        await self._heartbeats.apply(item)
-        self.item = item  # not before, so that a failed update can be repeated
+        await self._heartbeats.apply(desired)
+        self.desired = desired  # not before, so that a failed update can be repeated
         self._save_endpoints()
         self._failed = {}
         assert self._slot is not None
-        self._shared.keeper.rescope(self._slot, _places(item.core))
+        self._shared.keeper.rescope(self._slot, _places(desired.core))
         served = self._configure_parts()
-        links = self._link_states.events(item)
+        links = self._link_states.events(desired)
         self._turn(*links, self._look_at_addresses(), *served, Configured(self._heartbeats.core))
         self._watch_surroundings()
         self._heartbeats.current.settle()
-        About(logger, item.config.cluster).info("generation %d applied", item.core.generation)
+        About(logger, desired.config.cluster).info("generation %d applied", desired.core.generation)
 
     async def stop(self) -> None:
         """Release everything, notify the other members, and end. Takes at most STOP_S."""
@@ -216,7 +215,7 @@ class Cluster:
                 async with asyncio.timeout(STOP_S):
                     await self._gone.wait()
             except TimeoutError:
-                About(logger, self.item.config.cluster).error("did not leave in %g s; ending it", STOP_S)
+                About(logger, self.desired.config.cluster).error("did not leave in %g s; ending it", STOP_S)
         await self.close()
 
     async def close(self) -> None:
@@ -230,7 +229,7 @@ class Cluster:
         self._release.close()
         try:
             self._shared.addresses.listeners.discard(self.addresses_changed)
-            self._shared.witness.forget(self.item.uid)
+            self._shared.witness.forget(self.desired.uid)
             self._watch.close()
             if self._checks is not None:
                 self._checks.close()
@@ -252,8 +251,8 @@ class Cluster:
         if self._runner is None:
             return None
         if self._report is None:
-            item, found = self.item, self._runner.node.report()
-            self._report = self._reporter.build(item.config, item.core.keyring, found, self._facts(found))
+            desired, found = self.desired, self._runner.node.report()
+            self._report = self._reporter.build(desired.config, desired.core.keyring, found, self._facts(found))
         return self._report
 
     @property
@@ -266,7 +265,7 @@ class Cluster:
         self._on_change()
 
     def _facts(self, report: NodeReport) -> Facts:
-        mine = [v for g in self.item.core.groups if self.item.core.me in g.members for v in g.addresses]
+        mine = [v for g in self.desired.core.groups if self.desired.core.me in g.members for v in g.addresses]
         return Facts(
             failed=[address.text for address in self._failed],
             fence=self._fence.problem,
@@ -290,7 +289,7 @@ class Cluster:
         if self._runner is None:
             return None
         report, errors = self._runner.node.report(), self._heartbeats.errors
-        return counters.cluster(self.item.config, report, self._transitions, errors, self._runner.node.gaps())
+        return counters.cluster(self.desired.config, report, self._transitions, errors, self._runner.node.gaps())
 
     def status(self) -> control_protocol.ClusterStatus | None:
         """Return the report and what explains it, or None if the cluster is not running."""
@@ -298,13 +297,13 @@ class Cluster:
         if self._runner is None or reported is None:
             return None
         found = self._runner.node.report()
-        return status.cluster(self.item.config, reported, found, self._link_states.troubles(), self._problems)
+        return status.cluster(self.desired.config, reported, found, self._link_states.troubles(), self._problems)
 
     def history(self) -> control_protocol.ClusterHistory:
         """Return this member's changes of ownership since the cluster was started here."""
-        mine = {g.name for g in self.item.core.groups if self.item.core.me in g.members}
+        mine = {g.name for g in self.desired.core.groups if self.desired.core.me in g.members}
         return control_protocol.ClusterHistory(
-            cluster=self.item.config.cluster,
+            cluster=self.desired.config.cluster,
             since_ms=self._since_wall_ms,
             groups=tuple(sorted(mine | self._history.groups)),
             moves=self._history.report(),
@@ -312,10 +311,10 @@ class Cluster:
 
     def force(self, command: Force, group: str | None) -> bool:
         """Apply an administrator's command. Returns whether it applies to a group of this member."""
-        mine = [g.name for g in self.item.core.groups if self.item.core.me in g.members]
+        mine = [g.name for g in self.desired.core.groups if self.desired.core.me in g.members]
         if not mine or group not in (None, *mine):
             return False
-        About(logger, f"{self.item.config.cluster}/{group or '*'}").info("%s requested", command.value)
+        About(logger, f"{self.desired.config.cluster}/{group or '*'}").info("%s requested", command.value)
         self._turn(Forced(command, group))
         return True
 
@@ -332,7 +331,7 @@ class Cluster:
         self._heartbeats.link_changed(name, link)
         self._link_states.update()
         self._report_changed()  # an interface that is down may have been missing before
-        self._fence.configure(self.item.core)
+        self._fence.configure(self.desired.core)
 
     def addresses_changed(self) -> None:
         """Handle a change of the node's own addresses."""
@@ -342,7 +341,7 @@ class Cluster:
             self._turn(event)
 
     def _look_at_addresses(self) -> Occupied:
-        places = sorted(_places(self.item.core))
+        places = sorted(_places(self.desired.core))
         self._occupied = {v: name for v in places if (name := self._shared.addresses.for_good(v)) is not None}
         return Occupied(frozenset(v.scoped for v in self._occupied))
 
@@ -355,7 +354,7 @@ class Cluster:
         self._turn(Configured(self._heartbeats.core))
 
     def _save_endpoints(self) -> None:
-        self._shared.state.save_endpoints(self.item.core.cluster_id, self._heartbeats.endpoints)
+        self._shared.state.save_endpoints(self.desired.core.cluster_id, self._heartbeats.endpoints)
 
     def _turn(self, *events: Event) -> None:
         if self._runner is not None:
@@ -372,8 +371,8 @@ class Cluster:
 
     def _configure_parts(self) -> list[Served]:
         """Configure what depends on the core's configuration. Returns the new states of host services."""
-        self._fence.configure(self.item.core)
-        return self._services.configure(self.item.core)
+        self._fence.configure(self.desired.core)
+        return self._services.configure(self.desired.core)
 
     def _hold_again(self, addresses: frozenset[Address]) -> None:
         """Add addresses that waited for a hook, with the rest of their lifetime.
@@ -390,18 +389,18 @@ class Cluster:
             self._shared.keeper.hold(self._slot, self._hooks.ready(level), at_ms)
 
     def _conflict(self, address: Address, mac: bytes) -> None:
-        self._hooks.conflict(self.item.core, address, mac)
+        self._hooks.conflict(self.desired.core, address, mac)
 
     def _watch_surroundings(self) -> None:
-        config = self.item.config
+        config = self.desired.config
         self._watch.set(
-            self.item.core.monitors,
+            self.desired.core.monitors,
             interval_ms=config.keepalive_ms,
             dead_ms=config.monitor_dead_ms,
             scope=self._link_states.scope,
         )
         if self._checks is None and any(group.checks for group in config.groups):
-            self._checks = self._shared.checks().open(config.cluster, self._checked)
+            self._checks = self._shared.checks.open(config.cluster, self._checked)
         if self._checks is not None and self._runner is not None:
             groups = self._runner.node.report().groups
             self._checks.set(config, frozenset(group.name for group in groups if group.state in OWNING))
@@ -417,7 +416,7 @@ class Cluster:
         released = self._release.look()
         if released:
             text = "the guardian has released the addresses, because this process did not run"
-            About(logger, self.item.config.cluster).warning(text)
+            About(logger, self.desired.config.cluster).warning(text)
         return released
 
     def end_turn(self, run_by_ms: int, frames_can_wait: bool) -> None:
@@ -463,7 +462,7 @@ class Cluster:
             case AskLan(addresses):
                 self._ownership.ask(addresses, functools.partial(self._lan_answered, addresses))
             case Persist(epochs):
-                self._shared.state.save_epochs(self.item.core.cluster_id, self.item.config.cluster, epochs)
+                self._shared.state.save_epochs(self.desired.core.cluster_id, self.desired.config.cluster, epochs)
             case AskWitness():
                 self._ask_witness(effect)
             case _:
@@ -484,34 +483,34 @@ class Cluster:
         for address, mac in strangers.items():
             self._in_use[address] = known.get(address, mac)
             if address not in known:
-                about = About(logger, self.item.config.cluster)
+                about = About(logger, self.desired.config.cluster)
                 about.warning("%s has %s, so it is not added here", mac.hex(":"), address.ip)
                 self._observe(self._conflict, address, mac)
         self._turn(LanAnswered(frozenset(addresses), frozenset(strangers)))
 
     def _ask_witness(self, question: AskWitness) -> None:
-        request, cluster = question.request, self.item.config.cluster
+        request, cluster = question.request, self.desired.config.cluster
         asked = control_protocol.WitnessQuestion(
-            cluster, self.item.uid, request, question.grant_ms, question.generation
+            cluster, self.desired.uid, request, question.grant_ms, question.generation
         )
         self._shared.witness.ask(asked, lambda answer: self._turn(WitnessAnswered(request, answer)))
 
     def decided(self, decision: Decided) -> None:
         """Report a group's change of state to all observers."""
         d = decision
-        addresses = [v for group in self.item.core.groups if group.name == d.group for v in group.addresses]
-        self._observe(self._hooks.decided, d, self.item.core)
+        addresses = [v for group in self.desired.core.groups if group.name == d.group for v in group.addresses]
+        self._observe(self._hooks.decided, d, self.desired.core)
         self._observe(self._log, d)
         if self._checks is not None and (d.before in OWNING) != (d.after in OWNING):
             self._checks.own(d.group, owns=d.after in OWNING)
         self._observe(self._transitions.decided, d)
         self._observe(self._history.decided, d, MoveContext(now(), wall_ms(), addresses, self._last_beat_ms(d.peer)))
-        if d.reason is Reason.FIRST_CLAIM and not self.item.core.asks_first:
+        if d.reason is Reason.FIRST_CLAIM and not self.desired.core.asks_first:
             self._observe(self._ownership.first_claim, addresses)
 
     def _log(self, d: Decided) -> None:
         facts = [d.reason.value, f"epoch {d.epoch}", *([d.peer] if d.peer else [])]
-        log = About(logger, f"{self.item.config.cluster}/{d.group}", epoch=d.epoch, peer=d.peer, reason=d.reason)
+        log = About(logger, f"{self.desired.config.cluster}/{d.group}", epoch=d.epoch, peer=d.peer, reason=d.reason)
         log.info("%s -> %s (%s)", d.before, d.after, ", ".join(facts))
 
     def _observe(self, tell: Callable[..., None], *what: object) -> None:
@@ -528,7 +527,7 @@ class Cluster:
         """Publish a changed report."""
         self._report_changed()
         if self._runner is not None:
-            self._ownership.see(self.item.core, self._runner.node)
+            self._ownership.see(self.desired.core, self._runner.node)
 
     def stopped(self, ending: Ending) -> None:
         """Handle the end of the core's node."""

@@ -13,7 +13,7 @@ import logging
 import uuid
 from collections.abc import Coroutine, Iterable, Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import msgspec
 
@@ -21,6 +21,7 @@ from vyos_agent.core.model import Ending
 from vyos_agent.edge.cluster import Cluster, SharedResources
 from vyos_agent.edge.config import configure_request
 from vyos_agent.edge.config.configure_request import DesiredCluster, DesiredClusters, Refusal
+from vyos_agent.edge.health.checks import Checks
 from vyos_agent.edge.health.monitors import Monitors
 from vyos_agent.edge.host.child_process import ChildProcesses
 from vyos_agent.edge.host.hooks import Hooks
@@ -32,7 +33,6 @@ from vyos_agent.edge.kernel.node_addresses import NodeAddresses
 from vyos_agent.edge.kernel.rtnetlink import Link
 from vyos_agent.edge.lan.announcer import Announcer
 from vyos_agent.edge.lan.prober import Prober
-from vyos_agent.edge.process import lazy_modules
 from vyos_agent.edge.process.clock import now
 from vyos_agent.edge.process.cluster_lock import ClusterLocked
 from vyos_agent.edge.process.realtime import ProcessTuning
@@ -50,9 +50,6 @@ from vyos_api.runtime.backoff import Backoff
 from vyos_api.runtime.log_format import About
 from vyos_api.states_and_reasons import Force
 
-if TYPE_CHECKING:
-    from vyos_agent.edge.health.checks import Checks
-
 logger = logging.getLogger(__name__)
 
 CLUSTERS_MAX = PLANS_MAX
@@ -65,7 +62,7 @@ RETRY_MS, RETRY_MAX_MS = 1_000, 60_000
 class Pending:
     """A cluster that should run but could not be started."""
 
-    item: DesiredCluster
+    desired: DesiredCluster
     message: str
     backoff: Backoff = dataclasses.field(default_factory=lambda: Backoff(RETRY_MS, RETRY_MAX_MS))
     timer: asyncio.TimerHandle | None = None
@@ -112,6 +109,7 @@ class Daemon:
         services = services or HostServices()
         # A daemon that reads a manifest runs on the router itself, not in a container.
         executor = services if keep_configs else ChildProcesses()
+        programs = Hooks(hooks, executor)
         self._shared = SharedResources(
             plans=plans or ReleasePlans(),
             timers=TimerWheel(self.tuning.note_lag),
@@ -121,15 +119,14 @@ class Daemon:
             announcer=Announcer(self._links.get),
             state=state,
             monitors=Monitors(),
-            checks=self._load_checks,
+            checks=Checks(programs),
             services=services,
             unicast=Unicast(),
             prober=Prober(self._links.get),
-            hooks=Hooks(hooks, executor),
+            hooks=programs,
             executor=executor,
             witness=self.witness,
         )
-        self._checks: Checks | None = None
         self._finder = Finder()
         self._shared.addresses.listeners.add(self._addresses_changed)
         self._report_revision = ReportRevision(self._shown)
@@ -145,17 +142,17 @@ class Daemon:
 
     async def resume(self) -> None:
         """Serve the clusters in the state directory until they are configured again."""
-        items = []
+        wanted = []
         for saved in self._state.clusters():
             try:
-                items.append(configure_request.item(saved.config, saved.keys, {}, self.node))
+                wanted.append(configure_request.validate(saved.config, saved.keys, {}, self.node))
             except ConfigError as error:
                 About(logger, saved.config.cluster).error("its saved state is ignored: %s", error)
-        await self._serve(DesiredClusters(tuple(items), ()), fresh=False)
+        await self._serve(DesiredClusters(tuple(wanted), ()), fresh=False)
 
-    async def configure(self, ordered: DesiredClusters) -> tuple[Refusal, ...]:
+    async def configure(self, request: DesiredClusters) -> tuple[Refusal, ...]:
         """Serve exactly these clusters. Returns those that were refused."""
-        return await self._serve(ordered, fresh=True)
+        return await self._serve(request, fresh=True)
 
     async def stop(self) -> None:
         """Leave all clusters and end every thread, within a bounded time."""
@@ -168,8 +165,7 @@ class Daemon:
             task.cancel()
         await asyncio.gather(*self._tasks, return_exceptions=True)
         self._shared.monitors.close()
-        if self._checks is not None:
-            await self._checks.close()
+        await self._shared.checks.close()
         self._shared.unicast.close()
         self._shared.prober.close()
         await self._shared.hooks.close()
@@ -181,38 +177,30 @@ class Daemon:
         self._shared.announcer.close()
         self.broken.cancel()
 
-    def _load_checks(self) -> Checks:
-        """Return the health checks of all clusters."""
-        if self._checks is None:
-            from vyos_agent.edge.health.checks import Checks
-
-            self._checks = Checks(self._shared.hooks)
-        return self._checks
-
     # -- the set of clusters
 
-    async def _serve(self, ordered: DesiredClusters, *, fresh: bool) -> tuple[Refusal, ...]:
+    async def _serve(self, request: DesiredClusters, *, fresh: bool) -> tuple[Refusal, ...]:
         async with self._turns:
-            former = (*(p.item for p in self._pending.values()), *(c.item for c in self._clusters.values()))
-            unchanged = {item.core.cluster_id: item for item in former if item.uid in ordered.unchanged}
-            self._finder.keep({item.uid for item in (*ordered.items, *former)})
-            ids = unchanged | {item.core.cluster_id: item for item in await self._located(ordered.items)}
+            former = (*(p.desired for p in self._pending.values()), *(c.desired for c in self._clusters.values()))
+            unchanged = {desired.core.cluster_id: desired for desired in former if desired.uid in request.unchanged}
+            self._finder.keep({desired.uid for desired in (*request.clusters, *former)})
+            ids = unchanged | {desired.core.cluster_id: desired for desired in await self._located(request.clusters)}
             gone = {i: c for i, c in self._clusters.items() if i not in ids and i not in self._leaving}
-            spared = {i for i, c in gone.items() if _names(ordered.refused, c)}
+            spared = {i for i, c in gone.items() if _names(request.refused, c)}
             self._forget_pending()
             self._crashes = {i: backoff for i, backoff in self._crashes.items() if i in ids}
             self._leaving |= {i: self._run(self._leave(i)) for i in gone if i not in spared}
             await self._make_room(ids.values())
-            staying = [self._clusters[i].item for i in {*spared, *self._leaving}]
-            prior = {i: self._clusters[i].item for i in spared} | unchanged
+            staying = [self._clusters[i].desired for i in {*spared, *self._leaving}]
+            prior = {i: self._clusters[i].desired for i in spared} | unchanged
             await self._links.want(self._interfaces([*ids.values(), *staying]))
-            refused = list(ordered.refused)
-            for cluster_id, item in ids.items():
+            refused = list(request.refused)
+            for cluster_id, desired in ids.items():
                 await asyncio.sleep(0)  # updating hundreds of clusters must not delay their heartbeats
                 others = [other for i, other in prior.items() if i != cluster_id]
-                message = await self._bring(cluster_id, item, others, fresh=fresh)
+                message = await self._bring(cluster_id, desired, others, fresh=fresh)
                 if message is not None:
-                    refused.append(configure_request.refusal(item, message))
+                    refused.append(configure_request.refusal(desired, message))
             self._align()
             self._refused = tuple(refused)
             for refusal in refused:
@@ -223,42 +211,38 @@ class Daemon:
     def _align(self) -> None:
         """Let clusters with the same keepalive interval send their frames together."""
         clusters = list(self._clusters.values())
-        phases_ms = self._shared.timers.phases([cluster.item.core.keepalive_ms for cluster in clusters])
+        phases_ms = self._shared.timers.phases([cluster.desired.core.keepalive_ms for cluster in clusters])
         for cluster, phase_ms in zip(clusters, phases_ms, strict=True):
             cluster.align(phase_ms)
 
     async def _bring(
-        self, cluster_id: bytes, item: DesiredCluster, spared: Iterable[DesiredCluster], *, fresh: bool
+        self, cluster_id: bytes, desired: DesiredCluster, spared: Iterable[DesiredCluster], *, fresh: bool
     ) -> str | None:
         """Start or update one cluster. Returns why that is not possible now, or None if it succeeded."""
         try:
             for other in spared:
-                configure_request.apart(item, other)
+                configure_request.apart(desired, other)
         except ConfigError as error:
             return str(error)
-        if any(group.checks for group in item.config.groups):
-            await lazy_modules.load(lazy_modules.CHECKS)
-        if any(group.units for group in item.config.groups):
-            await lazy_modules.load(lazy_modules.UNITS)
         running = self._clusters.get(cluster_id)
-        same = running is not None and (running.item.config, running.item.keys) == (item.config, item.keys)
+        same = running is not None and (running.desired.config, running.desired.keys) == (desired.config, desired.keys)
         if running is not None:
-            await running.update(item)
+            await running.update(desired)
         else:
-            message = await self._begin(cluster_id, item)
+            message = await self._begin(cluster_id, desired)
             if message is not None:
-                self._try_again(cluster_id, Pending(item, message))
+                self._try_again(cluster_id, Pending(desired, message))
                 return message
         if fresh and self._keep_configs and not same:
-            self._state.save(cluster_id, item.config, item.keys)
+            self._state.save(cluster_id, desired.config, desired.keys)
         return None
 
-    async def _begin(self, cluster_id: bytes, item: DesiredCluster) -> str | None:
+    async def _begin(self, cluster_id: bytes, desired: DesiredCluster) -> str | None:
         if len(self._clusters) >= CLUSTERS_MAX:
             return f"this node already serves {CLUSTERS_MAX} clusters, which is the maximum: use another node"
         try:
             cluster = Cluster(
-                item,
+                desired,
                 self._shared,
                 on_change=self._report_revision.look_soon,
                 on_crash=self._crashed,
@@ -272,11 +256,11 @@ class Daemon:
         try:
             await cluster.start()
         except Exception:
-            About(logger, item.config.cluster).exception("cannot be started")
+            About(logger, desired.config.cluster).exception("cannot be started")
             del self._clusters[cluster_id]
             await cluster.close()
             return "the agent failed to start it and tries again; see the agent's log"
-        About(logger, item.config.cluster).info("serving generation %d as %s", item.config.generation, self.node)
+        About(logger, desired.config.cluster).info("serving generation %d as %s", desired.config.generation, self.node)
         self._align()
         return None
 
@@ -285,51 +269,51 @@ class Daemon:
         await _stopped(cluster)
         del self._clusters[cluster_id], self._leaving[cluster_id]
         self._state.forget(cluster_id)
-        About(logger, cluster.item.config.cluster).info("no longer served on this node")
+        About(logger, cluster.desired.config.cluster).info("no longer served on this node")
         self._report_revision.look_soon()
 
-    async def _make_room(self, items: Iterable[DesiredCluster]) -> None:
+    async def _make_room(self, wanted: Iterable[DesiredCluster]) -> None:
         """Wait until this node has left the clusters that conflict with these (`configure_request.shares`)."""
         in_the_way = [
             task
             for cluster_id, task in self._leaving.items()
-            if any(configure_request.shares(item, self._clusters[cluster_id].item) for item in items)
+            if any(configure_request.shares(desired, self._clusters[cluster_id].desired) for desired in wanted)
         ]
         if in_the_way:
             await asyncio.wait(in_the_way)  # if this is cancelled, the tasks continue, unlike with `gather`
 
-    def _interfaces(self, items: Iterable[DesiredCluster]) -> set[str]:
-        found = list(items)
-        saved = (each for item in found for each in self._state.endpoints(item.core.cluster_id))
-        return {name for item in found for name in interfaces(item)}.union(*(each.interfaces for each in saved))
+    def _interfaces(self, wanted: Iterable[DesiredCluster]) -> set[str]:
+        found = list(wanted)
+        saved = (each for desired in found for each in self._state.endpoints(desired.core.cluster_id))
+        return {name for desired in found for name in interfaces(desired)}.union(*(each.interfaces for each in saved))
 
     # -- addresses without an interface
 
-    async def _located(self, items: Sequence[DesiredCluster]) -> list[DesiredCluster]:
-        if not any(item.sought for item in items):
-            return list(items)
+    async def _located(self, wanted: Sequence[DesiredCluster]) -> list[DesiredCluster]:
+        if not any(desired.sought for desired in wanted):
+            return list(wanted)
         await self._shared.addresses.look()
         subnets = self._shared.addresses.subnets()
-        return [self._finder.locate(item, subnets) for item in items]
+        return [self._finder.locate(desired, subnets) for desired in wanted]
 
     def _addresses_changed(self) -> None:
-        if any(cluster.item.sought for cluster in self._clusters.values()):
+        if any(cluster.desired.sought for cluster in self._clusters.values()):
             self._run(self._locate_again())
 
     async def _locate_again(self) -> None:
         """Find the interfaces of shared addresses again after the node's own addresses changed."""
         async with self._turns:
             running = [c for i, c in self._clusters.items() if i not in self._leaving]
-            items = await self._located([cluster.item for cluster in running])
-            await self._track(*items)
-            for cluster, item in zip(running, items, strict=True):
-                if item.core != cluster.item.core:
-                    await cluster.update(item)
+            wanted = await self._located([cluster.desired for cluster in running])
+            await self._track(*wanted)
+            for cluster, desired in zip(running, wanted, strict=True):
+                if desired.core != cluster.desired.core:
+                    await cluster.update(desired)
 
-    async def _track(self, *items: DesiredCluster) -> None:
-        """Track the interfaces of all clusters, also of those that are being left, and of these items."""
-        known = (*(c.item for c in self._clusters.values()), *(p.item for p in self._pending.values()))
-        await self._links.want(self._interfaces([*items, *known]))
+    async def _track(self, *wanted: DesiredCluster) -> None:
+        """Track the interfaces of all clusters, also of those that are being left, and of these clusters."""
+        known = (*(c.desired for c in self._clusters.values()), *(p.desired for p in self._pending.values()))
+        await self._links.want(self._interfaces([*wanted, *known]))
 
     # -- retries
 
@@ -350,25 +334,25 @@ class Daemon:
         async with self._turns:
             if self._pending.get(cluster_id) is not pending:
                 return
-            (pending.item,) = await self._located([pending.item])
+            (pending.desired,) = await self._located([pending.desired])
             await self._track()
-            message = await self._begin(cluster_id, pending.item)
+            message = await self._begin(cluster_id, pending.desired)
             if message is not None:
                 self._try_again(cluster_id, pending)
                 return
             del self._pending[cluster_id]
-            self._refused = tuple(r for r in self._refused if r.uid != pending.item.uid)
+            self._refused = tuple(r for r in self._refused if r.uid != pending.desired.uid)
             if self._keep_configs:
-                self._state.save(cluster_id, pending.item.config, pending.item.keys)
+                self._state.save(cluster_id, pending.desired.config, pending.desired.keys)
             self._report_revision.look_soon()
 
     def _crashed(self, cluster: Cluster, error: Exception) -> None:
         """Remove the failed cluster and start it again with a new incarnation."""
-        About(logger, cluster.item.config.cluster).critical("ended by an internal error", exc_info=error)
+        About(logger, cluster.desired.config.cluster).critical("ended by an internal error", exc_info=error)
         self._run(self._replace(cluster, "the agent failed while serving it and restarts it; see the agent's log"))
 
     def _ended_itself(self, cluster: Cluster, ending: Ending) -> None:
-        name = cluster.item.config.cluster
+        name = cluster.desired.config.cluster
         if ending is Ending.ROLLED_BACK:
             About(logger, name).warning("this node was rolled back or cloned: restarting with a new incarnation")
             self._run(self._replace(cluster, "this node was rolled back or cloned; restarting"))
@@ -379,17 +363,17 @@ class Daemon:
 
     async def _replace(self, cluster: Cluster, message: str, *, again: bool = True) -> None:
         async with self._turns:
-            cluster_id = cluster.item.core.cluster_id
+            cluster_id = cluster.desired.core.cluster_id
             if self._clusters.get(cluster_id) is not cluster or cluster_id in self._leaving:
                 return
             del self._clusters[cluster_id]
             await cluster.close()
-            self._refused = (*self._refused, configure_request.refusal(cluster.item, message))
+            self._refused = (*self._refused, configure_request.refusal(cluster.desired, message))
             if again:
                 if now() - cluster.since_ms >= RETRY_MAX_MS:
                     self._crashes.pop(cluster_id, None)
                 backoff = self._crashes.setdefault(cluster_id, Backoff(RETRY_MS, RETRY_MAX_MS))
-                self._try_again(cluster_id, Pending(cluster.item, message, backoff))
+                self._try_again(cluster_id, Pending(cluster.desired, message, backoff))
             self._report_revision.look_soon()
 
     # -- events of the kernel
@@ -471,16 +455,16 @@ class Daemon:
 
     def force(self, command: Force, cluster: str | None, group: str | None) -> list[str]:
         """Apply an administrator's command. Returns the clusters it applies to; the report shows the outcome."""
-        return [c.item.config.cluster for c in self._named(cluster) if c.force(command, group)]
+        return [c.desired.config.cluster for c in self._named(cluster) if c.force(command, group)]
 
     def _named(self, name: str | None) -> list[Cluster]:
-        found = [c for c in self._clusters.values() if name in (None, c.item.config.cluster)]
-        return sorted(found, key=lambda c: c.item.config.cluster)
+        found = [c for c in self._clusters.values() if name in (None, c.desired.config.cluster)]
+        return sorted(found, key=lambda c: c.desired.config.cluster)
 
 
 def _names(refused: Iterable[Refusal], cluster: Cluster) -> bool:
-    """Return whether a refused item belongs, or may belong, to this cluster, which then keeps running unchanged."""
-    config = cluster.item.config
+    """Return whether a refusal belongs, or may belong, to this cluster, which then keeps running unchanged."""
+    config = cluster.desired.config
     return any(r.uid == config.uid or r.cluster == config.cluster or not (r.uid or r.cluster) for r in refused)
 
 
@@ -489,10 +473,10 @@ async def _stopped(cluster: Cluster) -> None:
     try:
         await cluster.stop()
     except Exception:
-        About(logger, cluster.item.config.cluster).exception("cannot stop cleanly; ending it")
+        About(logger, cluster.desired.config.cluster).exception("cannot stop cleanly; ending it")
         try:
             await cluster.close()
         except Exception:
-            About(logger, cluster.item.config.cluster).exception(
+            About(logger, cluster.desired.config.cluster).exception(
                 "cannot end it; the kernel removes its addresses when their lifetimes end",
             )

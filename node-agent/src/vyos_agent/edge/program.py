@@ -60,20 +60,20 @@ def main(argv: Sequence[str] | None = None, plans: ReleasePlans | None = None) -
 
 def _serve(options: argparse.Namespace, plans: ReleasePlans | None) -> int:
     try:
-        item = _load_as_member(options)
+        desired = _load_as_member(options)
     except ValueError as error:
         print(error, file=sys.stderr)
         return BAD_USAGE
     sys.setswitchinterval(SWITCH_INTERVAL_S)
     try:
-        end = asyncio.run(_run(options, item, plans), debug=False)
+        end = asyncio.run(_run(options, desired, plans), debug=False)
     except NoStartError as error:
         print(f"vyos-cluster-heartbeat: {error}", file=sys.stderr)
         return 1
     return guardian.RESTART if end is End.RESTART else int(end is End.BROKEN)
 
 
-async def _run(options: argparse.Namespace, item: DesiredCluster | None, plans: ReleasePlans | None) -> End:
+async def _run(options: argparse.Namespace, desired: DesiredCluster | None, plans: ReleasePlans | None) -> End:
     loop = asyncio.get_running_loop()
     realtime.prepare_loop()
     leaving = _Leaving()
@@ -86,7 +86,9 @@ async def _run(options: argparse.Namespace, item: DesiredCluster | None, plans: 
         _follow(plans.guardian, leaving)
     services = HostServices(allowed=HostUnits(options.host_services))
     state = StateStore(options.state)
-    daemon = Daemon(options.node, state, keep_configs=item is None, services=services, hooks=options.hooks, plans=plans)
+    daemon = Daemon(
+        options.node, state, keep_configs=desired is None, services=services, hooks=options.hooks, plans=plans
+    )
     control = _control(options, daemon, lambda: _restart(options, leaving))
     _start(daemon)
     reloading: asyncio.Task[None] | None = None
@@ -94,10 +96,10 @@ async def _run(options: argparse.Namespace, item: DesiredCluster | None, plans: 
         daemon.tuning.begin()
         if control is not None:
             await _listen(control)
-        if item is None:
+        if desired is None:
             await daemon.resume()
         else:
-            await daemon.configure(DesiredClusters((item,), ()))
+            await daemon.configure(DesiredClusters((desired,), ()))
         reloading = loop.create_task(_reload(options, daemon, reload_asked))
         daemon.tuning.started()
         await asyncio.wait([leaving.asked, daemon.broken], return_when=asyncio.FIRST_COMPLETED)
@@ -174,13 +176,13 @@ async def _reload(options: argparse.Namespace, daemon: Daemon, asked: asyncio.Ev
     while await asked.wait():
         asked.clear()
         try:
-            item = await asyncio.to_thread(_load, options)
-            if item is None:
+            desired = await asyncio.to_thread(_load, options)
+            if desired is None:
                 logger.info("SIGHUP: there is no file to read again")
                 continue
-            if not _is_member(item):
-                logger.warning("%s no longer names %s: handing over its groups", options.config, item.config.node)
-            await daemon.configure(DesiredClusters((item,), ()))
+            if not _is_member(desired):
+                logger.warning("%s no longer names %s: handing over its groups", options.config, desired.config.node)
+            await daemon.configure(DesiredClusters((desired,), ()))
         except manifest_reader.FileError as error:
             logger.error("the file is invalid; the current configuration stays in use:\n%s", error)
         except Exception:
@@ -201,17 +203,16 @@ async def _restart(options: argparse.Namespace, leaving: _Leaving) -> None:
 
 def _load_as_member(options: argparse.Namespace) -> DesiredCluster | None:
     """Read the manifest, if there is one. Raises ValueError if it is invalid or does not name this node as a member."""
-    item = _load(options)
-    if item is not None and not _is_member(item):
-        text = (
-            f"{item.config.node} is not a member of {item.config.cluster} (members: {', '.join(item.config.members)})"
-        )
+    desired = _load(options)
+    if desired is not None and not _is_member(desired):
+        config = desired.config
+        text = f"{config.node} is not a member of {config.cluster} (members: {', '.join(config.members)})"
         raise ValueError(f"{options.config}: {text}")
-    return item
+    return desired
 
 
-def _is_member(item: DesiredCluster) -> bool:
-    return item.config.node in item.config.members
+def _is_member(desired: DesiredCluster) -> bool:
+    return desired.config.node in desired.config.members
 
 
 def _load(options: argparse.Namespace) -> DesiredCluster | None:

@@ -8,7 +8,6 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import logging
-import typing
 from collections.abc import Mapping
 
 from vyos_agent.kube_sync import desired
@@ -17,6 +16,7 @@ from vyos_agent.kube_sync.api.informer import Follower
 from vyos_agent.kube_sync.api.kube_client import Api, WatchedKind, WatchedObject
 from vyos_agent.kube_sync.configurer import Configurer
 from vyos_agent.kube_sync.http_server import Answer, Beats, Server, probes
+from vyos_agent.kube_sync.metrics import CONTENT_TYPE, MetricsPage
 from vyos_agent.kube_sync.settings import Settings
 from vyos_agent.kube_sync.state import SharedState, now_ms
 from vyos_agent.kube_sync.status import report_listener
@@ -24,9 +24,6 @@ from vyos_agent.kube_sync.status.status_publisher import Publisher
 from vyos_agent.kube_sync.witness import WitnessClient
 from vyos_api import names
 from vyos_api.keys import sealed_keys
-
-if typing.TYPE_CHECKING:
-    from vyos_agent.kube_sync.metrics import MetricsPage
 
 logger = logging.getLogger(__name__)
 
@@ -62,8 +59,7 @@ class KubeSync:
         self._witness = WitnessClient(
             self.world, api, node, socket, settings.relist_s, lambda name: beats.add(name, idle_ms)
         )
-        self._socket, self._api = socket, api
-        self._metrics: MetricsPage | None = None
+        self._metrics = MetricsPage(socket, self.world, api.counts)
         pages = {b"/metrics": self._page}
         self._health = Server(probes(beats, lambda: self.world.ready) | pages)
         self._open = Server(pages)  # separate, so that scrapers on the LAN cannot use up the kubelet's connections
@@ -88,10 +84,6 @@ class KubeSync:
                 task.cancel()
 
     async def _page(self) -> Answer:
-        # Imported here to save the library's 2 MiB in agents without metrics.
-        from vyos_agent.kube_sync.metrics import CONTENT_TYPE, MetricsPage
-
-        self._metrics = self._metrics or MetricsPage(self._socket, self.world, self._api.counts)
         return 200, await self._metrics.page(), CONTENT_TYPE
 
     async def _serve_metrics(self) -> None:

@@ -1,4 +1,4 @@
-"""Read the `configure` request, item by item, so that an invalid item does not affect others."""
+"""Read the `configure` request, entry by entry, so that an invalid entry does not affect others."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ FIELD_TEXT = 200
 """How many characters of an unknown field's name are logged."""
 
 
-class OrderError(ValueError):
+class InvalidClusters(ValueError):
     """An invalid request. The client gets the message."""
 
 
@@ -60,7 +60,7 @@ class DesiredCluster:
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Refusal:
-    """An item that was refused."""
+    """A cluster that was refused."""
 
     cluster: str
     uid: str
@@ -73,26 +73,26 @@ class Refusal:
         return control_protocol.Refusal(self.cluster, self.generation, self.message)
 
 
-def refusal(item: DesiredCluster, message: str) -> Refusal:
-    """Refuse an item that was read successfully."""
-    return Refusal(item.config.cluster, item.uid, item.config.generation, message)
+def refusal(desired: DesiredCluster, message: str) -> Refusal:
+    """Refuse a cluster that was read successfully."""
+    return Refusal(desired.config.cluster, desired.uid, desired.config.generation, message)
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class DesiredClusters:
     """The complete set of clusters to serve."""
 
-    items: tuple[DesiredCluster, ...]
+    clusters: tuple[DesiredCluster, ...]
     refused: tuple[Refusal, ...]
     unchanged: frozenset[str] = frozenset()
     """The UIDs of clusters that stay as they are, because there is no complete configuration for them yet."""
 
 
 def read(raw: object, node: str) -> DesiredClusters:
-    """Read the `clusters` of a request. Raises OrderError if they are not a list of objects."""
+    """Read the `clusters` of a request. Raises InvalidClusters if they are not a list of objects."""
     if not isinstance(raw, list) or not all(isinstance(entry, Mapping) for entry in raw):
-        raise OrderError("clusters: must be a list of objects")
-    items: list[DesiredCluster] = []
+        raise InvalidClusters("clusters: must be a list of objects")
+    clusters: list[DesiredCluster] = []
     refused: list[Refusal] = []
     unchanged: set[str] = set()
     for entry in raw:
@@ -100,16 +100,16 @@ def read(raw: object, node: str) -> DesiredClusters:
             if entry.get("keys") is None:
                 unchanged.add(_uid(entry.get("config")))
                 continue
-            item = _item(entry, node)
-            for other in items:
-                apart(item, other)
-            items.append(item)
+            desired = _entry(entry, node)
+            for other in clusters:
+                apart(desired, other)
+            clusters.append(desired)
         except ConfigError as error:
             refused.append(_refusal(entry, str(error)))
-    return DesiredClusters(tuple(items), tuple(refused), frozenset(unchanged))
+    return DesiredClusters(tuple(clusters), tuple(refused), frozenset(unchanged))
 
 
-def item(config: NodeConfig, keys: KeySet, claims: Mapping[str, Hint], node: str) -> DesiredCluster:
+def validate(config: NodeConfig, keys: KeySet, claims: Mapping[str, Hint], node: str) -> DesiredCluster:
     """Validate one cluster's configuration and keys. Raises ConfigError."""
     if config.node != node:
         raise ConfigError(f"node: this is for {config.node!r}, and this node is {node!r}")
@@ -134,10 +134,10 @@ def apart(new: DesiredCluster, other: DesiredCluster) -> None:
 def shares(new: DesiredCluster, other: DesiredCluster) -> bool:
     """Return whether two clusters are the same or have the same name, or share an address or a host service."""
 
-    def used(item: DesiredCluster) -> set[str]:
+    def used(desired: DesiredCluster) -> set[str]:
         return {
             name
-            for group in item.core.groups
+            for group in desired.core.groups
             for name in (*(address.scoped for address in group.addresses), *group.units)
         }
 
@@ -145,13 +145,13 @@ def shares(new: DesiredCluster, other: DesiredCluster) -> bool:
     return same or not used(new).isdisjoint(used(other))
 
 
-def _item(entry: Mapping[str, object], node: str) -> DesiredCluster:
+def _entry(entry: Mapping[str, object], node: str) -> DesiredCluster:
     unknown = entry.keys() - {"config", "keys", "claims"}
     if unknown:
         raise ConfigError(f"{min(unknown)}: is not a known field")
     config = _file(NodeConfig, entry.get("config"))
     keys = _file(KeySet, entry.get("keys"))
-    return item(config, keys, _claims(entry.get("claims")), node)
+    return validate(config, keys, _claims(entry.get("claims")), node)
 
 
 def _uid(raw: object) -> str:
@@ -183,7 +183,7 @@ def _claims(raw: object) -> dict[str, Hint]:
 
 
 def _refusal(entry: Mapping[str, object], message: str) -> Refusal:
-    """Refuse an invalid item, with the cluster, UID and generation that it contains."""
+    """Refuse an invalid entry, with the cluster, UID and generation that it contains."""
     raw = entry.get("config")
     fields = raw if isinstance(raw, Mapping) else {}
     cluster, uid, generation = fields.get("cluster"), fields.get("uid"), fields.get("generation")

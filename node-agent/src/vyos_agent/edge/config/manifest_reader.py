@@ -45,4 +45,4 @@ def load(path: Path, node: str, peers: Mapping[str, Sequence[str]]) -> DesiredCl
     found = configure_request.read([answer], node)
     if found.refused:
         raise FileError(f"{path}: {found.refused[0].message}")
-    return found.items[0]
+    return found.clusters[0]

@@ -47,7 +47,7 @@ def load(path: Path, node: str, peers: Mapping[str, Sequence[str]] | None = None
             raise FileError(_lines(path, [f"spec.quorum: {text}"]))
         uid = config.uid
         key_set = KeySet(uid, (Key(KEY_ID, "send", heartbeat_key.heartbeat_key(found.secret, uid)),))
-        return configure_request.item(config, key_set, {}, node)
+        return configure_request.validate(config, key_set, {}, node)
     except FileError:
         raise
     except (manifest_file.ManifestError, ConfigError, ValueError) as error:
@@ -59,7 +59,7 @@ def _lines(path: Path, problems: list[str]) -> str:
 
 
 def main() -> None:
-    """Read the arguments of `load` from stdin, and write an item of a `configure` request, or an error, to stdout.
+    """Read the arguments of `load` from stdin, and write an entry of a `configure` request, or an error, to stdout.
 
     Keys never appear on the command line.
     """

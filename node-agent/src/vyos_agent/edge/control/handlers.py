@@ -24,10 +24,10 @@ def handlers(daemon: Daemon, *, file: str | None, restart: Callable[[], Awaitabl
             raise RequestError(f"this daemon is configured by {file}; edit that and send SIGHUP")
         try:
             async with in_order:  # in a thread, because reading hundreds of clusters would delay heartbeats
-                ordered = await asyncio.to_thread(configure_request.read, request.clusters, daemon.node)
-        except configure_request.OrderError as error:
+                desired = await asyncio.to_thread(configure_request.read, request.clusters, daemon.node)
+        except configure_request.InvalidClusters as error:
             raise RequestError(str(error)) from None
-        return protocol.ConfigureAnswer(tuple(refusal.report for refusal in await daemon.configure(ordered)))
+        return protocol.ConfigureAnswer(tuple(refusal.report for refusal in await daemon.configure(desired)))
 
     async def report(request: protocol.ReportRequest) -> protocol.ReportAnswer:
         return protocol.ReportAnswer(await daemon.report(request.after, request.timeout_ms / 1000))

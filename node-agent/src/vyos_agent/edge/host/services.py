@@ -1,7 +1,7 @@
 """Run the host services of all clusters: one connection to systemd, and one task per group.
 
-systemd is contacted, and dbus-fast loaded, only when a host service or an executable on the host needs it. The core
-receives the results as Served events. Everything runs in the event loop's thread, and only `close` waits.
+systemd is contacted only when a host service or an executable on the host needs it. The core receives the results as
+Served events. Everything runs in the event loop's thread, and only `close` waits.
 """
 
 from __future__ import annotations
@@ -10,20 +10,17 @@ import asyncio
 import functools
 import logging
 from collections.abc import Callable, Collection, Mapping
-from typing import TYPE_CHECKING
 
 from vyos_agent.core.events import Served
 from vyos_agent.core.model import Config
-from vyos_agent.edge.process import lazy_modules
+from vyos_agent.edge.host import host_command, service_lease, systemd
+from vyos_agent.edge.host.systemd import Systemd
+from vyos_agent.edge.host.units import Times, UnitGroup
 from vyos_agent.edge.process.clock import now
 from vyos_agent.guardian.plan import Calls
 from vyos_api.host_units import HostUnits
 from vyos_api.runtime.log_format import About
 from vyos_api.states_and_reasons import Serving
-
-if TYPE_CHECKING:
-    from vyos_agent.edge.host.systemd import Systemd
-    from vyos_agent.edge.host.units import Times, UnitGroup
 
 logger = logging.getLogger(__name__)
 
@@ -63,11 +60,8 @@ class ClusterServices:
         Returns the new states for the core: services of a group that this member joins may run since boot.
         """
         self._units = {g.name: g.units for g in config.groups if g.units and config.me in g.members}
-        if self._units or self._groups:
-            from vyos_agent.edge.host import service_lease
-
-            self._life_ms = service_lease.life_ms(dead_ms=config.dead_ms, keepalive_ms=config.keepalive_ms)
-            self._keepalive_ms = config.keepalive_ms
+        self._life_ms = service_lease.life_ms(dead_ms=config.dead_ms, keepalive_ms=config.keepalive_ms)
+        self._keepalive_ms = config.keepalive_ms
         # A lease must not last longer than the new keepalive interval allows.
         for name, group in list(self._groups.items()):
             group.adjust(self._units.get(name, ()), self._life_ms)
@@ -190,8 +184,6 @@ class HostServices:
         """Return how another process kills these units."""
         if not units:
             return "", ()
-        from vyos_agent.edge.host import systemd
-
         return systemd.socket_path(self._address or systemd.address()), systemd.prepared_kills(units)
 
     async def close(self) -> None:
@@ -201,29 +193,21 @@ class HostServices:
 
     async def run(self, argv: list[str], environment: dict[str, str], limit_s: float) -> str:
         """Run an executable on the host (`hooks.Executor`)."""
-        await lazy_modules.load(lazy_modules.HOST_COMMAND)
-        from vyos_agent.edge.host import host_command
-
         return await host_command.run(self.connection(), argv, environment, limit_s)
 
     async def run_quietly(self, argv: list[str], environment: dict[str, str], limit_s: float) -> str | None:
         """Run an executable on the host without output (`hooks.Executor`)."""
-        await lazy_modules.load(lazy_modules.HOST_COMMAND)
-        from vyos_agent.edge.host import host_command
-
         return await host_command.run_quietly(self.connection(), argv, environment, limit_s)
 
     def start_group(self, slot: ClusterServices, group: str) -> UnitGroup:
         """Start the task of a group."""
-        from vyos_agent.edge.host import service_lease, units
-
-        systemd = self._unconnected() if self._allowed.none else self.connection()
-        started = units.UnitGroup(
+        connection = self._unconnected() if self._allowed.none else self.connection()
+        started = UnitGroup(
             f"{slot.name}/{group}",
-            systemd,
-            service_lease.ServiceLease(systemd, slot.name, slot.uid, group),
+            connection,
+            service_lease.ServiceLease(connection, slot.name, slot.uid, group),
             functools.partial(slot.tell, group),
-            self._times or units.Times(),
+            self._times or Times(),
             self._allowed,
             functools.partial(slot.refuse, group),
         )
@@ -238,8 +222,6 @@ class HostServices:
         return self._systemd
 
     def _unconnected(self) -> Systemd:
-        from vyos_agent.edge.host import systemd
-
         return systemd.Systemd(self._address or systemd.address(), self._hint, self._link)
 
     def _hint(self, unit: str) -> None:

@@ -2,8 +2,6 @@
 
 The connection is opened when it is first needed, and reopened whenever it is lost. Signals only show that a unit must
 be checked again; its state comes from systemd's answers.
-
-dbus-fast needs 3 MiB. The modules that use it are therefore imported only by daemons that need systemd.
 """
 
 from __future__ import annotations

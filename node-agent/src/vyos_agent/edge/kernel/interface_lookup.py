@@ -44,17 +44,17 @@ class Finder:
     def __init__(self) -> None:
         self._found: dict[tuple[str, str], str] = {}
 
-    def locate(self, item: DesiredCluster, subnets: Collection[Subnet]) -> DesiredCluster:
+    def locate(self, desired: DesiredCluster, subnets: Collection[Subnet]) -> DesiredCluster:
         """Fill in the interface of each address that names none, if one is found."""
-        if not item.sought:
-            return item
+        if not desired.sought:
+            return desired
         found: dict[str, str] = {}
-        for address in item.sought:
-            key = (item.uid, address)
-            here = find(address, subnets, item.config.interfaces) or self._found.get(key)
+        for address in desired.sought:
+            key = (desired.uid, address)
+            here = find(address, subnets, desired.config.interfaces) or self._found.get(key)
             if here is not None:
                 found[address] = self._found[key] = here
-        return dataclasses.replace(item, core=_with(item.core, {a: found.get(a) for a in item.sought}))
+        return dataclasses.replace(desired, core=_with(desired.core, {a: found.get(a) for a in desired.sought}))
 
     def keep(self, uids: Collection[str]) -> None:
         """Forget all clusters except these."""

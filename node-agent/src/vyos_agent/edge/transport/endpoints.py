@@ -76,9 +76,9 @@ def interface(link: LinkName) -> str | None:
     return link if isinstance(link, str) else link.interface
 
 
-def endpoints_of(item: DesiredCluster) -> Endpoints:
+def endpoints_of(desired: DesiredCluster) -> Endpoints:
     """Return the endpoints and the key of a configuration."""
-    config, key = item.config, item.keys.send
+    config, key = desired.config, desired.keys.send
     group = str(ipaddress.ip_address(config.mcast_group))
     return Endpoints(
         group, config.port, config.ttl, config.interfaces, config.nodes, config.unicast, key.id, key.secret

@@ -35,14 +35,14 @@ class Heartbeats:
     """The sockets of one endpoint. Call `apply` when the configuration changes, and `listen` to receive frames."""
 
     def __init__(
-        self, item: DesiredCluster, endpoints: Endpoints, links: Links, hub: Unicast, wake: Callable[[], None]
+        self, desired: DesiredCluster, endpoints: Endpoints, links: Links, hub: Unicast, wake: Callable[[], None]
     ) -> None:
-        self._item = item
+        self._desired = desired
         self.endpoints = endpoints
         self._links = links
         self._wake = wake
         self._multicast = Multicast(endpoints)
-        self._unicast = hub.open(item.core.cluster_id, item.config.cluster, self._frames_came)
+        self._unicast = hub.open(desired.core.cluster_id, desired.config.cluster, self._frames_came)
         self.unicast_accepted = True
         """Whether the kernel accepted the latest unicast frame for at least one member."""
         self._listening = self._deferred = self._backlog = False
@@ -54,13 +54,13 @@ class Heartbeats:
 
     # -- lifecycle
 
-    async def apply(self, item: DesiredCluster, endpoints: Endpoints) -> None:
+    async def apply(self, desired: DesiredCluster, endpoints: Endpoints) -> None:
         """Open the sockets of these endpoints. Sockets that are no longer needed remain open until `settle`."""
-        self._item, self.endpoints = item, endpoints
+        self._desired, self.endpoints = desired, endpoints
         await self._open_sockets()
-        self._multicast.expect(item.core.members)
+        self._multicast.expect(desired.core.members)
         nodes = endpoints.nodes if endpoints.unicast else {}
-        self._unicast.configure(endpoints.port, unicast.others(item.core.me, nodes.items()))
+        self._unicast.configure(endpoints.port, unicast.others(desired.core.me, nodes.items()))
 
     def settle(self) -> None:
         """Close the sockets that are no longer needed, once the core uses the new ones."""
@@ -172,7 +172,7 @@ class Heartbeats:
 
     def _open_later(self) -> None:
         self._cancel_retry()
-        task = self._loop.create_task(self._open_sockets(), name=f"sockets of {self._item.config.cluster}")
+        task = self._loop.create_task(self._open_sockets(), name=f"sockets of {self._desired.config.cluster}")
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
 
@@ -193,7 +193,7 @@ class Heartbeats:
 
     async def _open(self, name: str, link: Link) -> None:
         endpoints = self._multicast.endpoints
-        opening = functools.partial(open_socket, endpoints, self._item.core.cluster_id, link.index)
+        opening = functools.partial(open_socket, endpoints, self._desired.core.cluster_id, link.index)
         try:
             sock = await self._links.run(opening)
         except OSError as error:
@@ -203,7 +203,7 @@ class Heartbeats:
         self._multicast.attach(name, link.index, sock)
         if self._listening:
             self._listen(name)
-        cluster = self._item.config.cluster
+        cluster = self._desired.config.cluster
         About(logger, cluster).info("heartbeats on %s (%s port %d)", name, endpoints.group, endpoints.port)
 
     def _cannot_open(self, name: str, error: OSError) -> None:
@@ -212,4 +212,4 @@ class Heartbeats:
             text += f" (a port below 1024, such as {self.endpoints.port}, needs NET_BIND_SERVICE)"
         if self._unopened.get(name) != text:
             self._unopened[name] = text
-            About(logger, self._item.config.cluster).warning("no heartbeats on %s: %s; trying again", name, text)
+            About(logger, self._desired.config.cluster).warning("no heartbeats on %s: %s; trying again", name, text)

@@ -30,23 +30,23 @@ class LinkStates:
         self._unsure = True
         self._heartbeats = heartbeats
         self._on_change = tell
-        self._item: DesiredCluster | None = None
+        self._desired: DesiredCluster | None = None
 
-    def events(self, item: DesiredCluster) -> list[LinkChanged]:
+    def events(self, desired: DesiredCluster) -> list[LinkChanged]:
         """Return the state of every link that this member uses."""
-        self._item, self._unsure = item, True
-        names = dict.fromkeys([*interfaces(item), *self._heartbeats.core.interfaces])
-        self._reported = {name: self._state(name, item) for name in names}
+        self._desired, self._unsure = desired, True
+        names = dict.fromkeys([*interfaces(desired), *self._heartbeats.core.interfaces])
+        self._reported = {name: self._state(name, desired) for name in names}
         return [event for event, _ in self._reported.values()]
 
     def update(self) -> None:
         """Report every link whose state has changed."""
         self._soon, self._unsure = False, True
-        item = self._item
-        if item is None:
+        desired = self._desired
+        if desired is None:
             return
         for name, before in list(self._reported.items()):
-            state = self._state(name, item)
+            state = self._state(name, desired)
             if state != before:
                 self._reported[name] = state
                 self._on_change(state[0])
@@ -59,24 +59,24 @@ class LinkStates:
 
     def review(self) -> None:
         """Update the links soon, after a frame was sent or an address changed."""
-        item = self._item
-        if item is None or self._soon:
+        desired = self._desired
+        if desired is None or self._soon:
             return
-        if any(self._state(name, item) != state for name, state in self._reported.items()):
+        if any(self._state(name, desired) != state for name, state in self._reported.items()):
             self._soon = True  # later, because the caller is in the middle of a turn
             asyncio.get_running_loop().call_soon(self.update)
 
     def troubles(self) -> dict[str, Trouble]:
         """Return why heartbeat interfaces cannot carry frames."""
-        names = self._item.config.interfaces if self._item is not None else ()
+        names = self._desired.config.interfaces if self._desired is not None else ()
         return {name: why for name in names if (why := self._reported[name][1]) is not None}
 
-    def _state(self, name: LinkName, item: DesiredCluster) -> tuple[LinkChanged, Trouble | None]:
+    def _state(self, name: LinkName, desired: DesiredCluster) -> tuple[LinkChanged, Trouble | None]:
         """Return the state for the core, and why the link cannot carry heartbeats."""
         here = interface(name)
         if here is None:
-            return LinkChanged(name, self._unicast_is_up(item), self._heartbeats.over(name).unicast_accepted), None
-        if name not in (*self._heartbeats.core.interfaces, *item.config.interfaces):
+            return LinkChanged(name, self._unicast_is_up(desired), self._heartbeats.over(name).unicast_accepted), None
+        if name not in (*self._heartbeats.core.interfaces, *desired.config.interfaces):
             return LinkChanged(name, self._is_up(here)), None
         why = self._trouble(name, here)
         return LinkChanged(name, self._is_up(here), why is None), why
@@ -89,26 +89,26 @@ class LinkStates:
 
     def scope(self) -> int:
         """Return the interface for link-local monitors: the first one that carries heartbeats."""
-        link = self._links.get(self._item.config.interfaces[0]) if self._item is not None else None
+        link = self._links.get(self._desired.config.interfaces[0]) if self._desired is not None else None
         return link.index if link is not None else 0
 
     def close(self) -> None:
         """Stop reporting."""
-        self._item = None
+        self._desired = None
 
     def _is_up(self, name: str) -> bool:
         link = self._links.get(name)
         return link is not None and link.up
 
-    def _unicast_is_up(self, item: DesiredCluster) -> bool:
+    def _unicast_is_up(self, desired: DesiredCluster) -> bool:
         """Return whether unicast frames arrive or an interface has a carrier. They may use any interface."""
         heard_ms = self._heartbeats.unicast_heard_ms
-        lately = heard_ms is not None and now() - heard_ms < item.core.dead_ms
-        return lately or any(self._is_up(name) for name in item.config.interfaces)
+        lately = heard_ms is not None and now() - heard_ms < desired.core.dead_ms
+        return lately or any(self._is_up(name) for name in desired.config.interfaces)
 
 
-def interfaces(item: DesiredCluster) -> tuple[str, ...]:
+def interfaces(desired: DesiredCluster) -> tuple[str, ...]:
     """Return every interface that a member uses: those with heartbeats, then those of its groups' addresses."""
-    groups = [g for g in item.core.groups if item.core.me in g.members]
+    groups = [g for g in desired.core.groups if desired.core.me in g.members]
     found = (v.interface for g in groups for v in g.addresses if v.interface is not None)
-    return tuple(dict.fromkeys([*item.config.interfaces, *found]))
+    return tuple(dict.fromkeys([*desired.config.interfaces, *found]))

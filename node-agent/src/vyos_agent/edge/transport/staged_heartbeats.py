@@ -86,64 +86,66 @@ class Former:
 class StagedHeartbeats:
     """The current and the former endpoints of one cluster, with the methods of `Heartbeats`."""
 
-    def __init__(self, item: DesiredCluster, links: Links, hub: Unicast, wake: Callable[[], None]) -> None:
-        self._item = item
+    def __init__(self, desired: DesiredCluster, links: Links, hub: Unicast, wake: Callable[[], None]) -> None:
+        self._desired = desired
         self._links, self._hub, self._wake = links, hub, wake
         self._loop = asyncio.get_running_loop()
-        self._endpoints = endpoints_of(item)
-        self.current = self._heartbeats_of(item, self._endpoints)
+        self._endpoints = endpoints_of(desired)
+        self.current = self._heartbeats_of(desired, self._endpoints)
         self._former: list[Former] = []
         self._count = 0
         self._errors: dict[str, Mapping[str, int]] = {}
         """Send errors of endpoints that are closed."""
         self._listening = self._opening = False
         self._closing: set[asyncio.Task[None]] = set()
-        self.core = item.core
+        self.core = desired.core
         """The core's configuration, with the links of all endpoints."""
 
     # -- lifecycle
 
-    async def begin(self, item: DesiredCluster, saved: Sequence[Endpoints]) -> None:
+    async def begin(self, desired: DesiredCluster, saved: Sequence[Endpoints]) -> None:
         """Open the sockets. `saved` has the endpoints in use before a restart, newest first."""
-        found = [w for w in saved if not self._endpoints.reaches(w, item.core.keyring)]
-        former = [self._made(w, self._heartbeats_of(item, w)) for w in found]
-        await self._open(item, self._endpoints, self.current, former[:FORMER_MAX])
+        found = [w for w in saved if not self._endpoints.reaches(w, desired.core.keyring)]
+        former = [self._made(w, self._heartbeats_of(desired, w)) for w in found]
+        await self._open(desired, self._endpoints, self.current, former[:FORMER_MAX])
 
-    async def apply(self, item: DesiredCluster) -> None:
+    async def apply(self, desired: DesiredCluster) -> None:
         """Use the endpoints of this configuration, and keep the former ones if necessary.
 
         The caller must then pass `core` to the core immediately, because frames already use it.
         """
-        new = endpoints_of(item)
-        if new.reaches(self._endpoints, item.core.keyring):
+        new = endpoints_of(desired)
+        if new.reaches(self._endpoints, desired.core.keyring):
             current, former = self.current, list(self._former)
         else:
-            current = self._heartbeats_of(item, new)
+            current = self._heartbeats_of(desired, new)
             former = [self._made(self._endpoints, self.current), *self._former]
             text = "heartbeats also use the former endpoints until every member has the new configuration"
-            About(logger, item.config.cluster).info(text)
-        kept = [f for f in former if not new.reaches(f.endpoints, item.core.keyring)][:FORMER_MAX]
-        await self._open(item, new, current, kept)
+            About(logger, desired.config.cluster).info(text)
+        kept = [f for f in former if not new.reaches(f.endpoints, desired.core.keyring)][:FORMER_MAX]
+        await self._open(desired, new, current, kept)
         self._end([f for f in former if f not in kept and f.heartbeats is not current])
 
     async def _open(
-        self, item: DesiredCluster, endpoints: Endpoints, current: Heartbeats, former: list[Former]
+        self, desired: DesiredCluster, endpoints: Endpoints, current: Heartbeats, former: list[Former]
     ) -> None:
         self._opening = True
         try:
-            await current.apply(item, endpoints)
+            await current.apply(desired, endpoints)
             for each in former:
-                await each.heartbeats.apply(item, each.endpoints)
+                await each.heartbeats.apply(desired, each.endpoints)
         finally:
             self._opening = False
-        self._item, self._endpoints, self.current, self._former = item, endpoints, current, former
+        self._desired, self._endpoints, self.current, self._former = desired, endpoints, current, former
         if self._listening:
             self.listen()
         self._number()
 
     def forget(self) -> None:
         """Close the former endpoints and remove their links from `core`."""
-        About(logger, self._item.config.cluster).info("every member has the new configuration: former endpoints closed")
+        About(logger, self._desired.config.cluster).info(
+            "every member has the new configuration: former endpoints closed"
+        )
         self._end(self._former)
         self._former = []
         self._number()
@@ -213,7 +215,7 @@ class StagedHeartbeats:
 
         A link that is still configured is not a former one: members will always be heard on it.
         """
-        ring = self._item.core.keyring
+        ring = self._desired.core.keyring
         return tuple(each.label(link) for each in self._former for link in self._endpoints.lacks(each.endpoints, ring))
 
     def over(self, link: LinkName) -> Heartbeats:
@@ -249,15 +251,15 @@ class StagedHeartbeats:
     def _all(self) -> list[Heartbeats]:
         return [self.current, *(each.heartbeats for each in self._former)]
 
-    def _heartbeats_of(self, item: DesiredCluster, endpoints: Endpoints) -> Heartbeats:
-        return Heartbeats(item, endpoints, self._links, self._hub, self._wake)
+    def _heartbeats_of(self, desired: DesiredCluster, endpoints: Endpoints) -> Heartbeats:
+        return Heartbeats(desired, endpoints, self._links, self._hub, self._wake)
 
     def _made(self, found: Endpoints, heartbeats: Heartbeats) -> Former:
         self._count += 1
         return Former(found, self._count, heartbeats)
 
     def _number(self) -> None:
-        core, former = self._item.core, self.former_links
+        core, former = self._desired.core, self.former_links
         self.core = dataclasses.replace(core, interfaces=(*core.interfaces, *former), former=former)
 
     def _is_former(self, data: bytes) -> bool:
