@@ -81,7 +81,7 @@ def test_group_without_an_owner_is_omitted() -> None:
 
 
 def test_entries_match_the_schema() -> None:
-    dead = Deviation("Peer", "node2", "Dead", SINCE_MS)
+    dead = Deviation("Peer", "node2", "Dead", since_ms=SINCE_MS)
     made = found(cluster(OWNER, deviations=(dead,)), refused=(Refusal("edge", 4, "no"),))
     GroupStatus.model_validate(made["vyos-cluster-group-g1"])
     assert NodeStatus.model_validate(made["vyos-cluster-node-node1"]).config_generation == 3
@@ -197,7 +197,7 @@ def test_cluster_that_never_ran_has_no_generation() -> None:
 
 
 def test_number_of_deviations_is_limited() -> None:
-    many = tuple(Deviation("Peer", f"n{i}", "Dead", SINCE_MS) for i in range(limits.DEVIATIONS + 1))
+    many = tuple(Deviation("Peer", f"n{i}", "Dead", since_ms=SINCE_MS) for i in range(limits.DEVIATIONS + 1))
     made = found(cluster(deviations=many))["vyos-cluster-node-node1"]
     assert len(made["deviations"]) == limits.DEVIATIONS
 

@@ -64,12 +64,26 @@ class Count(Message, frozen=True):
 
 
 class Deviation(Message, frozen=True):
-    """A deviation from the expected state."""
+    """A problem of one member. docs/control-socket.md lists the fields of each kind; the others are empty."""
 
     kind: str
+    """A DeviationKind."""
     name: str
+    """The affected object: a peer, an interface, an address, a monitor, a health check or a unit."""
     state: str
-    since_ms: int
+    group: str = ""
+    """The group of a health check or a host service."""
+    message: str = ""
+    """What is wrong, for people. It may include the fix. Programs must not parse it."""
+    cause: str = ""
+    """Only the cause, if the message includes the fix: an interface, a MAC address, the kernel's error."""
+    since_ms: int = 0
+    """Wall-clock time of its beginning. The daemon sets it when it first reports the deviation."""
+
+    @property
+    def text(self) -> str:
+        """The group, the name and the message in one line."""
+        return ": ".join(filter(None, (self.group, self.name, self.message)))
 
 
 class GroupReport(Message, frozen=True):

@@ -235,7 +235,7 @@ class Force(enum.StrEnum):
 
 
 class DeviationKind(enum.StrEnum):
-    """The kind of a deviation. Its name identifies the object, and its state says what is wrong."""
+    """The kind of a deviation. A report lists them in this order."""
 
     PEER = "Peer"
     """The heartbeats of another member do not arrive. The state is a Liveness."""
@@ -244,23 +244,23 @@ class DeviationKind(enum.StrEnum):
     INTERFACE = "Interface"
     """A heartbeat interface cannot send or receive."""
     HEARTBEAT = "Heartbeat"
-    """No heartbeat link works. The name has the reason and what to do."""
+    """No heartbeat link works."""
+    QUORUM = "Quorum"
+    """This member has too few votes to own a group."""
     ADDRESS = "Address"
     """This member cannot add a shared address."""
-    QUORUM = "Quorum"
-    """This member has too few votes to own a group. The name has the number of votes."""
     FENCE = "Fence"
-    """The nftables fence cannot be set up. The name has the reason."""
+    """The nftables fence cannot be set up."""
     ANSWER = "Answer"
     """The wrong host or no host answers for an address on the LAN. The state is a VerifiedReason."""
     MONITOR = "Monitor"
     """A monitor does not answer."""
     CHECK = "Check"
-    """A health check fails. The name begins with the names of the group and the check."""
+    """A health check fails."""
     SERVICE = "Service"
     """A host service is not in the state that it should have."""
     CONFIGURATION = "Configuration"
-    """The agent refuses a configuration. The name is its error message."""
+    """The agent refuses a configuration."""
 
 
 class Reason(enum.StrEnum):

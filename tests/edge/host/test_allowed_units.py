@@ -57,8 +57,8 @@ async def test_needed_unit_is_neither_started_nor_stopped(all_three: Desk, host:
     await desk.until(Serving.STOPPED)
     assert desk.slot.refused == {
         "cluster": {
-            "kubelet.service": "kubelet.service (front.service): a node needs kubelet.service",
-            "front.service": "front.service (kubelet.service): a node needs kubelet.service",
+            "kubelet.service": "a node needs kubelet.service (it is also named front.service)",
+            "front.service": "a node needs kubelet.service (it is also named kubelet.service)",
         }
     }
     await desk.run("a.service", "kubelet.service", "front.service")
@@ -91,7 +91,7 @@ async def test_former_lease_does_not_stop_a_refused_unit(host: Host) -> None:
         first.alive = False
         second.serve()
         await second.until(Serving.STOPPED)
-        text = "sleeper.service: the list of allowed units does not have it"
+        text = "the list of allowed units does not have it"
         assert second.slot.refused == {"cluster": {"sleeper.service": text}}
         assert host.leases() == []
         await asyncio.sleep(service_lease.life_ms(dead_ms=3000, keepalive_ms=500) / 1000 + 0.5)
@@ -111,7 +111,7 @@ async def test_without_allowed_units_systemd_is_not_contacted(tmp_path: Path, ca
     slot.serve({"cluster": ("a.service",)})
     await until(lambda: bool(reports))
     assert [(s.state, s.message) for s in reports] == [(Serving.RUNNING, "")]
-    assert slot.refused == {"cluster": {"a.service": "a.service: no unit is allowed"}}
+    assert slot.refused == {"cluster": {"a.service": "no unit is allowed"}}
     assert len(changes) == 1
     assert "no connection" not in caplog.text
     assert "left as it is: a.service: no unit is allowed: remove it from the group, or allow it" in caplog.text
@@ -150,7 +150,7 @@ async def test_unit_whose_stop_would_stop_a_needed_unit_is_not_stopped(host: Hos
         desk.serve()
         await desk.until(Serving.STOPPED)
         (text,) = desk.slot.refused["cluster"].values()
-        assert text == "storage.service: systemd stops kubelet.service with it, which a node needs"
+        assert text == "systemd stops kubelet.service with it, which a node needs"
         assert [host.active(name) for name in ("storage", "middle", "kubelet")] == ["active"] * 3
     finally:
         await desk.close()
@@ -169,7 +169,7 @@ async def test_unit_with_too_many_dependencies_is_not_stopped(host: Host, monkey
         desk.serve()
         await desk.until(Serving.STOPPED)
         (text,) = desk.slot.refused["cluster"].values()
-        assert text == "storage.service: systemd stops more than 2 units with it"
+        assert text == "systemd stops more than 2 units with it"
         assert host.active("storage") == "active"
     finally:
         await desk.close()

@@ -23,6 +23,7 @@ from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Any
 
+import msgspec
 from pyroute2.netlink.rtnl import RTM_NEWADDR, RTMGRP_IPV4_IFADDR, RTMGRP_IPV6_IFADDR
 from pyroute2.netlink.rtnl.ifaddrmsg import ifaddrmsg
 
@@ -32,6 +33,7 @@ from testbed.instruments.sockets import be_prompt
 from vyos_agent import control_client
 from vyos_agent.edge.kernel.netlink_socket import RECEIVE_BYTES, decoded, split
 from vyos_agent.edge.kernel.rtnetlink import MARK
+from vyos_api.control_protocol import Deviation
 
 START_S = 60.0
 """Seconds for a Python process to start on a busy machine, and for the first exchange of frames."""
@@ -171,7 +173,8 @@ class Router:
         return next((g["owner"] for g in self.cluster()["groups"] if g["name"] == group), None)
 
     def deviations(self) -> list[tuple[str, str, str]]:
-        return [(d["kind"], d["name"], d["state"]) for d in self.cluster()["deviations"]]
+        """Return the kind, the text (group, name and message) and the state of each deviation."""
+        return [(d.kind, d.text, d.state) for d in msgspec.convert(self.cluster()["deviations"], list[Deviation])]
 
     def moves(self) -> list[dict[str, Any]]:
         """Return the moves of the first cluster as the daemon recorded them, newest first."""

@@ -17,9 +17,9 @@ from vyos_agent.core.report import GroupReport, NodeReport, PeerReport
 from vyos_agent.edge.kernel.rtnetlink import Link
 from vyos_agent.edge.process import clock as clocks
 from vyos_agent.edge.telemetry import status
-from vyos_agent.edge.telemetry.report import ClusterReporter, Facts
+from vyos_agent.edge.telemetry.report import ClusterReporter
 from vyos_agent.edge.transport import link_check
-from vyos_api.control_protocol import Count
+from vyos_api.control_protocol import Count, Deviation
 from vyos_api.node_config import Address
 from vyos_api.states_and_reasons import Liveness, Reason, Serving, State, WitnessState
 
@@ -47,7 +47,7 @@ def build(reporter: ClusterReporter, *failed: str, **changes: Any) -> dict[str, 
         values.config(),
         Keyring(2, {1: b"old", 2: b"new"}),
         dataclasses.replace(REPORT, **changes),
-        Facts(failed=failed),
+        [Deviation("Address", text, "Failed") for text in failed],
     )
     found: dict[str, Any] = msgspec.json.decode(msgspec.json.encode(built))
     return found
@@ -101,11 +101,11 @@ def test_returning_deviation_has_a_new_time(reporter: ClusterReporter, monkeypat
 
 def test_health_checks(reporter: ClusterReporter) -> None:
     checks = {"cluster": {"web": False, "dns": True, "bgp": None}}
-    facts = Facts(failed_checks={"cluster": {"web": "port 80: Connection refused"}})
-    found = reporter.build(values.config(), Keyring(2, {2: b"new"}), dataclasses.replace(REPORT, checks=checks), facts)
+    failed = [Deviation("Check", "web", "Failed", "cluster", "port 80: Connection refused")]
+    found = reporter.build(values.config(), Keyring(2, {2: b"new"}), dataclasses.replace(REPORT, checks=checks), failed)
     assert found.checks == Count(1, 3)
     (deviation,) = found.deviations
-    assert (deviation.kind, deviation.name) == ("Check", "cluster: web: port 80: Connection refused")
+    assert [msgspec.structs.replace(deviation, since_ms=0)] == failed
 
 
 def test_missing_votes(reporter: ClusterReporter) -> None:
@@ -114,7 +114,7 @@ def test_missing_votes(reporter: ClusterReporter) -> None:
     assert build(reporter, quorum=enough)["votes"] == {"present": 2, "needed": 2, "witness": "Unused"}
     assert build(reporter, quorum=enough)["deviations"] == []
     (deviation,) = build(reporter, quorum=few)["deviations"]
-    assert (deviation["kind"], deviation["name"], deviation["state"]) == ("Quorum", "1 of 2 votes", "Missing")
+    assert (deviation["kind"], deviation["message"], deviation["state"]) == ("Quorum", "1 of 2 votes", "Missing")
     listening = dataclasses.replace(REPORT.groups[0], state=State.LISTENING)
     assert build(reporter, quorum=few, groups=(listening,))["deviations"] == [], "it has just started"
 
@@ -128,10 +128,10 @@ def test_last_answer_of_the_witness_is_kept_while_it_is_asked_again(reporter: Cl
 def test_reason_why_a_member_without_votes_claims_no_group(reporter: ClusterReporter) -> None:
     unowned = dataclasses.replace(REPORT.groups[0], state=State.STANDBY, owner=None)
     report = dataclasses.replace(REPORT, groups=(unowned,), quorum=QuorumReport(1, 2, WitnessState.REFUSED))
-    reported = reporter.build(values.config(), Keyring(2, {2: b"new"}), report, Facts())
-    (group,) = status.cluster(values.config(), reported, report, {}, {}).groups
+    reported = reporter.build(values.config(), Keyring(2, {2: b"new"}), report, ())
+    (group,) = status.cluster(values.config(), reported, report).groups
     assert group.waits == ("it has 1 of 2 votes; the vote of the Kubernetes API is Refused",)
-    assert status.cluster(values.config(), reported, report, {}, {}).votes == reported.votes
+    assert status.cluster(values.config(), reported, report).votes == reported.votes
 
 
 def test_host_service_that_is_not_allowed(reporter: ClusterReporter) -> None:
@@ -140,14 +140,20 @@ def test_host_service_that_is_not_allowed(reporter: ClusterReporter) -> None:
         values.config(), groups=(msgspec.structs.replace(group, units=("a.service", "b.service")),)
     )
     groups = (dataclasses.replace(REPORT.groups[0], services=Serving.RUNNING),)
-    facts = Facts(refused_units={"cluster": {"b.service": "b.service: a node needs b.service"}})
-    built = reporter.build(config, Keyring(2, {2: b"new"}), dataclasses.replace(REPORT, groups=groups), facts)
+    refused = [Deviation("Service", "b.service", "NotAllowed", "cluster")]
+    built = reporter.build(config, Keyring(2, {2: b"new"}), dataclasses.replace(REPORT, groups=groups), refused)
     assert built.groups[0].services == ("a.service",)
-    ((kind, name, state),) = [(d.kind, d.name, d.state) for d in built.deviations]
-    assert (kind, state) == ("Service", "NotAllowed")
-    assert name == (
-        "cluster: b.service: a node needs b.service: remove it from the group, or allow it (agents.hostServices.allow)"
-    )
+    assert [(d.group, d.name, d.state) for d in built.deviations] == [("cluster", "b.service", "NotAllowed")]
+
+
+@pytest.mark.parametrize("withheld", [(), (SHARED,)])
+def test_address_in_use_is_reported_only_while_it_is_withheld(
+    reporter: ClusterReporter, withheld: tuple[Address, ...]
+) -> None:
+    report = dataclasses.replace(REPORT, groups=(dataclasses.replace(REPORT.groups[0], withheld=withheld),))
+    in_use = [Deviation("Address", SHARED.text, "InUse")]
+    built = reporter.build(values.config(), Keyring(2, {2: b"new"}), report, in_use)
+    assert [d.name for d in built.deviations] == [address.text for address in withheld]
 
 
 @pytest.mark.parametrize("state", [Liveness.DEAD, Liveness.LEFT, Liveness.UNHEARD])
@@ -180,34 +186,34 @@ def test_interfaces_and_addresses(reporter: ClusterReporter) -> None:
     ]
 
 
-MISSING = link_check.Trouble("Missing", "gone: there is no such interface: …")
-LACKING = link_check.Trouble("NoAddress", "eth0: it has no IPv4 address of its own: …")
+MISSING = Deviation("Interface", "gone", "Missing", message="there is no such interface: …")
+LACKING = Deviation("Interface", "eth0", "NoAddress", message="it has no IPv4 address of its own: …")
 
 
 @pytest.mark.parametrize(
     ("mute", "troubles", "expected"),
     [
-        (False, {}, []),
-        (False, {"gone": MISSING}, []),
-        (False, {"eth0": LACKING}, [("Interface", LACKING.text, "NoAddress")]),
+        (False, [], []),
+        (False, [MISSING], []),
+        (False, [LACKING], [("Interface", LACKING.text, "NoAddress")]),
         (
             True,
-            {"gone": MISSING, "eth0": LACKING},
+            [MISSING, LACKING],
             [("Heartbeat", LACKING.text, "NoAddress"), ("Heartbeat", MISSING.text, "Missing")],
         ),
         (
             True,
-            {},
+            [],
             [("Heartbeat", "no heartbeat is accepted for sending: look at the node's firewall and log", "Refused")],
         ),
     ],
 )
 def test_links_that_carry_no_heartbeats(
-    reporter: ClusterReporter, mute: bool, troubles: dict[str, link_check.Trouble], expected: list[tuple[str, str, str]]
+    reporter: ClusterReporter, mute: bool, troubles: list[Deviation], expected: list[tuple[str, str, str]]
 ) -> None:
     report = dataclasses.replace(REPORT, mute=mute)
-    built = reporter.build(values.config(), Keyring(2, {2: b"new"}), report, Facts(troubles=troubles))
-    assert [(d.kind, d.name, d.state) for d in built.deviations] == expected
+    built = reporter.build(values.config(), Keyring(2, {2: b"new"}), report, troubles)
+    assert [(d.kind, d.text, d.state) for d in built.deviations] == expected
 
 
 @pytest.mark.parametrize(

@@ -88,7 +88,7 @@ def _from_daemon(socket: Path, cluster: str | None) -> tuple[list[status_report.
     return groups, {
         "node": answer.node,
         "groups": status_report.rows(groups),
-        "deviations": [{"cluster": c, "kind": d.kind, "name": d.name, "state": d.state} for c, d in deviations],
+        "deviations": [{"cluster": c, "kind": d.kind, "name": d.text, "state": d.state} for c, d in deviations],
         "refused": [msgspec.to_builtins(r) for r in answer.refused if cluster in (None, r.cluster)],
     }
 

@@ -60,7 +60,7 @@ def picture(answer: StatusAnswer) -> RenderableType:
         for peer in cluster.peers:
             state = Text(peer.state, "green" if peer.state == Liveness.ALIVE else "red")
             peers.add_row(Text(cluster.cluster), Text(peer.name), state, Text(" ".join(peer.links)))
-    wrong = [Text(f"{c.cluster}: {d.kind} {d.name}: {d.state}", "red") for c in answer.clusters for d in c.deviations]
+    wrong = [Text(f"{c.cluster}: {d.kind} {d.text}: {d.state}", "red") for c in answer.clusters for d in c.deviations]
     votes = [
         Text(f"{c.cluster}: {line}")
         for c in answer.clusters

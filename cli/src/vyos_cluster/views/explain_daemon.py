@@ -94,7 +94,7 @@ def _in_use(cluster: ClusterStatus, group: GroupStatus) -> Iterator[str]:
     for deviation in cluster.deviations:
         is_address = deviation.kind == DeviationKind.ADDRESS and deviation.state == "InUse"
         if is_address and deviation.name.partition("/")[0] in addresses:
-            yield deviation.name
+            yield deviation.text
 
 
 # -- the table

@@ -10,7 +10,7 @@ import dataclasses
 import functools
 import logging
 import secrets
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from typing import assert_never
 
 from vyos_agent.core.effects import Announce, AskLan, AskWitness, Decided, Persist, RenewFence, Serve
@@ -35,7 +35,6 @@ from vyos_agent.core.guardian_plan import Leave
 from vyos_agent.core.lifecycle import RELEASE_LIMIT_MS, STOP_LIMIT_MS
 from vyos_agent.core.model import Config, Ending, LinkName
 from vyos_agent.core.node import Node
-from vyos_agent.core.report import NodeReport
 from vyos_agent.edge.config.configure_request import DesiredCluster
 from vyos_agent.edge.followers.fence import Fence
 from vyos_agent.edge.health.checks import Checks, ClusterChecks, Problems
@@ -59,16 +58,17 @@ from vyos_agent.edge.runner import Runner, Task
 from vyos_agent.edge.state_store import StateStore
 from vyos_agent.edge.telemetry import counters, status
 from vyos_agent.edge.telemetry.history import History, MoveContext
-from vyos_agent.edge.telemetry.report import ClusterReporter, Facts
+from vyos_agent.edge.telemetry.report import ClusterReporter
 from vyos_agent.edge.transport.link_state import LinkStates
 from vyos_agent.edge.transport.staged_heartbeats import StagedHeartbeats
 from vyos_agent.edge.transport.unicast import Unicast
 from vyos_agent.edge.witness import WitnessQueue
 from vyos_agent.guardian.plan import ReleasePlans
-from vyos_api import control_protocol
+from vyos_api import control_protocol, host_units
+from vyos_api.control_protocol import Deviation
 from vyos_api.node_config import Address
 from vyos_api.runtime.log_format import About
-from vyos_api.states_and_reasons import OWNING, Force, Reason
+from vyos_api.states_and_reasons import OWNING, DeviationKind, Force, Reason
 
 logger = logging.getLogger(__name__)
 
@@ -252,7 +252,7 @@ class Cluster:
             return None
         if self._report is None:
             desired, found = self.desired, self._runner.node.report()
-            self._report = self._reporter.build(desired.config, desired.core.keyring, found, self._facts(found))
+            self._report = self._reporter.build(desired.config, desired.core.keyring, found, list(self._deviations()))
         return self._report
 
     @property
@@ -264,25 +264,31 @@ class Cluster:
         self._report = None
         self._on_change()
 
-    def _facts(self, report: NodeReport) -> Facts:
-        mine = [v for g in self.desired.core.groups if self.desired.core.me in g.members for v in g.addresses]
-        return Facts(
-            failed=[address.text for address in self._failed],
-            fence=self._fence.problem,
-            answers=self._ownership.answers,
-            troubles=self._link_states.troubles(),
-            occupied=[_occupied_message(address, name) for address, name in self._occupied.items()],
-            in_use=[
-                f"{address.text}: {self._in_use[address].hex(':')} has it: "
-                "remove it there, or take it out of the cluster"
-                for group in report.groups
-                for address in group.withheld
-                if address in self._in_use
-            ],
-            refused_units=self._services.refused,
-            failed_checks=self._problems,
-            unfound=[f"{v.ip}/{v.prefix}" for v in mine if v.interface is None],
-        )
+    def _deviations(self) -> Iterator[Deviation]:
+        """Yield the problems that the core does not know of, in any order."""
+        core = self.desired.core
+        yield from self._link_states.deviations()
+        for address in self._failed:
+            yield Deviation(DeviationKind.ADDRESS, address.text, "Failed")
+        for address in (a for g in core.groups if core.me in g.members for a in g.addresses if a.interface is None):
+            yield Deviation(DeviationKind.ADDRESS, f"{address.ip}/{address.prefix}", "NoInterface")
+        for address, interface in self._occupied.items():
+            message = _occupied_message(interface)
+            yield Deviation(DeviationKind.ADDRESS, address.text, "Occupied", message=message, cause=interface)
+        for address, mac in self._in_use.items():
+            message = f"{mac.hex(':')} has it: remove it there, or take it out of the cluster"
+            yield Deviation(DeviationKind.ADDRESS, address.text, "InUse", message=message, cause=mac.hex(":"))
+        for text, state in self._ownership.answers.items():
+            yield Deviation(DeviationKind.ANSWER, text, state)
+        if self._fence.problem:
+            yield Deviation(DeviationKind.FENCE, "", "Failed", message=self._fence.problem)
+        for group, checks in self._problems.items():
+            for check, why in checks.items():
+                yield Deviation(DeviationKind.CHECK, check, "Failed", group, why)
+        for group, units in self._services.refused.items():
+            for unit, why in units.items():
+                message = f"{why}: {host_units.CURE}"
+                yield Deviation(DeviationKind.SERVICE, unit, host_units.NOT_ALLOWED, group, message, cause=why)
 
     def metrics(self) -> control_protocol.ClusterMetrics | None:
         """Return this cluster's part of the daemon's metrics, or None if it is not running."""
@@ -297,7 +303,7 @@ class Cluster:
         if self._runner is None or reported is None:
             return None
         found = self._runner.node.report()
-        return status.cluster(self.desired.config, reported, found, self._link_states.troubles(), self._problems)
+        return status.cluster(self.desired.config, reported, found)
 
     def history(self) -> control_protocol.ClusterHistory:
         """Return this member's changes of ownership since the cluster was started here."""
@@ -545,7 +551,7 @@ def _places(core: Config) -> frozenset[Address]:
     return frozenset(address for group in core.groups for address in group.addresses)
 
 
-def _occupied_message(address: Address, interface: str) -> str:
+def _occupied_message(interface: str) -> str:
     if interface == kube_proxy.INTERFACE:
-        return f"{address.text}: {interface} has it permanently: set strictARP in kube-proxy, then restart this agent"
-    return f"{address.text}: {interface} has it permanently: remove it there, or take it out of the cluster"
+        return f"{interface} has it permanently: set strictARP in kube-proxy, then restart this agent"
+    return f"{interface} has it permanently: remove it there, or take it out of the cluster"

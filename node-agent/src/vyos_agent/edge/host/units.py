@@ -246,12 +246,12 @@ class UnitGroup:
                 why = f"systemd stops more than {AFFECTED_MAX} units with it"
             if why is not None:
                 also = sorted(affected.names - {unit})
-                found[unit] = f"{unit}{f' ({also[0]})' if also else ''}: {why}"
+                found[unit] = f"{why} (it is also named {also[0]})" if also else why
         if level != self._level:
             raise Superseded
         if found != self._refused:
-            for text in sorted({*found.values()} - {*self._refused.values()}):
-                About(logger, self.name).error("left as it is: %s: %s", text, host_units.CURE)
+            for unit, why in sorted(found.items() - self._refused.items()):
+                About(logger, self.name).error("left as it is: %s: %s: %s", unit, why, host_units.CURE)
             self._refused = found
             self._on_refused(found)
         if found and not self._swept and not self._allowed.none:

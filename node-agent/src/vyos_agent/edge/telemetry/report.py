@@ -5,41 +5,20 @@ It names deviations but only counts what is in order, so that the status of a he
 
 from __future__ import annotations
 
-import dataclasses
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Callable, Iterator, Sequence
+
+import msgspec
 
 from vyos_agent.core.model import UNICAST, Keyring
 from vyos_agent.core.report import GroupReport, NodeReport, PeerReport
 from vyos_agent.edge.process.clock import Calendar
-from vyos_agent.edge.transport.link_check import Trouble
 from vyos_api import control_protocol as protocol
 from vyos_api import host_units
+from vyos_api.control_protocol import Deviation
 from vyos_api.node_config import NodeConfig
 from vyos_api.states_and_reasons import DeviationKind, Liveness, Serving, State, WitnessState
 
-
-@dataclasses.dataclass(frozen=True, slots=True)
-class Facts:
-    """Deviations that the core does not know of."""
-
-    failed: Collection[str] = ()
-    """Addresses that the kernel refused at the last attempt."""
-    fence: str = ""
-    """Why the configured fence is missing, or "" if it is not."""
-    unfound: Collection[str] = ()
-    """Addresses that are in no interface's subnet."""
-    troubles: Mapping[str, Trouble] = dataclasses.field(default_factory=dict)
-    """Heartbeat interfaces that cannot carry frames, with the reason."""
-    occupied: Collection[str] = ()
-    """Shared addresses that the administrator has set permanently on this node, with what to do."""
-    in_use: Collection[str] = ()
-    """Shared addresses that this owner does not add, because another host has them, with what to do."""
-    answers: Mapping[str, str] = dataclasses.field(default_factory=dict)
-    """Addresses with a wrong answer on the LAN: NoAnswer, WrongMAC or TwoMACs."""
-    failed_checks: Mapping[str, Mapping[str, str]] = dataclasses.field(default_factory=dict)
-    """Health checks that fail here, by group, with the reason."""
-    refused_units: Mapping[str, Mapping[str, str]] = dataclasses.field(default_factory=dict)
-    """Host services that this daemon may not start or stop, by group, with the reason."""
+KINDS: tuple[str, ...] = tuple(DeviationKind)
 
 
 class ClusterReporter:
@@ -53,11 +32,17 @@ class ClusterReporter:
         self._used: set[object] = set()
         self._witness: str | None = None
 
-    def build(self, config: NodeConfig, keyring: Keyring, report: NodeReport, facts: Facts) -> protocol.ClusterReport:
-        """Return the report. It contains the numbers of the heartbeat keys, never the keys."""
+    def build(
+        self, config: NodeConfig, keyring: Keyring, report: NodeReport, deviations: Sequence[Deviation]
+    ) -> protocol.ClusterReport:
+        """Return the report. It contains the numbers of the heartbeat keys, never the keys.
+
+        `deviations`: the problems that the core does not know of, in any order and without times. Those of the kind
+        Interface say why a link cannot carry heartbeats.
+        """
         self._used = set()
-        refused = facts.refused_units
-        units = {g.name: tuple(u for u in g.units if u not in refused.get(g.name, ())) for g in config.groups}
+        refused = {(d.group, d.name) for d in deviations if d.state == host_units.NOT_ALLOWED}
+        units = {g.name: tuple(u for u in g.units if (g.name, u) not in refused) for g in config.groups}
         links = interfaces(report)
         alive = sum(p.state is Liveness.ALIVE for p in report.peers)
         built = protocol.ClusterReport(
@@ -71,7 +56,7 @@ class ClusterReporter:
             interfaces=protocol.Count(sum(links.values()), len(links)),
             checks=_checks(report),
             votes=self._votes(report),
-            deviations=tuple(self._deviations(report, links, facts)),
+            deviations=self._deviations(report, deviations),
         )
         self._calendar.keep(self._used)
         return built
@@ -97,42 +82,33 @@ class ClusterReporter:
             services=units if group.services is Serving.RUNNING else (),
         )
 
-    def _deviations(self, report: NodeReport, links: Mapping[str, bool], facts: Facts) -> list[protocol.Deviation]:
+    def _deviations(self, report: NodeReport, of_edge: Sequence[Deviation]) -> tuple[Deviation, ...]:
         listening = any(g.state is State.LISTENING for g in report.groups)
         found = [self._peer(p) for p in report.peers if _deviates(p, listening=listening)]
-        deaf = sorted(p.name for p in report.peers if p.state is Liveness.ALIVE and p.links == (UNICAST,))
-        found += [self._other(DeviationKind.MULTICAST, name, "Lost") for name in deaf]
-        down = sorted(name for name, up in links.items() if not up)
-        found += [
-            self._other(DeviationKind.INTERFACE, name, "Down" if self._here(name) else "Missing") for name in down
-        ]
-        found += [self._other(*trouble) for trouble in _heartbeat(report, facts.troubles)]
-        found += [self._other(DeviationKind.QUORUM, text, "Missing") for text in _missing_votes(report)]
-        found += [self._other(DeviationKind.ADDRESS, text, "Occupied") for text in sorted(facts.occupied)]
-        found += [self._other(DeviationKind.ADDRESS, text, "InUse") for text in sorted(facts.in_use)]
-        found += [self._other(DeviationKind.ADDRESS, text, "Failed") for text in sorted(facts.failed)]
-        found += [self._other(DeviationKind.ADDRESS, text, "NoInterface") for text in sorted(facts.unfound)]
-        found += [self._other(DeviationKind.FENCE, facts.fence, "Failed")] if facts.fence else []
-        found += [self._other(DeviationKind.ANSWER, text, state) for text, state in sorted(facts.answers.items())]
-        dead = sorted(text for text, verdict in report.monitors.items() if verdict is False)
-        found += [self._other(DeviationKind.MONITOR, text, "Unreachable") for text in dead]
-        broken = [
-            f"{group}: {name}: {why}" for group, each in facts.failed_checks.items() for name, why in each.items()
-        ]
-        found += [self._other(DeviationKind.CHECK, text, "Failed") for text in sorted(broken)]
-        refused = facts.refused_units.items()
-        denied = [f"{group}: {text}: {host_units.CURE}" for group, units in refused for text in units.values()]
-        found += [self._other(DeviationKind.SERVICE, text, host_units.NOT_ALLOWED) for text in sorted(denied)]
-        ailing = [g for g in report.groups if g.services in (Serving.FAILED, Serving.ABSENT)]
-        return found + [self._other(DeviationKind.SERVICE, f"{g.name}: {g.message}", str(g.services)) for g in ailing]
+        for each in (*self._of_core(report, listening=listening), *_relevant(report, of_edge)):
+            found.append(msgspec.structs.replace(each, since_ms=self._wall_ms(each, None)))
+        return tuple(sorted(found, key=lambda d: (KINDS.index(d.kind), d.group, d.name, d.state)))
 
-    def _peer(self, peer: PeerReport) -> protocol.Deviation:
+    def _of_core(self, report: NodeReport, *, listening: bool) -> Iterator[Deviation]:
+        for peer in report.peers:
+            if peer.state is Liveness.ALIVE and peer.links == (UNICAST,):
+                yield Deviation(DeviationKind.MULTICAST, peer.name, "Lost")
+        for name, up in interfaces(report).items():
+            if not up:
+                yield Deviation(DeviationKind.INTERFACE, name, "Down" if self._here(name) else "Missing")
+        quorum = report.quorum
+        if quorum is not None and not quorum.reached and not listening:  # no member votes for one that listens
+            yield Deviation(DeviationKind.QUORUM, "", "Missing", message=f"{quorum.votes} of {quorum.needed} votes")
+        for text, reached in report.monitors.items():
+            if reached is False:
+                yield Deviation(DeviationKind.MONITOR, text, "Unreachable")
+        for group in report.groups:
+            if group.services in (Serving.FAILED, Serving.ABSENT):
+                yield Deviation(DeviationKind.SERVICE, "", str(group.services), group.name, group.message)
+
+    def _peer(self, peer: PeerReport) -> Deviation:
         since_ms = self._wall_ms(("peer", peer.name, peer.state, peer.since_ms), peer.since_ms)
-        return protocol.Deviation(DeviationKind.PEER, peer.name, peer.state, since_ms)
-
-    def _other(self, kind: DeviationKind, name: str, state: str) -> protocol.Deviation:
-        """Return a deviation that has no time of its own; it begins when it is first reported."""
-        return protocol.Deviation(kind, name, state, self._wall_ms((kind, name, state), None))
+        return Deviation(DeviationKind.PEER, peer.name, peer.state, since_ms=since_ms)
 
     def _wall_ms(self, key: object, at_ms: int | None) -> int:
         self._used.add(key)
@@ -151,31 +127,25 @@ def votes(report: NodeReport) -> protocol.Votes | None:
     return protocol.Votes(quorum.votes, quorum.needed, quorum.witness) if quorum is not None else None
 
 
-def _missing_votes(report: NodeReport) -> list[str]:
-    """Return how many votes this member has, if they are too few. While it is listening, no member can vote yet."""
-    quorum = report.quorum
-    if quorum is None or quorum.reached or any(g.state is State.LISTENING for g in report.groups):
-        return []
-    return [f"{quorum.votes} of {quorum.needed} votes"]
-
-
 def interfaces(report: NodeReport) -> dict[str, bool]:
     """Return whether each interface is up. The core's other links are not interfaces."""
     return {name: up for name, up in report.links.items() if isinstance(name, str)}
 
 
-def _heartbeat(report: NodeReport, troubles: Mapping[str, Trouble]) -> list[tuple[DeviationKind, str, str]]:
-    """Return why no link carries heartbeats or, if one does, why other links that are up do not."""
-    if report.mute and not troubles:
-        cure = "no heartbeat is accepted for sending: look at the node's firewall and log"
-        return [(DeviationKind.HEARTBEAT, cure, "Refused")]
-    if report.mute:
-        return [(DeviationKind.HEARTBEAT, why.text, why.state) for _, why in sorted(troubles.items())]
-    return [
-        (DeviationKind.INTERFACE, w.text, w.state)
-        for _, w in sorted(troubles.items())
-        if w.state not in ("Missing", "Down")
-    ]
+def _relevant(report: NodeReport, of_edge: Sequence[Deviation]) -> Iterator[Deviation]:
+    """Yield the deviations of the edge that matter in the core's current state."""
+    withheld = {address.text for group in report.groups for address in group.withheld}
+    for each in of_edge:
+        if each.kind == DeviationKind.INTERFACE:
+            if report.mute:
+                yield msgspec.structs.replace(each, kind=DeviationKind.HEARTBEAT)
+            elif each.state not in ("Missing", "Down"):  # the core reports these two, for all interfaces
+                yield each
+        elif each.state != "InUse" or each.name in withheld:  # only the owner keeps asking the LAN
+            yield each
+    if report.mute and not any(each.kind == DeviationKind.INTERFACE for each in of_edge):
+        message = "no heartbeat is accepted for sending: look at the node's firewall and log"
+        yield Deviation(DeviationKind.HEARTBEAT, "", "Refused", message=message)
 
 
 def _deviates(peer: PeerReport, *, listening: bool) -> bool:

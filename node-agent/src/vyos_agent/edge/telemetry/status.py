@@ -7,34 +7,29 @@ from __future__ import annotations
 
 import dataclasses
 import ipaddress
-from collections.abc import Mapping
+from collections.abc import Sequence
 
 import msgspec
 
 from vyos_agent.core.model import LinkName
 from vyos_agent.core.report import GroupReport, NodeReport
 from vyos_agent.edge.telemetry.report import interfaces
-from vyos_agent.edge.transport.link_check import Trouble
 from vyos_api import control_protocol as protocol
 from vyos_api.node_config import Group, NodeConfig
+from vyos_api.states_and_reasons import DeviationKind
 
 
 def cluster(
     config: NodeConfig,
     reported: protocol.ClusterReport,
     report: NodeReport,
-    troubles: Mapping[str, Trouble],
-    failed_checks: Mapping[str, Mapping[str, str]],
 ) -> protocol.ClusterStatus:
-    """Return the status of one cluster from its report, `reported`, and the core's report.
-
-    `failed_checks`: why health checks fail here, by group.
-    """
+    """Return the status of one cluster from its report, `reported`, and the core's report."""
     written, known = {group.name: group for group in config.groups}, {group.name: group for group in report.groups}
     return protocol.ClusterStatus(
         cluster=config.cluster,
         groups=tuple(
-            _group(written[group.name], group, known[group.name], report, troubles, failed_checks.get(group.name, {}))
+            _group(written[group.name], group, known[group.name], report, reported.deviations)
             for group in reported.groups
             if group.name in written
         ),
@@ -50,10 +45,10 @@ def _group(
     reported: protocol.GroupReport,
     group: GroupReport,
     report: NodeReport,
-    troubles: Mapping[str, Trouble],
-    problems: Mapping[str, str],
+    deviations: Sequence[protocol.Deviation],
 ) -> protocol.GroupStatus:
     move = group.handover
+    problems = {d.name: d.message for d in deviations if (d.kind, d.group) == (DeviationKind.CHECK, group.name)}
     return protocol.GroupStatus(
         **msgspec.structs.asdict(reported),
         members=written.members,
@@ -66,13 +61,13 @@ def _group(
             for name, passes in report.checks.get(group.name, {}).items()
         },
         service_state=group.services,
-        waits=tuple(_waits(group, report, troubles)),
+        waits=tuple(_waits(group, report, deviations)),
         handover=None if move is None else protocol.HandoverReport(move.target, move.reason, move.given),
         candidates=tuple(protocol.Candidate(**dataclasses.asdict(row)) for row in group.candidates),
     )
 
 
-def _waits(group: GroupReport, report: NodeReport, troubles: Mapping[str, Trouble]) -> list[str]:
+def _waits(group: GroupReport, report: NodeReport, deviations: Sequence[protocol.Deviation]) -> list[str]:
     """Return why this member does not claim a group without an owner."""
     if group.owner is not None:
         return []
@@ -82,7 +77,7 @@ def _waits(group: GroupReport, report: NodeReport, troubles: Mapping[str, Troubl
         found.append(f"it has {report.quorum.votes} of {report.quorum.needed} votes{witness}")
     if report.mute:
         found.append("no heartbeat link carries a frame here")
-        found += [trouble.text for _, trouble in sorted(troubles.items())]
+        found += [d.text for d in deviations if d.kind == DeviationKind.HEARTBEAT and d.name]
     return found
 
 

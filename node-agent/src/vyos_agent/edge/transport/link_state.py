@@ -12,8 +12,9 @@ from vyos_agent.edge.kernel.link_monitor import Links
 from vyos_agent.edge.kernel.node_addresses import NodeAddresses
 from vyos_agent.edge.process.clock import now
 from vyos_agent.edge.transport.endpoints import interface
-from vyos_agent.edge.transport.link_check import Trouble, trouble
+from vyos_agent.edge.transport.link_check import trouble
 from vyos_agent.edge.transport.staged_heartbeats import StagedHeartbeats
+from vyos_api.control_protocol import Deviation
 
 
 class LinkStates:
@@ -25,7 +26,7 @@ class LinkStates:
     ) -> None:
         self._links = links
         self._addresses = addresses
-        self._reported: dict[LinkName, tuple[LinkChanged, Trouble | None]] = {}
+        self._reported: dict[LinkName, tuple[LinkChanged, Deviation | None]] = {}
         self._soon = False
         self._unsure = True
         self._heartbeats = heartbeats
@@ -66,12 +67,12 @@ class LinkStates:
             self._soon = True  # later, because the caller is in the middle of a turn
             asyncio.get_running_loop().call_soon(self.update)
 
-    def troubles(self) -> dict[str, Trouble]:
+    def deviations(self) -> list[Deviation]:
         """Return why heartbeat interfaces cannot carry frames."""
         names = self._desired.config.interfaces if self._desired is not None else ()
-        return {name: why for name in names if (why := self._reported[name][1]) is not None}
+        return [why for name in names if (why := self._reported[name][1]) is not None]
 
-    def _state(self, name: LinkName, desired: DesiredCluster) -> tuple[LinkChanged, Trouble | None]:
+    def _state(self, name: LinkName, desired: DesiredCluster) -> tuple[LinkChanged, Deviation | None]:
         """Return the state for the core, and why the link cannot carry heartbeats."""
         here = interface(name)
         if here is None:
@@ -81,7 +82,7 @@ class LinkStates:
         why = self._trouble(name, here)
         return LinkChanged(name, self._is_up(here), why is None), why
 
-    def _trouble(self, name: LinkName, here: str) -> Trouble | None:
+    def _trouble(self, name: LinkName, here: str) -> Deviation | None:
         link = self._links.get(here)
         families = self._addresses.families(link.index) if link is not None else None
         heartbeats = self._heartbeats.over(name)

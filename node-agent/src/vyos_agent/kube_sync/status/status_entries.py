@@ -181,7 +181,7 @@ def _membership(group: GroupReport) -> dict[str, str]:
 def _deviation(deviation: Deviation) -> dict[str, str]:
     return {
         "kind": deviation.kind[: limits.STATE_TEXT],
-        "name": deviation.name[: limits.NODE_NAME],
+        "name": deviation.text[: limits.NODE_NAME],
         "state": deviation.state[: limits.STATE_TEXT],
         "since": timestamp(deviation.since_ms),
     }
