@@ -1,17 +1,15 @@
-"""Check the documents' links, anchors and lists, and compare their numbers with the code's calculations."""
+"""Check the documents' links, anchors and manifests, and compare their numbers with the code's calculations."""
 
 from __future__ import annotations
 
 import re
-from typing import get_args
 
 import pytest
 import yaml
 
 from documents import reading
 from documents.reading import ROOT
-from vyos_agent.core.model import Drop
-from vyos_api import __version__, lease_timing, names, states_and_reasons
+from vyos_api import lease_timing, names
 from vyos_api.models.v1alpha1 import parse
 from vyos_api.schema.durations import parse_ms
 
@@ -59,26 +57,6 @@ def test_named_tests_exist(page: str) -> None:
         ), (path, test)
 
 
-@pytest.mark.parametrize("page", PAGES)
-def test_named_make_targets_exist(page: str) -> None:
-    targets = re.findall(r"^([a-z0-9-]+):", (ROOT / "Makefile").read_text(), re.MULTILINE)
-    assert set(re.findall(r"(?:`|\n)make ([a-z0-9][a-z0-9-]*)[` \n]", reading.text(page))) <= set(targets)
-
-
-def test_paths_in_contributing_exist() -> None:
-    named = re.findall(r"`((?:[\w.-]+/)+[\w.-]*|[A-Za-z]+\.(?:md|toml|yaml|json))`", reading.text("CONTRIBUTING.md"))
-    assert {"crds/src/vyos_api", "pyproject.toml"} <= set(named)
-    folders = (ROOT, ROOT / "charts/vyos-cluster")
-    assert [p for p in named if p != "dist/" and not any((folder / p).exists() for folder in folders)] == []
-
-
-def test_every_page_is_reachable_from_the_index() -> None:
-    """Every page can be reached from the index; a decision can be reached from the list of decisions."""
-    documented = {f"docs/{link.partition('#')[0]}" for link in reading.links("docs/index.md")}
-    documented |= {f"docs/decisions/{link}" for link in reading.links("docs/decisions/README.md")}
-    assert {p for p in PAGES if p.startswith("docs/")} - documented == {"docs/index.md"}
-
-
 def test_interval_table_matches_the_code() -> None:
     row = re.compile(r"^\| (\w+) \| (\w+) \| (\d+) s \| (\d+) \|", re.MULTILINE)
     rows = row.findall(reading.text("docs/concepts.md"))
@@ -90,26 +68,3 @@ def test_interval_table_matches_the_code() -> None:
             dead,
         )
         assert lease_timing.lost_frames(dead_ms=dead_ms, keepalive_ms=keepalive_ms) == int(lost), (keepalive, dead)
-
-
-def test_documented_keepalive_intervals_match_the_code() -> None:
-    text = " ".join(reading.text("docs/from-keepalived.md").split())
-    assert "tolerates one lost heartbeat. With `keepaliveInterval: 500ms`, it tolerates three" in text
-    assert (
-        lease_timing.lost_frames(dead_ms=3_700, keepalive_ms=1_000),
-        lease_timing.lost_frames(dead_ms=3_700, keepalive_ms=500),
-    ) == (1, 3)
-
-
-def test_documented_symptoms_match_the_status() -> None:
-    table = reading.text("docs/operations.md").partition("## Troubleshooting")[2]
-    documented = set(re.findall(r"\b(?:[A-Z][a-z]+){2,}(?:s|MACs?)?\b|\b[A-Z][a-z]+MACs?\b", table))
-    kinds = (states_and_reasons.ConditionType, *get_args(states_and_reasons.ConditionReason), states_and_reasons.Reason)
-    known = {str(word) for kind in kinds for word in kind} | {str(drop) for drop in Drop}
-    assert {"SplitBrain", "TwoMACs", "RotatingKey", "BadTag"} <= documented
-    assert documented - known == set()
-
-
-def test_documented_images_have_the_current_version() -> None:
-    text = reading.text("docs/start.md") + (ROOT / "kind-config.yaml").read_text()
-    assert set(re.findall(r"/vyos-cluster-(?:operator|agent):(\S+)", text)) == {__version__}

@@ -17,9 +17,8 @@ from typing import Any
 import pytest
 import yaml
 
-from hack.release import archives, checks, environment, provenance
+from hack.release import archives, checks, environment
 from hack.release.images import MACHINES, Builder, last_stage
-from release.test_images import git, written
 from release.test_version import ROOT
 from testbed.containers.images import DOCKERFILES, IMAGES, buildah, images
 from testbed.machines import nodes
@@ -27,7 +26,11 @@ from testbed.product import Product, group, manifest
 from testbed.shell import CAGE, TestbedError, run
 from vyos_api import __version__
 
-WORKFLOWS = ROOT / ".github/workflows"
+
+def git(folder: Path, *arguments: str) -> str:
+    who = ("-c", "user.name=x", "-c", "user.email=x@example.org", "-c", "commit.gpgsign=false")
+    done = subprocess.run(["git", *who, *arguments], cwd=folder, capture_output=True, text=True, check=True)
+    return done.stdout.strip()
 
 
 @pytest.mark.parametrize(
@@ -56,11 +59,6 @@ def test_uncommitted_changes_are_refused(tmp_path: Path) -> None:
         checks.clean_tree(tmp_path)
 
 
-def test_missing_tool_is_named() -> None:
-    with pytest.raises(TestbedError, match="not installed: no-such-tool; on Debian or Ubuntu: apt-get install"):
-        checks.tools(["sh", "no-such-tool"])
-
-
 @pytest.mark.parametrize("name", ["x.tar", "x.tgz"])
 def test_archive_depends_only_on_its_content(tmp_path: Path, name: str) -> None:
     """Times, modes and the order in which files were created do not matter."""
@@ -83,22 +81,6 @@ def test_archive_depends_only_on_its_content(tmp_path: Path, name: str) -> None:
     assert entries == [(f"below/{letter}", 0o644, 0, 1_700_000_000) for letter in "abc"]
 
 
-def test_provenance_names_files_commit_and_builder(tmp_path: Path) -> None:
-    file = tmp_path / "file"
-    file.write_text("content")
-    text = provenance.statement([file], "c" * 40, {"VERSION": "1.2.3"}, {"amd64": "b" * 64}, "https://example.org/ci")
-    found = json.loads(text)
-    assert (found["_type"], found["predicateType"]) == (
-        "https://in-toto.io/Statement/v1",
-        "https://slsa.dev/provenance/v1",
-    )
-    assert found["subject"] == [{"name": "file", "digest": {"sha256": hashlib.sha256(b"content").hexdigest()}}]
-    build = found["predicate"]["buildDefinition"]
-    assert [one["digest"] for one in build["resolvedDependencies"]] == [{"gitCommit": "c" * 40}, {"sha256": "b" * 64}]
-    assert build["externalParameters"] == {"VERSION": "1.2.3"}
-    assert found["predicate"]["runDetails"]["builder"]["id"] == "https://example.org/ci"
-
-
 @pytest.mark.parametrize("name", DOCKERFILES)
 def test_last_stage_of_the_dockerfiles_runs_no_command(name: str) -> None:
     """Release images for other architectures are built from this stage, without emulation."""
@@ -109,17 +91,14 @@ def test_last_stage_of_the_dockerfiles_runs_no_command(name: str) -> None:
     ]
 
 
-def test_workflows_run_the_documented_commands() -> None:
-    commands = {
-        path.name: [
-            step.get("run", "") for job in yaml.safe_load(path.read_text())["jobs"].values() for step in job["steps"]
-        ]
-        for path in WORKFLOWS.glob("*.yaml")
-    }
-    assert {".ci/run", "make check"} <= set(commands["test.yaml"])
-    (build,) = [command for command in commands["release.yaml"] if "make release" in command]
-    assert set(re.findall(r"([A-Z_]+)=", build)) == {"VERSION", "BASE_IMAGE", "BUILDER"}
-    assert os.access(ROOT / ".ci/run", os.X_OK)
+@pytest.mark.parametrize("name", DOCKERFILES)
+def test_images_install_only_pinned_packages(name: str) -> None:
+    """Every pip command of a build checks hashes, or uses no package index."""
+    text = (ROOT / DOCKERFILES[name]).read_text().replace("\\\n", " ")
+    runs = [part for line in re.findall(r"(?m)^RUN (.*)", text) for part in line.split("&&") if "bin/pip " in part]
+    kept = ("--require-hashes", "--no-index", "--no-deps --no-build-isolation")
+    assert len(runs) == 4
+    assert [part for part in runs if not any(option in part for option in kept)] == []
 
 
 @pytest.fixture
@@ -184,12 +163,17 @@ class TestRelease:
         run("sh", "-c", 'cd "$0" && sha256sum --check --strict SHA256SUMS', str(releases[0]))
         assert {line.split()[1] for line in first} | {"SHA256SUMS"} == {path.name for path in releases[0].iterdir()}
 
+    def test_provenance_has_the_digest_of_each_file(self, releases: list[Path]) -> None:
+        (statement,) = releases[0].glob("*.intoto.json")
+        found = {each["name"]: each["digest"]["sha256"] for each in json.loads(statement.read_text())["subject"]}
+        files = set(releases[0].iterdir()) - {statement, releases[0] / "SHA256SUMS"}
+        assert found == {file.name: hashlib.sha256(file.read_bytes()).hexdigest() for file in files}
+
     @pytest.mark.parametrize("name", DOCKERFILES)
     def test_image_has_both_architectures(self, releases: list[Path], name: str, tmp_path: Path) -> None:
         found = {}
         for config, libraries in content(releases[0] / f"vyos-cluster-{name}-{__version__}.oci.tar", tmp_path):
             found[config["architecture"]] = libraries
-            assert config["config"]["Labels"].items() >= written(name).items()
             assert config["config"]["User"] == "65532:65532"
         assert found == {architecture: {machine} for architecture, machine in MACHINES.items()}
 

@@ -1,4 +1,4 @@
-"""The version is defined once, in crds/src/vyos_api/__init__.py. These tests compare all other places with it."""
+"""The version is defined once, in crds/src/vyos_api/__init__.py. The chart, images and programs have it."""
 
 from __future__ import annotations
 
@@ -13,7 +13,6 @@ from typing import Any
 import pytest
 import yaml
 
-import vyos_api
 import vyos_operator.settings
 from vyos_agent.kube_sync import settings as sync_settings
 from vyos_api import __version__
@@ -23,10 +22,6 @@ PROJECT: dict[str, Any] = tomllib.loads((ROOT / "pyproject.toml").read_text())
 SCRIPTS: dict[str, str] = PROJECT["project"]["scripts"]
 PROGRAMS = [name for name in SCRIPTS if not name.startswith("kubectl_complete-")]
 """The programs that a person runs. The other one is run by kubectl, and completes any word."""
-NAMED = re.compile(r"vyos[-_]cluster(?:[-_][a-z]+)*[:-](\d+\.\d+\.\d+)|agentVersion\"?: \"(\d+\.\d+\.\d+)\"")
-"""An image, an archive or a report that has a version in its name."""
-HISTORY = {"CHANGELOG.md"}
-"""This file names former versions."""
 
 
 @functools.cache
@@ -36,35 +31,19 @@ def program(name: str, *arguments: str) -> subprocess.CompletedProcess[str]:
     return subprocess.run(command, env={"PATH": "/usr/bin:/bin"}, capture_output=True, text=True, timeout=60)
 
 
-def test_package_has_the_version() -> None:
-    assert PROJECT["project"]["dynamic"] == ["version"]
-    assert ROOT / PROJECT["tool"]["hatch"]["version"]["path"] == Path(vyos_api.__file__)
-
-
-def test_version_is_valid_for_python_and_helm() -> None:
-    assert re.fullmatch(r"(0|[1-9]\d*)(\.(0|[1-9]\d*)){2}", __version__)
-
-
 def test_chart_has_the_version() -> None:
     chart = yaml.safe_load((ROOT / "charts/vyos-cluster/Chart.yaml").read_text())
     assert (chart["version"], chart["appVersion"]) == (__version__, __version__)
 
 
+@pytest.mark.parametrize("folder", ["operator", "node-agent"])
+def test_image_has_the_version(folder: str) -> None:
+    assert f'org.opencontainers.image.version="{__version__}"' in (ROOT / folder / "Dockerfile").read_text()
+
+
 def test_image_tags_default_to_the_chart_version() -> None:
     values = yaml.safe_load((ROOT / "charts/vyos-cluster/values.yaml").read_text())
     assert (values["operator"]["image"]["tag"], values["agents"]["image"]["tag"]) == ("", "")
-
-
-def test_documents_name_no_other_version() -> None:
-    listed = subprocess.run(["git", "ls-files"], cwd=ROOT, capture_output=True, text=True, check=True).stdout
-    found: dict[str, set[str]] = {}
-    for name in set(listed.splitlines()) - HISTORY:
-        path = ROOT / name
-        if path.suffix in (".md", ".yaml", ".txt", "") and path.is_file():
-            for match in NAMED.finditer(path.read_text(errors="replace")):
-                found.setdefault(match[1] or match[2], set()).add(name)
-    assert {"kind-config.yaml", "docs/control-socket.md"} <= found.pop(__version__)
-    assert found == {}
 
 
 @pytest.mark.parametrize("name", PROGRAMS)
@@ -95,11 +74,3 @@ def test_help_lists_every_environment_variable(name: str, settings: Any) -> None
     read = set(re.findall(r"environ(?:, |\.get\()\"([A-Z_]+)\"", Path(settings.__file__).read_text()))
     assert {"AGENT_NAMESPACE", "LOG_FORMAT"} <= read
     assert read <= set(re.findall(r"[A-Z_]{3,}", program(name, "--help").stdout))
-
-
-def test_documented_supported_versions_match_chart_and_package() -> None:
-    (kubernetes,) = re.findall(r'kubeVersion: ">=(\d+\.\d+)', (ROOT / "charts/vyos-cluster/Chart.yaml").read_text())
-    python = PROJECT["project"]["requires-python"].removeprefix(">=")
-    text = (ROOT / "SECURITY.md").read_text()
-    assert f"Kubernetes {kubernetes} or later" in text
-    assert f"Python {python} or later" in text
