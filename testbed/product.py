@@ -17,6 +17,7 @@ import yaml
 from testbed.api import Cluster, Testbed
 from testbed.apiserver import CLUSTERS
 from testbed.containers.images import VERSION
+from testbed.instruments import timeline
 from testbed.shell import TestbedError, say
 
 ROOT = Path(__file__).resolve().parents[1]
@@ -86,9 +87,26 @@ class Release:
 
     def wait_rollout(self) -> None:
         """Wait until the operator and the agents run with the chart's current settings."""
-        self._kubernetes.kubectl(f"-n{NAMESPACE}", "rollout", "status", OPERATOR, timeout_s=90)
-        self._kubernetes.kubectl(f"-n{AGENTS_NAMESPACE}", "rollout", "status", f"daemonset/{AGENT}", timeout_s=90)
-        self._kubernetes.wait(lambda: self._replaced() and self._restarted(), 90, "all containers to be ready again")
+        kubernetes = self._kubernetes
+        with self.timeline_on_failure():
+            kubernetes.kubectl(f"-n{NAMESPACE}", "rollout", "status", OPERATOR, timeout_s=90)
+            kubernetes.kubectl(f"-n{AGENTS_NAMESPACE}", "rollout", "status", f"daemonset/{AGENT}", timeout_s=90)
+            kubernetes.wait(lambda: self._replaced() and self._restarted(), 90, "all containers to be ready again")
+
+    @contextmanager
+    def timeline_on_failure(self) -> Iterator[None]:
+        """Print the timeline of the release's pods if the `with` block fails, also by pytest's time limit."""
+        try:
+            yield
+        except KeyboardInterrupt:
+            raise
+        except BaseException:
+            try:
+                lines = timeline.of_pods(self._kubernetes, (NAMESPACE, AGENTS_NAMESPACE))
+            except TestbedError as error:
+                lines = [f"not available: {error}"]
+            say("\n".join(["timeline of the pods:", *lines]))
+            raise
 
     def _replaced(self) -> bool:
         """Return whether all deleted agents have successors. `rollout status` counts a terminating pod as available."""

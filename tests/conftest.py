@@ -137,7 +137,7 @@ def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, pytest.TestR
 def _print_diagnostics(product: Product) -> None:
     """Print the state that helps to find the cause. Pytest shows it with the failure."""
     kubectl = product.testbed.kubectl
-    looks = [
+    commands = [
         ("get", "vyosclusters", "-oyaml"),
         ("get", "pods", "-A", "-owide"),
         ("get", "events", "-A", "--sort-by=.metadata.creationTimestamp"),
@@ -145,16 +145,16 @@ def _print_diagnostics(product: Product) -> None:
     ]
     pods = ("get", "pods", f"-n{AGENTS_NAMESPACE}", "-oname")
     try:
-        looks += [
+        commands += [
             ("logs", f"-n{AGENTS_NAMESPACE}", pod, "--all-containers", "--prefix", "--tail=60")
             for pod in kubectl(*pods).split()
         ]
     except TestbedError as error:
         print(error)
-    for look in looks:
-        print(f"--- kubectl {' '.join(look)}")
+    for command in commands:
+        print(f"--- kubectl {' '.join(command)}")
         try:
-            print(kubectl(*look))
+            print(kubectl(*command))
         except TestbedError as error:
             print(error)
 

@@ -29,11 +29,12 @@ def follow(page: str, product: Product, folder: Path, blocks: list[Fence] | None
     """Run the commands of a page, and return their output."""
     folder.mkdir()
     where = environment()
-    return run(
-        marked(page, HOW) if blocks is None else blocks,
-        playground(page, folder),
-        **{name: where[name] for name in ("KUBECONFIG", "PATH", "NO_PROXY")},
-    )
+    with product.timeline_on_failure():  # the pages wait for rollouts, too
+        return run(
+            marked(page, HOW) if blocks is None else blocks,
+            playground(page, folder),
+            **{name: where[name] for name in ("KUBECONFIG", "PATH", "NO_PROXY")},
+        )
 
 
 def begin(product: Product, folder: Path) -> None:

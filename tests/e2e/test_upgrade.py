@@ -12,7 +12,6 @@ import pytest
 
 from e2e.watch import Holders
 from testbed.product import AGENT, AGENTS_NAMESPACE, Manifest, Product, group, manifest
-from testbed.shell import TestbedError
 
 pytestmark = pytest.mark.e2e
 
@@ -25,32 +24,17 @@ NOTICEABLE_MS = 500
 """Maximum interruption of a planned move, as in test_handover.py."""
 
 
-def pods_since(product: Product, version: str) -> dict[str, Manifest]:
-    """Return the last state of each agent's pod that has changed since a resourceVersion, including deleted pods."""
-    pods = (event["object"] for event in product.testbed.api.changes(PODS, version))
-    return {pod["metadata"]["name"]: pod for pod in pods}
-
-
 def wait_ended(product: Product, version: str, names: Collection[str]) -> list[Manifest]:
-    """Return the final state of these deleted pods."""
+    """Return the final state of these pods, which were deleted after a resourceVersion."""
 
     def ended() -> list[Manifest] | None:
-        pods = pods_since(product, version)
+        changed = (event["object"] for event in product.testbed.api.changes(PODS, version))
+        pods = {pod["metadata"]["name"]: pod for pod in changed}
         found = [pods[name] for name in names if name in pods and pods[name]["status"]["phase"] != "Running"]
         return found if len(found) == len(names) else None
 
-    return product.testbed.wait(ended, 30, "the former pods to end")
-
-
-def timeline(pod: Manifest) -> str:
-    """Return when a pod was created and became ready, and when its containers started and ended."""
-    status = pod["status"]
-    parts = [f"{pod['spec'].get('nodeName')}: created {pod['metadata']['creationTimestamp']}"]
-    parts += [
-        f"Ready={c['status']} {c['lastTransitionTime']}" for c in status.get("conditions", ()) if c["type"] == "Ready"
-    ]
-    parts += [f"{each['name']} {each['state']}" for each in status.get("containerStatuses", ())]
-    return ", ".join(parts)
+    with product.timeline_on_failure():
+        return product.testbed.wait(ended, 30, "the former pods to end")
 
 
 def test_rolling_restart_of_agents_does_not_interrupt_clients(
@@ -73,17 +57,13 @@ def test_rolling_restart_of_agents_does_not_interrupt_clients(
             time.sleep(0.5)
             at = time.monotonic()
             testbed.kubectl(f"-n{AGENTS_NAMESPACE}", "rollout", "restart", f"daemonset/{AGENT}")
-            try:
-                product.wait_rollout()
-            except TestbedError as error:
-                lines = map(timeline, pods_since(product, version).values())
-                pytest.fail("\n".join([str(error), *lines]), pytrace=False)
+            product.wait_rollout()
             took_s = time.monotonic() - at
             product.wait_owner(name, "a", "node1")
             time.sleep(1)
         assert all(product.agent(node) != pod for node, pod in before.items()), "every agent must have been replaced"
         for pod in wait_ended(product, version, before.values()):  # it fails if it is killed after its grace period
-            assert pod["status"]["phase"] == "Succeeded", timeline(pod)
+            assert pod["status"]["phase"] == "Succeeded", pod["status"]
         for address, probe in ((SHARED, first), (SECOND, second)):
             assert probe.longest_gap_ms < NOTICEABLE_MS, (address, probe, holders.history(address))
             assert holders.without_holder_ms(address) < NOTICEABLE_MS, holders.history(address)
