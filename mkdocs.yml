@@ -54,7 +54,7 @@ nav:
   - Benchmarks:
       - Summary: benchmarks.md
       - make bench: benchmarks/bench.md
-      - make bench-defaults: benchmarks/bench-defaults.md
+      - make bench WHAT=defaults: benchmarks/bench-defaults.md
       - make soak: benchmarks/soak.md
   - How it works:
       - Architecture: architecture.md

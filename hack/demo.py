@@ -48,7 +48,7 @@ def _tour() -> int:
             raise TestbedError(f"this needs either {missing}, or Docker and kind (docs/start.md#on-kind)")
         say(f"using kind, because Docker responds, and routers in network namespaces would need {missing}")
         return kind_demo.main([])
-    say("using routers in network namespaces, because they need no Docker; to use kind, run `make kind-demo`")
+    say("using routers in network namespaces, because they need no Docker; to use kind, run `make demo ON=kind`")
     packages.install()
     with running() as testbed:
         show(testbed)

@@ -1,4 +1,6 @@
-"""`make newcomer`: measures the time from a clean clone to a failover, with only the commands of README.md.
+"""Measures the time from a clean clone to a failover, with only the commands of README.md.
+
+    PYTHONPATH=tests .venv/bin/python -m hack.newcomer
 
 It clones the last commit to a temporary directory, and runs the blocks that are marked `run: lab`, including `make
 setup`. This is a measurement, not a test: it needs the package index.

@@ -1,4 +1,4 @@
-"""`make record`: records a failover in the lab for README.md and the lab's documentation, with a still picture.
+"""`make pictures`: records a failover in the lab for README.md and the lab's documentation, with a still picture.
 
 The commands are typed into a real shell. The terminal's output is saved in the format asciicast v2
 (https://docs.asciinema.org/manual/asciicast/v2/), and the picture shows the recording's last screen. This needs root

@@ -52,7 +52,7 @@ def _run(options: argparse.Namespace) -> None:
 def _large(members: Sequence[int], groups: Sequence[int], count: int | None) -> None:
     if max(members) > 1 + min(groups) * large.SECONDARIES:
         raise TestbedError(f"GROUPS={min(groups)} cannot name {max(members)} members: use more groups")
-    run = machine.prepare(["vyoscluster"]) | {"run": "make bench-large"}
+    run = machine.prepare(["vyoscluster"]) | {"run": "make bench WHAT=large"}
     found: list[Row] = []
     BUILD.mkdir(exist_ok=True)
     try:
@@ -80,7 +80,8 @@ def _bench(options: argparse.Namespace) -> None:
     systems = sorted({job.system for job in todo} | {job.system for job in rests})
     if not systems:
         raise TestbedError("no trial matches SYSTEMS, SETTINGS and FAULTS")
-    store = Store(name, machine.prepare(systems) | {"run": f"make {name}", "lanes": count})
+    command = "make bench WHAT=defaults" if options.what == "defaults" else "make bench"
+    store = Store(name, machine.prepare(systems) | {"run": command, "lanes": count})
     say(f"{sum(job.trials for job in todo)} trials and {len(rests)} pairs at rest, in at most {minutes:g} minutes")
     deadline_s = begin_s + minutes * 60
     missed: list[Work] = []
@@ -118,7 +119,7 @@ def _parse(argv: Sequence[str] | None) -> argparse.Namespace:
         help="at rest",
     )
     add("--members", nargs="+", default=plan.LARGE_MEMBERS, type=int, choices=plan.LARGE_MEMBERS, help="large")
-    add("--lanes", type=int, help=f"number of parallel lanes (default: {LANES}, bench-defaults: {DEFAULTS_LANES})")
+    add("--lanes", type=int, help=f"number of parallel lanes (default: {LANES}, defaults: {DEFAULTS_LANES})")
     add("--rest-minutes", type=int, help=f"soak: minutes at rest (default: {soak.REST_MINUTES})")
     add("--load-minutes", type=int, help=f"soak: minutes with busy CPUs (default: {soak.LOAD_MINUTES})")
     return parser.parse_args(argv)

@@ -1,4 +1,4 @@
-"""`make bench-scale`: measures a cold start with 1,000 clusters, edits, memory, and the writes while nothing changes.
+"""`make bench WHAT=scale`: measures a cold start with 1,000 clusters, edits, memory, and the writes at rest.
 
 The API server, etcd and the operator are real. One node has a real kube-sync, with a simulated heartbeat daemon.
 `fleet` simulates the agents of the other nodes. All of them share this machine's CPUs.

@@ -1,4 +1,4 @@
-"""`make bench-scale WITNESS=1`: the cost of `quorum: Witness` at rest, and the loss of one node among hundreds.
+"""`make bench WHAT=scale WITNESS=1`: the cost of `quorum: Witness` at rest, and the loss of one node among hundreds.
 
 All clusters have two members. Two nodes, which share all their clusters, have a real heartbeat daemon in a network
 namespace and a real kube-sync. The agents of the other nodes are simulated.

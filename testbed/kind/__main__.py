@@ -1,4 +1,4 @@
-"""`make kind-demo`: create a kind cluster, install the chart, and kill a node's container to show a failover."""
+"""`make demo ON=kind`: create a kind cluster, install the chart, and kill a node's container to show a failover."""
 
 from __future__ import annotations
 

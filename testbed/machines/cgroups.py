@@ -21,12 +21,6 @@ V1_CONTROLLERS = ("freezer", "cpu", "cpuacct", "cpuset", "memory", "devices", "b
 """The hierarchies of v1 that a node needs. The freezer is also used to list processes."""
 IS_V2 = (ROOT / "cgroup.controllers").exists()
 HIERARCHIES = (ROOT,) if IS_V2 else tuple(ROOT / controller for controller in V1_CONTROLLERS)
-WEIGHT = 3
-"""CPU weight of the testbed, relative to the rest of the machine.
-
-The nodes represent separate machines. With equal weights and four other busy processes, an agent waited for a CPU for
-more than a second, so that its addresses expired.
-"""
 END_S = 30.0
 _FREEZER = ("cgroup.freeze", "0", "1") if IS_V2 else ("freezer.state", "THAWED", "FROZEN")
 
@@ -55,10 +49,6 @@ def make(name: str) -> None:
             if hierarchy.name == "cpuset":  # a cpuset without values accepts no process
                 for file in ("cpuset.cpus", "cpuset.mems"):
                     (folder / file).write_text((hierarchy / file).read_text())
-        if IS_V2:
-            (hierarchy / GROUP / "cpu.weight").write_text(str(100 * WEIGHT))
-        elif hierarchy.name == "cpu":
-            (hierarchy / GROUP / "cpu.shares").write_text(str(1024 * WEIGHT))
 
 
 def enter_script(name: str) -> str:

@@ -95,7 +95,6 @@ def terminal(block: Fence, folder: Path, log: Path, patience_s: float = PATIENCE
 
 
 @pytest.mark.timeout(180)
-@pytest.mark.xdist_group("lab")
 @pytest.mark.parametrize("page", PAGES)
 def test_documented_commands_work(page: str, tmp_path: Path) -> None:
     first, *others = marked(page, "lab")

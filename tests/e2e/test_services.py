@@ -130,7 +130,7 @@ def proxy_mode(product: Product, request: pytest.FixtureRequest) -> Iterator[Non
         yield
         return
     if request.param == "ipvs" and not Path("/proc/net/ip_vs").exists():
-        pytest.skip("the kernel module ip_vs is not loaded: load it, or run `make e2e-vm-ipvs`")
+        pytest.skip("the kernel module ip_vs is not loaded: load it, or run `make e2e ON=ipvs`")
     set_proxy_mode(product.testbed, request.param)
     yield
     # kube-proxy does not remove all rules and interfaces of these modes. A boot does, and also restores its settings.

@@ -1,4 +1,4 @@
-"""Run the fuzzer of `make fuzz` for a few seconds."""
+"""Run the fuzzer of hack/fuzz.py for a few seconds."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`make bench-page`: writes the newest result of each measurement to docs/benchmarks.md, and says who is ahead."""
+"""`make bench WHAT=page`: writes the newest result of each measurement to docs/benchmarks.md, and says who is ahead."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from benchmarks.failover.systems import SYSTEMS
 from testbed.shell import TestbedError, say
 
 PAGE, PUBLISHED = DOCS.with_suffix(".md"), DOCS / "newest.jsonl"
-BEGIN, END = "<!-- make bench-page writes from here -->", "<!-- to here -->"
+BEGIN, END = "<!-- make bench WHAT=page writes from here -->", "<!-- to here -->"
 OURS = "vyoscluster"
 KEY = ("fault", "setting", "clusters", "members", "groups", "network", "system")
 LEVEL = 0.05
