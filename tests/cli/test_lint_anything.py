@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from typing import Any
 
+import pytest
 import yaml
 from hypothesis import given
 from hypothesis import strategies as st
@@ -58,6 +59,7 @@ GOOD = [objects.cluster(status=objects.status()), *yaml.safe_load_all(CLEAN)]
 PLACES = paths(GOOD)
 
 
+@pytest.mark.slow
 @given(st.sampled_from(PLACES), VALUES, FORMS)
 def test_unexpected_value_in_any_field_causes_no_traceback(place: tuple[Any, ...], value: Any, form: str) -> None:
     documents: Any = yaml.safe_load(yaml.safe_dump(GOOD))
@@ -72,6 +74,7 @@ def test_unexpected_value_in_any_field_causes_no_traceback(place: tuple[Any, ...
     survives(yaml.safe_dump_all(documents), "-o", form)
 
 
+@pytest.mark.slow
 def test_recursive_or_deeply_nested_document_causes_no_traceback() -> None:
     for text in ("&a [*a]", "&a {kind: *a, apiVersion: v1}", "&a {<<: *a}", "[" * 9000, "{" * 9000, "? " * 9000):
         survives(text)

@@ -352,6 +352,7 @@ async def cost(seconds: float) -> tuple[float, float, float]:
     return 100 * (time.process_time() - used) / (loop.time() - at), statistics.median(late_ms), max(late_ms)
 
 
+@pytest.mark.slow
 async def test_hundreds_of_checks_need_little_cpu_time(desk: Desk) -> None:
     """200 checks each second, of which one hangs and one floods its output. The limits allow for a busy machine."""
     write(desk, "sleep 4713", "hangs")

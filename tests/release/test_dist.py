@@ -76,6 +76,7 @@ def installed(request: pytest.FixtureRequest, dist: Path, tmp_path_factory: pyte
     return venv
 
 
+@pytest.mark.slow
 class TestWheel:
     def test_content(self, dist: Path) -> None:
         """The wheel contains all modules, the type markers and the licence. It has no tests, charts or bytecode."""
@@ -102,6 +103,7 @@ class TestWheel:
         assert set(found.get_all("Provides-Extra") or ()) == {*EXTRAS, "dev"}
 
 
+@pytest.mark.slow
 class TestSdist:
     def test_content(self, dist: Path) -> None:
         """The sdist contains all files that are under version control."""

@@ -46,6 +46,7 @@ def test_image_tags_default_to_the_chart_version() -> None:
     assert (values["operator"]["image"]["tag"], values["agents"]["image"]["tag"]) == ("", "")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", PROGRAMS)
 def test_programs_print_their_version(name: str) -> None:
     done = program(name, "--version")
@@ -53,6 +54,7 @@ def test_programs_print_their_version(name: str) -> None:
     assert (done.returncode, done.stdout, done.stderr) == (0, f"{shown} {__version__}\n", "")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", PROGRAMS)
 def test_programs_print_their_options(name: str) -> None:
     done = program(name, "--help")
@@ -60,6 +62,7 @@ def test_programs_print_their_options(name: str) -> None:
     assert re.match(rf"\s*[uU]sage: {name}", done.stdout)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", PROGRAMS)
 def test_programs_refuse_unknown_options(name: str) -> None:
     done = program(name, "--vresion")
@@ -70,6 +73,7 @@ def test_programs_refuse_unknown_options(name: str) -> None:
 @pytest.mark.parametrize(
     ("name", "settings"), [("vyos-cluster-operator", vyos_operator.settings), ("vyos-cluster-kube-sync", sync_settings)]
 )
+@pytest.mark.slow
 def test_help_lists_every_environment_variable(name: str, settings: Any) -> None:
     read = set(re.findall(r"environ(?:, |\.get\()\"([A-Z_]+)\"", Path(settings.__file__).read_text()))
     assert {"AGENT_NAMESPACE", "LOG_FORMAT"} <= read

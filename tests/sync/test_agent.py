@@ -250,6 +250,7 @@ class TestPublish:
             await until(lambda: group(api).get("owner") == "node2")
             assert len(api.entries(GROUP_MANAGER)) == 1
 
+    @pytest.mark.slow
     async def test_status_is_updated_within_5_s_after_an_outage(self, api: FakeApi, daemon: Daemon) -> None:
         api.add(config())
         async with daemon.life(), running(api, daemon):
@@ -292,6 +293,7 @@ class TestPublish:
             api.clusters["edge"] = {**api.clusters["edge"], "status": {}}
             await until(lambda: len(api.entries(NODE_MANAGER)) == 3)
 
+    @pytest.mark.slow
     async def test_field_pruned_by_the_schema_is_not_written_again(
         self, api: FakeApi, daemon: Daemon, monkeypatch: pytest.MonkeyPatch
     ) -> None:
