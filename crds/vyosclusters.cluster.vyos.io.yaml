@@ -878,13 +878,25 @@ spec:
                             description: 'What is affected: Peer, Monitor, Interface, Address, Service, ...'
                             maxLength: 32
                             type: string
+                          group:
+                            description: The group of an affected health check or host service.
+                            maxLength: 63
+                            type: string
                           name:
-                            description: The name of the affected object, or a description.
-                            maxLength: 253
+                            description: The name of the affected object. Absent if the kind has only one object, or if the object is not known.
+                            maxLength: 256
                             type: string
                           state:
                             description: The state of the affected object, such as Dead or Unreachable.
                             maxLength: 32
+                            type: string
+                          message:
+                            description: What is wrong, in plain English, if the state does not say it all. It may include the fix.
+                            maxLength: 256
+                            type: string
+                          cause:
+                            description: 'Only the cause, if the message includes the fix: for example the MAC address of a host that has the address.'
+                            maxLength: 256
                             type: string
                           since:
                             description: When the problem started.
@@ -893,7 +905,6 @@ spec:
                             type: string
                         required:
                         - kind
-                        - name
                         - state
                         type: object
                       maxItems: 256

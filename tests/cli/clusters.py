@@ -31,8 +31,8 @@ def entry(name: str, state: str | None, owner: str | None, *deviations: dict[str
     return {"name": name, "groups": groups, "monitors": f"{1 - lost}/1", "deviations": list(deviations), **more}
 
 
-def deviation(kind: str, name: str, state: str) -> dict[str, str]:
-    return {"kind": kind, "name": name, "state": state, "since": SINCE}
+def deviation(kind: str, name: str, state: str, **more: str) -> dict[str, str]:
+    return {"kind": kind, "name": name, "state": state, "since": SINCE, **more}
 
 
 def record(owner: str, **more: Any) -> dict[str, Any]:

@@ -81,10 +81,11 @@ def test_standby_explains_its_own_state() -> None:
 
 
 def test_address_in_use_by_another_host_is_named() -> None:
-    name = "192.168.0.123/24/eth0: 02:00:00:00:00:99 has it: remove it there, or take it out of the cluster"
-    deviations = [{"kind": "Address", "name": text, "state": "InUse"} for text in (name, "192.168.0.9/24/eth0: other")]
+    own, other = "192.168.0.123/24/eth0", "192.168.0.9/24/eth0"
+    message = "02:00:00:00:00:99 has it: remove it there, or take it out of the cluster"
+    deviations = [{"kind": "Address", "name": name, "state": "InUse", "message": message} for name in (own, other)]
     found = explained_row(seen("r1", group("r1", row("r1", "Owner")), deviations=deviations))
-    assert [text for text in found["why"] if "does not add" in text] == [f"r1 does not add {name}."]
+    assert [text for text in found["why"] if "does not add" in text] == [f"r1 does not add {own}: {message}."]
 
 
 def test_group_without_an_owner() -> None:

@@ -16,7 +16,7 @@ from vyos_cluster.views import explain_resource, from_resource, status_report
 
 GOLDEN = Path(__file__).parent / "status"
 CHECKS = [{"name": "dns", "tcp": {"port": 53}}, {"name": "web", "tcp": {"port": 80}, "onFailure": "Release"}]
-FAILED = deviation("Check", "cluster: web: port 80: Connection refused", "Failed")
+FAILED = deviation("Check", "web", "Failed", group="cluster", message="port 80: Connection refused")
 LOST = deviation("Monitor", MONITOR, "Unreachable")
 
 
@@ -147,11 +147,11 @@ def test_no_member_can_take_the_group() -> None:
     [
         (deviation("Interface", "eth0", "Missing"), True),
         (deviation("Interface", "eth1", "Missing"), False),
-        (deviation("Service", "cluster: ipsec.service", "Absent"), True),
-        (deviation("Service", "lan: ipsec.service", "Absent"), False),
+        (deviation("Service", "", "Absent", group="cluster", message="ipsec.service"), True),
+        (deviation("Service", "", "Absent", group="lan", message="ipsec.service"), False),
         (deviation("Address", "192.168.0.123/24", "NoInterface"), True),
         (deviation("Address", "192.168.0.123/24/eth0", "Failed"), False),
-        (deviation("Fence", "no nftables", "Failed"), False),
+        (deviation("Fence", "", "Failed", message="no nftables"), False),
     ],
 )
 def test_reason_why_a_standby_is_not_a_candidate(message: dict[str, str], hinders: bool) -> None:
@@ -244,7 +244,7 @@ def test_health_checks_are_explained() -> None:
 
 def test_service_without_a_local_pod_is_a_failed_check() -> None:
     """The spec does not have this check, so its name comes from the members' reports."""
-    failed = deviation("Check", "cluster: Service default/web: status 503, not 200 to 399", "Failed")
+    failed = deviation("Check", "Service default/web", "Failed", group="cluster", message="status 503, not 200 to 399")
     nodes = [entry("r1", "Standby", "r2", failed, checks="0/1"), entry("r2", "Owner", "r2", checks="1/1")]
     found = cluster([spec("r1", "r2")], groups=[record("r2")], nodes=nodes)
     text = explained(found)
@@ -266,7 +266,7 @@ def test_normal_state_has_no_explanation(found: VyosCluster) -> None:
 @pytest.mark.parametrize("command", [("show", "status"), ("explain",)])
 def test_reported_texts_cannot_control_the_terminal(command: tuple[str, ...], monkeypatch: pytest.MonkeyPatch) -> None:
     """The status contains texts from the nodes."""
-    occupied = deviation("Address", "192.168.0.123/24/eth0: \x1b[2J", "Occupied")
+    occupied = deviation("Address", "192.168.0.123/24/eth0", "Occupied", message="\x1b[2J")
     found = two(None, ("Standby", occupied), "Standby")
     monkeypatch.setattr(Kubectl, "clusters", lambda *_: ([found], []))
     text = CliRunner().invoke(app, [*command, "--api"]).stdout
@@ -274,9 +274,9 @@ def test_reported_texts_cannot_control_the_terminal(command: tuple[str, ...], mo
     assert "\x1b" not in text
 
 
-NO_ETH9 = deviation("Heartbeat", "eth9: there is no such interface: correct spec.interfaces", "Missing")
-FEW_VOTES = deviation("Quorum", "1 of 2 votes", "Missing")
-TAKEN = deviation("Address", "192.168.0.123/24/eth0: eth0 has it permanently: remove it there", "Occupied")
+NO_ETH9 = deviation("Heartbeat", "eth9", "Missing", message="there is no such interface: correct spec.interfaces")
+FEW_VOTES = deviation("Quorum", "", "Missing", message="1 of 2 votes")
+TAKEN = deviation("Address", "192.168.0.123/24/eth0", "Occupied", message="eth0 has it permanently: remove it there")
 
 
 @pytest.mark.parametrize(
@@ -322,10 +322,12 @@ def test_member_with_too_few_votes_cannot_take_the_group() -> None:
 
 
 def test_address_in_use_by_another_host_is_named() -> None:
-    name = "192.168.0.123/24/eth0: 02:00:00:00:00:99 has it: remove it there, or take it out of the cluster"
-    others = deviation("Address", "192.168.0.9/24/eth0: 02:00:00:00:00:99 has it", "InUse")
-    text = explained(two("r1", ("Owner", deviation("Address", name, "InUse"), others), "Standby"))
-    assert f"r1 does not add {name}.\n" in text
+    message = "02:00:00:00:00:99 has it: remove it there, or take it out of the cluster"
+    others = deviation("Address", "192.168.0.9/24/eth0", "InUse", message="02:00:00:00:00:99 has it")
+    text = explained(
+        two("r1", ("Owner", deviation("Address", "192.168.0.123/24/eth0", "InUse", message=message), others), "Standby")
+    )
+    assert f"r1 does not add 192.168.0.123/24/eth0: {message}.\n" in text
     assert "192.168.0.9/" not in text
 
 
@@ -333,12 +335,12 @@ def test_address_in_use_by_another_host_is_named() -> None:
 @pytest.mark.parametrize(
     ("one", "two_", "message"),
     [
-        (NO_ETH9, NO_ETH9, [f"r1: {NO_ETH9['name']}", f"r2: {NO_ETH9['name']}"]),
+        (NO_ETH9, NO_ETH9, [f"r1: eth9: {NO_ETH9['message']}", f"r2: eth9: {NO_ETH9['message']}"]),
         (NO_ETH9, None, []),
         (FEW_VOTES, FEW_VOTES, ["r1: 1 of 2 votes", "r2: 1 of 2 votes"]),
         (FEW_VOTES, None, []),
-        (None, TAKEN, [f"r2: {TAKEN['name']}"]),
-        (None, deviation("Address", "192.168.0.9/24/eth0: eth0 has it permanently", "Occupied"), []),
+        (None, TAKEN, [f"r2: {TAKEN['name']}: {TAKEN['message']}"]),
+        (None, deviation("Address", "192.168.0.9/24/eth0", "Occupied", message="eth0 has it permanently"), []),
     ],
 )
 def test_reason_why_no_member_claims_a_group(one: Any, two_: Any, message: list[str], node: str | None) -> None:
@@ -350,4 +352,4 @@ def test_reason_why_no_member_claims_a_group(one: Any, two_: Any, message: list[
         assert f"    Active on no node: {'; '.join(message)}\n" in text
         assert f"Nobody claims it: {'; '.join(message)}.\n" in explain_resource.text(explain_resource.row(view))
     if two_ is TAKEN:
-        assert view.hindrances("r2") == [TAKEN["name"]]
+        assert view.hindrances("r2") == [f"{TAKEN['name']}: {TAKEN['message']}"]

@@ -98,12 +98,16 @@ def node_entry(
     node: str,
     generation: int = 3,
     dead: dict[str, int] | None = None,
-    deviations: tuple[tuple[str, str, str], ...] = (),
+    deviations: tuple[tuple[str, ...], ...] = (),
     **groups: tuple[str, str | None],
 ) -> Json:
-    """Return a node's status entry: its state and the owner it sees by group, and since when peers are dead."""
+    """Return a node's status entry: its state and the owner it sees by group, and since when peers are dead.
+
+    A deviation is its kind, name and state, optionally followed by its group, message and cause.
+    """
+    fields = ("kind", "name", "state", "group", "message", "cause")
     found = [{"kind": "Peer", "name": n, "state": "Dead", "since": at(s)} for n, s in (dead or {}).items()]
-    found += [{"kind": kind, "name": name, "state": state, "since": at(9)} for kind, name, state in deviations]
+    found += [dict(zip(fields, each, strict=False), since=at(9)) for each in deviations]
     return {
         "name": node,
         "configGeneration": generation,

@@ -167,7 +167,7 @@ class TestConfigure:
         async with daemon.life(), running(api, daemon):
             await until(lambda: daemon.requests and "groups" in api.entries(NODE_MANAGER)[-1])
             (deviation,) = api.entries(NODE_MANAGER)[-1]["deviations"]
-            assert deviation == {"kind": "Configuration", "name": "generation 1: groups[0]: no", "state": "Refused"}
+            assert deviation == {"kind": "Configuration", "message": "generation 1: groups[0]: no", "state": "Refused"}
 
 
 class TestWhatIsMissing:

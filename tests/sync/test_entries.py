@@ -80,6 +80,15 @@ def test_group_without_an_owner_is_omitted() -> None:
     assert found(cluster(alone))["vyos-cluster-node-node1"]["groups"] == [{"name": "g1", "state": "Listening"}]
 
 
+def test_deviation_has_only_the_fields_that_apply() -> None:
+    check = Deviation("Check", "web", "Failed", "g1", "port 80: Connection refused", since_ms=SINCE_MS)
+    in_use = Deviation("Address", "10.0.0.9/24/eth0", "InUse", cause="02:00:00:00:00:99", since_ms=SINCE_MS)
+    assert found(cluster(deviations=(check, in_use)))["vyos-cluster-node-node1"]["deviations"] == [
+        {"kind": "Check", "group": "g1", "name": "web", "state": "Failed", "message": check.message, "since": SINCE},
+        {"kind": "Address", "name": in_use.name, "state": "InUse", "cause": in_use.cause, "since": SINCE},
+    ]
+
+
 def test_entries_match_the_schema() -> None:
     dead = Deviation("Peer", "node2", "Dead", since_ms=SINCE_MS)
     made = found(cluster(OWNER, deviations=(dead,)), refused=(Refusal("edge", 4, "no"),))
@@ -185,8 +194,8 @@ def test_refused_configuration_is_reported() -> None:
     refused = (Refusal("edge", 4, "groups[0]: " + "x" * 300), Refusal("lab", 1, "other"))
     (deviation,) = found(cluster(), refused=refused)["vyos-cluster-node-node1"]["deviations"]
     assert (deviation["kind"], deviation["state"]) == ("Configuration", "Refused")
-    assert deviation["name"].startswith("generation 4: groups[0]: xxx")
-    assert len(deviation["name"]) == limits.NODE_NAME
+    assert deviation["message"].startswith("generation 4: groups[0]: xxx")
+    assert len(deviation["message"]) == limits.DEVIATION_TEXT
 
 
 def test_cluster_that_never_ran_has_no_generation() -> None:

@@ -56,6 +56,10 @@ OWNERS_TEXT = 256
 """status.owners is a summary for `kubectl get`. The operator cuts longer text."""
 DEVIATIONS = 256
 """Deviations in one node's entry. The agent omits the rest."""
+DEVIATION_TEXT = 256
+"""The name, the message and the cause of a deviation, each. The agent cuts longer text."""
+DEVIATION_BYTES = 768 * 1024
+"""The deviations of all members together: half of the 1.5 MiB that etcd allows for an object by default."""
 PUBLIC_KEY_TEXT = 44
 """The 32 bytes of an X25519 key in Base64."""
 REASON_TEXT = 64

@@ -240,7 +240,7 @@ def _deviation_events(world: World, running: NodeConfig | None, known: Status) -
             unserved = running and entry.name in running.members and deviations.keeps_unserved(found.kind, found.state)
             if unserved and _is_news(world, found):
                 reported = deviations.of_entry(entry, found)
-                identity = ("deviation", entry.name, found.name, found.since or "")
+                identity = ("deviation", entry.name, found.text, found.since or "")
                 reason = deviations.reason(found.kind, found.state)
                 (note,) = deviations.explain([reported], world.rendered().spec)
                 yield manifests.event(world, *identity, action=reason, reason=reason, note=note, warning=True)

@@ -89,9 +89,7 @@ def test_config_map_of_a_removed_standby_is_deleted(state: str) -> None:
 
 def test_config_map_is_deleted_if_the_removed_owner_refuses_the_configuration() -> None:
     found = owning()
-    refusing = node_entry(
-        "node1", 3, deviations=(("Configuration", "generation 4: node", "Refused"),), cluster=("Owner", "x")
-    )
+    refusing = node_entry("node1", 3, deviations=(("Configuration", "", "Refused"),), cluster=("Owner", "x"))
     status = {**found.cluster["status"], "nodes": [refusing]}
     found = dataclasses.replace(found, cluster={**found.cluster, "status": status})
     assert [ref.name for ref in plan.plan_for(found).delete] == names_of("node1", found)

@@ -126,19 +126,19 @@ def test_each_epoch_creates_one_event() -> None:
     ("deviation", "reason", "note"),
     [
         (
-            ("Heartbeat", "eth0: there is no such interface: …", "Missing"),
+            ("Heartbeat", "eth0", "Missing"),
             "NoHeartbeatLink",
             "eth0 does not exist on node1: correct spec.interfaces[0] and spec.groups[0].services[0], or create the "
             "interface.",
         ),
         (
-            ("Address", "192.168.0.123/24/eth0: eth0 has it permanently: …", "Occupied"),
+            ("Address", "192.168.0.123/24/eth0", "Occupied", "", "…", "eth0"),
             "AddressOccupied",
             "192.168.0.123 is configured permanently on eth0 of node1: remove it there, or remove "
             "spec.groups[0].services[0].",
         ),
         (
-            ("Address", "192.168.0.123/24/eth0: 02:00:00:00:00:99 has it: …", "InUse"),
+            ("Address", "192.168.0.123/24/eth0", "InUse", "", "…", "02:00:00:00:00:99"),
             "AddressOccupied",
             "192.168.0.123 belongs to 02:00:00:00:00:99 on the LAN, so node1 does not add it: remove it there, or "
             "remove spec.groups[0].services[0].",
@@ -146,7 +146,7 @@ def test_each_epoch_creates_one_event() -> None:
         (("Address", "192.168.0.123/24/eth0", "Failed"), None, ""),
     ],
 )
-def test_obstacle_to_a_first_claim_creates_one_event(deviation: tuple[str, str, str], reason: str, note: str) -> None:
+def test_obstacle_to_a_first_claim_creates_one_event(deviation: tuple[str, ...], reason: str, note: str) -> None:
     before = carried_out(world())
     found = reported(
         before, node_entry("node1", deviations=(deviation,)), node_entry("stranger", deviations=(deviation,))

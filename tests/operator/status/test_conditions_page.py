@@ -75,7 +75,7 @@ def check_documented(found: World) -> dict[str, str]:
 STATES = st.sampled_from(("Owner", "Standby", "Listening", "Giving"))
 DEVIATION = st.tuples(
     st.sampled_from((*DeviationKind, "Clock")),
-    st.sampled_from((*MEMBERS, "192.168.0.123", "192.168.0.123/24/eth0: eth0 has it permanently")),
+    st.sampled_from((*MEMBERS, "192.168.0.123", "192.168.0.123/24/eth0")),
     st.sampled_from(
         (
             "Dead",

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import pytest
 
-from vyos_api.host_units import CURE
 from vyos_api.models import v1alpha1
 from vyos_api.node_config_render import render
 from vyos_operator.status import deviations, wording
@@ -27,111 +26,97 @@ SERVICE = "spec.groups[0].services"
 
 
 @pytest.mark.parametrize(
-    ("kind", "name", "state", "sentence"),
+    ("reported", "sentence"),
     [
         (
-            "Interface",
-            "eth7",
-            "Missing",
+            Reported("node1", "Interface", "eth7", "Missing"),
             f"eth7 does not exist on node1: correct {SERVICE}[0], or create the interface.",
         ),
         (
-            "Interface",
-            "eth1",
-            "Down",
+            Reported("node1", "Interface", "eth1", "Down"),
             "eth1 is down on node1: connect it and set it up, or correct spec.interfaces[1].",
         ),
         (
-            "Heartbeat",
-            "eth1: it has no IPv4 address of its own for mcastGroup 239.251.252.253: give it one, or …",
-            "NoAddress",
+            Reported("node1", "Heartbeat", "eth1", "NoAddress"),
             "eth1 on node1 has no address of the same IP version as spec.mcastGroup 239.251.252.253: add an address to "
             "the interface, or change spec.mcastGroup.",
         ),
         (
-            "Heartbeat",
-            "eth1: the kernel refuses heartbeats (EPERM): look at the node's firewall and log",
-            "Refused",
+            Reported("node1", "Heartbeat", "eth1", "Refused", cause="EPERM"),
             "The kernel refuses heartbeats on eth1 of node1 (EPERM): check the firewall and the agent's log there.",
         ),
         (
-            "Heartbeat",
-            "no heartbeat is accepted for sending: look at the node's firewall and log",
-            "Refused",
+            Reported("node1", "Heartbeat", "", "Refused"),
             "The kernel refuses heartbeats of node1: check the firewall and the agent's log there.",
         ),
         (
-            "Monitor",
-            "192.168.0.1",
-            "Unreachable",
+            Reported("node1", "Monitor", "192.168.0.1", "Unreachable"),
             "Monitor 192.168.0.1 does not answer node1: check it and the route to it, or correct "
             "spec.groups[0].monitors[0].",
         ),
         (
-            "Check",
-            "cluster: web: port 80: Connection refused",
-            "Failed",
+            Reported("node1", "Check", "web", "Failed", group="cluster", message="port 80: Connection refused"),
             "Health check web of group cluster fails on node1 (port 80: Connection refused): correct this there, or "
             "change spec.groups[0].checks[0].",
         ),
         (
-            "Check",
-            "cluster: Service default/web: status 503, not 200 to 399",
-            "Failed",
+            Reported(
+                "node1", "Check", "Service default/web", "Failed", group="cluster", message="status 503, not 200 to 399"
+            ),
             "Service default/web has no ready pod on node1: run one there, or set its externalTrafficPolicy to "
             "Cluster.",
         ),
         (
-            "Check",
-            "cluster: Service default/web: port 30001: Connection refused",
-            "Failed",
+            Reported(
+                "node1",
+                "Check",
+                "Service default/web",
+                "Failed",
+                group="cluster",
+                message="port 30001: Connection refused",
+            ),
             "Service default/web cannot be checked on node1 (port 30001: Connection refused): check whether kube-proxy "
             "runs there.",
         ),
         (
-            "Address",
-            "10.0.0.9/24",
-            "NoInterface",
+            Reported("node1", "Address", "10.0.0.9/24", "NoInterface"),
             f"No interface of node1 is in the subnet of 10.0.0.9/24: add the interface's name to {SERVICE}[1].",
         ),
         (
-            "Address",
-            "192.168.0.123/24/eth7",
-            "Failed",
+            Reported("node1", "Address", "192.168.0.123/24/eth7", "Failed"),
             "node1 cannot add 192.168.0.123/24/eth7: the log of the agent's heartbeat container there gives the "
             "reason.",
         ),
         (
-            "Service",
-            f"cluster: ssh.service: the list of allowed units does not have it: {CURE}",
-            "NotAllowed",
+            Reported(
+                "node1",
+                "Service",
+                "ssh.service",
+                "NotAllowed",
+                group="cluster",
+                cause="the list of allowed units does not have it",
+            ),
             "ssh.service of group cluster is neither started nor stopped on node1, because the list of allowed units "
             f"does not have it: remove {SERVICE}[2], or allow the unit in agents.hostServices.allow of the chart.",
         ),
         (
-            "Service",
-            "cluster: ssh.service does not exist",
-            "Absent",
+            Reported("node1", "Service", "", "Absent", group="cluster", message="ssh.service does not exist"),
             "A host service of group cluster failed on node1 (ssh.service does not exist): check it there with "
             "systemctl status.",
         ),
         (
-            "Quorum",
-            "1 of 2 votes",
-            "Missing",
+            Reported("node1", "Quorum", "", "Missing", message="1 of 2 votes"),
             "node1 must not own a group with 1 of 2 votes: restore the network between the members, or start those "
             "that are down.",
         ),
         (
-            "Fence",
-            "nft: not found",
-            "Failed",
+            Reported("node1", "Fence", "", "Failed", message="nft: not found"),
             "The nftables fence failed on node1 (nft: not found): correct this there, or set spec.fence to None.",
         ),
     ],
 )
-def test_deviation_is_explained_with_cause_and_fix(kind: str, name: str, state: str, sentence: str) -> None:
-    assert deviations.explain([Reported("node1", kind, name, state)], SPEC) == [sentence]
+def test_deviation_is_explained_with_cause_and_fix(reported: Reported, sentence: str) -> None:
+    assert deviations.explain([reported], SPEC) == [sentence]
 
 
 @pytest.mark.parametrize("kind", ["Address", "Check"])
@@ -145,7 +130,7 @@ def test_deviation_with_an_unexpected_name_is_explained(kind: str, state: str, n
 
 def test_link_local_address_is_identified_by_its_interface() -> None:
     found = v1alpha1.parse(cluster(group(services=("fe80::1/64/eth0",)), group("two", services=("fe80::1/64/eth1",))))
-    reported = Reported("node1", "Address", "fe80::1/64/eth1: eth1 has it permanently: remove it there", "Occupied")
+    reported = Reported("node1", "Address", "fe80::1/64/eth1", "Occupied", cause="eth1")
     (sentence,) = deviations.explain([reported], found.spec)
     assert sentence.endswith("remove it there, or remove spec.groups[1].services[0].")
     groups = render(found, "node1").groups

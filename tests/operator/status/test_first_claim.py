@@ -13,11 +13,11 @@ from ..worlds import carried_out, cluster, conditions, group, message, node_entr
 MEMBERS = ("node1", "node2", "node3")
 THREE = carried_out(world(cluster(group("cluster", *MEMBERS))))
 STANDBYS = (node_entry("node2", cluster=("Standby", "node1")), node_entry("node3", cluster=("Standby", "node1")))
-NO_ETH9 = "eth9: there is no such interface: correct spec.interfaces, or create eth9"
+NO_ETH9 = ("Heartbeat", "eth9", "Missing")
 NO_LINK = "eth9 does not exist on {}: correct spec.interfaces, or create the interface."
 UNCLAIMED = "Until then, no member claims group cluster."
-TAKEN = "192.168.0.123/24/eth0: eth0 has it permanently: remove it there, or take it out of the cluster"
-STRANGER = "192.168.0.123/24/eth0: 02:00:00:00:00:99 has it: remove it there, or take it out of the cluster"
+TAKEN = ("Address", "192.168.0.123/24/eth0", "Occupied", "", "…", "eth0")
+STRANGER = ("Address", "192.168.0.123/24/eth0", "InUse", "", "…", "02:00:00:00:00:99")
 NOT_ADDED = (
     "192.168.0.123 belongs to 02:00:00:00:00:99 on the LAN, so node1 does not add it: remove it there, or remove "
     "spec.groups[0].services[0]."
@@ -29,10 +29,7 @@ IN_USE = "192.168.0.123 is configured permanently on eth0 of {}: remove it there
     ("entries", "groups", "expected", "texts"),
     [
         pytest.param(
-            [
-                node_entry(n, deviations=(("Heartbeat", NO_ETH9, "Missing"),), cluster=("Standby", None))
-                for n in MEMBERS
-            ],
+            [node_entry(n, deviations=(NO_ETH9,), cluster=("Standby", None)) for n in MEMBERS],
             [],
             "False NoHeartbeatLink, True NoHeartbeatLink",
             (f"{NO_LINK.format('node1, node2 and node3')} {UNCLAIMED}", NO_LINK.format("node1, node2 and node3")),
@@ -40,7 +37,7 @@ IN_USE = "192.168.0.123 is configured permanently on eth0 of {}: remove it there
         ),
         pytest.param(
             [
-                node_entry("node1", deviations=(("Heartbeat", NO_ETH9, "Missing"),), cluster=("Standby", None)),
+                node_entry("node1", deviations=(NO_ETH9,), cluster=("Standby", None)),
                 node_entry("node2", cluster=("Standby", None)),
                 node_entry("node3", cluster=("Standby", None)),
             ],
@@ -51,7 +48,7 @@ IN_USE = "192.168.0.123 is configured permanently on eth0 of {}: remove it there
         ),
         pytest.param(
             [
-                node_entry("node1", deviations=(("Heartbeat", NO_ETH9, "Missing"),), cluster=("Owner", "node1")),
+                node_entry("node1", deviations=(NO_ETH9,), cluster=("Owner", "node1")),
                 *STANDBYS,
             ],
             [owned("node1")],
@@ -62,7 +59,7 @@ IN_USE = "192.168.0.123 is configured permanently on eth0 of {}: remove it there
         pytest.param(
             [
                 node_entry("node1", cluster=("Standby", None)),
-                node_entry("node2", deviations=(("Address", TAKEN, "Occupied"),), cluster=("Standby", None)),
+                node_entry("node2", deviations=(TAKEN,), cluster=("Standby", None)),
                 node_entry("node3", cluster=("Standby", None)),
             ],
             [],
@@ -71,14 +68,14 @@ IN_USE = "192.168.0.123 is configured permanently on eth0 of {}: remove it there
             id="an address that a member has permanently",
         ),
         pytest.param(
-            [node_entry("node1", deviations=(("Address", TAKEN, "Occupied"),), cluster=("Owner", "node1")), *STANDBYS],
+            [node_entry("node1", deviations=(TAKEN,), cluster=("Owner", "node1")), *STANDBYS],
             [owned("node1")],
             "True Available, True AddressOccupied",
             ("Every group", IN_USE.format("node1")),
             id="an address that the owner has permanently",
         ),
         pytest.param(
-            [node_entry("node1", deviations=(("Address", STRANGER, "InUse"),), cluster=("Owner", "node1")), *STANDBYS],
+            [node_entry("node1", deviations=(STRANGER,), cluster=("Owner", "node1")), *STANDBYS],
             [owned("node1")],
             "False AddressOccupied, True AddressOccupied",
             (NOT_ADDED, NOT_ADDED),
@@ -96,7 +93,7 @@ def test_obstacles_to_a_first_claim_set_conditions(
 def test_members_without_heartbeat_links_are_not_reported_as_dead() -> None:
     """Both members report, so both are alive. The message names the missing interface of each."""
     entries = [
-        node_entry(m, deviations=(("Peer", o, "Unheard"), ("Heartbeat", NO_ETH9, "Missing")), cluster=("Standby", None))
+        node_entry(m, deviations=(("Peer", o, "Unheard"), NO_ETH9), cluster=("Standby", None))
         for m, o in (("node1", "node2"), ("node2", "node1"))
     ]
     done = plan.plan_for(reported(carried_out(world()), *entries))

@@ -47,7 +47,7 @@ def test_frequent_and_old_changes_are_not_reported() -> None:
 
 
 def without_quorum(witness: str) -> World:
-    entry = node_entry("node1", deviations=(("Quorum", "1 of 2 votes", "Missing"),), cluster=("Standby", None))
+    entry = node_entry("node1", deviations=(("Quorum", "", "Missing", "", "1 of 2 votes"),), cluster=("Standby", None))
     return reported(carried_out(world()), entry | {"quorum": {"votes": 1, "needed": 2, "witness": witness}})
 
 

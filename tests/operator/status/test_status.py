@@ -5,7 +5,6 @@ from typing import Any
 import pytest
 
 from vyos_agent.edge.lan.prober import WrongAnswer
-from vyos_api.host_units import CURE
 from vyos_api.states_and_reasons import VerifiedReason
 from vyos_operator import plan
 
@@ -18,6 +17,7 @@ SPLIT = (
     "node1 and node2 do not receive each other's heartbeats, so each of them owns group cluster: restore the network "
     "between them."
 )
+FEW_VOTES = ("Quorum", "", "Missing", "", "1 of 2 votes")
 STANDBYS = (node_entry("node2", cluster=("Standby", "node1")), node_entry("node3", cluster=("Standby", "node1")))
 
 
@@ -268,7 +268,7 @@ def standby(node: str, owner: str | None = "node1", **more: Any) -> Json:
             [
                 node_entry(
                     "node1",
-                    deviations=(("Service", f"cluster: kubelet.service: a node needs it: {CURE}", "NotAllowed"),),
+                    deviations=(("Service", "kubelet.service", "NotAllowed", "cluster", "…", "a node needs it"),),
                     cluster=("Owner", "node1"),
                 ),
                 *STANDBYS,
@@ -309,8 +309,8 @@ def standby(node: str, owner: str | None = "node1", **more: Any) -> Json:
         ),
         pytest.param(
             [
-                node_entry("node1", deviations=(("Quorum", "1 of 2 votes", "Missing"),), cluster=("Standby", None)),
-                node_entry("node2", deviations=(("Quorum", "1 of 2 votes", "Missing"),), cluster=("Standby", None)),
+                node_entry("node1", deviations=(FEW_VOTES,), cluster=("Standby", None)),
+                node_entry("node2", deviations=(FEW_VOTES,), cluster=("Standby", None)),
             ],
             [owned("node1")],
             "False NoQuorum, True Several",
@@ -325,7 +325,7 @@ def standby(node: str, owner: str | None = "node1", **more: Any) -> Json:
         pytest.param(
             [
                 node_entry("node1", cluster=("Owner", "node1")),
-                node_entry("node2", deviations=(("Quorum", "1 of 2 votes", "Missing"),), cluster=("Standby", "node1")),
+                node_entry("node2", deviations=(FEW_VOTES,), cluster=("Standby", "node1")),
                 standby("node3"),
             ],
             [owned("node1")],
@@ -449,7 +449,7 @@ def test_members_have_a_limited_time_to_report_a_move(seconds: int, again_s: flo
 
 
 def test_agent_that_refuses_the_configuration() -> None:
-    refusal = ("Configuration", "generation 3: groups[0].members: node1 twice", "Refused")
+    refusal = ("Configuration", "", "Refused", "", "generation 3: groups[0].members: node1 twice")
     done = plan.plan_for(
         reported(THREE, OWNER, node_entry("node2", 2, deviations=(refusal,)), groups=(owned("node1"),))
     )

@@ -2,14 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Sequence
 from pathlib import Path
 from typing import Annotated, Any
 
 import msgspec
 import typer
 
-from vyos_api.control_protocol import StatusAnswer, StatusRequest
+from vyos_api.control_protocol import Deviation, StatusAnswer, StatusRequest
+from vyos_api.models.status import Deviation as StatusDeviation
 from vyos_api.models.v1alpha1 import VyosCluster
 from vyos_api.states_and_reasons import DeviationKind
 from vyos_cluster.connect.daemon import ask, refusals
@@ -30,6 +31,9 @@ Node = Annotated[
     str | None,
     typer.Option("--node", metavar="NODE", help="Over Kubernetes: show the state that this member reports."),
 ]
+Result = tuple[list[status_report.GroupSection], dict[str, Any], str]
+"""The groups, the data for JSON and YAML, and the text below the report."""
+
 app = typer.Typer(no_args_is_help=True)
 
 
@@ -60,10 +64,10 @@ def status(
     with refusals("show"):
         if isinstance(where, Kubectl):
             clusters, errors = where.clusters(named(cluster, "NAME"))
-            groups, data = _from_kubernetes(clusters, node)
+            groups, data, below = _from_kubernetes(clusters, node)
         else:
-            groups, data = _from_daemon(where, named(cluster, "NAME"))
-        text = status_report.text(groups) + _blocks(data)
+            groups, data, below = _from_daemon(where, named(cluster, "NAME"))
+        text = status_report.text(groups) + below
     show(output, text or NOT_CONFIGURED, data)
     end("show", errors, (group.owner for group in groups))
 
@@ -77,7 +81,7 @@ def end(command: str, errors: Sequence[str], owners: Iterable[str | None]) -> No
         raise typer.Exit(OWNERLESS)
 
 
-def _from_daemon(socket: Path, cluster: str | None) -> tuple[list[status_report.GroupSection], dict[str, Any]]:
+def _from_daemon(socket: Path, cluster: str | None) -> Result:
     answer = ask(socket, StatusRequest(), StatusAnswer)
     clusters = [c for c in answer.clusters if cluster in (None, c.cluster)]
     if cluster is not None and not clusters:
@@ -85,22 +89,25 @@ def _from_daemon(socket: Path, cluster: str | None) -> tuple[list[status_report.
         raise CommandError(f"this router serves no cluster {cluster}; it serves: {served}")
     groups = [group for group in from_daemon.groups(answer) if cluster in (None, group.cluster)]
     deviations = [(c.cluster, d) for c in clusters for d in c.deviations if d.kind not in LINES]
-    return groups, {
+    refusing = [r for r in answer.refused if cluster in (None, r.cluster)]
+    data = {
         "node": answer.node,
         "groups": status_report.rows(groups),
-        "deviations": [{"cluster": c, "kind": d.kind, "name": d.text, "state": d.state} for c, d in deviations],
-        "refused": [msgspec.to_builtins(r) for r in answer.refused if cluster in (None, r.cluster)],
+        "deviations": [{"cluster": c, **_fields(d)} for c, d in deviations],
+        "refused": msgspec.to_builtins(refusing),
     }
+    wrong = [f"{c}: {d.kind} {d.text}: {d.state}" for c, d in deviations]
+    refused = [f"{r.cluster}, generation {r.generation}: {r.message}" for r in refusing]
+    below = _block("Needs attention", wrong) + _block("Refused configurations (the former one stays in use)", refused)
+    return groups, data, below
 
 
-def _from_kubernetes(
-    clusters: Sequence[VyosCluster], node: str | None
-) -> tuple[list[status_report.GroupSection], dict[str, Any]]:
+def _from_kubernetes(clusters: Sequence[VyosCluster], node: str | None) -> Result:
     groups = [view.group() for view in from_resource.views(clusters, node)]
     rows = status_report.rows(groups)  # first, because it raises CommandError if NODE is not a member
     concerned = {group.cluster for group in groups}
     problems = [
-        {"cluster": c.metadata.name, "node": n.name, "kind": d.kind, "name": d.name, "state": d.state}
+        {"cluster": c.metadata.name, "node": n.name, **_fields(d)}
         for c in clusters
         if c.metadata.name in concerned
         for n in c.status.nodes
@@ -113,18 +120,16 @@ def _from_kubernetes(
         if c.metadata.name in concerned
         for k in from_resource.abnormal_conditions(c)
     ]
-    return groups, {"node": node, "groups": rows, "deviations": problems, "conditions": conditions}
+    data = {"node": node, "groups": rows, "deviations": problems, "conditions": conditions}
+    # The conditions include the deviations of all nodes.
+    lines = [f"{c['cluster']}: {c['type']} is {c['status']}: {c['reason']}: {c['message']}" for c in conditions]
+    return groups, data, _block("Needs attention", lines)
 
 
-def _blocks(data: Mapping[str, Any]) -> str:
-    if "conditions" in data:  # they include the deviations of all nodes
-        said = [
-            f"{c['cluster']}: {c['type']} is {c['status']}: {c['reason']}: {c['message']}" for c in data["conditions"]
-        ]
-        return _block("Needs attention", said)
-    wrong = [f"{d['cluster']}: {d['kind']} {d['name']}: {d['state']}" for d in data["deviations"]]
-    refused = [f"{r['cluster']}, generation {r['generation']}: {r['message']}" for r in data["refused"]]
-    return _block("Needs attention", wrong) + _block("Refused configurations (the former one stays in use)", refused)
+def _fields(deviation: Deviation | StatusDeviation) -> dict[str, str]:
+    """Return the fields that are not empty, as in the status."""
+    fields = ("kind", "group", "name", "state", "message", "cause")
+    return {field: text for field in fields if (text := getattr(deviation, field))}
 
 
 def _block(title: str, lines: list[str]) -> str:

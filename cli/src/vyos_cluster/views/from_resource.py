@@ -114,8 +114,8 @@ class ReportedGroup:
 
     def failed_checks(self, member: str) -> dict[str, str]:
         """Return why health checks of the group fail on a member, by the name of the check."""
-        named = [d.name.split(": ", 2) for d in _deviations(self.entries.get(member)) if d.kind == DeviationKind.CHECK]
-        return {name[1]: "".join(name[2:]) for name in named if name[0] == self.spec.name and len(name) > 1}
+        reported = _deviations(self.entries.get(member))
+        return {d.name: d.message for d in reported if (d.kind, d.group) == (DeviationKind.CHECK, self.spec.name)}
 
     def hindrances(self, member: str) -> list[str]:
         """Return why a member cannot take the group, as far as its entry shows. Cordons, for example, are not in it."""
@@ -127,11 +127,11 @@ class ReportedGroup:
         for d in _deviations(self.entries.get(member)):
             concerned: dict[str, bool] = {
                 DeviationKind.INTERFACE: d.name in interfaces,
-                DeviationKind.ADDRESS: d.name.partition(": ")[0] in addresses,
-                DeviationKind.SERVICE: d.name.startswith(f"{self.spec.name}: "),
+                DeviationKind.ADDRESS: d.name in addresses,
+                DeviationKind.SERVICE: d.group == self.spec.name,
             }
             if d.state in BLOCKING.get(d.kind, ()) and concerned.get(d.kind):
-                found.append(d.name if d.state == "Occupied" else f"{d.kind} {d.name} is {d.state}")
+                found.append(d.text if d.state == "Occupied" else f"{d.kind} {d.text} is {d.state}")
         return found
 
     @property
@@ -142,7 +142,7 @@ class ReportedGroup:
 
     def missing_votes(self, member: str) -> list[str]:
         """Return how many votes a member has, such as "1 of 2 votes", if they are too few to own a group."""
-        return [d.name for d in _deviations(self.entries.get(member)) if d.kind == DeviationKind.QUORUM]
+        return [d.message for d in _deviations(self.entries.get(member)) if d.kind == DeviationKind.QUORUM]
 
     @property
     def waits(self) -> tuple[str, ...]:
@@ -152,15 +152,15 @@ class ReportedGroup:
         reported = [(m, d) for m in self.living for d in _deviations(self.entries[m])]
         addresses = _places(self.spec)[1]
         taken = [
-            f"{m}: {d.name}"
+            f"{m}: {d.text}"
             for m, d in reported
-            if (d.kind, d.state) == (DeviationKind.ADDRESS, "Occupied") and d.name.partition(": ")[0] in addresses
+            if (d.kind, d.state) == (DeviationKind.ADDRESS, "Occupied") and d.name in addresses
         ]
         found = list(taken)
         for kind in (DeviationKind.HEARTBEAT, DeviationKind.QUORUM):
-            blocked = [(m, d.name) for m, d in reported if d.kind == kind]
+            blocked = [(m, d.text) for m, d in reported if d.kind == kind]
             if {m for m, _ in blocked} >= set(self.living):
-                found += [f"{m}: {name}" for m, name in blocked]
+                found += [f"{m}: {text}" for m, text in blocked]
         return tuple(found)
 
     @property
@@ -168,8 +168,8 @@ class ReportedGroup:
         """The addresses that the owner does not add, because another host has them."""
         reported = _deviations(self.entries.get(self.owner or ""))
         addresses = _places(self.spec)[1]
-        found = [d.name for d in reported if (d.kind, d.state) == (DeviationKind.ADDRESS, "InUse")]
-        return [name for name in found if name.partition(": ")[0] in addresses]
+        found = [d for d in reported if (d.kind, d.state) == (DeviationKind.ADDRESS, "InUse")]
+        return [d.text for d in found if d.name in addresses]
 
     def group(self) -> GroupSection:
         """Return the data for a status report."""

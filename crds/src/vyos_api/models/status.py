@@ -39,6 +39,7 @@ Count = Annotated[str, Field(max_length=16, pattern=r"^[0-9]{1,4}/[0-9]{1,4}$")]
 _GroupName = Annotated[str, Field(max_length=limits.GROUP_NAME)]
 _NodeName = Annotated[str, Field(max_length=limits.NODE_NAME)]
 _Service = Annotated[str, Field(max_length=limits.SERVICE_TEXT)]
+_Text = Annotated[str, Field(max_length=limits.DEVIATION_TEXT)]
 _State = Annotated[str, Field(max_length=limits.STATE_TEXT)]
 
 
@@ -113,12 +114,23 @@ class Deviation(LenientModel):
 
     kind: Annotated[str, Field(max_length=limits.STATE_TEXT)]
     """What is affected: Peer, Monitor, Interface, Address, Service, ..."""
-    name: Annotated[str, Field(max_length=limits.NODE_NAME)]
-    """The name of the affected object, or a description."""
+    group: _GroupName = ""
+    """The group of an affected health check or host service."""
+    name: _Text = ""
+    """The name of the affected object. Absent if the kind has only one object, or if the object is not known."""
     state: _State
     """The state of the affected object, such as Dead or Unreachable."""
+    message: _Text = ""
+    """What is wrong, in plain English, if the state does not say it all. It may include the fix."""
+    cause: _Text = ""
+    """Only the cause, if the message includes the fix: for example the MAC address of a host that has the address."""
     since: Timestamp | None = None
     """When the problem started."""
+
+    @property
+    def text(self) -> str:
+        """The group, the name and the message in one line."""
+        return ": ".join(filter(None, (self.group, self.name, self.message)))
 
 
 class QuorumStatus(LenientModel):

@@ -129,7 +129,7 @@ def programmed(
     assert running is not None, "an accepted spec has configurations"
     assert health is not None, "the health of running configurations is assessed"
     refusing = [
-        f"{d.member} refuses its configuration: {d.name}"
+        f"{d.member} refuses its configuration: {d.message}"
         for d in health.deviations
         if d.kind == DeviationKind.CONFIGURATION
     ]

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterable, Mapping
 from typing import NamedTuple
 
@@ -42,12 +41,16 @@ class Reported(NamedTuple):
     kind: str
     name: str
     state: str
+    group: str = ""
+    message: str = ""
+    cause: str = ""
 
 
 def of_entry(entry: NodeStatus, found: Deviation) -> Reported:
-    """Return a member's deviation. The name of missing votes includes the answer of the Kubernetes API."""
+    """Return a member's deviation. The message of missing votes includes the answer of the Kubernetes API."""
     answer = WITNESS_TEXTS.get(entry.quorum.witness) if entry.quorum and found.kind == DeviationKind.QUORUM else None
-    return Reported(entry.name, found.kind, f"{found.name} ({answer})" if answer else found.name, found.state)
+    message = f"{found.message} ({answer})" if answer else found.message
+    return Reported(entry.name, found.kind, found.name, found.state, found.group, message, found.cause)
 
 
 def reason(kind: str, state: str) -> DegradedReason:
@@ -73,25 +76,25 @@ def reported_by_all(
 def occupied_addresses(group: Group, found: Iterable[Reported]) -> list[Reported]:
     """Return which members have an address of the group configured permanently."""
     occupied = [d for d in found if (d.kind, d.state) == OCCUPIED]
-    return [d for d in occupied if any(spec_fields.is_same(a, d.name.partition(": ")[0]) for a in group.addresses)]
+    return [d for d in occupied if any(spec_fields.is_same(a, d.name) for a in group.addresses)]
 
 
 def explain(found: Iterable[Reported], spec: Spec | None) -> list[str]:
     """Return one sentence for each deviation, naming all members that report it. `spec`: None if it is invalid."""
-    members: dict[tuple[str, str, str], list[str]] = {}
-    for member, *what in found:
-        kind, name, state = what
-        members.setdefault((kind, name, state), []).append(member)
-    return [_sentence(kind, name, state, wording.names(who), spec) for (kind, name, state), who in members.items()]
+    members: dict[Reported, list[str]] = {}
+    for each in found:
+        members.setdefault(each._replace(member=""), []).append(each.member)
+    return [_sentence(what, wording.names(who), spec) for what, who in members.items()]
 
 
-def _sentence(kind: str, name: str, state: str, members: str, spec: Spec | None) -> str:
+def _sentence(found: Reported, members: str, spec: Spec | None) -> str:
+    kind, name, state, message = found.kind, found.name, found.state, found.message
     if kind in (DeviationKind.INTERFACE, DeviationKind.HEARTBEAT):
-        return _interface(name, state, members, spec)
+        return _interface(found, members, spec)
     if kind == DeviationKind.ADDRESS:
-        return _address(name, state, members, spec)
+        return _address(found, members, spec)
     if kind == DeviationKind.SERVICE:
-        return _service(name, state, members, spec)
+        return _service(found, members, spec)
     if kind == DeviationKind.ANSWER:
         return _answer(name, state, members)
     if kind == DeviationKind.PEER:
@@ -105,28 +108,32 @@ def _sentence(kind: str, name: str, state: str, members: str, spec: Spec | None)
         field = spec_fields.monitor(spec, name)
         return f"Monitor {name} does not answer {members}: check it and the route to it, or correct {field}."
     if kind == DeviationKind.CHECK:
-        group, _, rest = name.partition(": ")
-        check, _, why = rest.partition(": ")
-        if sentence := service_checks.explain(check, why, members):
-            return sentence
-        field = spec_fields.check(spec, group, check)
-        cause = f" ({why})" if why else ""
-        return (
-            f"Health check {check} of group {group} fails on {members}{cause}: correct this there, or change {field}."
-        )
+        return _check(found, members, spec)
     if kind == DeviationKind.QUORUM:
         return (
-            f"{members} must not own a group with {name}: restore the network between the members, or start those that "
-            "are down."
+            f"{members} must not own a group with {message}: restore the network between the members, or start those "
+            "that are down."
         )
     if kind == DeviationKind.FENCE:
-        return f"The nftables fence failed on {members} ({name}): correct this there, or set spec.fence to None."
-    return f"{kind} {name} is {state} on {members}: this operator is too old to explain it, so update the operator."
+        return f"The nftables fence failed on {members} ({message}): correct this there, or set spec.fence to None."
+    what = " ".join(filter(None, (kind, name)))
+    why = f" ({message})" if message else ""
+    return f"{what} is {state} on {members}{why}: this operator is too old to explain it, so update the operator."
 
 
-def _interface(name: str, state: str, members: str, spec: Spec | None) -> str:
-    """`name` is the interface, or the agent's sentence that begins with it."""
-    interface, _, detail = name.partition(": ")
+def _check(found: Reported, members: str, spec: Spec | None) -> str:
+    if sentence := service_checks.explain(found.name, found.message, members):
+        return sentence
+    field = spec_fields.check(spec, found.group, found.name)
+    why = f" ({found.message})" if found.message else ""
+    return (
+        f"Health check {found.name} of group {found.group} fails on {members}{why}: correct this there, or change "
+        f"{field}."
+    )
+
+
+def _interface(found: Reported, members: str, spec: Spec | None) -> str:
+    interface, state = found.name, found.state
     field = spec_fields.interface(spec, interface)
     if state == "Missing":
         return f"{interface} does not exist on {members}: correct {field}, or create the interface."
@@ -139,22 +146,20 @@ def _interface(name: str, state: str, members: str, spec: Spec | None) -> str:
             "to the interface, or change spec.mcastGroup."
         )
     if state == "Refused":
-        error = re.search(r"\((\w+)\)", detail)
-        on = f" on {interface}" if detail.startswith("the kernel") else ""
-        why = f" ({error[1]})" if error else ""
+        on = f" on {interface}" if interface else ""
+        why = f" ({found.cause})" if found.cause else ""
         return f"The kernel refuses heartbeats{on} of {members}{why}: check the firewall and the agent's log there."
     return f"{interface} is {state} on {members}: check the interface, or correct {field}."
 
 
-def _address(name: str, state: str, members: str, spec: Spec | None) -> str:
-    text, _, detail = name.partition(": ")
+def _address(found: Reported, members: str, spec: Spec | None) -> str:
+    text, state, holder = found.name, found.state, found.cause
     field = spec_fields.address(spec, text)
-    holder = re.match(r"(\S+) has ", detail)
     if state == "Occupied":
-        on = f"{holder[1]} of {members}" if holder else members
+        on = f"{holder} of {members}" if holder else members
         return f"{text.partition('/')[0]} is configured permanently on {on}: remove it there, or remove {field}."
     if state == "InUse":
-        other = f"{holder[1]} on the LAN" if holder else "another host on the LAN"
+        other = f"{holder} on the LAN" if holder else "another host on the LAN"
         taken = f"{text.partition('/')[0]} belongs to {other}"
         return f"{taken}, so {members} does not add it: remove it there, or remove {field}."
     if state == "NoInterface":
@@ -162,18 +167,16 @@ def _address(name: str, state: str, members: str, spec: Spec | None) -> str:
     return f"{members} cannot add {text}: the log of the agent's heartbeat container there gives the reason."
 
 
-def _service(name: str, state: str, members: str, spec: Spec | None) -> str:
-    """`name` is `GROUP: MESSAGE`, or `GROUP: UNIT: REASON: FIX` for a unit that is not allowed."""
-    group, _, message = name.partition(": ")
-    if state == NOT_ALLOWED:
-        unit, _, rest = message.partition(": ")
-        why = rest.partition(": ")[0]
-        field = spec_fields.unit(spec, group, unit.partition(" ")[0])
+def _service(found: Reported, members: str, spec: Spec | None) -> str:
+    unit, group = found.name, found.group
+    if found.state == NOT_ALLOWED:
         return (
-            f"{unit} of group {group} is neither started nor stopped on {members}, because {why}: remove {field}, or "
-            "allow the unit in agents.hostServices.allow of the chart."
+            f"{unit} of group {group} is neither started nor stopped on {members}, because {found.cause}: remove "
+            f"{spec_fields.unit(spec, group, unit)}, or allow the unit in agents.hostServices.allow of the chart."
         )
-    return f"A host service of group {group} failed on {members} ({message}): check it there with systemctl status."
+    return (
+        f"A host service of group {group} failed on {members} ({found.message}): check it there with systemctl status."
+    )
 
 
 def _answer(address: str, state: str, members: str) -> str:

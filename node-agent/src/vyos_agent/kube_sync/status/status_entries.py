@@ -137,7 +137,7 @@ def _group_entry(node: str, group: GroupReport, shown: Mapping[str, Any] | None)
 
 def _node_entry(node: str, public_key: str, whole: Report, cluster: ClusterReport) -> StatusEntry:
     refused = [_refusal(r) for r in whole.refused if r.cluster == cluster.cluster]
-    deviations = [*refused, *(_deviation(d) for d in cluster.deviations)]
+    deviations = [_deviation(d) for d in (*refused, *cluster.deviations)]
     value: dict[str, Any] = {
         "name": node,
         "agentVersion": whole.agent_version[: limits.VERSION_TEXT],
@@ -179,14 +179,18 @@ def _membership(group: GroupReport) -> dict[str, str]:
 
 
 def _deviation(deviation: Deviation) -> dict[str, str]:
-    return {
+    value = {
         "kind": deviation.kind[: limits.STATE_TEXT],
-        "name": deviation.text[: limits.NODE_NAME],
+        "group": deviation.group[: limits.GROUP_NAME],
+        "name": deviation.name[: limits.DEVIATION_TEXT],
         "state": deviation.state[: limits.STATE_TEXT],
-        "since": timestamp(deviation.since_ms),
+        "message": deviation.message[: limits.DEVIATION_TEXT],
+        "cause": deviation.cause[: limits.DEVIATION_TEXT],
+        "since": timestamp(deviation.since_ms) if deviation.since_ms else "",
     }
+    return {field: text for field, text in value.items() if text or field in ("kind", "state")}
 
 
-def _refusal(refusal: Refusal) -> dict[str, str]:
-    text = f"generation {refusal.generation}: {refusal.message}"
-    return {"kind": DeviationKind.CONFIGURATION, "name": text[: limits.NODE_NAME], "state": "Refused"}
+def _refusal(refusal: Refusal) -> Deviation:
+    message = f"generation {refusal.generation}: {refusal.message}"
+    return Deviation(DeviationKind.CONFIGURATION, "", "Refused", message=message)
