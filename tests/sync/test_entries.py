@@ -1,6 +1,7 @@
 """Conversion of the daemon's report to status entries."""
 
 import dataclasses
+import json
 from typing import Any
 
 import msgspec
@@ -209,6 +210,48 @@ def test_number_of_deviations_is_limited() -> None:
     many = tuple(Deviation("Peer", f"n{i}", "Dead", since_ms=SINCE_MS) for i in range(limits.DEVIATIONS + 1))
     made = found(cluster(deviations=many))["vyos-cluster-node-node1"]
     assert len(made["deviations"]) == limits.DEVIATIONS
+
+
+LONG = "ü" * 300
+ADDRESSES = tuple(f"10.0.0.{n}/24/{link}" for link in ("eth1", "eth0") for n in range(limits.SERVICES))
+LONGEST = Deviation(LONG, LONG, LONG, LONG, LONG, LONG, SINCE_MS)
+
+
+@pytest.mark.parametrize(
+    "report",
+    [
+        pytest.param(cluster(msgspec.structs.replace(OWNER, addresses=ADDRESSES)), id="relocated addresses"),
+        pytest.param(
+            cluster(msgspec.structs.replace(OWNER, services=("x" * limits.SERVICE_TEXT + ".service",))),
+            id="the longest unit of a spec, with its type",
+        ),
+        pytest.param(
+            cluster(*(msgspec.structs.replace(STANDBY, name=f"g{n}") for n in range(2 * limits.GROUPS))),
+            id="removed groups that are not released yet",
+        ),
+        pytest.param(
+            cluster(
+                msgspec.structs.replace(OWNER, reason=LONG, addresses=(LONG,), services=(LONG,) * 99),
+                GroupReport(LONG, LONG, LONG, None, SINCE_MS, None, (), ()),
+                deviations=(LONGEST,) * 999,
+                votes=Votes(1, 2, LONG),
+            ),
+            id="everything too long",
+        ),
+    ],
+)
+def test_entries_stay_within_the_limits_of_the_schema(report: ClusterReport) -> None:
+    for entry in status_entries.entries("node1", PUBLIC_KEY, whole(report), report, EMPTY):
+        (GroupStatus if entry.field == "groups" else NodeStatus).model_validate(entry.value)
+
+
+def test_deviations_of_all_members_fit_into_one_object() -> None:
+    members = [f"node{n}" for n in range(limits.MEMBERS)]
+    dead = [Deviation("Peer", name, "Dead", since_ms=SINCE_MS) for name in members[1:]]
+    view = dataclasses.replace(EMPTY, members=frozenset(members))
+    made = found(cluster(deviations=(*dead, *[LONGEST] * 99)), view)["vyos-cluster-node-node1"]["deviations"]
+    assert len(json.dumps(made, ensure_ascii=False, separators=(",", ":")).encode()) * len(members) <= 1024 * 1024
+    assert [d["name"] for d in made if d["kind"] == "Peer"] == members[1:], "they determine which members are alive"
 
 
 def test_view_of_a_resource() -> None:

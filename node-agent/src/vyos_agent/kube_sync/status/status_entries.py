@@ -3,18 +3,23 @@
 Each node writes its own entry in status.nodes. A group's entry is written by its owner only, with a field manager that
 all agents share. An epoch that is not ahead of another owner's would be refused, so it is not sent. Instead, the daemon
 receives that owner's claim and decides whether to exceed it (docs/protocol.md [EPOCH-4]).
+
+The API server refuses a whole entry if one field exceeds its limit, so every text and list is cut here.
 """
 
 from __future__ import annotations
 
 import dataclasses
 import datetime
-from collections.abc import Mapping
+import itertools
+from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
+
+import msgspec
 
 from vyos_api import limits, names
 from vyos_api.control_protocol import ClusterReport, Deviation, GroupReport, Refusal, Report, Votes
-from vyos_api.states_and_reasons import OWNING, DeviationKind
+from vyos_api.states_and_reasons import OWNING, DeviationKind, State
 
 EPOCH_STEP_MAX = 1000
 """By how much an epoch may rise in one write, at most (ValidatingAdmissionPolicy of the chart)."""
@@ -91,7 +96,7 @@ def entries(
 ) -> tuple[StatusEntry, ...]:
     """Return the entries that this node writes: one for each group that it owns, and its own."""
     groups = (_group_entry(node, g, shown.groups.get(g.name)) for g in cluster.groups)
-    return (*(g for g in groups if g is not None), _node_entry(node, public_key, whole, cluster))
+    return (*(g for g in groups if g is not None), _node_entry(node, public_key, whole, cluster, shown))
 
 
 def unknown_claims(node: str, report: ClusterReport | None, shown: NodeView) -> dict[str, StatusClaim]:
@@ -130,14 +135,18 @@ def _group_entry(node: str, group: GroupReport, shown: Mapping[str, Any] | None)
     value: dict[str, Any] = {"name": group.name, "owner": node, "epoch": epoch, "since": timestamp(group.since_ms)}
     if group.reason is not None:
         value["reason"] = group.reason[: limits.REASON_TEXT]
-    value["addresses"] = list(group.addresses)
-    value["services"] = list(group.services)
+    value["addresses"] = _resources(group.addresses)
+    value["services"] = _resources(group.services)
     return StatusEntry(names.group_manager(group.name), "groups", value)
 
 
-def _node_entry(node: str, public_key: str, whole: Report, cluster: ClusterReport) -> StatusEntry:
+def _resources(texts: Sequence[str]) -> list[str]:
+    """An address that moves to another interface is listed twice, and a unit's type makes its name longer."""
+    return [text[: limits.SERVICE_TEXT] for text in texts[: limits.SERVICES]]
+
+
+def _node_entry(node: str, public_key: str, whole: Report, cluster: ClusterReport, shown: NodeView) -> StatusEntry:
     refused = [_refusal(r) for r in whole.refused if r.cluster == cluster.cluster]
-    deviations = [_deviation(d) for d in (*refused, *cluster.deviations)]
     value: dict[str, Any] = {
         "name": node,
         "agentVersion": whole.agent_version[: limits.VERSION_TEXT],
@@ -146,11 +155,11 @@ def _node_entry(node: str, public_key: str, whole: Report, cluster: ClusterRepor
     if not cluster.generation and not refused:  # the operator does not count this as a report
         return StatusEntry(names.node_manager(node), "nodes", value)
     value |= {
-        "groups": [_membership(g) for g in cluster.groups],
+        "groups": _memberships(cluster.groups),
         "peers": cluster.peers.text,
         "monitors": cluster.monitors.text,
         "interfaces": cluster.interfaces.text,
-        "deviations": deviations[: limits.DEVIATIONS],
+        "deviations": _deviations((*refused, *cluster.deviations), len(shown.members)),
     }
     if cluster.checks is not None:
         value["checks"] = cluster.checks.text
@@ -167,15 +176,30 @@ def _node_entry(node: str, public_key: str, whole: Report, cluster: ClusterRepor
 def _quorum(votes: Votes) -> dict[str, int | str]:
     value: dict[str, int | str] = {"votes": votes.present, "needed": votes.needed}
     if votes.witness is not None:
-        value["witness"] = votes.witness
+        value["witness"] = votes.witness[: limits.STATE_TEXT]
     return value
+
+
+def _memberships(groups: Sequence[GroupReport]) -> list[dict[str, str]]:
+    """The report also has removed groups until they are released. If there are too many, these are left out first."""
+    if len(groups) > limits.GROUPS:
+        groups = sorted(groups, key=lambda group: group.state == State.YIELDING)
+    return [_membership(group) for group in groups[: limits.GROUPS]]
 
 
 def _membership(group: GroupReport) -> dict[str, str]:
-    value = {"name": group.name, "state": group.state[: limits.STATE_TEXT]}
+    value = {"name": group.name[: limits.GROUP_NAME], "state": group.state[: limits.STATE_TEXT]}
     if group.owner is not None:
-        value["owner"] = group.owner
+        value["owner"] = group.owner[: limits.NODE_NAME]
     return value
+
+
+def _deviations(deviations: Iterable[Deviation], members: int) -> list[dict[str, str]]:
+    """Return the first deviations, as many as fit into this member's share of the status."""
+    values = [_deviation(each) for each in itertools.islice(deviations, limits.DEVIATIONS)]
+    sizes = itertools.accumulate(len(msgspec.json.encode(value)) for value in values)
+    share_bytes = limits.DEVIATION_BYTES // max(members, 1)
+    return [value for value, size in zip(values, sizes, strict=True) if size <= share_bytes]
 
 
 def _deviation(deviation: Deviation) -> dict[str, str]:
