@@ -60,6 +60,8 @@ def status(
     found = [{"name": name, "state": state, "links": ["eth0"][: state == "Alive"]} for name, state in peers.items()]
     cluster = {
         "cluster": "edge",
+        "generation": 1,
+        "monitors": {},
         "groups": list(groups),
         "peers": found,
         "interfaces": {"eth0": True},

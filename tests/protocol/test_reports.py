@@ -7,7 +7,7 @@ import pytest
 from protocol.lab import SHARED, D, K, Lab, config, group, owning
 from protocol.scenes import LIST, MONITORS, UNITS
 from vyos_agent.core.events import Monitored, Served
-from vyos_agent.core.report import CandidateReport
+from vyos_api.control_protocol import CandidateReport
 from vyos_api.node_config import Address
 from vyos_api.states_and_reasons import Serving, State
 

@@ -56,6 +56,7 @@ async def test_documented_answer_is_converted(tmp_path: Path) -> None:
     assert found["vyos_cluster_group_owning{edge,cluster}"] == 1
     assert found["vyos_cluster_group_state{edge,cluster,Owner}"] == 1
     assert found["vyos_cluster_group_epoch{edge,cluster}"] == 7
+    assert found["vyos_cluster_group_addresses{edge,cluster}"] == 1
     assert found["vyos_cluster_peer_state{edge,node2,Alive}"] == 1
     assert found["vyos_cluster_check_passes{web,edge,cluster}"] == 1
     assert found["vyos_cluster_quorum{edge}"] == 1

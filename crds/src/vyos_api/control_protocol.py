@@ -87,7 +87,7 @@ class Deviation(Message, frozen=True):
 
 
 class GroupReport(Message, frozen=True):
-    """One group of which this node is a member."""
+    """The facts of a group that belong in the resource's status. Each change of them causes a write to the API."""
 
     name: str
     state: str
@@ -272,7 +272,7 @@ class WitnessQuestions(Answer, frozen=True):
 # -- status
 
 
-class Candidate(Message, frozen=True):
+class CandidateReport(Message, frozen=True):
     """The ranking criteria of one member, as it reports them."""
 
     name: str
@@ -282,7 +282,7 @@ class Candidate(Message, frozen=True):
     candidate: bool
     """Whether it reports that it could take the group."""
     ready: bool
-    """Whether a handover to it could begin."""
+    """Whether a handover to it could begin: it is ready, heard directly, and has this member's generation."""
     monitors: int | None
     """The number of monitors that it reaches, including undecided ones; None if it has other monitors or checks."""
     checks: int | None = None
@@ -307,7 +307,10 @@ class CheckStatus(Message, frozen=True):
 
 
 class GroupStatus(GroupReport, frozen=True, kw_only=True):
-    """One group with its configuration, and everything that explains its owner."""
+    """Everything that the daemon knows about a group. The command line and the metrics are derived from it.
+
+    Counters, and other facts that change at rest, belong here and not in GroupReport.
+    """
 
     members: tuple[str, ...]
     """In order of preference."""
@@ -325,7 +328,7 @@ class GroupStatus(GroupReport, frozen=True, kw_only=True):
     waits: tuple[str, ...]
     """Why this member makes no first claim, as sentences."""
     handover: HandoverReport | None
-    candidates: tuple[Candidate, ...]
+    candidates: tuple[CandidateReport, ...]
     """All members, best first."""
 
 
@@ -341,9 +344,12 @@ class ClusterStatus(Message, frozen=True):
     """One cluster as this member sees it."""
 
     cluster: str
+    generation: int
     groups: tuple[GroupStatus, ...]
     peers: tuple[PeerStatus, ...]
     interfaces: dict[str, bool]
+    monitors: dict[str, bool | None]
+    """Whether this node reaches the monitors of all its groups, by canonical address; None while undecided."""
     deviations: tuple[Deviation, ...]
     votes: Votes | None = None
     """None if the members do not vote."""
@@ -408,16 +414,6 @@ class HistoryAnswer(Answer, frozen=True):
 # -- metrics
 
 
-class GroupMetrics(Message, frozen=True):
-    """The current state of one group."""
-
-    name: str
-    state: str
-    owning: bool
-    epoch: int
-    addresses: int
-
-
 class Transitions(Message, frozen=True):
     """The number of this member's changes to one state for one reason."""
 
@@ -442,25 +438,17 @@ class Gaps(Message, frozen=True):
     peers: dict[str, PeerGaps]
 
 
-class ClusterMetrics(Message, frozen=True):
-    """The metrics of one cluster."""
+class ClusterMetrics(ClusterStatus, frozen=True, kw_only=True):
+    """The status of one cluster, and its counters.
 
-    cluster: str
-    generation: int
-    groups: tuple[GroupMetrics, ...]
-    peers: dict[str, str]
-    interfaces: dict[str, bool]
-    monitors: dict[str, bool | None]
+    The `members`, `resources` and `candidates` of its groups are empty. No metric needs them, and they may have
+    megabytes.
+    """
+
     transitions: tuple[Transitions, ...]
     drops: dict[str, int]
     send_errors: dict[str, dict[str, int]]
     gaps: Gaps
-    checks: dict[str, dict[str, bool | None]] = {}
-    """Whether each health check passes, by group; None while undecided."""
-    quorum: bool | None = None
-    """Whether this member has enough votes to own a group; None if the members do not vote."""
-    votes: Votes | None = None
-    """None if the members do not vote."""
 
 
 class Metrics(Message, frozen=True):

@@ -67,7 +67,7 @@ async def test_owner_reports_its_state_and_reason(desk: Desk) -> None:
     assert edge["cluster"] == "edge"
     (group,) = edge["groups"]
     assert group["epoch"] >= 1
-    assert {**group, "epoch": 1} == {"name": "cluster", "state": "Owner", "owning": True, "epoch": 1, "addresses": 1}
+    assert (group["name"], group["state"], len(group["addresses"])) == ("cluster", "Owner", 1)
     assert {"group": "cluster", "state": "Owner", "reason": "FirstClaim", "count": 1} in edge["transitions"]
     assert edge["interfaces"] == {"eth0": True}
     page = metrics.MetricsPage("", SharedState(), Counts())
@@ -77,7 +77,7 @@ async def test_owner_reports_its_state_and_reason(desk: Desk) -> None:
     assert with_daemon.count(b"# TYPE") - without_daemon.count(b"# TYPE") == 23, (
         "kube-sync must convert a real daemon's answer into all its metrics"
     )
-    assert edge["peers"] == {"r2": "Unheard"}
+    assert [(peer["name"], peer["state"]) for peer in edge["peers"]] == [("r2", "Unheard")]
     assert edge["gaps"]["peers"] == {"r2": {"counts": [0] * 12, "sumMs": 0}}, (
         "a peer's series must exist from the start, with zeros"
     )
@@ -108,7 +108,9 @@ async def test_foreign_frames_are_counted_by_known_reasons(desk: Desk, monkeypat
     assert edge["drops"]["BadTag"] == 3
     assert {drop for drop, count in edge["drops"].items() if count} == {"BadTag"}
     assert set(edge["drops"]) == {drop.value for drop in Drop}
-    assert edge["peers"] == {"r2": "Unheard"}, "a stranger must not appear among the peers"
+    assert [(peer["name"], peer["state"]) for peer in edge["peers"]] == [("r2", "Unheard")], (
+        "a stranger must not appear among the peers"
+    )
 
 
 @pytest.mark.netns

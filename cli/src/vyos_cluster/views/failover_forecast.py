@@ -10,7 +10,7 @@ import dataclasses
 from collections.abc import Collection, Iterable
 
 from vyos_api import placement
-from vyos_api.control_protocol import Candidate, GroupStatus, StatusAnswer
+from vyos_api.control_protocol import CandidateReport, GroupStatus, StatusAnswer
 from vyos_api.models.v1alpha1 import VyosCluster
 from vyos_cluster.output.diagnostics import CommandError
 
@@ -72,7 +72,7 @@ def _move(cluster: str, group: GroupStatus, node: str) -> PredictedMove:
     return PredictedMove(cluster, group.name, owner, successor, () if successor else tuple(map(_reason, others)))
 
 
-def _reason(member: Candidate) -> str:
+def _reason(member: CandidateReport) -> str:
     if member.state is None:
         return f"{member.name} is not heard"
     return f"{member.name} is {member.state} and not a candidate"

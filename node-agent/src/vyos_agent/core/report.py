@@ -14,37 +14,9 @@ from vyos_agent.core.model import Config, LinkName, MemberId, wire_id
 from vyos_agent.core.ownership import handover
 from vyos_agent.core.ownership.group import GroupMachine
 from vyos_agent.core.quorum_rule import QuorumReport
+from vyos_api.control_protocol import CandidateReport, HandoverReport
 from vyos_api.node_config import Address
 from vyos_api.states_and_reasons import OWNING, Liveness, Reason, Serving, State
-
-
-@dataclasses.dataclass(frozen=True, slots=True)
-class CandidateReport:
-    """The ranking criteria that one member reports: a row of `vyos-cluster explain`."""
-
-    name: str
-    state: State | None
-    """None: nothing is known about it."""
-    rank: int
-    candidate: bool
-    """Whether it reports that it could take the group."""
-    ready: bool
-    """Whether a handover to it could begin: it is ready, heard directly, and has this member's generation."""
-    monitors: int | None
-    """The number of monitors that it reaches or has not judged yet; None: its configuration has other monitors or
-    checks."""
-    checks: int | None = None
-    """The number of checks that it passes, counted in the same way."""
-
-
-@dataclasses.dataclass(frozen=True, slots=True)
-class HandoverReport:
-    """A planned move that is under way, as its owner or its target sees it."""
-
-    target: str
-    reason: Reason
-    given: bool
-    """Whether the owner has given the group to the target, and not only asked it."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -180,9 +152,9 @@ def _candidates(machine: GroupMachine, snap: GroupSnapshot) -> tuple[CandidateRe
 
 
 def _row(
-    name: str, candidate: Candidate, says: tuple[State, bool, bool], mine: Candidate, monitors: int
+    name: str, candidate: Candidate, reported: tuple[State, bool, bool], mine: Candidate, monitors: int
 ) -> CandidateReport:
-    state, able, ready = says
+    state, able, ready = reported
     if candidate.list_hash != mine.list_hash:
         return CandidateReport(name, state, candidate.rank, able, ready, None)
     reached = health_checks.reached_in(candidate.monitors, monitors)

@@ -292,10 +292,11 @@ class Cluster:
 
     def metrics(self) -> control_protocol.ClusterMetrics | None:
         """Return this cluster's part of the daemon's metrics, or None if it is not running."""
-        if self._runner is None:
+        snapshot = self.status()
+        if self._runner is None or snapshot is None:
             return None
-        report, errors = self._runner.node.report(), self._heartbeats.errors
-        return counters.cluster(self.desired.config, report, self._transitions, errors, self._runner.node.gaps())
+        errors, gaps = self._heartbeats.errors, self._runner.node.gaps()
+        return counters.cluster(snapshot, self._transitions, self.drops, errors, gaps)
 
     def status(self) -> control_protocol.ClusterStatus | None:
         """Return the report and what explains it, or None if the cluster is not running."""

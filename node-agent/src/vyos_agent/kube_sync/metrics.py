@@ -20,6 +20,7 @@ from vyos_agent import control_client
 from vyos_agent.kube_sync.api.kube_client import Counts
 from vyos_agent.kube_sync.state import SharedState
 from vyos_api import control_protocol as protocol
+from vyos_api import states_and_reasons
 
 logger = logging.getLogger(__name__)
 
@@ -169,20 +170,19 @@ def _families(found: protocol.Metrics) -> list[Metric]:
         COLLECT.of([((), process.collect_ms / 1000)]),
         GENERATION.of(((c.cluster,), c.generation) for c in clusters),
         STATE.of(((*key, g.state), 1) for key, g in groups),
-        OWNING.of((key, g.owning) for key, g in groups),
-        EPOCH.of((key, g.epoch) for key, g in groups),
-        ADDRESSES.of((key, g.addresses) for key, g in groups),
-        PEER.of(((c.cluster, name, state), 1) for c in clusters for name, state in c.peers.items()),
+        OWNING.of((key, g.state in states_and_reasons.OWNING) for key, g in groups),
+        EPOCH.of((key, g.epoch or 0) for key, g in groups),
+        ADDRESSES.of((key, len(g.addresses)) for key, g in groups),
+        PEER.of(((c.cluster, p.name, p.state), 1) for c in clusters for p in c.peers),
         INTERFACE.of(((c.cluster, name), up) for c in clusters for name, up in c.interfaces.items()),
         MONITOR.of(((c.cluster, name), up) for c in clusters for name, up in c.monitors.items() if up is not None),
         CHECK.of(
-            ((c.cluster, group, name), passes)
-            for c in clusters
-            for group, checks in c.checks.items()
-            for name, passes in checks.items()
-            if passes is not None
+            ((*key, name), check.passes)
+            for key, g in groups
+            for name, check in g.checks.items()
+            if check.passes is not None
         ),
-        QUORUM.of(((c.cluster,), c.quorum) for c in clusters if c.quorum is not None),
+        QUORUM.of(((c.cluster,), c.votes.present >= c.votes.needed) for c in clusters if c.votes is not None),
         VOTES.of(((c.cluster,), c.votes.present) for c in clusters if c.votes is not None),
         NEEDED.of(((c.cluster,), c.votes.needed) for c in clusters if c.votes is not None),
         MOVES.of(((c.cluster, m.group, m.state, m.reason), m.count) for c in clusters for m in c.transitions),

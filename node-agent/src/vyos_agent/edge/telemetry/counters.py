@@ -10,14 +10,12 @@ from __future__ import annotations
 import collections
 from collections.abc import Mapping
 
+import msgspec
+
 from vyos_agent.core.effects import Decided
 from vyos_agent.core.membership.gaps import BOUNDS_MS, Gaps
 from vyos_agent.core.model import Drop
-from vyos_agent.core.report import NodeReport
-from vyos_agent.edge.telemetry.report import interfaces, votes
 from vyos_api import control_protocol as protocol
-from vyos_api.node_config import NodeConfig
-from vyos_api.states_and_reasons import OWNING
 
 
 class TransitionCounter:
@@ -38,29 +36,22 @@ class TransitionCounter:
 
 
 def cluster(
-    config: NodeConfig,
-    report: NodeReport,
+    status: protocol.ClusterStatus,
     transitions: TransitionCounter,
+    drops: Mapping[str, int],
     errors: Mapping[str, Mapping[str, int]],
     gaps: Mapping[str, Gaps],
 ) -> protocol.ClusterMetrics:
-    """Return the metrics of one cluster. `errors` counts datagrams that could not be sent, by path and error."""
-    members = {name for group in config.groups for name in group.members}
+    """Add the counters to the status of a cluster.
+
+    `drops` counts refused frames by reason. `errors` counts datagrams that could not be sent, by path and error.
+    """
+    groups = tuple(msgspec.structs.replace(g, members=(), resources=(), candidates=()) for g in status.groups)
     return protocol.ClusterMetrics(
-        cluster=config.cluster,
-        generation=report.generation,
-        groups=tuple(
-            protocol.GroupMetrics(g.name, g.state, g.state in OWNING, g.epoch, len(g.addresses)) for g in report.groups
-        ),
-        peers={peer.name: peer.state for peer in report.peers if peer.name in members},
-        interfaces=interfaces(report),
-        monitors=dict(report.monitors),
-        checks={group: dict(checks) for group, checks in report.checks.items()},
-        quorum=None if report.quorum is None else report.quorum.reached,
-        votes=votes(report),
-        transitions=transitions.moves(frozenset(group.name for group in config.groups)),
+        **msgspec.structs.asdict(status) | {"groups": groups},
+        transitions=transitions.moves(frozenset(group.name for group in groups)),
         # Include zeros, so that the first dropped frame of each kind is visible as an increase.
-        drops={drop.value: report.drops.get(drop.value, 0) for drop in Drop},
+        drops={drop.value: drops.get(drop.value, 0) for drop in Drop},
         send_errors={path: dict(found) for path, found in errors.items()},
         gaps=protocol.Gaps(
             BOUNDS_MS, {name: protocol.PeerGaps(tuple(g.counts), g.sum_ms) for name, g in sorted(gaps.items())}

@@ -63,12 +63,14 @@ class ClusterReporter:
 
     def _votes(self, report: NodeReport) -> protocol.Votes | None:
         """Keep the last answer while the witness is asked again. Otherwise each attempt would change the status."""
-        found = votes(report)
+        quorum = report.quorum
+        if quorum is None:
+            self._witness = None
+            return None
         denied = self._witness in (WitnessState.REFUSED, WitnessState.UNREACHABLE)
-        if denied and found is not None and found.witness == WitnessState.ASKED:
-            return protocol.Votes(found.present, found.needed, self._witness)
-        self._witness = found.witness if found is not None else None
-        return found
+        if not (denied and quorum.witness is WitnessState.ASKED):
+            self._witness = quorum.witness
+        return protocol.Votes(quorum.votes, quorum.needed, self._witness)
 
     def _group(self, group: GroupReport, units: tuple[str, ...]) -> protocol.GroupReport:
         return protocol.GroupReport(
@@ -119,12 +121,6 @@ def _checks(report: NodeReport) -> protocol.Count | None:
     """Return how many checks pass, or None if there are none, which keeps them out of the status."""
     found = [passes for checks in report.checks.values() for passes in checks.values()]
     return protocol.Count(sum(passes is True for passes in found), len(found)) if found else None
-
-
-def votes(report: NodeReport) -> protocol.Votes | None:
-    """Return this member's votes; None if the members do not vote."""
-    quorum = report.quorum
-    return protocol.Votes(quorum.votes, quorum.needed, quorum.witness) if quorum is not None else None
 
 
 def interfaces(report: NodeReport) -> dict[str, bool]:

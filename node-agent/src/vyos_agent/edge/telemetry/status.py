@@ -1,11 +1,10 @@
-"""Build the answer to `status`: the report, and what explains the owner of each group.
+"""Build the snapshot of a cluster for `status` and `metrics`: the report, and everything else about each group.
 
 This is not part of the report, because it changes with nearly every frame, and the status in Kubernetes must not.
 """
 
 from __future__ import annotations
 
-import dataclasses
 import ipaddress
 from collections.abc import Sequence
 
@@ -28,6 +27,7 @@ def cluster(
     written, known = {group.name: group for group in config.groups}, {group.name: group for group in report.groups}
     return protocol.ClusterStatus(
         cluster=config.cluster,
+        generation=report.generation,
         groups=tuple(
             _group(written[group.name], group, known[group.name], report, reported.deviations)
             for group in reported.groups
@@ -35,6 +35,7 @@ def cluster(
         ),
         peers=tuple(protocol.PeerStatus(p.name, p.state, tuple(map(_link, p.links))) for p in report.peers),
         interfaces=interfaces(report),
+        monitors=dict(report.monitors),
         deviations=reported.deviations,
         votes=reported.votes,
     )
@@ -47,7 +48,6 @@ def _group(
     report: NodeReport,
     deviations: Sequence[protocol.Deviation],
 ) -> protocol.GroupStatus:
-    move = group.handover
     problems = {d.name: d.message for d in deviations if (d.kind, d.group) == (DeviationKind.CHECK, group.name)}
     return protocol.GroupStatus(
         **msgspec.structs.asdict(reported),
@@ -62,8 +62,8 @@ def _group(
         },
         service_state=group.services,
         waits=tuple(_waits(group, report, deviations)),
-        handover=None if move is None else protocol.HandoverReport(move.target, move.reason, move.given),
-        candidates=tuple(protocol.Candidate(**dataclasses.asdict(row)) for row in group.candidates),
+        handover=group.handover,
+        candidates=group.candidates,
     )
 
 
