@@ -8,18 +8,22 @@ import pytest
 
 from cli.members import group, row, seen
 from vyos_api.control_protocol import StatusAnswer
-from vyos_cluster.views import explain_daemon, from_daemon, status_report
+from vyos_cluster.views import explanation, from_daemon, status_report
 
 
-def explained_row(answer: StatusAnswer) -> explain_daemon.Row:
-    (found,) = explain_daemon.rows(answer)
-    return found
+def explained_row(answer: StatusAnswer) -> dict[str, Any]:
+    (found,) = from_daemon.groups(answer)
+    return explanation.row(found)
+
+
+def explained(answer: StatusAnswer) -> str:
+    return "".join(map(explanation.text, from_daemon.groups(answer)))
 
 
 def test_complete_explanation() -> None:
     rows = (row("r1", "Owner", monitors=1), row("r2", "Standby", monitors=0), row("r3", None, candidate=False))
     answer = seen("r1", group("r1", *rows), r2="Alive", r3="Dead")
-    assert explain_daemon.text(explained_row(answer)) == (
+    assert explained(answer) == (
         "edge/cluster: r1 owns it (epoch 7).\n"
         "r1 took it: PeerDead: The owner was not heard for its dead interval.\n"
         "\n"
@@ -126,13 +130,14 @@ def test_monitors_do_not_count_if_the_lists_differ() -> None:
 def test_failed_health_checks_are_explained() -> None:
     checks = {"web": {"passes": False, "problem": "port 80: Connection refused"}, "dns": {"passes": True}}
     rows = (row("r2", "Standby", monitors=0, checks=2), row("r1", "Owner", monitors=1, checks=1))
-    found = explained_row(seen("r1", group("r1", *rows, checks=checks), r2="Alive"))
+    answer = seen("r1", group("r1", *rows, checks=checks), r2="Alive")
+    found = explained_row(answer)
     assert found["why"][2:] == [
         "Health check web fails on r1: port 80: Connection refused.",
         "r2 passes more health checks than r1: a move follows when that lasts.",
     ]
     assert found["order"] == ["r1 comes after r2: it passes fewer health checks (1 of 2, not 2)."]
-    text = explain_daemon.text(found)
+    text = explained(answer)
     assert "   member  state    candidate  monitors  checks  preference  ready  heard over\n" in text
     assert "2  r1      Owner    yes        1/1       1/2     2           yes    (this router)\n" in text
 

@@ -12,7 +12,7 @@ from cli.clusters import MONITOR, SINCE, cluster, deviation, entry, manifest, re
 from vyos_api.models.v1alpha1 import VyosCluster
 from vyos_cluster.__main__ import app
 from vyos_cluster.connect.kubectl import Kubectl
-from vyos_cluster.views import explain_resource, from_resource, status_report
+from vyos_cluster.views import explanation, from_resource, status_report
 
 GOLDEN = Path(__file__).parent / "status"
 CHECKS = [{"name": "dns", "tcp": {"port": 53}}, {"name": "web", "tcp": {"port": 80}, "onFailure": "Release"}]
@@ -190,20 +190,20 @@ def test_member_view_has_only_its_own_groups() -> None:
 
 
 def explained(found: VyosCluster) -> str:
-    return "".join(explain_resource.text(explain_resource.row(v)) for v in from_resource.views([found], None))
+    return "".join(explanation.text(v.group()) for v in from_resource.views([found], None))
 
 
 def test_reason_why_a_group_stays() -> None:
     assert explained(two("r2", ("Standby", LOST), "Owner")) == (
         f"edge/cluster: r2 owns it (epoch 7, since {SINCE}).\n"
         "r2 took it: PeerDead: The owner was not heard for its dead interval.\n"
-        "r1 is preferred, and reaches fewer monitors than r2.\n"
         "\n"
-        "member  state    preference  monitors  cannot take it\n"
-        "r1      Standby  1           0/1\n"
-        "r2      Owner    2           1/1\n"
+        "   member  state    candidate  monitors  preference\n"
+        "1  r2      Owner    yes        1/1       2\n"
+        "2  r1      Standby  yes        0/1       1\n"
         "\n"
-        f"{explain_resource.MISSING_DETAILS}\n"
+        "r1 comes after r2: it reaches fewer monitors (0 of 1, not 1).\n"
+        f"{explanation.MISSING_DETAILS}\n"
         "\n"
     )
 
@@ -211,8 +211,8 @@ def test_reason_why_a_group_stays() -> None:
 @pytest.mark.parametrize(
     ("found", "message"),
     [
-        (two("r2", "Standby", "Owner"), "r1 is preferred, but autoFailback is off: it stays until somebody moves it."),
-        (two("r2", "Standby", "Owner", autoFailback=True), "r1 is preferred, and autoFailback brings it back"),
+        (two("r2", "Standby", "Owner"), "r1 comes first, but autoFailback is off: it stays until somebody moves it."),
+        (two("r2", "Standby", "Owner", autoFailback=True), "r1 comes first: autoFailback brings it back after 20 s."),
         (
             two(None, "Standby", "Standby", recorded="r1"),
             "no living member reports that it owns the group.\nThe last recorded owner is r1",
@@ -235,11 +235,14 @@ def test_explanations(found: VyosCluster, message: str) -> None:
 def test_health_checks_are_explained() -> None:
     nodes = [entry("r1", "Standby", "r2", FAILED, checks="1/2"), entry("r2", "Owner", "r2", checks="2/2")]
     demoted = [CHECKS[0], {**CHECKS[1], "onFailure": "Demote"}]
-    for checks, hindrance in ((CHECKS, "health check web fails"), (demoted, "")):
+    for checks, sentence in (
+        (CHECKS, "r1 is not a candidate: health check web fails."),
+        (demoted, "r1 comes after r2: it passes fewer health checks (1 of 2, not 2)."),
+    ):
         text = explained(cluster([spec("r1", "r2", checks=checks)], groups=[record("r2")], nodes=nodes))
-        assert "member  state    preference  monitors  checks  cannot take it\n" in text
-        assert f"r1      Standby  1           1/1       1/2     {hindrance}".rstrip() + "\n" in text
-        assert ("r1 is preferred, and passes fewer health checks than r2." in text) is not bool(hindrance)
+        assert "   member  state    candidate  monitors  checks  preference\n" in text
+        assert "  1/1       1/2     1\n" in text
+        assert sentence in text
 
 
 def test_service_without_a_local_pod_is_a_failed_check() -> None:
@@ -248,9 +251,7 @@ def test_service_without_a_local_pod_is_a_failed_check() -> None:
     nodes = [entry("r1", "Standby", "r2", failed, checks="0/1"), entry("r2", "Owner", "r2", checks="1/1")]
     found = cluster([spec("r1", "r2")], groups=[record("r2")], nodes=nodes)
     text = explained(found)
-    assert "r1      Standby  1           1/1       0/1\n" in text
-    assert "r2      Owner    2           1/1       1/1\n" in text
-    assert "r1 is preferred, and passes fewer health checks than r2." in text
+    assert "r1 comes after r2: it passes fewer health checks (0 of 1, not 1)." in text
     assert "  Check Service default/web: Fails (status 503, not 200 to 399)\n" in shown(found, "r1")
     assert "  Check Service default/web: Passes\n" in shown(found, "r2")
 
@@ -260,7 +261,7 @@ def test_service_without_a_local_pod_is_a_failed_check() -> None:
     [two("r1", "Owner", "Standby"), two("r2", "Listening", "Owner"), two("r2", "Standby", "Owner", maintenance=["r1"])],
 )
 def test_normal_state_has_no_explanation(found: VyosCluster) -> None:
-    assert "preferred," not in explained(found)
+    assert "comes first" not in explained(found)
 
 
 @pytest.mark.parametrize("command", [("show", "status"), ("explain",)])
@@ -310,15 +311,15 @@ def test_explanation_mentions_paused_and_spread() -> None:
     )
     assert "brings it back" in explained(found)
     assert "brings it back" not in paused
-    assert (explain_resource.PAUSED in paused, explain_resource.SPREAD in paused) == (True, False)
-    assert (explain_resource.PAUSED in spread, explain_resource.SPREAD in spread) == (False, True)
+    assert (explanation.PAUSED in paused, explanation.SPREAD in paused) == (True, False)
+    assert (explanation.PAUSED in spread, explanation.SPREAD in spread) == (False, True)
 
 
 def test_member_with_too_few_votes_cannot_take_the_group() -> None:
     """In a partition, the primary is alone: it must not be presented as the next owner."""
     text = explained(two("r2", ("Standby", dead("r2"), FEW_VOTES), ("Owner", dead("r1"))))
-    assert "r1      Standby  1           1/1       it has only 1 of 2 votes\n" in text
-    assert "r1 is preferred" not in text
+    assert "r1 is not a candidate: it has only 1 of 2 votes.\n" in text
+    assert "r1 comes first" not in text
 
 
 def test_address_in_use_by_another_host_is_named() -> None:
@@ -350,6 +351,6 @@ def test_reason_why_no_member_claims_a_group(one: Any, two_: Any, message: list[
     text = shown(found, node)
     if message:
         assert f"    Active on no node: {'; '.join(message)}\n" in text
-        assert f"Nobody claims it: {'; '.join(message)}.\n" in explain_resource.text(explain_resource.row(view))
+        assert f"Nobody claims it: {'; '.join(message)}.\n" in explained(found)
     if two_ is TAKEN:
         assert view.hindrances("r2") == [f"{TAKEN['name']}: {TAKEN['message']}"]

@@ -14,6 +14,7 @@ import pytest
 from cli.members import MONITOR, group, row, seen
 from vyos_cluster.output.diagnostics import CommandError
 from vyos_cluster.views import from_daemon, status_report
+from vyos_cluster.views.group_view import GroupView, Presence
 
 GOLDEN = Path(__file__).parent / "status"
 SECOND = "192.0.2.253"
@@ -21,9 +22,7 @@ NONE = {"candidate": False}
 CHECKS = {"dns": {"passes": True}, "web": {"passes": False, "problem": "port 80: Connection refused"}}
 
 
-def view(
-    node: str, owner: str | None, mine: str, theirs: str | None, peer: str = "Alive", **more: Any
-) -> status_report.GroupSection:
+def view(node: str, owner: str | None, mine: str, theirs: str | None, peer: str = "Alive", **more: Any) -> GroupView:
     """Return the group as `node` sees it, with its own state and that of the other member.
 
     R1 is the primary, R2 the secondary.
@@ -38,14 +37,12 @@ def view(
     return found
 
 
-def cases(node: str) -> dict[str, status_report.GroupSection]:
+def cases(node: str) -> dict[str, GroupView]:
     """Return the states that VyOS could report, as `node` sees them. The keys are VyOS's names for these states."""
     other = "R2" if node == "R1" else "R1"
     owned = view(node, node, "Owner", "Standby")
     foreign = view(node, other, "Standby", "Owner")
-    dead = [
-        dataclasses.replace(m, presence=status_report.Presence.GONE) if m.name == node else m for m in foreign.members
-    ]
+    dead = [dataclasses.replace(m, presence=Presence.GONE) if m.name == node else m for m in foreign.members]
     both = {MONITOR: True, SECOND: False}
     return {
         "started": view(node, None, "Listening", None, "Unheard", monitors={MONITOR: None}),
@@ -70,7 +67,7 @@ VYOS = {
 }
 
 
-def three(owner: str | None, *states: str | None, **peers: str) -> status_report.GroupSection:
+def three(owner: str | None, *states: str | None, **peers: str) -> GroupView:
     """Return a group of three members as R1 sees it."""
     rows = [row(name, state, monitors=1) for name, state in zip(("R1", "R2", "R3"), states, strict=True)]
     (found,) = from_daemon.groups(seen("R1", group(owner, *rows), **peers))

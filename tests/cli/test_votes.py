@@ -8,7 +8,7 @@ from cli.clusters import cluster, entry, record, spec
 from cli.members import group, row, status
 from vyos_api.control_protocol import StatusAnswer
 from vyos_cluster.commands import watch
-from vyos_cluster.views import explain_daemon, explain_resource, from_daemon, from_resource, live_table, status_report
+from vyos_cluster.views import explanation, from_daemon, from_resource, live_table, status_report
 
 
 def printed(picture: RenderableType) -> str:
@@ -31,7 +31,7 @@ def test_votes_are_shown(witness: str | None, suffix: str) -> None:
 
     assert status_report.text(groups).count(f"  {line}\n") == 2
     assert [found["quorum"] for found in status_report.rows(groups)] == [{"r1": quorum}] * 2
-    for found in (explain_resource.row(view), *explain_daemon.rows(answer)):
+    for found in map(explanation.row, (view.group(), *from_daemon.groups(answer))):
         assert (found["why"][-1], found["quorum"]) == (f"{line}.", {"r1": quorum})
     for picture in (live_table.picture([resource]), watch.picture(answer)):
         assert f"edge: {line}\n" in printed(picture)

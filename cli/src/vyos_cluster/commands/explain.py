@@ -11,7 +11,7 @@ from vyos_cluster.connect.kubectl import Kubectl
 from vyos_cluster.connect.options import selects_target
 from vyos_cluster.output.diagnostics import CommandError
 from vyos_cluster.output.formats import Form, Output, show
-from vyos_cluster.views import explain_daemon, explain_resource, from_resource
+from vyos_cluster.views import explanation, from_daemon, from_resource
 
 
 @selects_target
@@ -33,18 +33,15 @@ def command(
     with refusals("explain"):
         if isinstance(where, Kubectl):
             clusters, errors = where.clusters()
-            everything = [explain_resource.row(view) for view in from_resource.views(clusters, None)]
+            everything = [view.group() for view in from_resource.views(clusters, None)]
             missing = "no VyosCluster has"
         else:
-            everything = explain_daemon.rows(ask(where, StatusRequest(), StatusAnswer))
+            everything = from_daemon.groups(ask(where, StatusRequest(), StatusAnswer))
             missing = "this router is a member of no"
-        found = [
-            r for r in everything if r["cluster"] == (cluster or r["cluster"]) and r["group"] == (group or r["group"])
-        ]
+        found = [g for g in everything if g.cluster == (cluster or g.cluster) and g.name == (group or g.name)]
         if target is not None and not found:
-            known = ", ".join(f"{row['cluster']}/{row['group']}" for row in everything)
+            known = ", ".join(f"{g.cluster}/{g.name}" for g in everything)
             what = "a group" if isinstance(where, Kubectl) else "group"
             raise CommandError("; ".join([f"{missing} {what} {target}; it is one of: {known or 'none'}", *errors]))
-    text = explain_resource.text if isinstance(where, Kubectl) else explain_daemon.text
-    show(output, "".join(map(text, found)) or NOT_CONFIGURED, found)
-    end("explain", errors if target is None else [], (row["owner"] for row in found))
+    show(output, "".join(map(explanation.text, found)) or NOT_CONFIGURED, [explanation.row(g) for g in found])
+    end("explain", errors if target is None else [], (g.owner for g in found))

@@ -19,6 +19,7 @@ from vyos_cluster.connect.options import named, node_of, selects_target
 from vyos_cluster.output.diagnostics import CommandError
 from vyos_cluster.output.formats import Form, Output, show
 from vyos_cluster.views import from_daemon, from_resource, status_report
+from vyos_cluster.views.group_view import GroupView
 
 OWNERLESS = 3
 """Exit code: the state was printed, and a group has no owner."""
@@ -31,7 +32,7 @@ Node = Annotated[
     str | None,
     typer.Option("--node", metavar="NODE", help="Over Kubernetes: show the state that this member reports."),
 ]
-Result = tuple[list[status_report.GroupSection], dict[str, Any], str]
+Result = tuple[list[GroupView], dict[str, Any], str]
 """The groups, the data for JSON and YAML, and the text below the report."""
 
 app = typer.Typer(no_args_is_help=True)

@@ -1,13 +1,13 @@
-"""Conversion of a daemon's answer to the data of a status report."""
+"""Conversion of a daemon's answer to views of its groups."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Mapping
 
-from vyos_api.control_protocol import ClusterStatus, GroupStatus, StatusAnswer
-from vyos_api.states_and_reasons import Liveness, State
+from vyos_api.control_protocol import CandidateReport, ClusterStatus, GroupStatus, StatusAnswer
+from vyos_api.states_and_reasons import DeviationKind, Liveness, State
 from vyos_cluster.views import member_votes
-from vyos_cluster.views.status_report import GroupSection, Member, Presence
+from vyos_cluster.views.group_view import IN_MAINTENANCE, LISTENS, SILENT, GroupView, Member, Presence
 
 PRESENCE: Mapping[str, Presence] = {
     Liveness.ALIVE: Presence.HEARD,
@@ -17,42 +17,82 @@ PRESENCE: Mapping[str, Presence] = {
     Liveness.LEFT: Presence.GONE,
 }
 """The presence of a member for each state of a peer (docs/control-socket.md)."""
+SILENCE: Mapping[str | None, str] = {
+    Liveness.UNHEARD: "it was never heard",
+    Liveness.DEAD: "it is no longer heard",
+    Liveness.LEFT: "it has left",
+}
 UNIT = ".service"
 """Suffix of unit names, which VyOS's report omits."""
 
 
-def groups(answer: StatusAnswer) -> list[GroupSection]:
+def groups(answer: StatusAnswer) -> list[GroupView]:
     """Return every group of the answer."""
     return [_group(answer.node, cluster, group) for cluster in answer.clusters for group in cluster.groups]
 
 
-def _group(node: str, cluster: ClusterStatus, group: GroupStatus) -> GroupSection:
-    return GroupSection(
+def _group(node: str, cluster: ClusterStatus, group: GroupStatus) -> GroupView:
+    ranking = {c.name: _member(node, cluster, group, c) for c in group.candidates}
+    # The candidates lack a new member until the core has applied the configuration.
+    members = (
+        ranking.get(name) or _member(node, cluster, group, CandidateReport(name, None, rank, False, False, None))
+        for rank, name in enumerate(group.members)
+    )
+    ips = {text.partition("/")[0] for text in group.resources}
+    in_use = [d for d in cluster.deviations if (d.kind, d.state) == (DeviationKind.ADDRESS, "InUse")]
+    return GroupView(
         cluster=cluster.cluster,
         name=group.name,
         node=node,
         owner=group.owner,
-        members=tuple(_members(node, cluster, group)),
+        epoch=group.epoch,
+        reason=group.reason,
+        members=tuple(members),
+        ranking=tuple(ranking.values()),
         resources=tuple(text.removesuffix(UNIT) for text in group.resources),
         monitors=group.monitors,
         checks=group.checks,
+        in_use=tuple(d.text for d in in_use if d.name.partition("/")[0] in ips),
+        failback_ms=group.failback_ms,
         waits=group.waits,
         votes=member_votes.of_daemon(node, cluster),
+        state=group.state,
+        service_state=group.service_state,
+        handover=group.handover,
     )
 
 
-def _members(node: str, cluster: ClusterStatus, group: GroupStatus) -> Iterator[Member]:
-    candidates = {c.name: c for c in group.candidates}
-    peers = {peer.name: peer.state for peer in cluster.peers}
-    for name in group.members:
-        found, peer = candidates.get(name), peers.get(name)
-        reached, passed = (found.monitors, found.checks) if found else (None, None)
-        yield Member(
-            name=name,
-            state=(found and found.state) or (State.LISTENING if peer == Liveness.LISTENING else None),
-            presence=Presence.HEARD if name == node else PRESENCE.get(peer or "", Presence.UNHEARD),
-            monitors_lost=reached is not None and reached < len(group.monitors),
-            checks_failed=passed is not None and passed < len(group.checks),
-            candidate=found is not None and found.candidate,
-            maintenance=name in group.maintenance,
-        )
+def _member(node: str, cluster: ClusterStatus, group: GroupStatus, found: CandidateReport) -> Member:
+    peer = next((peer for peer in cluster.peers if peer.name == found.name), None)
+    liveness = peer.state if peer else None
+    return Member(
+        name=found.name,
+        state=found.state or (State.LISTENING if liveness == Liveness.LISTENING else None),
+        presence=Presence.HEARD if found.name == node else PRESENCE.get(liveness or "", Presence.UNHEARD),
+        peer=liveness,
+        monitors_lost=found.monitors is not None and found.monitors < len(group.monitors),
+        checks_failed=found.checks is not None and found.checks < len(group.checks),
+        monitors=found.monitors,
+        checks=found.checks,
+        maintenance=found.name in group.maintenance,
+        candidate=found.candidate,
+        hindrances=() if found.candidate else (_hindrance(group, found, liveness),),
+        ready=found.ready,
+        links=peer.links if peer else (),
+    )
+
+
+def _hindrance(group: GroupStatus, member: CandidateReport, liveness: str | None) -> str:
+    """A frame says only that a member is not a candidate, so the reason may be one of several."""
+    if member.name in group.maintenance:
+        return IN_MAINTENANCE
+    if member.state is None:
+        return SILENCE.get(liveness, SILENT)
+    if member.state == State.LISTENING:
+        return LISTENS
+    if member.checks is not None and member.checks < len(group.checks):
+        return "it fails a health check that an owner must pass, or one of the other conditions (docs/concepts.md)"
+    return (
+        "it has lost a link of the addresses, a host service failed or is missing there, its node is cordoned, or it "
+        "has one of the addresses permanently"
+    )

@@ -1,4 +1,4 @@
-"""Conversion of a VyosCluster's status to the data of a status report.
+"""Conversion of a VyosCluster's status to views of its groups.
 
 An agent writes its entry when something changes, so a dead agent leaves an old one (`member_liveness`). What the status
 does not contain stays unknown, for example a monitor that may still be undecided.
@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import dataclasses
 import ipaddress
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping, Sequence
 
 from vyos_api import placement, service_checks
 from vyos_api.control_protocol import CheckStatus, Votes
@@ -18,9 +18,9 @@ from vyos_api.models.status import Condition, Deviation, GroupStatus, NodeStatus
 from vyos_api.models.v1alpha1 import Group as GroupSpec
 from vyos_api.models.v1alpha1 import VyosCluster
 from vyos_api.node_config import Address
-from vyos_api.states_and_reasons import OWNING, DeviationKind, Liveness, Serving
+from vyos_api.states_and_reasons import OWNING, DeviationKind, Liveness, Serving, State
 from vyos_cluster.views.from_daemon import UNIT
-from vyos_cluster.views.status_report import FLUX, GroupSection, Member, Presence
+from vyos_cluster.views.group_view import FLUX, IN_MAINTENANCE, LISTENS, SILENT, GroupView, Member, Presence
 
 AWAY: Mapping[str | None, Presence] = {
     Liveness.DEAD: Presence.GONE,
@@ -28,6 +28,8 @@ AWAY: Mapping[str | None, Presence] = {
     Liveness.UNHEARD: Presence.UNHEARD,
 }
 """The presence of a member for each state of a Peer deviation (docs/control-socket.md)."""
+ABSENCE = {Presence.GONE: ("gone", "it is no longer heard"), Presence.UNHEARD: ("no report", "it has not reported")}
+"""A word and a clause for a member that is not heard."""
 HEALTHY = {"Accepted": "True", "Programmed": "True", "Available": "True", "Verified": "True", "Degraded": "False"}
 """The status of each condition in a healthy cluster."""
 BLOCKING: Mapping[str, tuple[str, ...]] = {
@@ -60,7 +62,7 @@ class ReportedGroup:
         """Return a member's state in the group according to its own report, or None if it reports none."""
         return self.entries[member].state(self.spec.name) if member in self.entries else None
 
-    def sees(self, member: str) -> str | None:
+    def owner_for(self, member: str) -> str | None:
         """Return the owner that a member reports."""
         return self.entries[member].owner(self.spec.name) if member in self.entries else None
 
@@ -83,12 +85,12 @@ class ReportedGroup:
     def owner(self) -> str | None:
         """The owner of the group. The record alone does not count, because its owner may be dead."""
         if self.node is not None:
-            return self.sees(self.node)
+            return self.owner_for(self.node)
         first = [self.record.owner] if self.record else []
         claims = (m for m in (*first, *self.living) if m in self.living and self.state(m) in OWNING | FLUX)
         owner = next(claims, None)
         if owner is None and self.record is not None and self.record.owner not in self.spec.members:
-            return self.record.owner if any(self.sees(m) == self.record.owner for m in self.living) else None
+            return self.record.owner if any(self.owner_for(m) == self.record.owner for m in self.living) else None
         return owner
 
     def unreachable(self, member: str) -> frozenset[str]:
@@ -119,7 +121,7 @@ class ReportedGroup:
 
     def hindrances(self, member: str) -> list[str]:
         """Return why a member cannot take the group, as far as its entry shows. Cordons, for example, are not in it."""
-        found = ["it is in maintenance"] if member in self.spec.maintenance else []
+        found = [IN_MAINTENANCE] if member in self.spec.maintenance else []
         failed = self.failed_checks(member)
         required = [c.name for c in self.spec.checks if c.on_failure == "Release" and c.name in failed]
         found += [f"health check {name} fails" for name in required]
@@ -139,10 +141,6 @@ class ReportedGroup:
         """The votes of `node`, or else of each living member."""
         found = {m: self.entries[m].quorum for m in self.living if self.node in (None, m)}
         return {m: Votes(q.votes, q.needed, q.witness) for m, q in found.items() if q is not None}
-
-    def missing_votes(self, member: str) -> list[str]:
-        """Return how many votes a member has, such as "1 of 2 votes", if they are too few to own a group."""
-        return [d.message for d in _deviations(self.entries.get(member)) if d.kind == DeviationKind.QUORUM]
 
     @property
     def waits(self) -> tuple[str, ...]:
@@ -171,40 +169,60 @@ class ReportedGroup:
         found = [d for d in reported if (d.kind, d.state) == (DeviationKind.ADDRESS, "InUse")]
         return [d.text for d in found if d.name in addresses]
 
-    def group(self) -> GroupSection:
-        """Return the data for a status report."""
-        owner, me = self.owner, self.node
+    def group(self) -> GroupView:
+        """Return the group as the commands show it."""
+        owner, me, record = self.owner, self.node, self.record
+        claim = record if record is not None and record.owner == owner else None
+        members = tuple(map(self._member, self.spec.members))
+        delay = self.cluster.spec.dead_interval if self.spec.failback_delay is None else self.spec.failback_delay
         asked = me or owner
         failed = self.failed_checks(asked) if asked else {}
         checked = asked is not None and self.has_results(asked, DeviationKind.CHECK)
-        return GroupSection(
+        return GroupView(
             cluster=self.cluster.metadata.name,
             name=self.spec.name,
             node=me,
             owner=owner,
-            members=tuple(self._members()),
+            epoch=record.epoch if record else None,
+            reason=claim.reason if claim and me is None else None,
+            members=members,
+            ranking=_ranking(members),
             resources=tuple(_resources(self.spec)),
             monitors={text: self._reached(asked, text) for text in self.spec.monitors},
             checks={
                 name: CheckStatus(False if name in failed else True if checked else None, failed.get(name, ""))
                 for name in self.checks
             },
+            in_use=tuple(self.in_use),
+            failback_ms=delay.ms if self.spec.auto_failback else None,
             waits=self.waits,
             votes=self.votes,
+            recorded=record.owner if record else None,
+            since=claim.since if claim else None,
+            paused=self.cluster.spec.paused,
+            placement=self.cluster.spec.placement,
         )
 
-    def _members(self) -> Iterator[Member]:
-        for name in self.spec.members:
-            presence = self.presence(name)
-            yield Member(
-                name=name,
-                state=self.state(name) if presence is Presence.HEARD else None,
-                presence=presence,
-                monitors_lost=bool(self.unreachable(name)),
-                checks_failed=bool(self.failed_checks(name)),
-                candidate=not self.hindrances(name),
-                maintenance=name in self.spec.maintenance,
-            )
+    def _member(self, name: str) -> Member:
+        presence, lost, failed = self.presence(name), self.unreachable(name), self.failed_checks(name)
+        state = self.state(name) if presence is Presence.HEARD else None
+        word, absence = ABSENCE.get(presence, (None, SILENT))
+        inactive = [absence] if state is None else [LISTENS] if state == State.LISTENING else []
+        hindrances = self.hindrances(name)
+        votes = [d.message for d in _deviations(self.entries.get(name)) if d.kind == DeviationKind.QUORUM]
+        return Member(
+            name=name,
+            state=state,
+            presence=presence,
+            peer=word,
+            monitors_lost=bool(lost),
+            checks_failed=bool(failed),
+            monitors=len(self.spec.monitors) - len(lost) if self.has_results(name, DeviationKind.MONITOR) else None,
+            checks=len(self.checks) - len(failed) if self.has_results(name, DeviationKind.CHECK) else None,
+            maintenance=name in self.spec.maintenance,
+            candidate=not hindrances,
+            hindrances=(*inactive, *hindrances, *(f"it has only {text}" for text in votes)),
+        )
 
     def _reached(self, member: str | None, text: str) -> bool | None:
         if member is None or member not in self.entries:
@@ -237,6 +255,16 @@ def views(clusters: Collection[VyosCluster], node: str | None) -> list[ReportedG
 def abnormal_conditions(cluster: VyosCluster) -> list[Condition]:
     """Return the conditions that differ from those of a healthy cluster."""
     return [k for k in cluster.status.conditions if HEALTHY.get(k.type, k.status) != k.status]
+
+
+def _ranking(members: Sequence[Member]) -> tuple[Member, ...]:
+    """Sort members as the daemon does. A count is compared only if it is known for all candidates."""
+    candidates = [m for m in members if m.eligible]
+    if all(m.monitors is not None for m in candidates):
+        candidates.sort(key=lambda m: -(m.monitors or 0))
+    if all(m.checks is not None for m in candidates):
+        candidates.sort(key=lambda m: -(m.checks or 0))
+    return (*candidates, *(m for m in members if not m.eligible))
 
 
 def _missed(entry: NodeStatus | None, member: str) -> str | None:

@@ -15,7 +15,7 @@ from vyos_cluster.output.diagnostics import printable
 from vyos_cluster.output.formats import table
 from vyos_cluster.views import from_resource, member_votes
 from vyos_cluster.views.from_resource import ReportedGroup
-from vyos_cluster.views.status_report import Presence
+from vyos_cluster.views.group_view import Presence
 
 LIFE = {
     Presence.HEARD: ("Alive", "green"),

@@ -7,34 +7,20 @@ a group without an owner is not shown as active.
 
 from __future__ import annotations
 
-import dataclasses
 import enum
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from typing import Any
 
-from vyos_api.control_protocol import CheckStatus, Votes
+from vyos_api.control_protocol import CheckStatus
 from vyos_api.states_and_reasons import OWNING, State
-from vyos_cluster.output.diagnostics import CommandError
 from vyos_cluster.views import member_votes
-
-FLUX = frozenset({State.GIVING, State.SUSPENDED, State.YIELDING})
-"""States in which a group is changing its owner (docs/protocol.md)."""
+from vyos_cluster.views.group_view import FLUX, GroupView, Member, Presence
 
 WAITING = "Initializing"
 MOVING = "Node status in transition"
 UNKNOWN = "Unknown"
 DOWN = "Down"
 ACTIVE = "Active"
-
-
-class Presence(enum.Enum):
-    """Whether a member is heard."""
-
-    HEARD = enum.auto()
-    UNHEARD = enum.auto()
-    """Never heard."""
-    GONE = enum.auto()
-    """Dead, or it has left."""
 
 
 class Phase(enum.Enum):
@@ -48,71 +34,17 @@ class Phase(enum.Enum):
     """This node reports a state that this release does not know."""
 
 
-@dataclasses.dataclass(frozen=True, slots=True)
-class Member:
-    """A member of a group, according to its own report."""
-
-    name: str
-    state: str | None = None
-    """None if it reports nothing about this group."""
-    presence: Presence = Presence.HEARD
-    monitors_lost: bool = False
-    """Whether it does not reach all monitors of the group."""
-    checks_failed: bool = False
-    """Whether a health check of the group fails on it."""
-    candidate: bool = True
-    maintenance: bool = False
-
-
-@dataclasses.dataclass(frozen=True, slots=True)
-class GroupSection:
-    """The data of one group's report."""
-
-    cluster: str
-    name: str
-    node: str | None
-    """The member whose view this is, or None for a view of all reports."""
-    owner: str | None
-    members: tuple[Member, ...]
-    """In order of preference, beginning with the primary."""
-    resources: tuple[str, ...]
-    monitors: Mapping[str, bool | None]
-    """Whether `node` or the owner reaches each monitor; None while undecided."""
-    checks: Mapping[str, CheckStatus]
-    """The results of the health checks there, by name."""
-    waits: tuple[str, ...] = ()
-    """Why no member makes the first claim of the group, if the reasons are known."""
-    votes: Mapping[str, Votes] = dataclasses.field(default_factory=dict)
-    """By member; empty if the members do not vote."""
-
-    @property
-    def me(self) -> Member | None:
-        """The member whose view this is. Raises CommandError."""
-        if self.node is None:
-            return None
-        found = next((m for m in self.members if m.name == self.node), None)
-        if found is None:
-            primary, *secondaries = (m.name for m in self.members)  # the message is VyOS's
-            roles = f"neither primary ({primary}) nor secondary ({', '.join(secondaries)})"
-            raise CommandError(f"Error: this node ({self.node}) is {roles}")
-        return found
-
-    def role(self, name: str) -> str:
-        """Return "primary" or "secondary"."""
-        return "primary" if name == self.members[0].name else "secondary"
-
-
-def text(groups: Sequence[GroupSection]) -> str:
+def text(groups: Sequence[GroupView]) -> str:
     """Return the reports of all groups. Raises CommandError."""
     return "".join(_block(group, named=len(groups) > 1) for group in groups)
 
 
-def rows(groups: Sequence[GroupSection]) -> list[dict[str, Any]]:
+def rows(groups: Sequence[GroupView]) -> list[dict[str, Any]]:
     """Return the reports as dicts for JSON and YAML. Raises CommandError."""
     return [_row(group) for group in groups]
 
 
-def _block(group: GroupSection, *, named: bool) -> str:
+def _block(group: GroupView, *, named: bool) -> str:
     phase = _phase(group)
     where = "" if group.node is None else f" on {group.role(group.node)} node {group.node}"
     title = f", group {group.cluster}/{group.name}" if named else ""
@@ -127,7 +59,7 @@ def _block(group: GroupSection, *, named: bool) -> str:
     return "\n".join(lines)
 
 
-def _row(group: GroupSection) -> dict[str, Any]:
+def _row(group: GroupView) -> dict[str, Any]:
     phase = _phase(group)
     return {
         "cluster": group.cluster,
@@ -157,7 +89,7 @@ def _row(group: GroupSection) -> dict[str, Any]:
     }
 
 
-def _phase(group: GroupSection) -> Phase:
+def _phase(group: GroupView) -> Phase:
     me = group.me
     if me is not None and me.presence is Presence.HEARD:
         if me.state == State.LISTENING:
@@ -173,7 +105,7 @@ def _phase(group: GroupSection) -> Phase:
     return Phase.SETTLED
 
 
-def _member(group: GroupSection, phase: Phase, member: Member) -> str:
+def _member(group: GroupView, phase: Phase, member: Member) -> str:
     if phase is Phase.UNKNOWN:
         return UNKNOWN
     if phase is Phase.MOVING:
@@ -197,7 +129,7 @@ def _member(group: GroupSection, phase: Phase, member: Member) -> str:
     return "Active (standby)" if member.candidate else "Active (standby, not a candidate)"
 
 
-def _awaited(group: GroupSection, me: Member) -> str:
+def _awaited(group: GroupView, me: Member) -> str:
     """Return VyOS's text for a group of two members, or else the names of the members that have not been heard."""
     if len(group.members) == 2:
         return "secondary" if group.role(me.name) == "primary" else "primary"
@@ -222,7 +154,7 @@ def _check(phase: Phase, check: CheckStatus) -> str:
     return "Passes" if check.passes else f"Fails ({check.problem})" if check.problem else "Fails"
 
 
-def _resources(group: GroupSection, phase: Phase) -> str:
+def _resources(group: GroupView, phase: Phase) -> str:
     if phase is Phase.UNKNOWN:
         return UNKNOWN
     if phase is Phase.MOVING:
@@ -235,5 +167,5 @@ def _resources(group: GroupSection, phase: Phase) -> str:
     return f"Active on {group.role(group.owner)} {_named(group, group.owner)}"
 
 
-def _named(group: GroupSection, name: str) -> str:
+def _named(group: GroupView, name: str) -> str:
     return f"{name} (this node)" if name == group.node else name

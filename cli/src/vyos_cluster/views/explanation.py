@@ -1,0 +1,226 @@
+"""The output of `explain`: sentences, and a table of the members.
+
+The daemon ranks the members with the same order for takeovers, failbacks, checks and monitors: candidates first, then
+those that pass more of the same health checks, then those that reach more of the same monitors, then by preference.
+This module only explains that order. A view without a `node` is from the status of the resource, which has fewer
+details.
+"""
+
+from __future__ import annotations
+
+import itertools
+from collections.abc import Iterator
+from typing import Any
+
+import msgspec
+
+from vyos_api import service_checks
+from vyos_api.states_and_reasons import State, reason_text
+from vyos_cluster.output.formats import columns
+from vyos_cluster.views import member_votes
+from vyos_cluster.views.group_view import GroupView, Member
+
+MISSING_DETAILS = (
+    "The status does not show which members are ready for a move, which links carry heartbeats, which move is in "
+    "progress, and which nodes are cordoned. To see them, run vyos-cluster explain --socket on a router."
+)
+PAUSED = (
+    "The cluster is paused (spec.paused): its members keep their previous configuration, and still fail over. The "
+    "table is based on the current spec, which is not applied."
+)
+SPREAD = "spec.placement is Spread: the preference is calculated, and does not follow primary and secondaries."
+
+
+def text(group: GroupView) -> str:
+    """Return the sentences and the table for one group."""
+    cells = [_cells(group, member) for member in group.ranking]
+    table = columns([list(cells[0]), *(list(each.values()) for each in cells)])
+    limits = [MISSING_DETAILS] if group.node is None else []
+    return "\n".join([*_why(group), "", table, *_order(group), *limits, "", ""])
+
+
+def row(group: GroupView) -> dict[str, Any]:
+    """Return a group as a dict for JSON and YAML."""
+    return {
+        "cluster": group.cluster,
+        "group": group.name,
+        "node": group.node,
+        "state": group.state,
+        "owner": group.owner,
+        "recorded": group.recorded,
+        "epoch": group.epoch,
+        "since": group.since,
+        "reason": group.reason,
+        "services": group.service_state,
+        "handover": msgspec.to_builtins(group.handover),
+        "failbackMs": group.failback_ms,
+        "paused": group.paused,
+        "placement": group.placement,
+        "waits": list(group.waits),
+        "inUse": list(group.in_use),
+        "monitors": len(group.monitors),
+        "checks": len(group.checks),
+        "failedChecks": _failed_checks(group),
+        "candidates": [
+            {
+                "place": _place(group, m),
+                "name": m.name,
+                "here": m.name == group.node,
+                "state": m.state,
+                "candidate": m.eligible,
+                "monitors": m.monitors,
+                "checks": m.checks,
+                "preference": _preference(group, m),
+                "ready": m.ready,
+                "peer": m.peer,
+                "links": list(m.links),
+                "maintenance": m.maintenance,
+                "hindrances": list(m.hindrances),
+            }
+            for m in group.ranking
+        ],
+        **member_votes.fields(group.votes),
+        "why": list(_why(group)),
+        "order": list(_order(group)),
+    }
+
+
+# -- the table
+
+
+def _cells(group: GroupView, member: Member) -> dict[str, str]:
+    """Return a row of the table by the titles of its columns."""
+    cells = {
+        "": str(_place(group, member) or ""),
+        "member": member.name,
+        "state": member.state or f"({member.peer or 'unknown'})",
+        "candidate": "yes" if member.eligible else "no",
+        "monitors": _count(member.monitors, len(group.monitors)),
+    }
+    if group.checks:
+        cells["checks"] = _count(member.checks, len(group.checks))
+    cells["preference"] = str(_preference(group, member) or "")
+    if group.node is not None:
+        cells["ready"] = "yes" if member.ready else "no"
+        cells["heard over"] = "(this router)" if member.name == group.node else " ".join(member.links)
+    return cells
+
+
+def _place(group: GroupView, member: Member) -> int | None:
+    return [m for m in group.ranking if m.eligible].index(member) + 1 if member.eligible else None
+
+
+def _preference(group: GroupView, member: Member) -> int | None:
+    return group.members.index(member) + 1 if member in group.members else None
+
+
+def _count(found: int | None, all_: int) -> str:
+    return "?" if found is None else f"{found}/{all_}"
+
+
+# -- why the group is on its owner
+
+
+def _why(group: GroupView) -> Iterator[str]:
+    yield from _recorded_owner(group) if group.node is None else _known_owner(group)
+    node, move = group.node or group.owner or "", group.handover
+    for address in group.in_use:
+        yield f"{node} does not add {address}."
+    if group.service_state is not None:
+        yield f"Its host services on {node}: {group.service_state}."
+    for check, problem in _failed_checks(group).items():
+        yield service_checks.explain(check, problem, node) or f"Health check {check} fails on {node}: {problem}."
+    if move is not None:
+        how = "is given the group" if move.given else "is asked to take the group"
+        yield f"A move is under way: {move.target} {how} ({move.reason})."
+    elif group.owner is not None and not group.paused:  # paused members may use another order or autoFailback
+        yield from _stays(group, group.owner)
+    yield from (f"{line}." for line in member_votes.lines(group.votes))
+    if group.placement == "Spread":
+        yield SPREAD
+    if group.paused:
+        yield PAUSED
+
+
+def _known_owner(group: GroupView) -> Iterator[str]:
+    """Name the owner as one member knows it."""
+    name, owner, node = f"{group.cluster}/{group.name}", group.owner, group.node
+    if owner is None:
+        yield f"{name}: nobody owns it, as far as {node} knows."
+        if group.waits:
+            yield f"{node} does not claim it: {'; '.join(group.waits)}."
+    else:
+        yield f"{name}: {owner} owns it (epoch {group.epoch})."
+    because = f"{group.reason}: {reason_text(group.reason)}" if group.reason else "it has just started."
+    yield f"{owner} took it: {because}" if owner == node else f"{node}, which was queried, is {group.state}: {because}"
+
+
+def _recorded_owner(group: GroupView) -> Iterator[str]:
+    """Name the owner according to the reports of all members, and to status.groups."""
+    name, owner = f"{group.cluster}/{group.name}", group.owner
+    if owner is None:
+        yield f"{name}: no living member reports that it owns the group."
+        if group.waits:
+            yield f"Nobody claims it: {'; '.join(group.waits)}."
+        if group.recorded is not None:
+            yield f"The last recorded owner is {group.recorded} (epoch {group.epoch})."
+    elif owner != group.recorded:
+        yield f"{name}: {owner} owns it by its own report; it is not recorded yet."
+    else:
+        yield f"{name}: {owner} owns it (epoch {group.epoch}{f', since {group.since}' if group.since else ''})."
+        for other in (m.name for m in group.members if m.state == State.OWNER and m.name != owner):
+            yield f"{other} reports that it owns it too. If this lasts, restore the network between them."
+        if group.reason is not None:
+            yield f"{owner} took it: {group.reason}: {reason_text(group.reason)}"
+
+
+def _failed_checks(group: GroupView) -> dict[str, str]:
+    return {name: check.problem for name, check in group.checks.items() if check.passes is False}
+
+
+def _stays(group: GroupView, owner: str) -> Iterator[str]:
+    """Explain why the best candidate is not the owner."""
+    best = next((m for m in group.ranking if m.eligible), None)
+    found = next((m for m in group.ranking if m.name == owner), None)
+    if best is None or best.name == owner:
+        return
+    if found is None or not found.eligible:
+        yield f"{best.name} would be the next owner."
+    elif _is_more(best.checks, found.checks):
+        yield f"{best.name} passes more health checks than {owner}: a move follows when that lasts."
+    elif _is_more(best.monitors, found.monitors):
+        yield f"{best.name} reaches more monitors than {owner}: a move follows when that lasts."
+    elif group.failback_ms is None:
+        yield f"{best.name} comes first, but autoFailback is off: it stays until somebody moves it."
+    else:
+        yield f"{best.name} comes first: autoFailback brings it back after {group.failback_ms / 1000:g} s."
+    if best.ready is False:
+        yield f"{best.name} is not ready for a move now."
+
+
+# -- why the candidates are in this order
+
+
+def _order(group: GroupView) -> Iterator[str]:
+    for before, after in itertools.pairwise(m for m in group.ranking if m.eligible):
+        yield f"{after.name} comes after {before.name}: {_disadvantage(group, before, after)}."
+    for member in group.ranking:
+        if not member.eligible:
+            yield f"{member.name} is not a candidate: {'; '.join(member.hindrances)}."
+
+
+def _disadvantage(group: GroupView, before: Member, after: Member) -> str:
+    if _is_more(before.checks, after.checks):
+        return f"it passes fewer health checks ({after.checks} of {len(group.checks)}, not {before.checks})"
+    if _is_more(before.monitors, after.monitors):
+        return f"it reaches fewer monitors ({after.monitors} of {len(group.monitors)}, not {before.monitors})"
+    if group.node is not None:  # in the status, a count is also unknown while a result is undecided
+        if group.checks and None in (before.checks, after.checks):
+            return "it is less preferred (one of the two has other checks or monitors, so they do not count)"
+        if group.monitors and None in (before.monitors, after.monitors):
+            return "it is less preferred (one of the two pings other monitors, so they do not count)"
+    return "it is less preferred"
+
+
+def _is_more(one: int | None, other: int | None) -> bool:
+    return one is not None and other is not None and one > other

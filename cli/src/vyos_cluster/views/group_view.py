@@ -1,0 +1,118 @@
+"""A group as the commands show it. `from_daemon` and `from_resource` build it; `show` and `explain` render it."""
+
+from __future__ import annotations
+
+import dataclasses
+import enum
+from collections.abc import Mapping
+
+from vyos_api.control_protocol import CheckStatus, HandoverReport, Votes
+from vyos_api.states_and_reasons import State
+from vyos_cluster.output.diagnostics import CommandError
+
+FLUX = frozenset({State.GIVING, State.SUSPENDED, State.YIELDING})
+"""States in which a group is changing its owner (docs/protocol.md)."""
+IN_MAINTENANCE = "it is in maintenance"
+LISTENS = "it has just started, and listens"
+SILENT = "it reports nothing about this group"
+
+
+class Presence(enum.Enum):
+    """Whether a member is heard."""
+
+    HEARD = enum.auto()
+    UNHEARD = enum.auto()
+    """Never heard."""
+    GONE = enum.auto()
+    """Dead, or it has left."""
+
+
+@dataclasses.dataclass(frozen=True, slots=True, kw_only=True)
+class Member:
+    """A member of a group, according to its own report."""
+
+    name: str
+    state: str | None
+    """None if it reports nothing about this group."""
+    presence: Presence
+    peer: str | None
+    """A word for its presence, such as Dead; None for the member whose view this is."""
+    monitors_lost: bool
+    """Whether it does not reach all monitors of the group."""
+    checks_failed: bool
+    """Whether a health check of the group fails on it."""
+    monitors: int | None
+    """The number of monitors that it reaches; None if unknown."""
+    checks: int | None
+    """The number of health checks that it passes; None if unknown."""
+    maintenance: bool
+    candidate: bool
+    """Whether it offers to take the group. It may still lack the votes."""
+    hindrances: tuple[str, ...]
+    """Why it cannot take the group, as clauses."""
+    ready: bool | None = None
+    """Whether a handover to it could begin. Only a daemon knows this, and `links`."""
+    links: tuple[str, ...] = ()
+    """The links over which it is heard."""
+
+    @property
+    def eligible(self) -> bool:
+        """Whether it could take the group."""
+        return not self.hindrances
+
+
+@dataclasses.dataclass(frozen=True, slots=True, kw_only=True)
+class GroupView:
+    """One group. Fields with a default are known only to a daemon, or only to the status of the resource."""
+
+    cluster: str
+    name: str
+    node: str | None
+    """The member whose view this is, or None for a view of all reports."""
+    owner: str | None
+    epoch: int | None
+    reason: str | None
+    """Why the state of `node` last changed. Without `node`: why the owner took the group."""
+    members: tuple[Member, ...]
+    """In order of preference, beginning with the primary."""
+    ranking: tuple[Member, ...]
+    """The members again, best first."""
+    resources: tuple[str, ...]
+    monitors: Mapping[str, bool | None]
+    """Whether `node` or the owner reaches each monitor; None while undecided."""
+    checks: Mapping[str, CheckStatus]
+    """The results of the health checks there, by name."""
+    in_use: tuple[str, ...]
+    """The addresses that are not added there, because another host has them, each with the fix."""
+    failback_ms: int | None
+    """None if autoFailback is off."""
+    waits: tuple[str, ...]
+    """Why no member makes the first claim of the group, if the reasons are known."""
+    votes: Mapping[str, Votes]
+    """By member; empty if the members do not vote."""
+    state: str | None = None
+    """The state of `node`."""
+    service_state: str | None = None
+    handover: HandoverReport | None = None
+    recorded: str | None = None
+    """The owner in status.groups, to which `epoch` belongs."""
+    since: str | None = None
+    """When the owner took the group."""
+    paused: bool = False
+    placement: str | None = None
+
+    @property
+    def me(self) -> Member | None:
+        """The member whose view this is. Raises CommandError."""
+        if self.node is None:
+            return None
+        found = next((m for m in self.members if m.name == self.node), None)
+        if found is None:
+            primary, *secondaries = (m.name for m in self.members)  # the message is VyOS's
+            roles = f"neither primary ({primary}) nor secondary ({', '.join(secondaries)})"
+            raise CommandError(f"Error: this node ({self.node}) is {roles}")
+        return found
+
+    def role(self, name: str) -> str:
+        """Return "primary" or "secondary"."""
+        return "primary" if name == self.members[0].name else "secondary"
