@@ -159,7 +159,7 @@ async def _reconcile(name: str, store: Store, api: KubeClient, queue: WorkQueue)
 
 async def _wait_for_crd(api: KubeClient) -> None:
     """Wait until the API server serves VyosClusters, because kopf does not notice a CRD that is installed later."""
-    said = ""
+    logged = ""
     while True:
         try:
             if await api.serves_clusters():
@@ -167,9 +167,9 @@ async def _wait_for_crd(api: KubeClient) -> None:
             problem = f"the API server does not serve {resources.CLUSTERS.plural} yet (is the CRD installed?)"
         except Retry as error:
             problem = str(error)
-        if problem != said:
+        if problem != logged:
             logger.warning("waiting: %s", problem)
-            said = problem
+            logged = problem
         await asyncio.sleep(POLL_S)
 
 

@@ -185,19 +185,19 @@ def _to_prune(known: Status, verdict: ValidationResult) -> tuple[str, ...]:
 def _verdict_events(world: World, verdict: ValidationResult, known: Status) -> tuple[Body, ...]:
     """Return an Event if the Accepted condition changes."""
     generation = world.cluster["metadata"].get("generation", 0)
-    said = conditions.accepted(generation, verdict)
+    result = conditions.accepted(generation, verdict)
     before = next((c for c in known.conditions if c.type == ConditionType.ACCEPTED), None)
     if before is not None and (before.status, before.reason, before.message) == (
-        said.status,
-        said.reason,
-        said.message,
+        result.status,
+        result.reason,
+        result.message,
     ):
         return ()
     after = before.model_dump_json() if before is not None else ""
-    identity = ("verdict", said.status, said.reason, said.message, after)
-    warning = said.reason != AcceptedReason.ACCEPTED
-    note = said.message if not warning else f"generation {generation}: {said.message}"
-    return (manifests.event(world, *identity, action=said.reason, reason=said.reason, note=note, warning=warning),)
+    identity = ("verdict", result.status, result.reason, result.message, after)
+    warning = result.reason != AcceptedReason.ACCEPTED
+    note = result.message if not warning else f"generation {generation}: {result.message}"
+    return (manifests.event(world, *identity, action=result.reason, reason=result.reason, note=note, warning=warning),)
 
 
 def _pause_events(world: World, fields: Body, known: Status) -> Iterator[Body]:
@@ -274,8 +274,8 @@ def _move(world: World, group: GroupStatus) -> str:
     return text if text.startswith((owner, *([other] if other else []))) else text[0].upper() + text[1:]
 
 
-def _is_news(world: World, said: GroupStatus | Deviation) -> bool:
-    since_ms = milliseconds(said.since)
+def _is_news(world: World, entry: GroupStatus | Deviation) -> bool:
+    since_ms = milliseconds(entry.since)
     return since_ms / 1000 > (world.now - datetime.timedelta(seconds=EVENT_AGE_MAX_S)).timestamp()
 
 

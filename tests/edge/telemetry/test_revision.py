@@ -21,6 +21,6 @@ async def test_revision_covers_a_change_just_before_the_answer() -> None:
     await asyncio.sleep(0)  # one turn of the event loop, in which the poll starts to wait
     for change in ("Asking", "Owner"):
         state = change
-        revisions.look_soon()
+        revisions.compare_soon()
         await asyncio.sleep(0)  # the first turn wakes the poll; it continues only after the second change
     assert await polling == (3, "Owner")

@@ -25,7 +25,7 @@ from vyos_cluster.views.failover_forecast import PredictedMove
 
 NOT_MOVED = 3
 """Exit code: a group has not moved as requested within the time limit."""
-SAID = {
+CONFIRMATION = {
     Force.ACTIVE: "Requesting to take over cluster resources",
     Force.STANDBY: "Attempting to release cluster resources",
 }
@@ -107,7 +107,7 @@ def _force(to: Force, where: Path | Kubectl, node: str | None, target: str | Non
         if target is None and not before:
             raise control_client.ControlError(NOT_CONFIGURED.strip())
         ask(daemon, ForceRequest(to, cluster, group), ForceAnswer)
-        typer.echo(SAID[to])
+        typer.echo(CONFIRMATION[to])
         moved = wait_s is None or _followed(to, daemon, (cluster, group), before, wait_s)
     if not moved:
         raise typer.Exit(NOT_MOVED)

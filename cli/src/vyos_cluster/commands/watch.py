@@ -85,36 +85,36 @@ def command(
     console = Console()
     if not console.is_terminal:
         console.width = PIPE_WIDTH
-    look = _Router(where).look if isinstance(where, Path) else lambda: live_table.picture(*where.clusters())
+    query = _Router(where).query if isinstance(where, Path) else lambda: live_table.picture(*where.clusters())
     if once:
         with refusals("watch"):
-            console.print(look())
+            console.print(query())
         return
     try:
-        _follow(console, look, INTERVAL_S if isinstance(where, Path) else API_INTERVAL_S)
+        _follow(console, query, INTERVAL_S if isinstance(where, Path) else API_INTERVAL_S)
     except KeyboardInterrupt:
         return
 
 
-def _follow(console: Console, look: Callable[[], RenderableType], interval_s: float) -> None:
+def _follow(console: Console, query: Callable[[], RenderableType], interval_s: float) -> None:
     if console.is_terminal and not console.is_dumb_terminal:
         with Live(console=console, auto_refresh=False) as live:
             while True:
-                live.update(_look_or_wait(look), refresh=True)
+                live.update(_query_or_wait(query), refresh=True)
                 time.sleep(interval_s)
     before = ""
     while True:
         with console.capture() as capture:
-            console.print(_look_or_wait(look))
+            console.print(_query_or_wait(query))
         if capture.get() != before:
             before = capture.get()
             typer.echo(before)
         time.sleep(interval_s)
 
 
-def _look_or_wait(look: Callable[[], RenderableType]) -> RenderableType:
+def _query_or_wait(query: Callable[[], RenderableType]) -> RenderableType:
     try:
-        return look()
+        return query()
     except control_client.ControlError as error:
         return Text(f"waiting for the daemon: {error}", "red")
     except KubectlError as error:
@@ -128,7 +128,7 @@ class _Router:
         self._session = control_client.Session(socket, ANSWER_S)
         self._revision: int | None = None
 
-    def look(self) -> RenderableType:
+    def query(self) -> RenderableType:
         """Return the current state. Except for the first call, wait until the report changes or POLL_MS have passed."""
         after, self._revision = self._revision, None
         answer = self._session.ask(StatusRequest(after, POLL_MS), StatusAnswer)

@@ -22,7 +22,7 @@ from vyos_cluster.lab.probes import Owners, PingProbe
 from vyos_cluster.output.diagnostics import CommandError
 
 PROGRAM = "vyos-cluster"
-LOOK_S = 0.1
+POLL_S = 0.1
 SLOW_MS = 5_000
 """Dead intervals above this are long for a demonstration, so `lab up` recommends --fast."""
 NAME = re.compile(r"[a-z0-9][-a-z0-9]{0,19}")
@@ -107,7 +107,7 @@ def _up(lab: Lab, file: Path, *, fast: bool) -> None:
     planned = layout.plan(text, fast=fast)
     over, began_s, lock = threading.Event(), time.monotonic(), threading.Lock()
 
-    def say(text: str) -> None:
+    def echo(text: str) -> None:
         with lock:
             typer.echo(f"{time.monotonic() - began_s:6.1f} s  {text}")
             sys.stdout.flush()
@@ -123,19 +123,19 @@ def _up(lab: Lab, file: Path, *, fast: bool) -> None:
         probes: list[PingProbe] = []
         try:
             for note in planned.notes:
-                say(f"note: {note}")
+                echo(f"note: {note}")
             if planned.dead_ms > SLOW_MS:
-                say(f"note: a failure is detected after {planned.dead_ms / 1000:g} s; --fast reduces this to 3 s")
+                echo(f"note: a failure is detected after {planned.dead_ms / 1000:g} s; --fast reduces this to 3 s")
             lab.build(planned)
-            say(f"running: {', '.join(planned.routers)}. Press Ctrl-C to remove the lab.")
+            echo(f"running: {', '.join(planned.routers)}. Press Ctrl-C to remove the lab.")
             kill = f"{_program()} lab kill {planned.routers[0]}{'' if lab.name == 'lab' else f' --name {lab.name}'}"
-            say(f"To see a failover, run this in another terminal: {kill}")
-            probes += [PingProbe(lab, address, say) for address in planned.addresses]
-            owners = Owners(lab, planned.routers, planned.addresses, say)
-            while not over.wait(LOOK_S):
-                owners.look()
+            echo(f"To see a failover, run this in another terminal: {kill}")
+            probes += [PingProbe(lab, address, echo) for address in planned.addresses]
+            owners = Owners(lab, planned.routers, planned.addresses, echo)
+            while not over.wait(POLL_S):
+                owners.poll()
                 for probe in probes:
-                    probe.look()
+                    probe.poll()
         finally:
             for probe in probes:
                 probe.stop()

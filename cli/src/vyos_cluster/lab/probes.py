@@ -18,16 +18,16 @@ INTERVAL_S = 0.1
 SILENT_S = 0.35
 """Three lost probes in a row count as an outage. A single probe may be lost by chance."""
 
-Say = Callable[[str], None]
+Echo = Callable[[str], None]
 
 
 class PingProbe:
     """A `ping` of one address in the client's namespace."""
 
-    def __init__(self, lab: Lab, address: str, say: Say) -> None:
+    def __init__(self, lab: Lab, address: str, echo: Echo) -> None:
         """Start the ping. Raises CommandError if it cannot be started."""
         self._address = address
-        self._say = say
+        self._echo = echo
         self._answered_s: float | None = None
         self._reported = False
         command = ["ip", "netns", "exec", lab.lan, "ping", "-n", "-i", f"{INTERVAL_S:g}", address]
@@ -47,19 +47,19 @@ class PingProbe:
                 continue
             at_s, before_s, self._answered_s = time.monotonic(), self._answered_s, time.monotonic()
             if before_s is None:
-                self._say(f"{self._address} answers")
+                self._echo(f"{self._address} answers")
             elif at_s - before_s > SILENT_S:
-                self._say(f"{self._address} answers again, {at_s - before_s:.1f} s after its last answer")
+                self._echo(f"{self._address} answers again, {at_s - before_s:.1f} s after its last answer")
             self._reported = False
 
-    def look(self) -> None:
+    def poll(self) -> None:
         """Report an outage once."""
         last_s = self._answered_s
         if self._ping.poll() is not None:
             raise CommandError("ping ended; is it installed? (Debian: apt-get install iputils-ping)")
         if last_s is not None and not self._reported and time.monotonic() - last_s > SILENT_S:
             self._reported = True
-            self._say(f"{self._address} does not answer")
+            self._echo(f"{self._address} does not answer")
 
     def stop(self) -> None:
         """Stop the ping."""
@@ -71,15 +71,15 @@ class PingProbe:
 class Owners:
     """The owners of the groups according to the running routers. Prints each change."""
 
-    def __init__(self, lab: Lab, routers: tuple[str, ...], addresses: Mapping[str, str], say: Say) -> None:
+    def __init__(self, lab: Lab, routers: tuple[str, ...], addresses: Mapping[str, str], echo: Echo) -> None:
         self._lab = lab
         self._routers = routers
-        self._say = say
+        self._echo = echo
         self._addresses = {group: [a for a, g in addresses.items() if g == group] for group in addresses.values()}
         self._before: dict[str, tuple[str, ...]] = {}
         self._running = frozenset(routers)
 
-    def look(self) -> None:
+    def poll(self) -> None:
         """Query every router, and print what has changed."""
         owners: dict[str, list[str]] = {group: [] for group in self._addresses}
         reasons: dict[str, str] = {}
@@ -93,7 +93,7 @@ class Owners:
                 owners[group["name"]].append(router)
                 reasons[group["name"]] = group["reason"] or ""
         for router in sorted(self._running ^ running):
-            self._say(f"the daemon of {router} {'is running' if router in running else 'has stopped'}")
+            self._echo(f"the daemon of {router} {'is running' if router in running else 'has stopped'}")
         self._running = frozenset(running)
         for group, found in owners.items():
             now = tuple(found)
@@ -101,4 +101,4 @@ class Owners:
                 self._before[group] = now
                 names, what = " and ".join(now), ", ".join(self._addresses[group])
                 verb = "owns" if len(now) == 1 else "each own"
-                self._say(f"group {group}: {names} {verb} {what} ({reasons[group]})")
+                self._echo(f"group {group}: {names} {verb} {what} ({reasons[group]})")

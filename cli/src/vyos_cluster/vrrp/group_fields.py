@@ -60,7 +60,7 @@ def _name(group: Group, taken: set[str], report: ConversionReport) -> str:
         name = f"{name[: limits.GROUP_NAME - 4]}-{number}"
     taken.add(name)
     if name != group.name:
-        report.note(group.at, f"{group.name} is called {name} here: names are letters, digits, - and _, and unique")
+        report.add_note(group.at, f"{group.name} is called {name} here: names are letters, digits, - and _, and unique")
     return name
 
 
@@ -72,10 +72,10 @@ def _failback(group: Group, report: ConversionReport) -> dict[str, Any]:
     for instance in group.instances:
         if failback and not instance.preempt.value:
             text = f"not carried: the primary {group.order[0]} preempts, so autoFailback is true"
-            report.note(instance.preempt.at, f"preemption is off here only: {text}")
+            report.add_note(instance.preempt.at, f"preemption is off here only: {text}")
         if instance.preempt_delay_ms.value not in (0, delay_ms):
             rest = f"failbackDelay is {timing.text(delay_ms)}" if delay_ms else "there is no delayed failback"
-            report.note(instance.preempt_delay_ms.at, f"preemption delay: not carried: {rest} in the group")
+            report.add_note(instance.preempt_delay_ms.at, f"preemption delay: not carried: {rest} in the group")
     return {"autoFailback": failback} | ({"failbackDelay": timing.text(delay_ms)} if delay_ms else {})
 
 
@@ -83,7 +83,7 @@ def _monitors(group: Group, shared: set[str], at: str, report: ConversionReport)
     monitors: list[str] = []
     for ping in (ping for tracking in group.tracking for ping in tracking.pings):
         if ping.address in shared:
-            report.note(ping.at, f"{ping.address}: not carried: a shared address cannot be a monitor")
+            report.add_note(ping.at, f"{ping.address}: not carried: a shared address cannot be a monitor")
         elif ping.address not in monitors:
             report.where.setdefault(f"{at}.monitors", ping.at)
             monitors.append(ping.address)
@@ -97,14 +97,14 @@ def _checks(group: Group, at: str, report: ConversionReport) -> dict[str, Any]:
         name = _valid(check.name, limits.CHECK_NAME) or "check"
         first = found.get(name)
         if first is None and len(found) == limits.CHECKS:
-            report.note(check.at, f"{check.name}: not carried: a group has at most {limits.CHECKS} checks")
+            report.add_note(check.at, f"{check.name}: not carried: a group has at most {limits.CHECKS} checks")
         elif first is None:
             report.where[f"{at}.checks[{len(found)}]"] = check.at
             found[name] = check
             text = f"put an executable {name} that runs {_program(check.command)} into the directory of the hooks"
-            report.note(check.at, f"{check.name}: by hand: {text} of each router")
+            report.add_note(check.at, f"{check.name}: by hand: {text} of each router")
         elif dataclasses.replace(check, at=first.at, command=first.command) != first:
-            report.note(check.at, f"{check.name}: not carried: other settings than at {first.at.text()}")
+            report.add_note(check.at, f"{check.name}: not carried: other settings than at {first.at.text()}")
     return {"checks": [_check(name, check) for name, check in found.items()]} if found else {}
 
 
@@ -133,7 +133,7 @@ def _program(command: str) -> str:
 def _scripts(group: Group, name: str, report: ConversionReport) -> None:
     for script in (script for tracking in group.tracking for script in tracking.scripts):
         text = f"by hand: run {_program(script.command)} for group {name} in {_HOOKS[script.event]} of each router"
-        report.note(script.at, f"{script.option}: {text}")
+        report.add_note(script.at, f"{script.option}: {text}")
 
 
 def _services(group: Group, at: str, report: ConversionReport) -> list[str]:
@@ -142,7 +142,7 @@ def _services(group: Group, at: str, report: ConversionReport) -> list[str]:
         for instance in virtual.instances.values():
             if instance.priority.value == OWNER_PRIORITY:
                 text = "this router has the address permanently; remove it from the configuration of the interface"
-                report.note(instance.priority.at, f"priority {OWNER_PRIORITY}: by hand: {text}")
+                report.add_note(instance.priority.at, f"priority {OWNER_PRIORITY}: by hand: {text}")
         for held in _addresses(virtual, report):
             report.where[f"{at}.services[{len(services)}]"] = next(iter(held.values()))[1].at
             services.append(_service(held, group, report))
@@ -168,11 +168,11 @@ def _service(held: Held, group: Group, report: ConversionReport) -> str:
     ip, interface = address.network.ip, links.interface_of(instance, address)
     if missing := [member for member in group.order if member not in held]:
         text = f"{ip} is configured on {', '.join(held)} only, but {', '.join(missing)} will take it too"
-        report.note(address.at, text)
+        report.add_note(address.at, text)
     for other, (its_instance, its_address) in others:
         its_interface = links.interface_of(its_instance, its_address)
         links.compare((node, interface), (other, its_interface), its_address.at, report)
         if its_address.network != address.network:
-            report.note(its_address.at, f"{ip} has another prefix length on {node}, which is used")
+            report.add_note(its_address.at, f"{ip} has another prefix length on {node}, which is used")
     parts = [str(address.network), interface, address.broadcast if interface else None]
     return "/".join(part for part in parts if part)

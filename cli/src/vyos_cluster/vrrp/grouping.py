@@ -58,12 +58,12 @@ def groups(routers: Sequence[Router], report: ConversionReport) -> list[Group]:
             for member in sync_group.members:
                 found = by_instance.get((router.node, member.text))
                 if found is None:
-                    report.note(member.at, f"{member.text} is not converted, so group {name} does not contain it")
+                    report.add_note(member.at, f"{member.text} is not converted, so group {name} does not contain it")
                 elif found.sync_group in (None, name):
                     found.sync_group = name
                 else:
                     text = f"{member.text} is already in group {found.sync_group}, so group {name} does not contain it"
-                    report.note(member.at, text)
+                    report.add_note(member.at, text)
     made: dict[str | int, Group] = {}
     for i, virtual in enumerate(virtual_routers):
         name = virtual.sync_group or virtual.first.name.text
@@ -127,13 +127,13 @@ def _order(group: Group, nodes: Sequence[str], report: ConversionReport) -> list
     if tied:
         text = f"{tied[0]} and {tied[1]} have the same priority, and VRRP then prefers the higher interface address"
         unknown = ", which is not in these files; the order of the command line is used, so correct it if necessary"
-        report.note(group.on(tied[0])[0].priority.at, f"{text}{f', that of {tied[0]}' if sources else unknown}")
+        report.add_note(group.on(tied[0])[0].priority.at, f"{text}{f', that of {tied[0]}' if sources else unknown}")
     for virtual in group.virtual_routers[1:]:
         values = [virtual.instances[node].priority.value for node in ranked if node in virtual.instances]
         if values != sorted(values, reverse=True):
             name, first = virtual.first.name, group.virtual_routers[0].first.name.text
             text = f"its priorities order the routers differently than those of {first}, which the group uses"
-            report.note(name.at, f"{name.text}: {text}")
+            report.add_note(name.at, f"{name.text}: {text}")
     return ranked
 
 

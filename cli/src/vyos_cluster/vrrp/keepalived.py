@@ -88,7 +88,7 @@ def read(text: str, file: str, node: str, identity: str, report: ConversionRepor
         at = min(expander.conditions.values())
         names = ", ".join(sorted(expander.conditions))
         what = f"the lines of @{names} are conditional, and this router is {identity!r}"
-        report.note(at, f"{what}; if keepalived runs with --config-id ID here, write {node}@ID={file}")
+        report.add_note(at, f"{what}; if keepalived runs with --config-id ID here, write {node}@ID={file}")
     return _Reader(Router(node, Place(file=file)), report, statements).router
 
 
@@ -152,17 +152,17 @@ class _Reader(Reader):
         ipv6 = any(network.version == 6 for network in list(instance.addresses)[:1])
         if [self.version, *versions][-1].value == 2 and not ipv6 and instance.advert_ms.value % 1_000:
             text = "keepalived rounds this to whole seconds in VRRP version 2; it is carried as it is written"
-            self.report.note(instance.advert_ms.at, f"advert_int: {text}")
+            self.report.add_note(instance.advert_ms.at, f"advert_int: {text}")
 
     def _initial_master(self, instance: Instance) -> None:
         """Reset the options that keepalived ignores with `state MASTER`."""
         if not instance.preempt.value:
             text = "nopreempt: keepalived ignores it with state MASTER; set autoFailback: false if you want it"
-            self.report.note(instance.preempt.at, text)
+            self.report.add_note(instance.preempt.at, text)
             instance.preempt = Setting(True, instance.preempt.at)
         if instance.preempt_delay_ms.value:
             text = "preempt_delay: keepalived ignores it with state MASTER; set failbackDelay if you want it"
-            self.report.note(instance.preempt_delay_ms.at, text)
+            self.report.add_note(instance.preempt_delay_ms.at, text)
             instance.preempt_delay_ms = Setting(0, instance.preempt_delay_ms.at)
 
     def _option(self, instance: Instance, statement: Statement) -> None:
@@ -205,7 +205,7 @@ class _Reader(Reader):
             if "/" in word.text or "." in word.text or ":" in word.text:
                 self.report.fault(word.at, f"write {word.text!r} into a line of its own: a line has one address")
             else:
-                self.report.note(
+                self.report.add_note(
                     word.at, f"{word.text}: not carried: a shared address has only an interface and a broadcast address"
                 )
         self.address(instance, address, interface.text if interface else None, broadcast.text if broadcast else None)
@@ -244,7 +244,7 @@ class _Reader(Reader):
     def _weight(self, item: Statement) -> None:
         for word in item.values:
             if word.text == "weight":
-                self.report.note(word.at, f"weight of a tracked interface: {reasons.WEIGHT}")
+                self.report.add_note(word.at, f"weight of a tracked interface: {reasons.WEIGHT}")
 
     def _check(self, tracking: Tracking, item: Statement) -> None:
         """Read a tracked script. Its `weight` can be here or in the script's own block."""
@@ -252,7 +252,7 @@ class _Reader(Reader):
         block = self.scripts.get(name.text)
         if block is None:
             text = f"there is no vrrp_script {name.text}, so keepalived ignores it"
-            self.report.note(name.at, f"tracked script {name.text}: {text}")
+            self.report.add_note(name.at, f"tracked script {name.text}: {text}")
             return
         command, interval_ms, timeout_ms = "", 1_000, None
         counts = {"fall": 1, "rise": 1}
@@ -277,7 +277,7 @@ class _Reader(Reader):
         for word in directions:
             if word.text == "reverse":
                 text = "by hand: its executable must fail if the script succeeds, and succeed if the script fails"
-                self.report.note(word.at, f"{name.text}: reverse: {text}")
+                self.report.add_note(word.at, f"{name.text}: reverse: {text}")
         weighted = any(weight.text.strip("+-0") for weight in weights)
         tracking.checks.append(
             Check(name.text, command, name.at, interval_ms, timeout_ms or interval_ms, **counts, weighted=weighted)

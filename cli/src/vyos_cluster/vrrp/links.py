@@ -20,7 +20,7 @@ def compare(first: tuple[str, str | None], other: tuple[str, str | None], at: Pl
     if first[1] and other[1] and first[1] != other[1]:
         text = f"{first[0]} uses {first[1]} for this, and {other[0]} {other[1]}, but a VyosCluster has one name for all"
         fix = f"by hand: give both the same alternative name (ip link property add dev {other[1]} altname NAME)"
-        report.note(at, f"{text}; {fix}, and write it instead of {first[1]}")
+        report.add_note(at, f"{text}; {fix}, and write it instead of {first[1]}")
 
 
 def heartbeat_interfaces(groups: Sequence[Group], report: ConversionReport) -> list[str]:
@@ -38,13 +38,13 @@ def heartbeat_interfaces(groups: Sequence[Group], report: ConversionReport) -> l
             found.setdefault(word.text, word.at)
             if word.text not in held:
                 what = f"{word.text} will carry heartbeats, and needs an address of its own for that"
-                report.note(
+                report.add_note(
                     word.at, f"{what}; its loss does not move {group.name}, so add a monitor behind it if it should"
                 )
     if not found and groups:
         report.fault(groups[0].at, "no instance names an interface, and heartbeats need one; add it")
     for name, at in list(found.items())[limits.INTERFACES :]:
-        report.note(
+        report.add_note(
             at, f"{name} will carry no heartbeats, because a cluster uses {limits.INTERFACES} interfaces at most"
         )
     kept = list(found.items())[: limits.INTERFACES]
@@ -59,7 +59,9 @@ def unicast(groups: Sequence[Group], report: ConversionReport) -> bool:
     for instance in instances:
         for peer in instance.peers:
             text = "heartbeats are sent to the addresses of the Nodes instead; if those are in other networks, set ttl"
-            report.note(peer.at, f"unicast peer: {text}")
+            report.add_note(peer.at, f"unicast peer: {text}")
             if "None" not in sources and peer.text not in sources:
-                report.note(peer.at, f"no router here sends from {peer.text}; if another one runs VRRP, name it too")
+                report.add_note(
+                    peer.at, f"no router here sends from {peer.text}; if another one runs VRRP, name it too"
+                )
     return any(instance.peers for instance in instances)

@@ -50,7 +50,7 @@ def merge(routers: Sequence[Router], names: Names, report: ConversionReport) -> 
     _refuse(report)
     create = f"kubectl --namespace {names.namespace} create secret generic {names.secret_name}"
     text = f'{create} --from-literal={names.key}="$(openssl rand -base64 24)"'
-    report.note(routers[0].at, f"by hand: create a pre-shared secret: {text}")
+    report.add_note(routers[0].at, f"by hand: create a pre-shared secret: {text}")
     return cluster
 
 
@@ -64,7 +64,7 @@ def _validate(cluster: dict[str, Any], report: ConversionReport) -> None:
         return
     for found in advice.of_spec(spec):
         if found.rule is advice.AdviceRule.PROMISE:
-            report.note(place_of(found.field, report.where, start), found.text)
+            report.add_note(place_of(found.field, report.where, start), found.text)
 
 
 def _refuse(report: ConversionReport) -> None:

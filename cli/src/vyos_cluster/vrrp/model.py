@@ -148,7 +148,7 @@ class ConversionReport:
     where: dict[str, Place] = dataclasses.field(default_factory=dict)
     """The positions from which the fields of the manifest come."""
 
-    def note(self, at: Place, text: str) -> None:
+    def add_note(self, at: Place, text: str) -> None:
         """Add a note."""
         self.notes.append(Note(at, text))
 

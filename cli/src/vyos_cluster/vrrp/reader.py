@@ -30,7 +30,7 @@ class Reader:
 
     def not_carried(self, option: Word) -> None:
         """Report an option that a VyosCluster does not have."""
-        self.report.note(option.at, f"{option.text}: {self.explanations.get(option.text, reasons.NO_OPTION)}")
+        self.report.add_note(option.at, f"{option.text}: {self.explanations.get(option.text, reasons.NO_OPTION)}")
 
     def instance_option(self, instance: Instance, words: Sequence[Word]) -> bool:
         """Read an option of an instance. Returns False if the two syntaxes do not have it in common."""
@@ -116,7 +116,7 @@ class Reader:
             return
         if "/" not in word.text:
             text = f"an address without a prefix length is a /{network.network.prefixlen}"
-            self.report.note(word.at, f"{text}; write the length if it is another")
+            self.report.add_note(word.at, f"{text}; write the length if it is another")
         known = instance.addresses.get(network)
         if interface and known and known.interface not in (None, interface):
             text = f"{network.ip} is also on {known.interface} ({known.at.text()}), and an instance has it once"

@@ -33,7 +33,7 @@ def fields(groups: Sequence[Group], routers: Sequence[Router], report: Conversio
         found["initDeadInterval"] = text(max(start.value, dead_ms))
         report.where["spec.initDeadInterval"] = start.at
         if start.value < dead_ms:
-            report.note(start.at, f"initDeadInterval must be at least deadInterval, so it is {text(dead_ms)}")
+            report.add_note(start.at, f"initDeadInterval must be at least deadInterval, so it is {text(dead_ms)}")
     return found | _announcements(routers, report)
 
 
@@ -49,10 +49,10 @@ def _keepalive_ms(groups: Sequence[Group], report: ConversionReport) -> int:
     if len(values_ms) > 1:
         said = ", ".join(text(value_ms) for value_ms in values_ms)
         what = f"the instances have different advertisement intervals ({said}), and a cluster has one keepaliveInterval"
-        report.note(longest.at, f"{what}: the longest is used")
+        report.add_note(longest.at, f"{what}: the longest is used")
     if longest.value > KEEPALIVE_MOST_MS:
         what = f"keepaliveInterval is {text(KEEPALIVE_MOST_MS)} instead of {text(longest.value)}"
-        report.note(longest.at, f"{what}, because deadInterval must be less than 30s")
+        report.add_note(longest.at, f"{what}, because deadInterval must be less than 30s")
     return min(longest.value, KEEPALIVE_MOST_MS)
 
 
@@ -72,7 +72,7 @@ def _monitor_dead(groups: Sequence[Group], keepalive_ms: int, report: Conversion
         report.where["spec.monitorDeadInterval"] = longest.at
         return {"monitorDeadInterval": text(longest.dead_ms)}
     what = f"after {text(longest.dead_ms)} without an answer, the health check fails"
-    report.note(longest.at, f"{what}; monitorDeadInterval must be less than 30s, and is 20s by default")
+    report.add_note(longest.at, f"{what}; monitorDeadInterval must be less than 30s, and is 20s by default")
     return {}
 
 
@@ -82,11 +82,13 @@ def _announcements(routers: Sequence[Router], report: ConversionReport) -> dict[
         most = _longest(counts)
         found["count"] = min(max(most.value, 1), limits.ANNOUNCEMENTS)
         if found["count"] != most.value:
-            report.note(most.at, f"announcements.count must be 1 to {limits.ANNOUNCEMENTS}, so it is {found['count']}")
+            report.add_note(
+                most.at, f"announcements.count must be 1 to {limits.ANNOUNCEMENTS}, so it is {found['count']}"
+            )
     if times := [refresh for router in routers for refresh in router.refresh_ms]:
         longest = _longest(times)
         if longest.value >= 1_000:
             found["refresh"] = text(longest.value)
         else:
-            report.note(longest.at, "announcements.refresh must be at least 1s, and is 60s by default")
+            report.add_note(longest.at, "announcements.refresh must be at least 1s, and is 60s by default")
     return {"announcements": found} if found else {}

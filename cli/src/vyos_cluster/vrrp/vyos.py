@@ -74,7 +74,7 @@ class _Reader(Reader):
         settings = [path[1:] for path in paths if path[0].text == "high-availability" and path[1:]]
         disabled = [path[2] for path in settings if _texts(path[:2] + path[3:]) == ["vrrp", "group", "disable"]]
         for group in disabled:
-            self.report.note(group.at, f"group {group.text}: not carried: it is disabled")
+            self.report.add_note(group.at, f"group {group.text}: not carried: it is disabled")
         for path in settings:
             if _texts(path[:3]) not in [["vrrp", "group", group.text] for group in disabled]:
                 self._node(path)
@@ -86,7 +86,7 @@ class _Reader(Reader):
             self.report.fault(old[0].at, text)
         for path in paths:
             if _texts(path[:2] + path[3:4]) == ["service", "conntrack-sync", "vrrp"] and len(path) > 5:
-                self.report.note(path[1].at, f"conntrack-sync: {reasons.CONNTRACK}")
+                self.report.add_note(path[1].at, f"conntrack-sync: {reasons.CONNTRACK}")
         sources: dict[str, Ip] = {}
         for interface, source in _interface_addresses(paths):
             sources.setdefault(interface, source)

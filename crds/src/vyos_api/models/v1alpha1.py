@@ -54,7 +54,7 @@ def _more_than_twice(field: str, attribute: str) -> Rule:
         message=f"{field} must be more than twice keepaliveInterval",
         message_cel=f"'{field} (' + string({two}) + ') must be more than twice keepaliveInterval (' + string({one}) + "
         "')'",
-        say=lambda s: (
+        describe=lambda s: (
             f"{field} ({getattr(s, attribute)}) must be more than twice keepaliveInterval ({s.keepalive_interval})"
         ),
         at=f".{field}",
@@ -154,7 +154,7 @@ class Group(ApiModel):
             cel="!(self.primary in self.secondaries)",
             message="secondaries must not contain the primary",
             message_cel="'secondaries must not contain the primary (' + self.primary + ')'",
-            say=lambda g: f"secondaries must not contain the primary ({g.primary})",
+            describe=lambda g: f"secondaries must not contain the primary ({g.primary})",
             at=".secondaries",
             holds=lambda g: g.primary not in g.secondaries,
         ),
@@ -163,7 +163,7 @@ class Group(ApiModel):
             message="maintenance must name members of the group only",
             message_cel="'maintenance must name members of the group only, not ' + "
             "self.maintenance.filter(m, m != self.primary && !(m in self.secondaries))[0]",
-            say=lambda g: (
+            describe=lambda g: (
                 "maintenance must name members of the group only, not "
                 + next(m for m in g.maintenance if m not in g.members)
             ),
@@ -244,7 +244,7 @@ class Spec(ApiModel):
             message="initDeadInterval must not be less than deadInterval",
             message_cel="'initDeadInterval (' + string(self.initDeadInterval) + ') must not be less than deadInterval ("
             "' + string(self.deadInterval) + ')'",
-            say=lambda s: (
+            describe=lambda s: (
                 f"initDeadInterval ({s.init_dead_interval}) must not be less than deadInterval ({s.dead_interval})"
             ),
             at=".initDeadInterval",

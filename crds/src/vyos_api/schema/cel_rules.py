@@ -26,9 +26,9 @@ class Rule:
     message: str
     holds: Callable[[Any], bool] | None
     message_cel: str = ""
-    """messageExpression: a CEL expression that returns the message with the value in it. `say` is the same in
+    """messageExpression: a CEL expression that returns the message with the value in it. `describe` is the same in
     Python."""
-    say: Callable[[Any], str] | None = None
+    describe: Callable[[Any], str] | None = None
     at: str = ""
     """The child field that the error names, such as ".deadInterval"."""
     at_in_python: str = ""
@@ -43,7 +43,7 @@ class Rule:
 
     def text(self, value: Any) -> str:
         """Return the message for a value that violates the rule."""
-        return self.say(value) if self.say else self.message
+        return self.describe(value) if self.describe else self.message
 
     def kubernetes(self) -> dict[str, str]:
         """Return the entry for x-kubernetes-validations."""
@@ -79,6 +79,6 @@ def unique(field: str) -> Rule:
         cel="self.all(x, self.exists_one(y, x == y))",
         message=f"{field} must not repeat",
         message_cel=f"'{field} must not repeat: ' + self.filter(x, !self.exists_one(y, x == y))[0] + ' occurs twice'",
-        say=lambda items: f"{field} must not repeat: {next(x for x in items if items.count(x) > 1)} occurs twice",
+        describe=lambda items: f"{field} must not repeat: {next(x for x in items if items.count(x) > 1)} occurs twice",
         holds=lambda items: len(set(items)) == len(items),
     )

@@ -135,7 +135,7 @@ def _within(field: str, bounds: list[_Bound]) -> Rule:
         holds = f"type(self) == int ? {bound.cel_number} : {too_long} || {bound.cel_text}"
         broken = f"(({holds}) ? {broken} : '{bound}')"
 
-    def say(value: Duration) -> str:
+    def describe(value: Duration) -> str:
         return f"{field} must be {next(b for b in bounds if not b.holds(value))}, not {value}"
 
     return Rule(
@@ -143,6 +143,6 @@ def _within(field: str, bounds: list[_Bound]) -> Rule:
         f"{_cel_text_ok('self', _CONVERTIBLE)} ? {texts} : !{too_long}",
         message=f"{field} must be {' and '.join(str(bound) for bound in bounds)}",
         message_cel=f"'{field} must be ' + {broken} + ', not ' + string(self)",
-        say=say,
+        describe=describe,
         holds=lambda value: all(bound.holds(value) for bound in bounds),
     )

@@ -205,7 +205,7 @@ class Daemon:
             self._refused = tuple(refused)
             for refusal in refused:
                 About(logger, refusal.cluster or "?").error("refused: %s", refusal.message)
-            self._report_revision.look_soon()
+            self._report_revision.compare_soon()
             return self._refused
 
     def _align(self) -> None:
@@ -244,7 +244,7 @@ class Daemon:
             cluster = Cluster(
                 desired,
                 self._shared,
-                on_change=self._report_revision.look_soon,
+                on_change=self._report_revision.compare_soon,
                 on_crash=self._crashed,
                 on_end=self._ended_itself,
             )
@@ -270,7 +270,7 @@ class Daemon:
         del self._clusters[cluster_id], self._leaving[cluster_id]
         self._state.forget(cluster_id)
         About(logger, cluster.desired.config.cluster).info("no longer served on this node")
-        self._report_revision.look_soon()
+        self._report_revision.compare_soon()
 
     async def _make_room(self, wanted: Iterable[DesiredCluster]) -> None:
         """Wait until this node has left the clusters that conflict with these (`configure_request.shares`)."""
@@ -344,7 +344,7 @@ class Daemon:
             self._refused = tuple(r for r in self._refused if r.uid != pending.desired.uid)
             if self._keep_configs:
                 self._state.save(cluster_id, pending.desired.config, pending.desired.keys)
-            self._report_revision.look_soon()
+            self._report_revision.compare_soon()
 
     def _crashed(self, cluster: Cluster, error: Exception) -> None:
         """Remove the failed cluster and start it again with a new incarnation."""
@@ -374,7 +374,7 @@ class Daemon:
                     self._crashes.pop(cluster_id, None)
                 backoff = self._crashes.setdefault(cluster_id, Backoff(RETRY_MS, RETRY_MAX_MS))
                 self._try_again(cluster_id, Pending(cluster.desired, message, backoff))
-            self._report_revision.look_soon()
+            self._report_revision.compare_soon()
 
     # -- events of the kernel
 

@@ -92,7 +92,7 @@ async def _all(options: argparse.Namespace) -> list[str]:
     asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, task.cancel)  # so that the test cluster is removed
     api = KubeClient(client.ApiClient(await kube_client.configuration()))
     try:
-        problems = await _look(api, options.operator, options.agents, options.wait)
+        problems = await _wait_for_health(api, options.operator, options.agents, options.wait)
         if problems:
             return problems
         print("passed: the API server serves VyosClusters, and the operator and all agents run")
@@ -110,7 +110,9 @@ async def _all(options: argparse.Namespace) -> list[str]:
         await api.close()
 
 
-async def _look(api: KubeClient, operator: tuple[str, str], agents: tuple[str, str], wait_s: float) -> list[str]:
+async def _wait_for_health(
+    api: KubeClient, operator: tuple[str, str], agents: tuple[str, str], wait_s: float
+) -> list[str]:
     end = time.monotonic() + wait_s
     while True:
         try:

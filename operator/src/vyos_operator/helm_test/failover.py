@@ -27,7 +27,7 @@ ASKED_S = 10.0
 POLL_S = 0.2
 
 Body = dict[str, Any]
-Say = Callable[[str], None]
+Echo = Callable[[str], None]
 
 
 class Failed(Exception):
@@ -77,21 +77,21 @@ async def two_nodes(api: KubeClient, namespace: str) -> tuple[str, str]:
     return found[0], found[1]
 
 
-async def move(api: KubeClient, trial: Trial, say: Say, wait_s: float = WAIT_S) -> None:
+async def move(api: KubeClient, trial: Trial, echo: Echo, wait_s: float = WAIT_S) -> None:
     """Run the test, and remove the cluster in any case. Raises Failed, ApiError or Unreachable."""
     await _remove(api, trial)  # left over from a killed run
     try:
         await api.request("POST", CLUSTERS.path(), body=trial.manifest(), what=f"creation of {trial.name}")
         before = await _owned(api, trial, "own", lambda owner, _: owner is not None, wait_s)
-        say(f"{before} owns {trial.service}")
+        echo(f"{before} owns {trial.service}")
         (other,) = set(trial.nodes) - {before}
         at_s = time.monotonic()
         await _maintain(api, trial, before)
         await _owned(api, trial, f"move to {other}", lambda owner, _: owner == other, wait_s)
-        say(f"{other} took over {(time.monotonic() - at_s) * 1000:.0f} ms after {before} was put into maintenance")
+        echo(f"{other} took over {(time.monotonic() - at_s) * 1000:.0f} ms after {before} was put into maintenance")
         await asyncio.sleep(min(wait_s, ASKED_S))
         await _owned(api, trial, "be verified", lambda owner, verified: owner == other and verified, wait_s)
-        say(f"only {other} answers for {trial.address} on the LAN")
+        echo(f"only {other} answers for {trial.address} on the LAN")
     except (Retry, Failed, asyncio.CancelledError) as first:
         try:
             await _remove(api, trial)

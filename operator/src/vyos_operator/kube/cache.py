@@ -254,7 +254,7 @@ class Store:
             if known is None or changed:
                 same_life = known if known and known.generation[0] == generation[0] else None
                 known = self._known[name] = _remember(body, generation, same_life)
-            _note_owners(known, body)
+            _record_owners(known, body)
             known.witness.observe(body, datetime.datetime.now(datetime.UTC))
             self._mark(name)
             if not changed:
@@ -407,7 +407,7 @@ def _lost(node: Body) -> bool:
     return any(c.get("type") == "Ready" and c.get("status") == "Unknown" for c in found)
 
 
-def _note_owners(known: _Known, body: Body) -> None:
+def _record_owners(known: _Known, body: Body) -> None:
     """Remember the previous owner of a group, because the status has only the current one."""
     for entry in (body.get("status") or {}).get("groups") or ():
         group, epoch = entry["name"], entry["epoch"]

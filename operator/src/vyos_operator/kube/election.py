@@ -50,7 +50,7 @@ class Election:
         self._lock = _Lock(LEASE, namespace, identity, api)
         self._rules = LeaderElection(Config(self._lock, LEASE_S, RENEW_S, RETRY_S, _unused, _unused))
         self._until_s = -math.inf
-        self._said = ""
+        self._logged = ""
 
     @property
     def leading(self) -> bool:
@@ -64,12 +64,12 @@ class Election:
                 if not await self._attempt():
                     await asyncio.sleep(RETRY_S)
                     continue
-                self._say("this operator is the leader")
+                self._log_once("this operator is the leader")
                 async with asyncio.TaskGroup() as group:
                     task = group.create_task(work())
                     await self._keep()
                     task.cancel()
-                self._say("this operator is no longer the leader: it could not renew the Lease")
+                self._log_once("this operator is no longer the leader: it could not renew the Lease")
         finally:
             await self._release()
 
@@ -90,7 +90,7 @@ class Election:
             async with asyncio.timeout(ATTEMPT_S):
                 held = await self._rules.try_acquire_or_renew()
         except (aiohttp.ClientError, OSError) as error:  # includes TimeoutError
-            self._say(f"cannot read or write the Lease {LEASE}: {type(error).__name__}", logging.WARNING)
+            self._log_once(f"cannot read or write the Lease {LEASE}: {type(error).__name__}", logging.WARNING)
             return False
         if held:
             self._until_s = began_s + RENEW_S
@@ -98,7 +98,7 @@ class Election:
         record = self._rules.observed_record
         if record is not None and record.holder_identity != self._identity:
             self._until_s = -math.inf
-            self._say(f"standby: {record.holder_identity} is the leader")
+            self._log_once(f"standby: {record.holder_identity} is the leader")
         return False
 
     async def _release(self) -> None:
@@ -114,7 +114,7 @@ class Election:
             if was_leading:
                 cause = f"status {error.status}" if isinstance(error, client.ApiException) else type(error).__name__
                 text = f"cannot release the Lease ({cause}); a standby takes over within {LEASE_S + RETRY_S} s"
-                self._say(text, logging.WARNING)
+                self._log_once(text, logging.WARNING)
 
     async def _clear_holder(self) -> None:
         """Remove this process from the Lease. A cancelled renewal can still arrive, and cause a conflict."""
@@ -130,14 +130,14 @@ class Election:
                 if error.status != HTTPStatus.CONFLICT:
                     raise
             else:
-                self._say("released the Lease")
+                self._log_once("released the Lease")
                 return
 
-    def _say(self, text: str, level: int = logging.INFO) -> None:
+    def _log_once(self, text: str, level: int = logging.INFO) -> None:
         """Log a message, unless it repeats the previous one."""
-        if text != self._said:
+        if text != self._logged:
             logger.log(level, text)
-        self._said = text
+        self._logged = text
 
 
 async def _unused() -> None:

@@ -121,7 +121,7 @@ def settings() -> kopf.OperatorSettings:
 
 def _watch(registry: kopf.OperatorRegistry, kind: ResourceKind, store: Store, on_listed: Callable[[], None]) -> None:
     @kopf.on.event(kind.group, kind.version, kind.plural, id=kind.plural, registry=registry)
-    async def seen(event: kopf.RawEvent, **_: Any) -> None:
+    async def on_event(event: kopf.RawEvent, **_: Any) -> None:
         body = event["object"]
         if event["type"] is None:  # from a list, not from a watch
             on_listed()

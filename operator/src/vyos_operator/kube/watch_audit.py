@@ -87,16 +87,16 @@ class WatchAudit:
     async def complete(self) -> None:
         """Wait until every watch has shown all existing objects. Before that, decisions would lack information."""
         for watch in self._watches:
-            said = ""
+            logged = ""
             while True:
                 try:
                     missed = compare(await self._cluster.versions(watch), self._store.versions(watch)).missed
                     if all(shown is not None for shown in missed.values()):
                         break
                 except Retry as error:
-                    if str(error) != said:
+                    if str(error) != logged:
                         logger.warning("waiting for the watch of %s: %s", watch, error)
-                    said = str(error)
+                    logged = str(error)
                 await asyncio.sleep(POLL_S)
         logger.info("all watches are complete")
 

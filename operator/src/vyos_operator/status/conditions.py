@@ -62,18 +62,18 @@ def fields(
     `running`: the configuration that the agents run. `health`: its state. `spec`: the newest spec; None if it is
     invalid. `unusable_keys`: the members whose public key is invalid.
     """
-    said = [
+    results = [
         accepted(generation, verdict),
         programmed(generation, verdict, rotation, unusable_keys, running, health, status),
         available(running, health, spec),
         verified(running, health, spec),
         degraded(health, spec),
     ]
-    said += progress(*said[:3])
+    results += progress(*results[:3])
     before = {c.type: c for c in status.conditions}
     found: dict[str, Any] = {
         "observedGeneration": generation,
-        "conditions": [_condition(s, before.get(s.type), generation, now) for s in said],
+        "conditions": [_condition(s, before.get(s.type), generation, now) for s in results],
     }
     if running is not None and health is not None:
         found["members"] = f"{len(health.ready)}/{len(health.members)}"
@@ -257,8 +257,8 @@ def progress(accepted: Result, programmed: Result, available: Result) -> list[Re
         return [dataclasses.replace(accepted, type=ConditionType.STALLED, status="True")]
     if programmed.reason == ProgrammedReason.PAUSED:
         return []
-    waiting = [said for said in (programmed, available) if said.status != "True"]
-    return [dataclasses.replace(said, type=ConditionType.RECONCILING, status="True") for said in waiting[:1]]
+    waiting = [result for result in (programmed, available) if result.status != "True"]
+    return [dataclasses.replace(result, type=ConditionType.RECONCILING, status="True") for result in waiting[:1]]
 
 
 def timestamp(now: datetime.datetime) -> str:
@@ -298,13 +298,13 @@ def _split(health: Health) -> str:
     )
 
 
-def _condition(said: Result, before: Condition | None, generation: int, now: str) -> dict[str, Any]:
-    moved = before is None or before.status != said.status
+def _condition(result: Result, before: Condition | None, generation: int, now: str) -> dict[str, Any]:
+    moved = before is None or before.status != result.status
     return {
-        "type": str(said.type),
-        "status": said.status,
+        "type": str(result.type),
+        "status": result.status,
         "observedGeneration": generation,
         "lastTransitionTime": now if moved or before is None else before.last_transition_time,
-        "reason": str(said.reason),
-        "message": said.message[: limits.CONDITION_MESSAGE],
+        "reason": str(result.reason),
+        "message": result.message[: limits.CONDITION_MESSAGE],
     }

@@ -76,7 +76,7 @@ class MoveRecord:
     verified: set[Address] = dataclasses.field(default_factory=set)
     steps_ms: dict[Step, int] = dataclasses.field(default_factory=dict)
 
-    def note(self, step: Step, at_ms: int) -> None:
+    def record(self, step: Step, at_ms: int) -> None:
         """Record a step, unless it was recorded before."""
         self.steps_ms.setdefault(step, at_ms - self.at_ms)
 
@@ -138,13 +138,13 @@ class History:
         """Record which of the cluster's addresses the kernel holds."""
         self._since_ms = {address: self._since_ms.get(address, at_ms) for address in addresses}
         for move in [m for m in self._open.values() if m.kind in _TAKES]:
-            self._look(move)
+            self._complete(move)
 
     def announced(self, addresses: Collection[Address], at_ms: int) -> None:
         """Record that these addresses were announced."""
         for move in [m for m in self._open.values() if m.kind in _TAKES and not m.addresses.isdisjoint(addresses)]:
-            move.note(Step.ANNOUNCED, at_ms)
-            self._look(move)
+            move.record(Step.ANNOUNCED, at_ms)
+            self._complete(move)
 
     def verified(self, address: Address, owner: str, at_ms: int) -> None:
         """Record that the new owner answers for an address, as a standby found by ARP or NDP.
@@ -156,7 +156,7 @@ class History:
             return
         move.verified.add(address)
         if Step.REMOVED in move.steps_ms and move.verified >= move.addresses:
-            move.note(Step.VERIFIED, at_ms)
+            move.record(Step.VERIFIED, at_ms)
 
     # -- output
 
@@ -175,16 +175,16 @@ class History:
         kind = MoveKind.ADOPTED if decision.reason is Reason.ADOPTED else MoveKind.TAKEN
         move = self._begin(kind, decision, context)
         if context.last_beat_ms is not None:
-            move.note(Step.LAST_BEAT, context.last_beat_ms)
+            move.record(Step.LAST_BEAT, context.last_beat_ms)
         self._moves.append(move)
-        self._look(move)
+        self._complete(move)
 
     def _handover(self, decision: Decided, context: MoveContext) -> None:
         move = self._open.get(decision.group)
         if decision.after is State.ASKING:
             self._begin(MoveKind.GIVEN, decision, context)
         elif decision.after is State.GIVING and move is not None:
-            move.note(Step.READY, context.at_ms)
+            move.record(Step.READY, context.at_ms)
             self._moves.append(move)
         elif decision.before in _UNDER_WAY and move is not None:
             # A handover that was only requested has changed nothing, so it is not recorded as a move.
@@ -201,7 +201,7 @@ class History:
         move.outcome = decision.reason
         if decision.reason is not Reason.HANDED_OVER:
             move.kind = MoveKind.RELEASED
-        move.note(Step.LET_GO, context.at_ms)
+        move.record(Step.LET_GO, context.at_ms)
 
     def _begin(self, kind: MoveKind, decision: Decided, context: MoveContext) -> MoveRecord:
         d = decision
@@ -214,11 +214,11 @@ class History:
     def _close(self, group: str, step: Step, at_ms: int) -> None:
         move = self._open.pop(group, None)
         if move is not None:
-            move.note(step, at_ms)
+            move.record(step, at_ms)
 
-    def _look(self, move: MoveRecord) -> None:
+    def _complete(self, move: MoveRecord) -> None:
         """Complete the move if all addresses are in the kernel and announced."""
         if move.addresses <= self._since_ms.keys() and move.addresses:
-            move.note(Step.ADDRESSES, max(self._since_ms[address] for address in move.addresses))
+            move.record(Step.ADDRESSES, max(self._since_ms[address] for address in move.addresses))
         if not move.addresses or {Step.ADDRESSES, Step.ANNOUNCED} <= move.steps_ms.keys():
             self._open.pop(move.group, None)

@@ -15,28 +15,28 @@ class ReportRevision:
         self._read = shown
         self._shown: object = None
         self._moved = asyncio.Event()
-        self._looking = False
+        self._pending = False
 
-    def look_soon(self) -> None:
+    def compare_soon(self) -> None:
         """Compare after this turn of the event loop, once for all its changes."""
-        if not self._looking:
-            self._looking = True
-            asyncio.get_running_loop().call_soon(self._look)
+        if not self._pending:
+            self._pending = True
+            asyncio.get_running_loop().call_soon(self._compare)
 
     async def wait(self, after: int | None, timeout_s: float) -> None:
         """Wait until the revision differs from `after`, or until the timeout."""
-        self._look()
+        self._compare()
         if after == self.revision:
             try:
                 async with asyncio.timeout(timeout_s):
                     await self._moved.wait()
             except TimeoutError:
                 pass
-        if self._looking:  # the caller reads the state now, so the revision must include the latest change
-            self._look()
+        if self._pending:  # the caller reads the state now, so the revision must include the latest change
+            self._compare()
 
-    def _look(self) -> None:
-        self._looking = False
+    def _compare(self) -> None:
+        self._pending = False
         shown = self._read()
         if shown != self._shown:
             self._shown = shown
