@@ -20,10 +20,9 @@ from edge.support.observing import instances, udp_sockets
 from edge.support.waiting import until
 from testbed.netns import ip, veth
 from vyos_agent.core.membership.peers import Peers
-from vyos_agent.core.model import Ending
 from vyos_agent.core.node import Node
 from vyos_agent.core.ownership.group import GroupMachine
-from vyos_agent.edge import daemon
+from vyos_agent.edge import daemon, supervisor
 from vyos_agent.edge.cluster import Cluster
 from vyos_agent.edge.control.handlers import handlers
 from vyos_agent.edge.control.server import RequestError
@@ -41,7 +40,6 @@ from vyos_agent.edge.transport.heartbeats import Heartbeats
 from vyos_agent.edge.transport.staged_heartbeats import StagedHeartbeats
 from vyos_api import control_protocol as protocol
 from vyos_api.node_config import Address, NodeConfig
-from vyos_api.runtime.backoff import Backoff
 from vyos_api.states_and_reasons import Serving
 
 pytestmark = [pytest.mark.netns, pytest.mark.usefixtures("own_netns")]
@@ -59,12 +57,6 @@ async def desk(tmp_path: Path, own_netns: None) -> AsyncIterator[Desk]:
 def started(monkeypatch: pytest.MonkeyPatch) -> list[Cluster]:
     """Return every cluster that a daemon creates during the test."""
     return instances(monkeypatch, Cluster)
-
-
-@pytest.fixture
-def nodes(monkeypatch: pytest.MonkeyPatch) -> list[Node]:
-    """Return the core of each of these clusters."""
-    return instances(monkeypatch, Node)
 
 
 @pytest.fixture
@@ -131,19 +123,6 @@ async def test_refused_configuration_keeps_the_previous_one(desk: Desk) -> None:
     assert (await desk.report())["refused"] == []
 
 
-async def test_failed_update_can_be_repeated(desk: Desk, monkeypatch: pytest.MonkeyPatch) -> None:
-    async def broken(*_: object) -> None:
-        raise ZeroDivisionError
-
-    await desk.configure(first())
-    with monkeypatch.context() as patch:
-        patch.setattr(StagedHeartbeats, "apply", broken)
-        with pytest.raises(RequestError, match="internal error"):
-            await desk.configure(first(generation=2))
-    assert await desk.configure(first(generation=2)) == []
-    assert (await desk.clusters())["edge"]["generation"] == 2
-
-
 async def test_address_of_a_cluster_with_a_refused_configuration_stays_reserved(desk: Desk) -> None:
     await desk.configure(first())
     bad = values.entry(values.config("r2"))
@@ -195,7 +174,7 @@ async def test_cluster_without_a_free_file_descriptor_is_tried_again(
         raise OSError(errno.EMFILE, os.strerror(errno.EMFILE))
 
     attempts: list[str] = []
-    monkeypatch.setattr(daemon, "RETRY_MS", 1)
+    monkeypatch.setattr(supervisor, "RETRY_MS", 1)
     with monkeypatch.context() as patch:
         patch.setattr(cluster_lock, "lock", full)
         assert await desk.configure(first()) == ["edge@1: cannot be started: Too many open files"]
@@ -206,7 +185,7 @@ async def test_cluster_without_a_free_file_descriptor_is_tried_again(
 
 async def test_cluster_above_the_limit_does_not_affect_others(desk: Desk, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(daemon, "CLUSTERS_MAX", 1)
-    monkeypatch.setattr(daemon, "RETRY_MS", 1)
+    monkeypatch.setattr(supervisor, "RETRY_MS", 1)
     await desk.configure(second())
     assert await desk.configure(first(), second(generation=2)) == [
         "edge@1: this node already serves 1 clusters, which is the maximum: use another node"
@@ -214,44 +193,6 @@ async def test_cluster_above_the_limit_does_not_affect_others(desk: Desk, monkey
     assert [(name, c["generation"]) for name, c in (await desk.clusters()).items()] == [("second", 2)]
     await desk.configure(first())
     await desk.owns("edge")
-
-
-async def test_internal_error_restarts_the_cluster(
-    desk: Desk, monkeypatch: pytest.MonkeyPatch, nodes: list[Node]
-) -> None:
-    await desk.configure(first(), second())
-    await desk.owns("edge", "second")
-
-    def broken(*_: object) -> tuple[()]:
-        raise ZeroDivisionError
-
-    monkeypatch.setattr(nodes[0], "step", broken)
-    await until(lambda: desk.daemon.metrics().refused)
-    assert "failed while serving it" in (await desk.report())["refused"][0]["message"]
-    await desk.owns("edge")
-    assert (await desk.report())["refused"] == []
-    await desk.owns("second")
-    assert len(nodes) == 3, "only the failed cluster may have been restarted"
-
-
-async def test_cluster_that_fails_at_once_is_restarted_less_and_less_often(
-    desk: Desk, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    def broken(*_: object) -> tuple[()]:
-        raise ZeroDivisionError
-
-    def failed(self: Backoff) -> int:
-        delays_ms.append(wait(self))
-        return delays_ms[-1]
-
-    delays_ms: list[int] = []
-    wait = Backoff.failed
-    monkeypatch.setattr(Backoff, "failed", failed)
-    monkeypatch.setattr(daemon, "RETRY_MS", 1)
-    monkeypatch.setattr(Node, "step", broken)
-    await desk.configure(first())
-    await until(lambda: len(delays_ms) >= 4)
-    assert delays_ms[:4] == [1, 2, 4, 8]
 
 
 async def test_accepted_configuration_is_used_after_a_restart(tmp_path: Path) -> None:
@@ -591,33 +532,6 @@ async def test_force_affects_only_the_named_groups(desk: Desk) -> None:
     await desk.owns("edge", "second")  # no other member can take the groups
 
 
-async def test_rolled_back_node_restarts(desk: Desk, started: list[Cluster]) -> None:
-    await desk.configure(first())
-    await desk.owns("edge")
-    before = started[0]
-    before.stopped(Ending.ROLLED_BACK)
-    await until(lambda: not desk.served() and desk.daemon.metrics().refused)
-    assert [r["message"] for r in (await desk.report())["refused"]] == [
-        "this node was rolled back or cloned; restarting"
-    ]
-    await desk.owns("edge")
-    assert (await desk.report())["refused"] == []
-
-
-async def test_daemon_with_a_duplicate_name_is_not_restarted_automatically(desk: Desk, started: list[Cluster]) -> None:
-    await desk.configure(first())
-    await desk.owns("edge")
-    started[0].stopped(Ending.TWIN)
-    await until(lambda: not desk.served())
-    assert "192.168.0.123" not in shown()
-    await asyncio.sleep(1.5)
-    assert desk.served() == []
-    (refusal,) = (await desk.report())["refused"]
-    assert refusal["message"] == "another node calls itself r1; one of the two must get another name"
-    await desk.configure(first())
-    await desk.owns("edge")
-
-
 async def test_failing_observers_do_not_stop_a_cluster(
     desk: Desk, monkeypatch: pytest.MonkeyPatch, started: list[Cluster]
 ) -> None:
@@ -718,5 +632,5 @@ async def test_cluster_that_cannot_start_leaves_nothing_behind(desk: Desk, monke
         patch.setattr("vyos_agent.edge.cluster.Runner", broken)
         (refused,) = await desk.configure(first())
         assert "failed to start it" in refused
-        assert closed.call_args_list == opened.call_args_list
+        assert [call.args for call in closed.call_args_list] == [call.args for call in opened.call_args_list]
     await desk.owns("edge")

@@ -233,6 +233,12 @@ async def test_fence_is_removed_when_disabled(desk: Desk) -> None:
     assert "vyos-cluster" not in netns.run(module.NFT, "list", "tables")
 
 
+async def test_fence_that_is_left_to_the_next_incarnation_still_closes(desk: Desk) -> None:
+    await desk.up()
+    await desk.fence.close(keep=True)
+    assert await desk.silent(SHARED.ip)
+
+
 async def test_renewal_packets_do_not_leave_the_node(desk: Desk) -> None:
     before = received(desk.far)
     desk.fence.configure(core(dead_ms=LONG_MS))

@@ -127,7 +127,6 @@ class Cluster:
         """Shared addresses that the administrator has set permanently on this node, and the interface of each."""
         self._in_use: dict[Address, bytes] = {}
         """Shared addresses that other hosts had at the latest check of the LAN, and the first MAC found for each."""
-        shared.addresses.listeners.add(self.addresses_changed)
         self._watch = shared.monitors.open(desired.config.cluster, lambda verdicts: self._turn(Monitored(verdicts)))
         self._checks: ClusterChecks | None = None
         self._problems: Problems = {}
@@ -165,12 +164,7 @@ class Cluster:
     async def start(self) -> None:
         """Open the sockets and begin to listen. Missing interfaces are joined when they appear."""
         desired, core = self.desired, self.desired.core
-        # Reading the disk may take seconds, and this thread sends the heartbeats of other clusters.
-        epochs = await asyncio.to_thread(self._shared.state.epochs, core.cluster_id)
-        await self._heartbeats.begin(desired, self._shared.state.endpoints(core.cluster_id))
-        self._save_endpoints()
-        await self._shared.addresses.look()
-        node = Node(self._heartbeats.core, incarnation=secrets.randbits(64) or 1, epochs=epochs, now=now())
+        # First, so that `close` after a failed start removes the addresses of the previous incarnation.
         self._slot = AddressScope(
             desired.config.cluster,
             _places(core),
@@ -179,6 +173,12 @@ class Cluster:
             self._release,
         )
         self._shared.keeper.open(self._slot)
+        # Reading the disk may take seconds, and this thread sends the heartbeats of other clusters.
+        epochs = await asyncio.to_thread(self._shared.state.epochs, core.cluster_id)
+        await self._heartbeats.begin(desired, self._shared.state.endpoints(core.cluster_id))
+        self._save_endpoints()
+        await self._shared.addresses.look()
+        node = Node(self._heartbeats.core, incarnation=secrets.randbits(64) or 1, epochs=epochs, now=now())
         self._configure_parts()
         self._runner = Runner(node, self, self._shared.timers)
         self._heartbeats.listen()
@@ -218,17 +218,19 @@ class Cluster:
                 About(logger, self.desired.config.cluster).error("did not leave in %g s; ending it", STOP_S)
         await self.close()
 
-    async def close(self) -> None:
-        """End immediately: remove the remaining addresses and stop the remaining services."""
+    async def close(self, *, keep: bool = False) -> None:
+        """End immediately: remove the remaining addresses and stop the remaining services.
+
+        `keep` leaves addresses, services and fence to the next incarnation, which adopts them. They expire without it.
+        """
         if self._runner is not None:
             self._runner.end()
             self._runner = None
         if self._slot is not None:
-            self._shared.keeper.close(self._slot)
+            self._shared.keeper.close(self._slot, keep=keep)
             self._slot = None
         self._release.close()
         try:
-            self._shared.addresses.listeners.discard(self.addresses_changed)
             self._shared.witness.forget(self.desired.uid)
             self._watch.close()
             if self._checks is not None:
@@ -236,8 +238,8 @@ class Cluster:
             self._ownership.close()
             self._link_states.close()
             await self._heartbeats.close()
-            await self._services.close()
-            await self._fence.close()
+            await self._services.close(keep=keep)
+            await self._fence.close(keep=keep)
         finally:
             self._lock.close()
 

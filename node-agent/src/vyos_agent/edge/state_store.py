@@ -56,6 +56,7 @@ class StateStore:
         self._todo: dict[Path, bytes | None] = {}
         self._stopping = False
         self._failing: set[Path] = set()
+        self._configs: dict[Path | None, Saved] = {}
         self._endpoints: dict[bytes, tuple[Endpoints, ...]] = {}
         self._thread = threading.Thread(target=self._run, name="state", daemon=True)
 
@@ -83,7 +84,8 @@ class StateStore:
             try:
                 raw = _read(path)
                 config = node_config.from_dict(NodeConfig, raw.get("config"))
-                found.append(Saved(config, node_config.from_dict(KeySet, raw.get("keys"))))
+                self._configs[path] = Saved(config, node_config.from_dict(KeySet, raw.get("keys")))
+                found.append(self._configs[path])
             except (OSError, StateError, ConfigError) as error:
                 logger.error("state: %s is ignored: %s", path, error)
         return found
@@ -116,9 +118,11 @@ class StateStore:
     # -- writing in the background
 
     def save(self, cluster_id: bytes, config: NodeConfig, keys: KeySet) -> None:
-        """Store an accepted configuration."""
-        body = {"config": node_config.to_dict(config), "keys": node_config.to_dict(keys)}
-        self._write(self._path(cluster_id, CONFIG), body)
+        """Store an accepted configuration, unless the file has it already."""
+        path, saved = self._path(cluster_id, CONFIG), Saved(config, keys)
+        if self._configs.get(path) != saved:
+            self._configs[path] = saved
+            self._write(path, {"config": node_config.to_dict(config), "keys": node_config.to_dict(keys)})
 
     def save_epochs(self, cluster_id: bytes, cluster: str, epochs: Mapping[str, int]) -> None:
         """Store the epochs."""
@@ -134,6 +138,7 @@ class StateStore:
     def forget(self, cluster_id: bytes) -> None:
         """Delete the files of a cluster that this node no longer serves."""
         self._endpoints.pop(cluster_id, None)
+        self._configs.pop(self._path(cluster_id, CONFIG), None)
         for kind in (CONFIG, EPOCHS, ENDPOINTS):
             self._write(self._path(cluster_id, kind), None)
 

@@ -117,12 +117,12 @@ class Fence:
             self._renewed_ms[address] = at_ms
             self._send(address)
 
-    async def close(self) -> None:
-        """Remove the table. The addresses have been released already, or expire with their lifetimes."""
-        self._wanted = None
+    async def close(self, *, keep: bool = False) -> None:
+        """Remove the table, unless `keep`: it then fences the addresses that are left to the next incarnation."""
+        self._wanted = self._loaded if keep else None
         self._moved.set()
         task = self._task
-        if task is None and self._loaded is not None:
+        if task is None and self._loaded != self._wanted:
             task = asyncio.get_running_loop().create_task(self._work())
         if task is not None:
             await asyncio.wait([task], timeout=NFT_S)

@@ -126,15 +126,19 @@ class ClusterServices:
         self._refused[group] = units
         self._on_change()
 
-    async def close(self) -> None:
-        """Stop all services, within at most CLOSE_S, and report nothing afterwards."""
+    async def close(self, *, keep: bool = False) -> None:
+        """Stop all services, within at most CLOSE_S, and report nothing afterwards.
+
+        With `keep`, they run until their lease ends, unless the next incarnation continues it ([ADOPT-6]).
+        """
         self.closed = True
         groups = list(self._groups.values())
-        for group in groups:
+        stopping = [] if keep else groups
+        for group in stopping:
             group.stop()
         try:
             async with asyncio.timeout(CLOSE_S):
-                for group in groups:
+                for group in stopping:
                     await group.rested.wait()
         except TimeoutError:
             About(logger, self.name).error("its host services do not stop in %g s; their lease ends them", CLOSE_S)

@@ -158,13 +158,13 @@ class AddressKeeper(threading.Thread):
                     slot.verify = True
                     self._wake(slot)
 
-    def close(self, slot: AddressScope) -> None:
-        """Remove the cluster and all its addresses. `answer` is no longer called."""
+    def close(self, slot: AddressScope, *, keep: bool = False) -> None:
+        """Remove the cluster, and all its addresses unless `keep`. `answer` is no longer called."""
         with self._lock:
             self._slots.remove(slot)
             self._end_rest(slot)
             slot.closed = slot.verify = True
-            slot.wanted = {}
+            slot.wanted = None if keep else {}
             self._wake(slot)
 
     def stop(self) -> None:
