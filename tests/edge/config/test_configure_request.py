@@ -42,18 +42,18 @@ BROKEN = {
     "node: this is for 'r2'": values.entry(values.config("r2")),
     "Expected `object`, got `null`": {"config": None, "keys": None},
     "keys: exactly one key": values.entry(values.config()) | {"keys": {"version": 1, "uid": values.UID, "keys": []}},
-    "claims: Expected `object`, got `int`": values.entry(values.config(), claims=7),
-    "claims: [...]: Expected `object`, got `int`": values.entry(values.config(), claims={"cluster": 7}),
-    "claims: [...].epoch: Expected `int` >= 0": values.entry(
+    "claims: Expected `object | null`, got `int`": values.entry(values.config(), claims=7),
+    "claims[...]: Expected `object`, got `int`": values.entry(values.config(), claims={"cluster": 7}),
+    "claims[...].epoch: Expected `int` >= 0": values.entry(
         values.config(), claims={"cluster": {"epoch": -1, "owner": "r2"}}
     ),
-    "claims: [...].epoch: Expected `int`, got `bool`": values.entry(
+    "claims[...].epoch: Expected `int`, got `bool`": values.entry(
         values.config(), claims={"cluster": {"epoch": True, "owner": "r2"}}
     ),
-    "claims: [...].owner: Expected `str`, got `int`": values.entry(
+    "claims[...].owner: Expected `str`, got `int`": values.entry(
         values.config(), claims={"cluster": {"epoch": 1, "owner": 1}}
     ),
-    "surprise: is not a known field": values.entry(values.config(), surprise=1),
+    "Object contains unknown field `surprise`": values.entry(values.config(), surprise=1),
     "fence: Invalid enum value 'Iptables'": values.entry(values.config(fence="Iptables")),
     "groups[0].addresses[0].interface": values.entry(
         values.config("r1", values.group(addresses=(Address("192.0.2.1", 24, "eth/0"),)))
@@ -73,8 +73,9 @@ def test_invalid_entry_is_refused_without_affecting_others(text: str) -> None:
 
 
 def test_unreadable_entry_is_reported_with_the_known_fields() -> None:
-    (refusal,) = read({"config": {"cluster": "edge", "generation": 4, "uid": 7}, "keys": {}}).refused
+    (refusal,) = read({"config": {"cluster": "edge", "generation": 4, "uid": "u"}, "keys": {}}).refused
     assert refusal.report == Refusal("edge", 4, "version: None is not supported (this release reads 1)")
+    assert read({"config": {"cluster": "edge", "uid": 7}, "keys": {}}).refused[0].report.cluster == ""
     assert read({}).refused[0].report.cluster == ""
 
 

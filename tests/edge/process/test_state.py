@@ -42,7 +42,7 @@ def test_saved_data_is_loaded(state: StateStore, tmp_path: Path) -> None:
 
 
 def test_saved_endpoints_are_loaded(state: StateStore, tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
-    found = endpoints_of(values.desired())
+    found = endpoints_of(values.desired(unicast=True, nodes={"r2": ("192.0.2.2", "2001:db8::2")}))
     state.save_endpoints(ID, (found, dataclasses.replace(found, port=7000)))
     (tmp_path / "a" / "state" / f"{bytes(16).hex()}.endpoints").write_text("torn")
     directory = written(state, tmp_path)

@@ -57,8 +57,7 @@ def test_key_still_in_the_keyring_needs_no_former_endpoints() -> None:
     )
 
 
-def test_former_endpoints_survive_a_restart() -> None:
-    assert Endpoints.read(ENDPOINTS.as_json()) == ENDPOINTS
+def test_key_is_not_in_the_text_of_endpoints() -> None:
     assert "secret" not in repr(ENDPOINTS)
     assert repr(KEY) not in repr(ENDPOINTS)
 

@@ -7,20 +7,20 @@ line of a file has its type and digest. Damaged, foreign or newer files are repo
 from __future__ import annotations
 
 import contextlib
-import dataclasses
 import hashlib
-import json
 import logging
 import os
 import threading
 from collections.abc import Iterator, Mapping
 from pathlib import Path
-from typing import Any
+from typing import Annotated, TypeVar
+
+import msgspec
 
 from vyos_agent.edge.process import realtime
 from vyos_agent.edge.transport.endpoints import Endpoints
-from vyos_api import node_config
-from vyos_api.node_config import ConfigError, KeySet, NodeConfig
+from vyos_api.control_protocol import problem
+from vyos_api.node_config import KeySet, NodeConfig
 
 logger = logging.getLogger(__name__)
 
@@ -39,12 +39,23 @@ class StateError(ValueError):
     """A state file that cannot be used; the message says why."""
 
 
-@dataclasses.dataclass(frozen=True, slots=True)
-class Saved:
+class Saved(msgspec.Struct, frozen=True):
     """The configuration of one cluster that was last accepted."""
 
     config: NodeConfig
     keys: KeySet
+
+
+class _SavedEpochs(msgspec.Struct, frozen=True):
+    cluster: str
+    epochs: Mapping[str, Annotated[int, msgspec.Meta(ge=0)]]
+
+
+class _SavedEndpoints(msgspec.Struct, frozen=True):
+    endpoints: tuple[Endpoints, ...]
+
+
+Body = TypeVar("Body", bound=msgspec.Struct)
 
 
 class StateStore:
@@ -56,7 +67,7 @@ class StateStore:
         self._todo: dict[Path, bytes | None] = {}
         self._stopping = False
         self._failing: set[Path] = set()
-        self._configs: dict[Path | None, Saved] = {}
+        self._configs: dict[bytes, Saved] = {}
         self._endpoints: dict[bytes, tuple[Endpoints, ...]] = {}
         self._thread = threading.Thread(target=self._run, name="state", daemon=True)
 
@@ -64,7 +75,7 @@ class StateStore:
         """Create the directory and start the writing thread. Raises OSError."""
         if self._directory is not None:
             self._directory.mkdir(mode=0o700, parents=True, exist_ok=True)
-            self._endpoints = dict(self._read_endpoints())
+            self._endpoints = {i: saved.endpoints for i, saved in self._read_all(ENDPOINTS, _SavedEndpoints).items()}
             self._thread.start()
 
     def stop(self) -> None:
@@ -79,16 +90,8 @@ class StateStore:
 
     def clusters(self) -> list[Saved]:
         """Return all valid configurations, and report the others."""
-        found = []
-        for path in self._files(CONFIG):
-            try:
-                raw = _read(path)
-                config = node_config.from_dict(NodeConfig, raw.get("config"))
-                self._configs[path] = Saved(config, node_config.from_dict(KeySet, raw.get("keys")))
-                found.append(self._configs[path])
-            except (OSError, StateError, ConfigError) as error:
-                logger.error("state: %s is ignored: %s", path, error)
-        return found
+        self._configs = self._read_all(CONFIG, Saved)
+        return list(self._configs.values())
 
     def epochs(self, cluster_id: bytes) -> dict[str, int]:
         """Return the highest epoch that this node knew of, for each group."""
@@ -96,10 +99,7 @@ class StateStore:
         if path is None or not path.exists():
             return {}
         try:
-            raw = _read(path).get("epochs")
-            if not isinstance(raw, dict) or not all(type(n) is int and n >= 0 for n in raw.values()):
-                raise StateError("its epochs are not numbers")
-            return raw
+            return dict(_read(path, _SavedEpochs).epochs)
         except (OSError, StateError) as error:
             logger.error("state: %s is ignored: %s", path, error)
             return {}
@@ -108,41 +108,44 @@ class StateStore:
         """Return the endpoints and keys in use, newest first: several if a change was in progress."""
         return self._endpoints.get(cluster_id, ())
 
-    def _read_endpoints(self) -> Iterator[tuple[bytes, tuple[Endpoints, ...]]]:
-        for path in self._files(ENDPOINTS):
+    def _read_all(self, kind: str, shape: type[Body]) -> dict[bytes, Body]:
+        """Return the valid files of one kind by cluster ID, and report the others."""
+        found = {}
+        for path in self._files(kind):
             try:
-                yield bytes.fromhex(path.stem), tuple(Endpoints.read(raw) for raw in _read(path)["endpoints"])
-            except (OSError, StateError, LookupError, TypeError, ValueError) as error:
+                found[bytes.fromhex(path.stem)] = _read(path, shape)
+            except (OSError, ValueError) as error:
                 logger.error("state: %s is ignored: %s", path, error)
+        return found
 
     # -- writing in the background
 
     def save(self, cluster_id: bytes, config: NodeConfig, keys: KeySet) -> None:
         """Store an accepted configuration, unless the file has it already."""
-        path, saved = self._path(cluster_id, CONFIG), Saved(config, keys)
-        if self._configs.get(path) != saved:
-            self._configs[path] = saved
-            self._write(path, {"config": node_config.to_dict(config), "keys": node_config.to_dict(keys)})
+        saved = Saved(config, keys)
+        if self._configs.get(cluster_id) != saved:
+            self._configs[cluster_id] = saved
+            self._write(self._path(cluster_id, CONFIG), saved)
 
     def save_epochs(self, cluster_id: bytes, cluster: str, epochs: Mapping[str, int]) -> None:
-        """Store the epochs."""
-        self._write(self._path(cluster_id, EPOCHS), {"cluster": cluster, "epochs": dict(epochs)})
+        """Store the highest epoch of each group. `cluster` is its name, for a person who reads the file."""
+        self._write(self._path(cluster_id, EPOCHS), _SavedEpochs(cluster, dict(epochs)))
 
     def save_endpoints(self, cluster_id: bytes, endpoints: tuple[Endpoints, ...]) -> None:
         """Store the endpoints and keys in use, so that a change in progress continues after a restart."""
         if self._endpoints.get(cluster_id) == endpoints:
             return
         self._endpoints[cluster_id] = endpoints
-        self._write(self._path(cluster_id, ENDPOINTS), {"endpoints": [each.as_json() for each in endpoints]})
+        self._write(self._path(cluster_id, ENDPOINTS), _SavedEndpoints(endpoints))
 
     def forget(self, cluster_id: bytes) -> None:
         """Delete the files of a cluster that this node no longer serves."""
         self._endpoints.pop(cluster_id, None)
-        self._configs.pop(self._path(cluster_id, CONFIG), None)
+        self._configs.pop(cluster_id, None)
         for kind in (CONFIG, EPOCHS, ENDPOINTS):
             self._write(self._path(cluster_id, kind), None)
 
-    def _write(self, path: Path | None, body: Mapping[str, Any] | None) -> None:
+    def _write(self, path: Path | None, body: msgspec.Struct | None) -> None:
         if path is None:
             return
         with self._ready:
@@ -180,12 +183,12 @@ class StateStore:
             yield from sorted(self._directory.glob(f"*{kind}"))
 
 
-def _text(body: Mapping[str, Any]) -> bytes:
-    payload = json.dumps(body, sort_keys=True).encode() + b"\n"
+def _text(body: msgspec.Struct) -> bytes:
+    payload = msgspec.json.encode(body) + b"\n"
     return f"{TITLE} {VERSION} sha256={hashlib.sha256(payload).hexdigest()}\n".encode() + payload
 
 
-def _read(path: Path) -> dict[str, Any]:
+def _read(path: Path, shape: type[Body]) -> Body:
     """Return the content of a state file. Raises OSError or StateError."""
     with path.open("rb") as file:
         data = file.read(FILE_MAX + 1)
@@ -197,10 +200,12 @@ def _read(path: Path) -> dict[str, Any]:
         raise StateError(f"its version is {words[1]}, this daemon reads {VERSION}")
     if words[2] != f"sha256={hashlib.sha256(payload).hexdigest()}":
         raise StateError("it is damaged (the digest does not match)")
-    body = json.loads(payload)
-    if not isinstance(body, dict):
-        raise StateError("it contains no JSON object")
-    return body
+    try:
+        return msgspec.json.decode(payload, type=shape)
+    except msgspec.ValidationError as error:
+        raise StateError(problem(error)) from None
+    except msgspec.DecodeError:
+        raise StateError("it is not valid JSON") from None
 
 
 def _replace(path: Path, text: bytes) -> None:

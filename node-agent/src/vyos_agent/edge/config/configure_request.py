@@ -6,7 +6,7 @@ import dataclasses
 import functools
 import logging
 from collections.abc import Mapping
-from typing import Annotated
+from typing import Annotated, Any, TypeVar
 
 import msgspec
 
@@ -19,6 +19,7 @@ from vyos_api.node_config import ConfigError, File, KeySet, NodeConfig
 
 logger = logging.getLogger(__name__)
 
+T = TypeVar("T")
 FIELD_TEXT = 200
 """How many characters of an unknown field's name are logged."""
 
@@ -27,10 +28,12 @@ class InvalidClusters(ValueError):
     """An invalid request. The client gets the message."""
 
 
-class Unchanged(msgspec.Struct, frozen=True):
-    """The only field that is read in a configuration without keys."""
+class Identity(msgspec.Struct, frozen=True):
+    """The fields that are read in a configuration that is invalid, or that has no keys."""
 
     uid: str
+    cluster: str = ""
+    generation: int = 0
 
 
 class StatusClaim(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
@@ -38,6 +41,14 @@ class StatusClaim(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
     epoch: Annotated[int, msgspec.Meta(ge=0, le=EPOCH_MAX)]
     owner: Annotated[str, msgspec.Meta(min_length=1)]
+
+
+class Entry(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """One of the request's `clusters`. `config` and `keys` are read separately, because they may have newer fields."""
+
+    config: Any = None
+    keys: Any = None
+    claims: dict[str, StatusClaim] | None = None
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -54,13 +65,13 @@ class DesiredCluster:
 
     @property
     def uid(self) -> str:
-        """The cluster's UID."""
+        """The UID of the VyosCluster. A cluster that is created again under the same name has another."""
         return self.config.uid
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Refusal:
-    """A cluster that was refused."""
+    """Why a cluster does not run as configured. `cluster` and `uid` are empty if they could not be read."""
 
     cluster: str
     uid: str
@@ -95,17 +106,19 @@ def read(raw: object, node: str) -> DesiredClusters:
     clusters: list[DesiredCluster] = []
     refused: list[Refusal] = []
     unchanged: set[str] = set()
-    for entry in raw:
+    for fields in raw:
         try:
-            if entry.get("keys") is None:
-                unchanged.add(_uid(entry.get("config")))
+            entry = _convert(fields, Entry)
+            if entry.keys is None:
+                unchanged.add(_convert(entry.config, Identity).uid)
                 continue
-            desired = _entry(entry, node)
+            claims = {group: Hint(claim.epoch, claim.owner) for group, claim in (entry.claims or {}).items()}
+            desired = validate(_file(NodeConfig, entry.config), _file(KeySet, entry.keys), claims, node)
             for other in clusters:
                 apart(desired, other)
             clusters.append(desired)
         except ConfigError as error:
-            refused.append(_refusal(entry, str(error)))
+            refused.append(_refusal(fields.get("config"), str(error)))
     return DesiredClusters(tuple(clusters), tuple(refused), frozenset(unchanged))
 
 
@@ -145,18 +158,9 @@ def shares(new: DesiredCluster, other: DesiredCluster) -> bool:
     return same or not used(new).isdisjoint(used(other))
 
 
-def _entry(entry: Mapping[str, object], node: str) -> DesiredCluster:
-    unknown = entry.keys() - {"config", "keys", "claims"}
-    if unknown:
-        raise ConfigError(f"{min(unknown)}: is not a known field")
-    config = _file(NodeConfig, entry.get("config"))
-    keys = _file(KeySet, entry.get("keys"))
-    return validate(config, keys, _claims(entry.get("claims")), node)
-
-
-def _uid(raw: object) -> str:
+def _convert(raw: object, shape: type[T]) -> T:
     try:
-        return msgspec.convert(raw, Unchanged).uid
+        return msgspec.convert(raw, shape)
     except msgspec.ValidationError as error:
         raise ConfigError(control_protocol.problem(error)) from None
 
@@ -174,22 +178,9 @@ def _log_unknown(field: str) -> None:
     logger.warning("%s: is ignored, because this release does not know it (the operator is newer)", field)
 
 
-def _claims(raw: object) -> dict[str, Hint]:
+def _refusal(config: object, message: str) -> Refusal:
     try:
-        claims = msgspec.convert({} if raw is None else raw, dict[str, StatusClaim])
-    except msgspec.ValidationError as error:
-        raise ConfigError(f"claims: {control_protocol.problem(error)}") from None
-    return {group: Hint(claim.epoch, claim.owner) for group, claim in claims.items()}
-
-
-def _refusal(entry: Mapping[str, object], message: str) -> Refusal:
-    """Refuse an invalid entry, with the cluster, UID and generation that it contains."""
-    raw = entry.get("config")
-    fields = raw if isinstance(raw, Mapping) else {}
-    cluster, uid, generation = fields.get("cluster"), fields.get("uid"), fields.get("generation")
-    return Refusal(
-        cluster=cluster if isinstance(cluster, str) else "",
-        uid=uid if isinstance(uid, str) else "",
-        generation=generation if type(generation) is int else 0,
-        message=message,
-    )
+        found = msgspec.convert(config, Identity)
+    except msgspec.ValidationError:
+        found = Identity(uid="")
+    return Refusal(found.cluster, found.uid, found.generation, message)

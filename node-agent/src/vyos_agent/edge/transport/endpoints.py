@@ -2,21 +2,17 @@
 
 from __future__ import annotations
 
-import base64
 import dataclasses
 import ipaddress
 from collections.abc import Mapping
-from typing import TYPE_CHECKING, Any
 
 from vyos_agent.core.model import UNICAST, Keyring, LinkName
-
-if TYPE_CHECKING:
-    from vyos_agent.edge.config.configure_request import DesiredCluster
+from vyos_agent.edge.config.configure_request import DesiredCluster
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Endpoints:
-    """Where frames go, and the key that seals them."""
+    """Where frames go, and the key that seals them. The state directory stores these fields under their names."""
 
     group: str
     """The multicast group."""
@@ -48,27 +44,6 @@ class Endpoints:
         if (self.group, self.port, keyring.keys.get(other.key_id)) != (other.group, other.port, other.key):
             return other.links
         return tuple(link for i, link in enumerate(other.links) if self.links[i : i + 1] != (link,))
-
-    def as_json(self) -> dict[str, Any]:
-        """Return the JSON form for the state directory; it contains the key."""
-        fields = {name: getattr(self, name) for name in ("group", "port", "ttl", "unicast")}
-        nodes = {name: list(addresses) for name, addresses in self.nodes.items()}
-        key = {"id": self.key_id, "secret": base64.b64encode(self.key).decode()}
-        return {**fields, "interfaces": list(self.interfaces), "nodes": nodes, "key": key}
-
-    @classmethod
-    def read(cls, raw: Mapping[str, Any]) -> Endpoints:
-        """Read what `as_json` returned. Raises LookupError, TypeError or ValueError."""
-        return cls(
-            group=str(ipaddress.ip_address(raw["group"])),
-            port=int(raw["port"]),
-            ttl=int(raw["ttl"]),
-            interfaces=tuple(map(str, raw["interfaces"])),
-            nodes={str(name): tuple(map(str, addresses)) for name, addresses in raw["nodes"].items()},
-            unicast=bool(raw["unicast"]),
-            key_id=int(raw["key"]["id"]),
-            key=base64.b64decode(raw["key"]["secret"], validate=True),
-        )
 
 
 def interface(link: LinkName) -> str | None:
