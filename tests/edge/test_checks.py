@@ -37,7 +37,7 @@ def feed(verdict: CheckVerdict, results: str, at_ms: int = 0) -> str:
     """Feed results ("+" for success), and return the verdict after each."""
     found = ""
     for each in results:
-        verdict.see(each == "+", at_ms)
+        verdict.record(each == "+", at_ms)
         found += {None: "?", True: "+", False: "-"}[verdict.passes]
     return found
 

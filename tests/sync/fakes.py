@@ -91,7 +91,7 @@ def config_map(found: node_config.NodeConfig) -> dict[str, Any]:
     }
 
 
-def item(found: node_config.NodeConfig, its_keys: node_config.KeySet) -> desired.Item:
+def entry(found: node_config.NodeConfig, its_keys: node_config.KeySet) -> desired.Entry:
     """Return both as kube-sync reads them from the ConfigMap."""
     written = config_map(found)
     config = desired.config_of(written["metadata"]["labels"], written["data"], found.node)
@@ -99,7 +99,7 @@ def item(found: node_config.NodeConfig, its_keys: node_config.KeySet) -> desired
     sealed = {names.SEALED_KEYS_KEY: sealed_keys.seal(its_keys, found.node, PUBLIC_KEY, "1")}
     read = desired.keys_of(config, sealed, PRIVATE_KEY)
     assert isinstance(read, desired.Keys), read
-    return desired.Item(config, read)
+    return desired.Entry(config, read)
 
 
 def vyos_cluster(found: node_config.NodeConfig, status: Mapping[str, Any] | None = None) -> dict[str, Any]:
@@ -232,23 +232,23 @@ class Daemon:
                 return {"ok": False, "error": f"unknown op {other!r}"}
 
     async def _configure(self, request: dict[str, Any]) -> dict[str, Any]:
-        complete = all(item["keys"] is not None for item in request["clusters"])
+        complete = all(entry["keys"] is not None for entry in request["clusters"])
         (self.requests if complete else self.waiting).append(request)
         await self.takes.wait()
-        items = {
+        entries = {
             c["config"]["cluster"]: node_config.from_dict(node_config.NodeConfig, c["config"])
             for c in request["clusters"]
             if c["keys"] is not None and node_config.from_dict(node_config.KeySet, c["keys"])
         }
-        unchanged = {c["config"]["cluster"] for c in request["clusters"]} & self.running.keys() - items.keys()
-        items |= {c: self.running[c] for c in unchanged}
+        unchanged = {c["config"]["cluster"] for c in request["clusters"]} & self.running.keys() - entries.keys()
+        entries |= {c: self.running[c] for c in unchanged}
         self._refused = [
-            {"cluster": c, "generation": items[c].generation, "message": m}
+            {"cluster": c, "generation": entries[c].generation, "message": m}
             for c, m in self.refuse.items()
-            if c in items
+            if c in entries
         ]
-        kept = {c: f for c, f in self.running.items() if c in self.refuse and c in items}
-        before, self.running = self.running, {**{c: f for c, f in items.items() if c not in self.refuse}, **kept}
+        kept = {c: f for c, f in self.running.items() if c in self.refuse and c in entries}
+        before, self.running = self.running, {**{c: f for c, f in entries.items() if c not in self.refuse}, **kept}
         gone = {c for c, f in before.items() if c not in self.running or self.running[c].uid != f.uid}
         self.groups = {key: group for key, group in self.groups.items() if key[0] not in gone}
         await self._bump()

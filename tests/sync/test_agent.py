@@ -265,7 +265,7 @@ class TestPublish:
         self, api: FakeApi, daemon: Daemon, monkeypatch: pytest.MonkeyPatch
     ) -> None:
         """A restart would not help, and would cause more writes."""
-        beats = instances(monkeypatch, http_server.Beats)
+        activity = instances(monkeypatch, http_server.LoopActivity)
         clock, apply, health = Clock(), api.apply_status, list[bytes]()
         members = ("node1", "node2")
         found = config(groups={"g1": members, "g2": members, "g3": members})
@@ -275,7 +275,7 @@ class TestPublish:
 
             async def slow(*what: Any) -> Any:
                 clock.ms += 60_000
-                health.append((await http_server.probes(beats[0], lambda: True)[b"/healthz"]())[1])
+                health.append((await http_server.probes(activity[0], lambda: True)[b"/healthz"]())[1])
                 return await apply(*what)
 
             clock.ms = now_ms()

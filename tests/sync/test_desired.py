@@ -7,18 +7,18 @@ import pytest
 
 from sync import fakes
 from vyos_agent.kube_sync import desired
-from vyos_agent.kube_sync.desired import Item, Known
+from vyos_agent.kube_sync.desired import Entry, Known
 from vyos_agent.kube_sync.status.status_entries import StatusClaim
 from vyos_api import names, node_config
 from vyos_api.keys import sealed_keys
 
 
 def config(cluster: str = "edge", uid: str = "uid-1", generation: int = 1) -> desired.Config:
-    return fakes.item(fakes.config(cluster, uid=uid, generation=generation), fakes.keys(uid)).config
+    return fakes.entry(fakes.config(cluster, uid=uid, generation=generation), fakes.keys(uid)).config
 
 
 def keys(uid: str = "uid-1") -> desired.Keys:
-    found = fakes.item(fakes.config(uid=uid), fakes.keys(uid)).keys
+    found = fakes.entry(fakes.config(uid=uid), fakes.keys(uid)).keys
     assert found is not None
     return found
 
@@ -28,25 +28,25 @@ OLD = config(generation=1)
 KEYS = keys()
 REBORN = config(uid="uid-2")
 REBORN_KEYS = keys("uid-2")
-TOLD = {"edge": Known("uid-1", Item(OLD, KEYS))}
+TOLD = {"edge": Known("uid-1", Entry(OLD, KEYS))}
 FROM_DISK = {"edge": Known("uid-1", None)}
 ASK = frozenset({("edge", "uid-1")})
 
 
 def test_new_cluster_is_configured() -> None:
     found = desired.desired({"edge": NEW}, {"edge": KEYS}, {}, set())
-    assert found == desired.Desired((Item(NEW, KEYS),), frozenset(), {})
+    assert found == desired.Desired((Entry(NEW, KEYS),), frozenset(), {})
 
 
 def test_edit_replaces_the_running_configuration() -> None:
     found = desired.desired({"edge": NEW}, {"edge": KEYS}, TOLD, set())
-    assert found.items == (Item(NEW, KEYS),)
+    assert found.entries == (Entry(NEW, KEYS),)
     assert not found.ask
 
 
 def test_recreated_cluster_replaces_the_running_configuration() -> None:
     found = desired.desired({"edge": REBORN}, {"edge": REBORN_KEYS}, TOLD, set())
-    assert found.items == (Item(REBORN, REBORN_KEYS),)
+    assert found.entries == (Entry(REBORN, REBORN_KEYS),)
     assert not found.ask
 
 
@@ -60,27 +60,27 @@ def test_recreated_cluster_replaces_the_running_configuration() -> None:
 class TestIncompleteCluster:
     def test_running_configuration_is_kept(self, configs: Any, asks: bool, problem: str) -> None:
         found = desired.desired(configs, {}, TOLD, set())
-        assert found.items == (Item(OLD, KEYS),)
+        assert found.entries == (Entry(OLD, KEYS),)
         assert found.ask == (ASK if asks else frozenset())
         assert found.problems == {"edge": problem}
 
     def test_saved_configuration_that_the_daemon_runs_is_kept(self, configs: Any, asks: bool, problem: str) -> None:
         found = desired.desired(configs, {}, FROM_DISK, set())
-        (sent,) = desired.configure_fields(found.items, {})["clusters"]
+        (sent,) = desired.configure_fields(found.entries, {})["clusters"]
         assert sent == {"config": {"cluster": "edge", "uid": "uid-1"}, "keys": None, "claims": {}}
         assert found.ask == (ASK if asks else frozenset())
 
     def test_cluster_that_never_ran_is_not_configured(self, configs: Any, asks: bool, problem: str) -> None:
         found = desired.desired(configs, {}, {}, set())
-        assert (found.items, found.ask) == ((), frozenset())
+        assert (found.entries, found.ask) == ((), frozenset())
 
 
 @pytest.mark.parametrize("known", [{}, TOLD, FROM_DISK])
 def test_cluster_without_keys_is_sent_without_changes(known: dict[str, Known]) -> None:
     """The daemon may not have reported the cluster yet, so kube-sync must not leave it out of the request."""
     found = desired.desired({"edge": NEW}, {"edge": "no keys yet"}, known, set())
-    assert found == desired.Desired((Item(NEW, None),), frozenset(), {"edge": "no keys yet"})
-    (sent,) = desired.configure_fields(found.items, {})["clusters"]
+    assert found == desired.Desired((Entry(NEW, None),), frozenset(), {"edge": "no keys yet"})
+    (sent,) = desired.configure_fields(found.entries, {})["clusters"]
     assert sent["keys"] is None
 
 
@@ -90,19 +90,19 @@ def test_deleted_cluster_is_omitted(known: dict[str, Known]) -> None:
 
 
 def test_deletion_of_an_earlier_cluster_with_the_same_name_is_ignored() -> None:
-    assert desired.desired({}, {}, TOLD, {("edge", "uid-0")}).items == (Item(OLD, KEYS),)
+    assert desired.desired({}, {}, TOLD, {("edge", "uid-0")}).entries == (Entry(OLD, KEYS),)
 
 
 def test_clusters_are_independent() -> None:
     other, its_keys = config("lab", uid="uid-9"), keys("uid-9")
     found = desired.desired({"lab": other}, {"lab": its_keys}, TOLD, ASK)
-    assert found.items == (Item(other, its_keys),)
+    assert found.entries == (Entry(other, its_keys),)
 
 
 def test_request_has_all_clusters_sorted_by_name() -> None:
     lab = config("a-lab", uid="uid-9")
     found = desired.desired({"edge": NEW, "a-lab": lab}, {"edge": KEYS, "a-lab": keys("uid-9")}, {}, set())
-    request = desired.configure_fields(found.items, {"edge": {"g1": StatusClaim(7, "node2")}})
+    request = desired.configure_fields(found.entries, {"edge": {"g1": StatusClaim(7, "node2")}})
     assert [(c["config"]["cluster"], c["claims"]) for c in request["clusters"]] == [
         ("a-lab", {}),
         ("edge", {"g1": {"epoch": 7, "owner": "node2"}}),
@@ -133,7 +133,7 @@ def test_configuration_is_forwarded_unchanged(monkeypatch: pytest.MonkeyPatch) -
     monkeypatch.setattr(sealed_keys, "unseal", lambda *_: json.dumps(keys).encode())
     found = desired.keys_of(config, {names.SEALED_KEYS_KEY: ""}, b"")
     assert isinstance(found, desired.Keys), found
-    assert desired.configure_fields([Item(config, found)], {}) == {
+    assert desired.configure_fields([Entry(config, found)], {}) == {
         "clusters": [{"config": written, "keys": keys, "claims": {}}]
     }
 

@@ -17,7 +17,7 @@ from sync.fakes import Daemon
 from vyos_agent.control_client import ANSWER_MAX, AsyncSession, ControlError, Session
 from vyos_agent.kube_sync import http_server
 from vyos_agent.kube_sync.api.kube_client import Api, ApiProblem, WatchedKind
-from vyos_agent.kube_sync.http_server import Beats, Server, probes
+from vyos_agent.kube_sync.http_server import LoopActivity, Server, probes
 from vyos_agent.kube_sync.settings import Settings, from_environment
 from vyos_agent.kube_sync.state import Signal
 from vyos_api.control_protocol import Answer, ConfigureAnswer, ConfigureRequest, ReportAnswer, ReportRequest, Request
@@ -252,13 +252,13 @@ class TestHealth:
     ) -> None:
         clock = Clock()
         monkeypatch.setattr(http_server, "now_ms", clock)
-        beats = Beats()
-        beat = beats.add("configure", 50)
-        server = asyncio.create_task(Server(probes(beats, lambda: ready[0])).serve(unused_tcp_port))
+        activity = LoopActivity()
+        mark_active = activity.add("configure", 50)
+        server = asyncio.create_task(Server(probes(activity, lambda: ready[0])).serve(unused_tcp_port))
         try:
             await listens(unused_tcp_port)
             get = b"GET /%s HTTP/1.1\r\nHost: x\r\n\r\n"
-            beat()
+            mark_active()
             assert (await ask(unused_tcp_port, get % b"healthz")).startswith("HTTP/1.1 200 OK\r\n")
             clock.ms += 51
             stuck = await ask(unused_tcp_port, get % b"healthz")

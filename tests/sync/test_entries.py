@@ -163,10 +163,10 @@ def test_much_higher_epoch_is_written_in_steps_that_the_policy_allows() -> None:
     ],
 )
 def test_epochs_above_the_daemons_maximum_are_not_sent(shown: status_entries.NodeView, hint: int) -> None:
-    """kube-sync sends no epoch above the daemon's maximum. The daemon would refuse the item with the whole cluster."""
+    """kube-sync sends no epoch above the daemon's maximum. The daemon would refuse the entry with the whole cluster."""
     claims = status_entries.unknown_claims("node1", cluster(OWNER), shown)
     assert claims == {"g1": StatusClaim(hint, "node2")}
-    request = desired.configure_fields((fakes.item(fakes.config(), fakes.keys()),), {"edge": claims})
+    request = desired.configure_fields((fakes.entry(fakes.config(), fakes.keys()),), {"edge": claims})
     assert configure_request.read(request["clusters"], "node1").refused == ()
 
 

@@ -63,8 +63,8 @@ class ObservedClient(WitnessClient):
 
     shown: Mapping[str, WatchedObject] = {}
 
-    def see(self, objects: Mapping[str, WatchedObject]) -> None:
-        super().see(objects)
+    def update_leases(self, objects: Mapping[str, WatchedObject]) -> None:
+        super().update_leases(objects)
         self.shown = dict(objects)
 
 

@@ -10,7 +10,7 @@ import pytest
 from edge.support import values
 from edge.support.fakes import Clock
 from vyos_agent.core.report import GroupReport
-from vyos_agent.edge.lan.prober import AddressProbe, ClusterProbes, Part
+from vyos_agent.edge.lan.prober import AddressProbe, ClusterProbes, Role
 from vyos_agent.edge.lan.verifier import GAP_MS, Verifier
 from vyos_api.node_config import Address
 from vyos_api.states_and_reasons import Reason, State
@@ -23,19 +23,19 @@ class Stub:
     """A fake for the prober, the announcer and the node, with only the methods that the tests need."""
 
     def __init__(self) -> None:
-        self.parts: dict[Address, Part] = {}
+        self.roles: dict[Address, Role] = {}
         self.announced: list[Address] = []
         self.state = State.OWNER
         self.authority = True
         self.conflicts: list[bytes] = []
         self.answers: dict[str, str] = {}
 
-    def set(self, watch: ClusterProbes, parts: dict[Address, Part]) -> None:
+    def set(self, watch: ClusterProbes, roles: dict[Address, Role]) -> None:
         self.on_rival = watch.on_rival
-        self.parts = dict(parts)
-        watch.probes = {address: AddressProbe(address, watch) for address in parts}
+        self.roles = dict(roles)
+        watch.probes = {address: AddressProbe(address, watch) for address in roles}
         for address, probe in watch.probes.items():
-            probe.part = parts[address]
+            probe.role = roles[address]
 
     def announce(self, addresses: tuple[Address, ...]) -> None:
         self.announced += addresses
@@ -74,7 +74,7 @@ def ownership(stub: Stub, clock: Clock) -> Verifier:
         on_verified=lambda address, owner: None,
         clock=clock,
     )
-    made.see(values.desired().core, stub)  # type: ignore[arg-type]
+    made.update(values.desired().core, stub)  # type: ignore[arg-type]
     return made
 
 
@@ -108,11 +108,11 @@ def test_owner_without_authority_does_not_answer_a_conflict(ownership: Verifier,
 
 
 def test_expected_owner_of_each_address(ownership: Verifier, stub: Stub) -> None:
-    assert stub.parts == {SHARED: Part("r1", mine=True)}
+    assert stub.roles == {SHARED: Role("r1", mine=True)}
     stub.state = State.STANDBY
-    ownership.see(values.desired().core, stub)  # type: ignore[arg-type]
-    assert stub.parts == {SHARED: Part("r1", mine=False)}
+    ownership.update(values.desired().core, stub)  # type: ignore[arg-type]
+    assert stub.roles == {SHARED: Role("r1", mine=False)}
     core = values.desired().core
     lost = dataclasses.replace(core.groups[0], addresses=(dataclasses.replace(SHARED, interface=None),))
-    ownership.see(dataclasses.replace(core, groups=(lost,)), stub)  # type: ignore[arg-type]
-    assert stub.parts == {}
+    ownership.update(dataclasses.replace(core, groups=(lost,)), stub)  # type: ignore[arg-type]
+    assert stub.roles == {}

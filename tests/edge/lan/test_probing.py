@@ -26,7 +26,7 @@ from vyos_agent.edge.kernel.rtnetlink import Kernel, Link
 from vyos_agent.edge.lan import announcer, prober
 from vyos_agent.edge.lan import listener as neighbours
 from vyos_agent.edge.lan.listener import NeighborListener, NeighborQuery
-from vyos_agent.edge.lan.prober import ClusterProbes, Part, Prober, WrongAnswer
+from vyos_agent.edge.lan.prober import ClusterProbes, Prober, Role, WrongAnswer
 from vyos_api.node_config import Address
 
 pytestmark = [pytest.mark.netns, pytest.mark.usefixtures("own_netns")]
@@ -110,7 +110,7 @@ class Desk:
         self.changes += 1
 
     def follows(self, *addresses: Address, owner: str | None = "r2", mine: bool = False) -> None:
-        self.watch.set({address: Part(owner, mine=mine) for address in addresses})
+        self.watch.set({address: Role(owner, mine=mine) for address in addresses})
 
     async def says(self, answers: dict[str, str]) -> None:
         try:
@@ -379,8 +379,8 @@ async def test_hundreds_of_addresses_in_use_are_detected_with_one_listener(
     ip("route", "add", "local", "10.0.0.0/23", "dev", "lo", netns=lan.rival)
     ip("link", "set", "lo", "up", netns=lan.rival)
     before = packet_sockets()
-    parts = [addresses] if together else [[address] for address in addresses]
-    checks = asyncio.gather(*(desk.prober.strangers(desk.watch, part, ["r2"]) for part in parts))
+    roles = [addresses] if together else [[address] for address in addresses]
+    checks = asyncio.gather(*(desk.prober.strangers(desk.watch, role, ["r2"]) for role in roles))
     await asyncio.sleep(0)  # one turn of the event loop, in which every check starts
     assert len(packet_sockets() - before) == len(neighbours.KINDS)
     assert {address for found in await checks for address in found} == set(addresses)

@@ -536,7 +536,7 @@ class Cluster:
         """Publish a changed report."""
         self._report_changed()
         if self._runner is not None:
-            self._ownership.see(self.desired.core, self._runner.node)
+            self._ownership.update(self.desired.core, self._runner.node)
 
     def stopped(self, ending: Ending) -> None:
         """Handle the end of the core's node."""

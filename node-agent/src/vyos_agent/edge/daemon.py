@@ -95,7 +95,7 @@ class Daemon:
         programs = Hooks(hooks, executor)
         self._shared = SharedResources(
             plans=plans or ReleasePlans(),
-            timers=TimerWheel(self.tuning.note_lag),
+            timers=TimerWheel(self.tuning.record_lag),
             keeper=self._keeper,
             links=self._links,
             addresses=NodeAddresses(self._links),

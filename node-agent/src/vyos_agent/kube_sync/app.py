@@ -15,7 +15,7 @@ from vyos_agent.kube_sync.api.cluster_cache import Clusters
 from vyos_agent.kube_sync.api.informer import Follower
 from vyos_agent.kube_sync.api.kube_client import Api, WatchedKind, WatchedObject
 from vyos_agent.kube_sync.configurer import Configurer
-from vyos_agent.kube_sync.http_server import Answer, Beats, Server, probes
+from vyos_agent.kube_sync.http_server import Answer, LoopActivity, Server, probes
 from vyos_agent.kube_sync.metrics import CONTENT_TYPE, MetricsPage
 from vyos_agent.kube_sync.settings import Settings
 from vyos_agent.kube_sync.state import SharedState, now_ms
@@ -44,24 +44,24 @@ class KubeSync:
         self._settings = settings
         self.world = SharedState()
         self._clusters = Clusters(api, settings.node, self.world.changed)
-        beats = Beats()
+        activity = LoopActivity()
         idle_ms = max(STUCK_MS, 2 * settings.relist_s * 1000)
         socket, node = settings.control_socket, settings.node
-        self._listener = report_listener.Listener(self.world, socket, beats.add("report", STUCK_MS))
-        self._configurer = Configurer(self.world, self._clusters, node, socket, beats.add("configure", STUCK_MS))
+        self._listener = report_listener.Listener(self.world, socket, activity.add("report", STUCK_MS))
+        self._configurer = Configurer(self.world, self._clusters, node, socket, activity.add("configure", STUCK_MS))
         # Never stored: the operator encrypts the keys again after each start, and the daemon keeps those that it has.
         self._private_key = sealed_keys.new_private_key()
         public_key = sealed_keys.public_key(self._private_key)
-        beat = beats.add("publish", idle_ms)
-        self._publisher = Publisher(self.world, self._clusters, node, public_key, settings.relist_s, beat)
-        beat = beats.add(WatchedKind.CONFIG_MAP.value, idle_ms)
-        self._follower = Follower(api, WatchedKind.CONFIG_MAP, settings.relist_s, self._config_maps, beat)
+        mark_active = activity.add("publish", idle_ms)
+        self._publisher = Publisher(self.world, self._clusters, node, public_key, settings.relist_s, mark_active)
+        mark_active = activity.add(WatchedKind.CONFIG_MAP.value, idle_ms)
+        self._follower = Follower(api, WatchedKind.CONFIG_MAP, settings.relist_s, self._config_maps, mark_active)
         self._witness = WitnessClient(
-            self.world, api, node, socket, settings.relist_s, lambda name: beats.add(name, idle_ms)
+            self.world, api, node, socket, settings.relist_s, lambda name: activity.add(name, idle_ms)
         )
         self._metrics = MetricsPage(socket, self.world, api.counts)
         pages = {b"/metrics": self._page}
-        self._health = Server(probes(beats, lambda: self.world.ready) | pages)
+        self._health = Server(probes(activity, lambda: self.world.ready) | pages)
         self._open = Server(pages)  # separate, so that scrapers on the LAN cannot use up the kubelet's connections
 
     async def run(self, stop: asyncio.Event) -> None:
@@ -79,7 +79,7 @@ class KubeSync:
             if self._settings.metrics_address:
                 tasks.append(group.create_task(self._serve_metrics(), name="metrics"))
             await stop.wait()
-            await self._tell_the_end()
+            await self._publish_last_report()
             for task in tasks:
                 task.cancel()
 
@@ -95,7 +95,7 @@ class KubeSync:
                 logger.warning("METRICS_ADDRESS: no metrics on %s port %d: %s; trying again", address, port, error)
             await asyncio.sleep(LISTEN_AGAIN_S)
 
-    async def _tell_the_end(self) -> None:
+    async def _publish_last_report(self) -> None:
         """Wait at most STOP_MS for the daemon's last report, and publish it."""
         logger.info("stopping")
         end_ms = now_ms() + STOP_MS

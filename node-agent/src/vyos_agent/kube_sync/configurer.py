@@ -14,7 +14,7 @@ from vyos_agent import control_client
 from vyos_agent.kube_sync import desired
 from vyos_agent.kube_sync.api.cluster_cache import Clusters, OrphanVerdict
 from vyos_agent.kube_sync.api.kube_client import ApiProblem
-from vyos_agent.kube_sync.http_server import Beat
+from vyos_agent.kube_sync.http_server import MarkActive
 from vyos_agent.kube_sync.state import Attempts, SharedState, now_ms
 from vyos_agent.kube_sync.status import status_entries
 from vyos_api.control_protocol import ConfigureAnswer, ConfigureRequest, Refusal, Report
@@ -35,14 +35,14 @@ Claims = Mapping[str, Mapping[str, status_entries.StatusClaim]]
 class Configurer:
     """Configures the daemon, and remembers what the daemon has received since its start."""
 
-    def __init__(self, world: SharedState, clusters: Clusters, node: str, socket: str, beat: Beat) -> None:
+    def __init__(self, world: SharedState, clusters: Clusters, node: str, socket: str, mark_active: MarkActive) -> None:
         self._world = world
         self._clusters = clusters
         self._node = node
         self._socket = socket
-        self._beat = beat
+        self._mark_active = mark_active
         self._instance: str | None = None
-        self._sent: dict[str, desired.Item] = {}
+        self._sent: dict[str, desired.Entry] = {}
         self._passed_on: Claims = {}
         self._gone: set[tuple[str, str]] = set()
         self._stays: dict[tuple[str, str], int] = {}
@@ -53,7 +53,7 @@ class Configurer:
     async def run(self) -> None:
         """Configure the daemon until cancelled."""
         while True:
-            self._beat()
+            self._mark_active()
             seen = self._world.changed.version
             try:
                 wait_ms = await self._once()
@@ -80,18 +80,18 @@ class Configurer:
         self._clusters.keep({*world.configs, *known})
         want = desired.desired(world.configs, world.keys, known, self._gone)
         self._show_problems(want.problems)
-        await self._configure(want.items, world.report)
+        await self._configure(want.entries, world.report)
         return await self._ask(want.ask)
 
     def _known(self, current: Report) -> dict[str, desired.Known]:
         known = {c.cluster: desired.Known(c.uid, None) for c in current.clusters}
-        for cluster, item in self._sent.items():
+        for cluster, entry in self._sent.items():
             # Until the daemon's first report after a restart, assume that it restored the last configuration from disk.
-            known[cluster] = desired.Known(item.config.uid, item)
+            known[cluster] = desired.Known(entry.config.uid, entry)
         return known
 
-    async def _configure(self, items: tuple[desired.Item, ...], current: Report) -> None:
-        sent = {item.config.cluster: item for item in items}
+    async def _configure(self, entries: tuple[desired.Entry, ...], current: Report) -> None:
+        sent = {entry.config.cluster: entry for entry in entries}
         claims = self._claims(sent, current)
         same = current.instance == self._instance and sent == self._sent
         if same and all(
@@ -99,7 +99,7 @@ class Configurer:
         ):
             return
         with contextlib.closing(control_client.AsyncSession(self._socket)) as session:
-            request = ConfigureRequest(**desired.configure_fields(items, claims))
+            request = ConfigureRequest(**desired.configure_fields(entries, claims))
             answer = await session.ask(request, ConfigureAnswer, ANSWER_S)
         self._instance, self._sent, self._passed_on = current.instance, sent, claims
         self._show_refused(answer.refused)
@@ -107,15 +107,15 @@ class Configurer:
             text = ", ".join(f"{c} (generation {i.config.generation})" for c, i in sent.items() if i.keys is not None)
             logger.info("configured the daemon: %s", text or "none")
 
-    def _claims(self, sent: Mapping[str, desired.Item], current: Report) -> Claims:
+    def _claims(self, sent: Mapping[str, desired.Entry], current: Report) -> Claims:
         """Return owners and epochs in the status that the daemon does not know, for the clusters that it serves."""
         reports = {c.cluster: c for c in current.clusters}
         claims: dict[str, dict[str, status_entries.StatusClaim]] = {}
-        for cluster, item in sent.items():
+        for cluster, entry in sent.items():
             view = self._clusters.last(cluster)
-            if view is None or view.uid != item.config.uid:
+            if view is None or view.uid != entry.config.uid:
                 continue
-            mine = {g.name for g in item.config.groups if self._node in g.members}
+            mine = {g.name for g in entry.config.groups if self._node in g.members}
             found = status_entries.unknown_claims(self._node, reports.get(cluster), view)
             claims[cluster] = {group: claim for group, claim in found.items() if group in mine}
         return claims
@@ -151,8 +151,8 @@ class Configurer:
         self._problems = dict(problems)
 
     def _show_refused(self, refused: tuple[Refusal, ...]) -> None:
-        for item in refused:
-            if item not in self._refused:
-                log = About(logger, item.cluster or "?")
-                log.error("the daemon refused generation %d: %s", item.generation, item.message)
+        for refusal in refused:
+            if refusal not in self._refused:
+                log = About(logger, refusal.cluster or "?")
+                log.error("the daemon refused generation %d: %s", refusal.generation, refusal.message)
         self._refused = refused

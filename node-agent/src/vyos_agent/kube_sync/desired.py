@@ -54,7 +54,7 @@ T = TypeVar("T", Config, Keys)
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
-class Item:
+class Entry:
     """One cluster as sent to the daemon. Without keys, the daemon leaves it as it is."""
 
     config: Config
@@ -63,17 +63,17 @@ class Item:
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Known:
-    """A running cluster. `item` is what this process sent for it, if anything."""
+    """A running cluster. `entry` is what this process sent for it, if anything."""
 
     uid: str
-    item: Item | None
+    entry: Entry | None
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Desired:
     """The result: what to send, and what is missing."""
 
-    items: tuple[Item, ...]
+    entries: tuple[Entry, ...]
     ask: frozenset[tuple[str, str]]
     """Running clusters without objects in the API, as (cluster, uid): check whether they were deleted."""
     problems: Mapping[str, str]
@@ -112,13 +112,13 @@ def desired(
     gone: Collection[tuple[str, str]],
 ) -> Desired:
     """Determine what the daemon must serve. `known`: the running clusters. `gone`: deleted ones, as (cluster, uid)."""
-    items: list[Item] = []
+    entries: list[Entry] = []
     ask: set[tuple[str, str]] = set()
     problems: dict[str, str] = {}
     for cluster in sorted({*configs, *known}):
         config, its_keys, runs = configs.get(cluster), keys.get(cluster, ""), known.get(cluster)
         if isinstance(config, Config):
-            items.append(Item(config, its_keys if isinstance(its_keys, Keys) else None))
+            entries.append(Entry(config, its_keys if isinstance(its_keys, Keys) else None))
             if not isinstance(its_keys, Keys):
                 problems[cluster] = its_keys
             continue
@@ -129,29 +129,29 @@ def desired(
         if config is None:
             problems[cluster] = "its ConfigMap is missing"
             ask.add((cluster, runs.uid))
-        items.append(runs.item or _unchanged(cluster, runs.uid))
-    return Desired(tuple(items), frozenset(ask), problems)
+        entries.append(runs.entry or _unchanged(cluster, runs.uid))
+    return Desired(tuple(entries), frozenset(ask), problems)
 
 
-def _unchanged(cluster: str, uid: str) -> Item:
+def _unchanged(cluster: str, uid: str) -> Entry:
     """Return a cluster that the daemon must keep running, although its configuration is not known here."""
-    return Item(Config(cluster, uid, 0, "", (), raw={"cluster": cluster, "uid": uid}), None)
+    return Entry(Config(cluster, uid, 0, "", (), raw={"cluster": cluster, "uid": uid}), None)
 
 
 def configure_fields(
-    items: Collection[Item], claims: Mapping[str, Mapping[str, status_entries.StatusClaim]]
+    entries: Collection[Entry], claims: Mapping[str, Mapping[str, status_entries.StatusClaim]]
 ) -> dict[str, Any]:
     """Return the fields of the `configure` request. They contain secrets."""
     return {
         "clusters": [
             {
-                "config": item.config.raw,
-                "keys": item.keys.raw if item.keys is not None else None,
+                "config": entry.config.raw,
+                "keys": entry.keys.raw if entry.keys is not None else None,
                 "claims": {
-                    group: dataclasses.asdict(claim) for group, claim in claims.get(item.config.cluster, {}).items()
+                    group: dataclasses.asdict(claim) for group, claim in claims.get(entry.config.cluster, {}).items()
                 },
             }
-            for item in items
+            for entry in entries
         ],
     }
 

@@ -25,26 +25,26 @@ CONNECTIONS_MAX = 16
 Answer = tuple[int, bytes, str]
 """Status, body and content type."""
 Page = Callable[[], Awaitable[Answer]]
-Beat = Callable[[], None]
+MarkActive = Callable[[], None]
 """Records that a loop is active."""
 
 
-class Beats:
+class LoopActivity:
     """The latest activity of each loop."""
 
     def __init__(self) -> None:
         self._last_ms: dict[str, int] = {}
         self._limit_ms: dict[str, int] = {}
 
-    def add(self, name: str, limit_ms: int) -> Beat:
+    def add(self, name: str, limit_ms: int) -> MarkActive:
         """Add a loop that is active at least every `limit_ms`."""
         self._limit_ms[name] = limit_ms
 
-        def beat() -> None:
+        def mark_active() -> None:
             self._last_ms[name] = now_ms()
 
-        beat()
-        return beat
+        mark_active()
+        return mark_active
 
     def late(self) -> list[str]:
         """Return the loops that are stuck."""
@@ -52,11 +52,11 @@ class Beats:
         return [name for name, last in self._last_ms.items() if now - last > self._limit_ms[name]]
 
 
-def probes(beats: Beats, ready: Callable[[], bool]) -> dict[bytes, Page]:
+def probes(activity: LoopActivity, ready: Callable[[], bool]) -> dict[bytes, Page]:
     """Return the pages for the kubelet's probes."""
 
     async def healthz() -> Answer:
-        late = beats.late()
+        late = activity.late()
         return _text(503, f"stuck: {', '.join(late)}") if late else _text(200, "ok")
 
     async def readyz() -> Answer:

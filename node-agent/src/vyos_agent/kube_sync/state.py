@@ -68,7 +68,7 @@ class Signal:
         return self._version
 
     def notify(self) -> None:
-        """Record a change."""
+        """Wake all waiters. A loop that is busy now notices the change at its next `wait`."""
         self._version += 1
         for waiting in self._waiting:
             if not waiting.done():

@@ -16,7 +16,7 @@ from vyos_agent import control_client
 from vyos_agent.kube_sync.api.informer import Follower
 from vyos_agent.kube_sync.api.kube_client import CONFLICT, Api, ApiProblem, Lease, WatchedKind, WatchedObject
 from vyos_agent.kube_sync.desired import Config
-from vyos_agent.kube_sync.http_server import Beat
+from vyos_agent.kube_sync.http_server import MarkActive
 from vyos_agent.kube_sync.state import Attempts, SharedState, Signal, now_ms
 from vyos_api import names
 from vyos_api.control_protocol import WitnessQuestion, WitnessQuestions, WitnessReply, WitnessRequest
@@ -70,14 +70,14 @@ class WitnessClient:
     """Carries the daemon's questions to the API server."""
 
     def __init__(
-        self, world: SharedState, api: Api, node: str, socket: str, relist_s: int, add_beat: Callable[[str], Beat]
+        self, world: SharedState, api: Api, node: str, socket: str, relist_s: int, add_loop: Callable[[str], MarkActive]
     ) -> None:
         self._world = world
         self._api = api
         self._node = node
         self._socket = socket
         self._relist_s = relist_s
-        self._add_beat = add_beat
+        self._add_loop = add_loop
         self._seen: dict[str, SeenLease] = {}
         """The Leases by cluster."""
         self._logged: dict[str, str] = {}
@@ -90,18 +90,18 @@ class WitnessClient:
         while not self._needed():
             await self._world.changed.wait(self._world.changed.version, POLL_MS)
         follower = Follower(
-            self._api, WatchedKind.LEASE, self._relist_s, self.see, self._add_beat(WatchedKind.LEASE.value)
+            self._api, WatchedKind.LEASE, self._relist_s, self.update_leases, self._add_loop(WatchedKind.LEASE.value)
         )
         async with asyncio.TaskGroup() as group:
             group.create_task(follower.run(), name=WatchedKind.LEASE.value)
-            group.create_task(self._serve(self._add_beat("witness")), name="witness")
+            group.create_task(self._serve(self._add_loop("witness")), name="witness")
 
     def _needed(self) -> bool:
         configs = (self._world.configs or {}).values()
         return any(isinstance(config, Config) and config.quorum == Quorum.WITNESS for config in configs)
 
-    def see(self, objects: Mapping[str, WatchedObject]) -> None:
-        """Update the known Leases."""
+    def update_leases(self, objects: Mapping[str, WatchedObject]) -> None:
+        """Replace the known Leases with the complete set from the watch."""
         at_ms = now_ms()
         leases = [found for found in objects.values() if isinstance(found, Lease)]
         self._seen = {
@@ -111,14 +111,14 @@ class WitnessClient:
         self._logged = {c: text for c, text in self._logged.items() if names.witness_lease(c) in self._seen}
         self._changed.notify()
 
-    async def _serve(self, beat: Beat) -> None:
+    async def _serve(self, mark_active: MarkActive) -> None:
         while True:
-            beat()
+            mark_active()
             try:
                 with contextlib.closing(control_client.AsyncSession(self._socket)) as session:
                     replies: tuple[WitnessReply, ...] = ()
                     while True:
-                        beat()
+                        mark_active()
                         request = WitnessRequest(replies, timeout_ms=POLL_MS)
                         found = await session.ask(request, WitnessQuestions, POLL_MS / 1000 + GRACE_S)
                         self._attempts.worked()

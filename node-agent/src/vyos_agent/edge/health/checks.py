@@ -115,11 +115,11 @@ class ClusterChecks:
             if found is not None and found.spec == spec:
                 continue
             if found is None:
-                found = self._scheduled[key] = ScheduledCheck(f"{self._cluster}/{key[0]}", spec, self._tell)
+                found = self._scheduled[key] = ScheduledCheck(f"{self._cluster}/{key[0]}", spec, self._report)
                 found.own(owns=key[0] in owned)
             first_s = min(SPREAD_S, spec.interval_ms / 1000) * place / len(wanted)
             found.start(spec, self._probe(key[0], spec, node), first_s)
-        self._tell()
+        self._report()
 
     def _own(self, group: str, owns: bool) -> None:
         for (name, _), check in self._scheduled.items():
@@ -142,7 +142,7 @@ class ClusterChecks:
         run = self._checks.hooks.check(command, limit_s, call)
         return await asyncio.wrap_future(asyncio.run_coroutine_threadsafe(run, self._checks.heartbeats))
 
-    def _tell(self) -> None:
+    def _report(self) -> None:
         results: dict[str, dict[str, bool]] = {}
         problems: dict[str, dict[str, str]] = {}
         for (group, name), check in self._scheduled.items():

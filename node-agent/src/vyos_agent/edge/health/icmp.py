@@ -50,7 +50,7 @@ class Pinger:
         self._sockets: dict[int, socket.socket] = {}
 
     def close(self) -> None:
-        """Close the sockets."""
+        """Close the sockets. The caller must have removed their readers from the event loop."""
         for sock in self._sockets.values():
             sock.close()
         self._sockets.clear()

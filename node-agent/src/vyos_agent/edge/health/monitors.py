@@ -57,7 +57,7 @@ class Target:
         return min(self.next_ms, silent_ms + self.watch.dead_ms)
 
     def asked(self, at_ms: int) -> None:
-        """Record a request."""
+        """Record a request. The silence counts from the first unanswered one."""
         self.sequence += 1
         self.next_ms = at_ms + self.watch.interval_ms
         if self.unanswered_ms is None:
@@ -104,7 +104,7 @@ class ClusterMonitors:
         self._monitors.set(self, dict.fromkeys(addresses))
 
     def close(self) -> None:
-        """Stop monitoring."""
+        """Stop monitoring. The cluster gets no further verdicts."""
         self._answer = _nobody
         self._monitors.set(self, {})
 
@@ -113,8 +113,8 @@ class ClusterMonitors:
         """The verdicts by address; an undecided address is missing."""
         return {text: t.verdict for text, t in self.targets.items() if t.verdict is not None}
 
-    def tell(self) -> None:
-        """Report the current verdicts."""
+    def report(self) -> None:
+        """Pass all verdicts to the cluster, not only those that changed."""
         self._answer(self.verdicts)
 
 
@@ -132,7 +132,7 @@ class Monitors:
         self._timer: asyncio.TimerHandle | None = None
         self._armed_ms = NEVER_MS
         self._readers: set[int] = set()
-        self._told: set[str] = set()
+        self._logged: set[str] = set()
 
     def open(self, name: str, answer: Callable[[Mapping[str, bool]], None]) -> ClusterMonitors:
         """Add a cluster. `answer` is called with all verdicts when one changes."""
@@ -181,7 +181,7 @@ class Monitors:
             self._queue_up(target)
         self._arm(at_ms + self._grain_ms)
         for watch in changed:
-            watch.tell()
+            watch.report()
 
     def _queue_up(self, target: Target) -> None:
         due_ms = target.due_ms()
@@ -223,7 +223,7 @@ class Monitors:
         try:
             fd = self._pinger.open(target.ip.version)
         except OSError as error:
-            self._tell_once(f"monitors: no ICMP socket for IPv{target.ip.version}: {error.strerror}")
+            self._log_once(f"monitors: no ICMP socket for IPv{target.ip.version}: {error.strerror}")
             return
         if fd is not None:
             self._readers.add(fd)
@@ -232,7 +232,7 @@ class Monitors:
 
     def _readable(self) -> None:
         for watch in self._read():
-            watch.tell()
+            watch.report()
 
     def _read(self) -> dict[ClusterMonitors, None]:
         changed: dict[ClusterMonitors, None] = {}
@@ -251,9 +251,9 @@ class Monitors:
         target = self._targets.get(reply.number)
         return target if target is not None and reply.source == target.ip.packed else None
 
-    def _tell_once(self, text: str) -> None:
-        if text not in self._told:
-            self._told.add(text)
+    def _log_once(self, text: str) -> None:
+        if text not in self._logged:
+            self._logged.add(text)
             logger.error(text)
 
 

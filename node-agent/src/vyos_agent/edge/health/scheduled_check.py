@@ -54,7 +54,7 @@ class ScheduledCheck:
         self._task = asyncio.get_running_loop().create_task(self._repeat(probe, first_s), name=f"check {spec.name}")
 
     def stop(self) -> None:
-        """Stop running the check."""
+        """Stop the check, and cancel a run that is in progress."""
         if self._task is not None:
             self._task.cancel()
             self._task = None
@@ -98,8 +98,8 @@ class ScheduledCheck:
         limit_s = self.spec.timeout_ms / 1000
         try:
             while not (await asyncio.wait({running}, timeout=limit_s + GRACE_S))[0]:
-                self._see(f"no result in {limit_s:g} s")
-            self._see(running.result())
+                self._record(f"no result in {limit_s:g} s")
+            self._record(running.result())
         except Exception:
             if not self._broken:
                 self._broken = True
@@ -107,14 +107,14 @@ class ScheduledCheck:
         finally:
             running.cancel()
 
-    def _see(self, problem: str | None) -> None:
+    def _record(self, problem: str | None) -> None:
         """Process the result of a run. A failed check reports another cause after two runs in a row with it."""
         if problem is None:
             return
         repeated, self._result = problem == self._result, problem
         # A cause that differs in each run is not reported, because each report is a write to the status.
         new_cause = repeated and self.passes is False and problem not in ("", self.problem)
-        if not (self._verdict.see(not problem, now()) or new_cause):
+        if not (self._verdict.record(not problem, now()) or new_cause):
             return
         before, self.problem = self.problem, problem
         if problem:

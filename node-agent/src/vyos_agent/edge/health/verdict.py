@@ -26,7 +26,7 @@ class CheckVerdict:
             return self.rise << self._doublings
         return self.fall
 
-    def see(self, passed: bool, at_ms: int) -> bool:
+    def record(self, passed: bool, at_ms: int) -> bool:
         """Process a result. Returns whether the verdict has changed."""
         if passed is self.passes:
             self._row = 0

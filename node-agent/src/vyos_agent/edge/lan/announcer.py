@@ -41,8 +41,8 @@ FORWARDING = "/proc/sys/net/ipv6/conf/{}/forwarding"
 class Announcer:
     """Announces on all interfaces through one packet socket, which never receives."""
 
-    def __init__(self, look: Callable[[str | None], Link | None]) -> None:
-        self._look = look
+    def __init__(self, link_named: Callable[[str | None], Link | None]) -> None:
+        self._link_named = link_named
         self._sock = socket.socket(socket.AF_PACKET, socket.SOCK_RAW | socket.SOCK_NONBLOCK, 0)
         self._logged: set[str] = set()
 
@@ -54,7 +54,7 @@ class Announcer:
         """Announce each address once, except on interfaces that are down. Returns the number of frames sent."""
         sent = 0
         for address in addresses:
-            link = self._look(address.interface)
+            link = self._link_named(address.interface)
             if link is not None and link.up and link.type == ARPHRD_ETHER and len(link.mac) == 6:
                 sent += sum(self._send(link, frame) for frame in frames(address.ip, link))
         return sent

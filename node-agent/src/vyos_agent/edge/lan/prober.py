@@ -69,8 +69,8 @@ class WrongAnswer(enum.StrEnum):
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
-class Part:
-    """This member's role for an address."""
+class Role:
+    """This member's role for an address, which determines the answers that it expects."""
 
     owner: str | None
     mine: bool
@@ -84,7 +84,7 @@ class AddressProbe:
         self.ip: IpAddress = ipaddress.ip_address(address.ip)
         self.interface = address.interface or ""  # only addresses with an interface are checked
         self.watch = watch
-        self.part = Part(None, mine=False)
+        self.role = Role(None, mine=False)
         self.verdict: WrongAnswer | None = None
         self.since_ms = 0
         """When this member's role last changed."""
@@ -101,11 +101,11 @@ class AddressProbe:
     @property
     def answered(self) -> bool:
         """Whether the owner answered and no other host did. False if the owner's MAC is unknown."""
-        return not self.part.mine and len(self.heard) == 1 and self.heard <= self.owners
+        return not self.role.mine and len(self.heard) == 1 and self.heard <= self.owners
 
     def judge(self) -> WrongAnswer | None:
         """Return the result at the end of a check."""
-        if self.part.mine:  # a conflict begins in Prober._rival
+        if self.role.mine:  # a conflict begins in Prober._rival
             self.misses = 0 if self.heard or self.verdict is None else self.misses + 1
             return None if self.misses >= MISSES else self.verdict
         if not self.heard:
@@ -132,18 +132,18 @@ class ClusterProbes:
     """Called with the owner of an address after each check in which only its MAC answered."""
     probes: dict[Address, AddressProbe] = dataclasses.field(default_factory=dict)
 
-    def set(self, parts: Mapping[Address, Part]) -> None:
+    def set(self, roles: Mapping[Address, Role]) -> None:
         """Set this member's role for each address. Cheap if nothing has changed."""
-        if {address: probe.part for address, probe in self.probes.items()} != parts:
-            self.prober.set(self, parts)
+        if {address: probe.role for address, probe in self.probes.items()} != roles:
+            self.prober.set(self, roles)
 
     @property
     def answers(self) -> dict[str, str]:
-        """The wrong answers by address."""
+        """The `WrongAnswer` of each address that has one, by `Address.scoped`."""
         return {address.scoped: str(p.verdict) for address, p in self.probes.items() if p.verdict is not None}
 
     def close(self) -> None:
-        """Stop checking."""
+        """Stop checking this cluster's addresses. The sockets stay open if other clusters need them."""
         self.set({})
 
 
@@ -158,9 +158,9 @@ class AnswerRecord:
 class Prober:
     """Checks the addresses of all clusters, in the event loop's thread. There is one per daemon."""
 
-    def __init__(self, look: Callable[[str | None], Link | None], clock: Callable[[], int] = now) -> None:
-        """`look(name)` returns an interface."""
-        self._look = look
+    def __init__(self, link_named: Callable[[str | None], Link | None], clock: Callable[[], int] = now) -> None:
+        """`link_named(name)` returns an interface, or None if it does not exist."""
+        self._link_named = link_named
         self._clock = clock
         self._loop = asyncio.get_running_loop()
         self._query = NeighborQuery()
@@ -184,16 +184,16 @@ class Prober:
         self._probes.clear()
         self._query.close()
 
-    def set(self, watch: ClusterProbes, parts: Mapping[Address, Part]) -> None:
+    def set(self, watch: ClusterProbes, roles: Mapping[Address, Role]) -> None:
         """Set this member's roles for the addresses of one cluster."""
         at_ms = self._clock()
-        for address in watch.probes.keys() - parts.keys():
+        for address in watch.probes.keys() - roles.keys():
             del watch.probes[address]
-        for address, part in parts.items():
+        for address, role in roles.items():
             probe = watch.probes.get(address) or AddressProbe(address, watch)
-            if probe.part != part or address not in watch.probes:
+            if probe.role != role or address not in watch.probes:
                 watch.probes[address] = probe
-                probe.part, probe.since_ms, probe.begun_ms = part, at_ms, None
+                probe.role, probe.since_ms, probe.begun_ms = role, at_ms, None
                 probe.verdict, probe.misses = None, 0
                 probe.next_ms = at_ms + FIRST_MS + int(next(self._first_jitter) * FIRST_MS)
         self._probes = [p for p in self._probes if p.watch is not watch] + list(watch.probes.values())
@@ -207,7 +207,7 @@ class Prober:
         """Report a conflict for each address that both this node and another host have."""
         for address, mac in strangers.items():
             probe = watch.probes.get(address)
-            if probe is not None and probe.part.mine:
+            if probe is not None and probe.role.mine:
                 self._rival(probe, mac, self._clock())
 
     async def strangers(
@@ -219,7 +219,7 @@ class Prober:
         is left over from an earlier incarnation.
         """
         names = {address.interface for address in addresses}
-        links = {name: link for name in names if name and (link := self._look(name)) is not None and link.up}
+        links = {name: link for name in names if name and (link := self._link_named(name)) is not None and link.up}
         own = {(v.interface, ipaddress.ip_address(v.ip)): v for v in addresses if v.interface in links}
         beacons = {
             (name, ipaddress.ip_address(text))
@@ -258,7 +258,7 @@ class Prober:
         for target in targets:
             self._records.setdefault(target, AnswerRecord()).users += 1
         try:
-            ready = {n for n in names if n in self._listeners and self._listeners[n].fits(self._look(n))}
+            ready = {n for n in names if n in self._listeners and self._listeners[n].fits(self._link_named(n))}
             if not all(name in ready and ip in self._awaited[name] for name, ip in targets):
                 self._listen()
             yield {target: self._records[target].macs for target in targets}
@@ -297,8 +297,8 @@ class Prober:
 
     def _due(self, probe: AddressProbe, at_ms: int, jitter: float) -> bool:
         """Take the next step of a check. Returns whether the result changed. `jitter` is between 0 and 1."""
-        link = self._look(probe.interface)
-        if link is None or not link.up or probe.part.owner is None:
+        link = self._link_named(probe.interface)
+        if link is None or not link.up or probe.role.owner is None:
             probe.begun_ms = None
             probe.next_ms = at_ms + ROUND_MS
             return self._find(probe, None)
@@ -313,9 +313,9 @@ class Prober:
             return False
         probe.begun_ms = None
         verdict = probe.judge()
-        if probe.answered and probe.part.owner is not None:
-            probe.watch.on_verified(probe.address, probe.part.owner)
-        unsettled = verdict is not None and (probe.part.mine or verdict != probe.verdict)
+        if probe.answered and probe.role.owner is not None:
+            probe.watch.on_verified(probe.address, probe.role.owner)
+        unsettled = verdict is not None and (probe.role.mine or verdict != probe.verdict)
         wait_ms = AGAIN_MS if unsettled or probe.misses == 1 else ROUND_MS
         probe.next_ms = at_ms + wait_ms + int(jitter * wait_ms / 4)
         if wait_ms > AGAIN_MS + SHARED_MS:
@@ -324,8 +324,8 @@ class Prober:
 
     def _begin(self, probe: AddressProbe, at_ms: int) -> None:
         probe.begun_ms, probe.asked, probe.heard, probe.owners, probe.beacon = at_ms, 0, set(), set(), None
-        if not probe.part.mine and probe.part.owner is not None:
-            text = probe.watch.beacon(probe.part.owner, probe.interface)
+        if not probe.role.mine and probe.role.owner is not None:
+            text = probe.watch.beacon(probe.role.owner, probe.interface)
             probe.beacon = ipaddress.ip_address(text) if text is not None else None
 
     def _find(self, probe: AddressProbe, verdict: WrongAnswer | None) -> bool:
@@ -361,7 +361,7 @@ class Prober:
                     wanted.setdefault(probe.interface, {}).setdefault(ip, []).append(probe)
         self._awaited = wanted
         for name in [
-            n for n, listener in self._listeners.items() if n not in wanted or not listener.fits(self._look(n))
+            n for n, listener in self._listeners.items() if n not in wanted or not listener.fits(self._link_named(n))
         ]:
             self._stop_listening(name)
         for name, ips in wanted.items():
@@ -376,7 +376,7 @@ class Prober:
                     logger.warning("%s: cannot check who answers for addresses: %s (logged once)", name, error.strerror)
 
     def _open(self, name: str) -> NeighborListener | None:
-        link = self._look(name)
+        link = self._link_named(name)
         if link is None:
             return None
         listener = self._listeners[name] = NeighborListener(link)
@@ -398,7 +398,7 @@ class Prober:
         ours = functools.cache(own_macs)
         for reply in listener.hear():
             if (record := self._records.get((name, reply.ip))) is not None:
-                _note(record.macs, reply.mac, RECORDED_MAX)
+                _add_limited(record.macs, reply.mac, RECORDED_MAX)
             for probe in self._awaited[name].get(reply.ip, ()):
                 if probe.watch.probes.get(probe.address) is probe:  # the listener may not be updated yet
                     self._take(probe, reply, listener.link, ours)
@@ -407,12 +407,12 @@ class Prober:
         self, probe: AddressProbe, reply: NeighborReply, link: Link, ours: Callable[[], Collection[bytes]]
     ) -> None:
         if reply.ip == probe.beacon:
-            _note(probe.owners, reply.mac)
+            _add_limited(probe.owners, reply.mac)
         if reply.ip != probe.ip or reply.mac == link.mac or reply.mac in ours():
             return
-        _note(probe.heard, reply.mac)
+        _add_limited(probe.heard, reply.mac)
         at_ms = self._clock()
-        if probe.part.mine and at_ms - probe.since_ms >= FIRST_MS:
+        if probe.role.mine and at_ms - probe.since_ms >= FIRST_MS:
             self._rival(probe, reply.mac, at_ms)
 
     def _rival(self, probe: AddressProbe, mac: bytes, at_ms: int) -> None:
@@ -430,6 +430,6 @@ def _jitter() -> Iterator[float]:
         yield from itertools.repeat(random.random(), BATCH_SIZE)
 
 
-def _note(macs: set[bytes], mac: bytes, limit: int = HEARD_MAX) -> None:
+def _add_limited(macs: set[bytes], mac: bytes, limit: int = HEARD_MAX) -> None:
     if len(macs) < limit:
         macs.add(mac)

@@ -12,7 +12,7 @@ from collections.abc import Callable, Collection, Mapping
 from vyos_agent.core.model import Config
 from vyos_agent.core.node import Node
 from vyos_agent.edge.lan.announcer import Announcer
-from vyos_agent.edge.lan.prober import ClusterProbes, Part, Prober
+from vyos_agent.edge.lan.prober import ClusterProbes, Prober, Role
 from vyos_agent.edge.process.clock import now
 from vyos_api.node_config import Address
 from vyos_api.states_and_reasons import AWAY, OWNING, State
@@ -22,7 +22,7 @@ GAP_MS = 10_000
 
 
 class Verifier:
-    """Checks the owners of one cluster's addresses. Call `see` whenever the core's report changes."""
+    """Checks the owners of one cluster's addresses. Call `update` whenever the core's report changes."""
 
     def __init__(
         self,
@@ -45,16 +45,16 @@ class Verifier:
         self._announcer = announcer
         self._clock = clock
         self._node: Node | None = None
-        self._told_ms: dict[Address, int] = {}
+        self._announced_ms: dict[Address, int] = {}
         self._watch = ClusterProbes(prober, name, beacon, on_change, self._rival, on_verified)
 
-    def see(self, core: Config, node: Node) -> None:
+    def update(self, core: Config, node: Node) -> None:
         """Update this member's role for each address, which determines the expected answers."""
         self._node = node
         groups = {group.name: group for group in core.groups}
         self._watch.set(
             {
-                address: Part(report.owner, mine=report.state in OWNING)
+                address: Role(report.owner, mine=report.state in OWNING)
                 for report in node.report().groups
                 if report.name in groups
                 for address in groups[report.name].addresses
@@ -79,11 +79,11 @@ class Verifier:
 
     @property
     def answers(self) -> dict[str, str]:
-        """The wrong answers by address."""
+        """The `WrongAnswer` of each address that has one, by `Address.scoped`."""
         return self._watch.answers
 
     def close(self) -> None:
-        """Stop checking."""
+        """Stop checking. The `answered` of a pending `ask` is not called."""
         for task in self._asking:
             task.cancel()
         self._watch.close()
@@ -92,11 +92,11 @@ class Verifier:
     def _rival(self, address: Address, mac: bytes) -> None:
         """Announce the address again if this node owns it. During a handover, answers from both nodes are normal."""
         at_ms = self._clock()
-        last_ms = self._told_ms.get(address)
+        last_ms = self._announced_ms.get(address)
         if self._node is None or (last_ms is not None and at_ms - last_ms < GAP_MS):
             return
         owned = any(address in g.addresses and g.state is State.OWNER for g in self._node.report().groups)
         if owned and self._node.may_hold(at_ms):
-            self._told_ms[address] = at_ms
+            self._announced_ms[address] = at_ms
             self._announcer.announce((address,))
             self._on_conflict(address, mac)

@@ -66,8 +66,8 @@ class ProcessTuning:
         """
         self.memory_locked = _lock_memory()
         self.real_time = _set_priority(LOOP_PRIORITY, WORKER_PRIORITY)
-        said = f"memory is {'' if self.memory_locked else 'not '}locked, scheduling is "
-        logger.info("%s%s", said, "real-time (round robin)" if self.real_time else "ordinary")
+        text = f"memory is {'' if self.memory_locked else 'not '}locked, scheduling is "
+        logger.info("%s%s", text, "real-time (round robin)" if self.real_time else "ordinary")
         gc.collect()
         gc.freeze()
         gc.set_threshold(*THRESHOLDS)
@@ -96,7 +96,7 @@ class ProcessTuning:
             collect_ms=round(self._worst_gc_ms, 1),
         )
 
-    def note_lag(self, lag_ms: float) -> None:
+    def record_lag(self, lag_ms: float) -> None:
         """Record how late a timer was. There is no timer only for this, because each wake-up costs CPU time."""
         self._lags_ms[-1] = max(self._lags_ms[-1], lag_ms)
         if lag_ms >= LATE_MS:
@@ -107,7 +107,7 @@ class ProcessTuning:
     def _collect(self, due_s: float) -> None:
         self._collections += 1
         self._lags_ms.append(0.0)
-        self.note_lag((time.monotonic() - due_s) * 1000)
+        self.record_lag((time.monotonic() - due_s) * 1000)
         gc.collect(1)
         if self._collections == OLD_EVERY:  # until now, the heap has grown because clusters have started
             self._blocks = sys.getallocatedblocks()

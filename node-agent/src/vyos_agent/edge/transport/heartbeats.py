@@ -84,7 +84,7 @@ class Heartbeats:
                 self._listen(name)
 
     async def close(self) -> None:
-        """Close every socket."""
+        """Close every socket, after pending work that could open another."""
         self._listening = False
         while self._tasks:  # a retry may start another one in the meantime
             await asyncio.gather(*self._tasks)

@@ -22,7 +22,11 @@ class LinkStates:
     does."""
 
     def __init__(
-        self, links: Links, addresses: NodeAddresses, heartbeats: StagedHeartbeats, tell: Callable[[LinkChanged], None]
+        self,
+        links: Links,
+        addresses: NodeAddresses,
+        heartbeats: StagedHeartbeats,
+        on_change: Callable[[LinkChanged], None],
     ) -> None:
         self._links = links
         self._addresses = addresses
@@ -30,7 +34,7 @@ class LinkStates:
         self._soon = False
         self._unsure = True
         self._heartbeats = heartbeats
-        self._on_change = tell
+        self._on_change = on_change
         self._desired: DesiredCluster | None = None
 
     def events(self, desired: DesiredCluster) -> list[LinkChanged]:

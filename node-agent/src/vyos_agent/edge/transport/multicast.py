@@ -59,7 +59,7 @@ class Multicast:
         self._sockets: dict[str, tuple[int, socket.socket]] = {}
         self.failing: dict[str, str] = {}
         """The error's name, for each interface that refused the latest frame."""
-        self._reader = datagrams.Reader(self._note)
+        self._reader = datagrams.Reader(self._record_source)
         self._members: frozenset[bytes] = frozenset()
         self._sources: dict[tuple[LinkName, bytes], str] = {}
 
@@ -150,7 +150,7 @@ class Multicast:
         address = self._sources.get((interface, _sender(member)))
         return None if address is None else address.partition("%")[0]
 
-    def _note(self, link: LinkName, data: bytes, address: str) -> None:
+    def _record_source(self, link: LinkName, data: bytes, address: str) -> None:
         sender = data[SENDER]
         if sender in self._members:
             self._sources[link, sender] = address

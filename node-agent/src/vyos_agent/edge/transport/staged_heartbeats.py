@@ -157,7 +157,7 @@ class StagedHeartbeats:
             heartbeats.listen()
 
     async def close(self) -> None:
-        """Close every socket."""
+        """Close the current and the former endpoints, and wait for those that are already closing."""
         await asyncio.gather(*(heartbeats.close() for heartbeats in self._all), *self._closing)
 
     # -- frames

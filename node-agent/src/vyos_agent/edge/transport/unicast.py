@@ -143,7 +143,7 @@ class Unicast:
         return unicast_port
 
     def forget(self, unicast_port: UnicastPort) -> None:
-        """Remove a cluster."""
+        """Remove a cluster, and close the sockets that no other cluster uses."""
         if unicast_port in self._ports:
             self._ports.remove(unicast_port)
         self.changed()

@@ -13,7 +13,7 @@ import random
 from collections.abc import Callable, Mapping
 
 from vyos_agent.kube_sync.api.kube_client import Api, ApiProblem, WatchedKind, WatchedObject
-from vyos_agent.kube_sync.http_server import Beat
+from vyos_agent.kube_sync.http_server import MarkActive
 from vyos_agent.kube_sync.state import Attempts
 from vyos_api.runtime.resource_version import is_newer
 
@@ -32,20 +32,20 @@ class Follower:
         kind: WatchedKind,
         relist_s: int,
         publish: Callable[[Mapping[str, WatchedObject]], None],
-        beat: Beat,
+        mark_active: MarkActive,
     ) -> None:
         self._api = api
         self._kind = kind
         self._relist_s = relist_s
         self._publish = publish
-        self._beat = beat
+        self._mark_active = mark_active
         self._attempts = Attempts(logger, f"{kind.value}: cannot read from the API server; keeping the known objects")
 
     async def run(self) -> None:
         """Follow the objects until cancelled."""
         newest = "0"
         while True:
-            self._beat()
+            self._mark_active()
             try:
                 version, objects = await self._api.list(self._kind)
                 if self._attempts.worked():

@@ -7,7 +7,7 @@ import contextlib
 import logging
 
 from vyos_agent import control_client
-from vyos_agent.kube_sync.http_server import Beat
+from vyos_agent.kube_sync.http_server import MarkActive
 from vyos_agent.kube_sync.state import Attempts, SharedState
 from vyos_api.control_protocol import Report, ReportAnswer, ReportRequest
 
@@ -21,16 +21,16 @@ GRACE_S = 10.0
 class Listener:
     """Keeps the shared state's report up to date."""
 
-    def __init__(self, world: SharedState, socket: str, beat: Beat) -> None:
+    def __init__(self, world: SharedState, socket: str, mark_active: MarkActive) -> None:
         self._world = world
         self._socket = socket
-        self._beat = beat
+        self._mark_active = mark_active
         self._attempts = Attempts(logger, "cannot reach the daemon")
 
     async def run(self) -> None:
         """Receive reports until cancelled."""
         while True:
-            self._beat()
+            self._mark_active()
             try:
                 with contextlib.closing(control_client.AsyncSession(self._socket)) as session:
                     await self._poll(session)
@@ -43,7 +43,7 @@ class Listener:
     async def _poll(self, session: control_client.AsyncSession) -> None:
         after: int | None = None
         while True:
-            self._beat()
+            self._mark_active()
             request = ReportRequest(after, timeout_ms=POLL_MS)
             newest = (await session.ask(request, ReportAnswer, POLL_MS / 1000 + GRACE_S)).report
             self._attempts.worked()

@@ -16,7 +16,7 @@ from typing import Any
 from vyos_agent.kube_sync.api.cluster_cache import Clusters
 from vyos_agent.kube_sync.api.kube_client import CONFLICT, ApiProblem
 from vyos_agent.kube_sync.desired import Config, Keys
-from vyos_agent.kube_sync.http_server import Beat
+from vyos_agent.kube_sync.http_server import MarkActive
 from vyos_agent.kube_sync.state import Attempts, SharedState, Signal, now_ms, retry_delays
 from vyos_agent.kube_sync.status import status_entries
 from vyos_api.control_protocol import ClusterReport, Report
@@ -62,14 +62,14 @@ class Publisher:
     """Publishes the status, and remembers what was written and what was refused."""
 
     def __init__(
-        self, world: SharedState, clusters: Clusters, node: str, public_key: str, review_s: int, beat: Beat
+        self, world: SharedState, clusters: Clusters, node: str, public_key: str, review_s: int, mark_active: MarkActive
     ) -> None:
         self._world = world
         self._clusters = clusters
         self._node = node
         self._public_key = public_key
         self._review_ms = int(review_s * 1000 * random.uniform(0.8, 1.0))
-        self._beat = beat
+        self._mark_active = mark_active
         self._written: dict[Key, _Written] = {}
         self._refused: dict[Key, _Refused] = {}
         self._attempts = Attempts(logger, "cannot write the status until the API server answers")
@@ -84,7 +84,7 @@ class Publisher:
     async def run(self) -> None:
         """Publish until cancelled."""
         while True:
-            self._beat()
+            self._mark_active()
             seen = self._world.changed.version
             try:
                 wait_ms = await self._once()
@@ -124,7 +124,7 @@ class Publisher:
         ]
 
     async def _publish(self, current: Report, cluster: ClusterReport) -> int:
-        self._beat()
+        self._mark_active()
         name = cluster.cluster
         for age_ms in (self._review_ms, FRESH_MS):  # the second time only if there is something to write
             view = self._clusters.view(name, age_ms) or await self._clusters.read(name)
@@ -151,7 +151,7 @@ class Publisher:
         return written is None or written.wanted != entry.value or written.shown != shown
 
     async def _write(self, cluster: str, entry: status_entries.StatusEntry) -> int:
-        self._beat()
+        self._mark_active()
         key = (cluster, entry.manager)
         try:
             view = await self._clusters.apply(cluster, entry)
