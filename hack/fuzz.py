@@ -4,8 +4,8 @@
 
 Half of the inputs are forgeries: frames that were changed after sealing, cut, joined, filled with noise, or sealed with
 another key. The decoder must accept none. The other half are fuzzed bodies under a valid tag. For these, the decoder
-must return the name of an error, or a value that is within the limits and encodes to the same bytes. No input may raise
-an exception.
+must return the name of an error, or a value that is within the limits and is unchanged by encoding and decoding it.
+No input may raise an exception.
 
 The inputs are plain mutations in one process: the decoder has few branches, so the number of inputs matters most.
 """
@@ -31,7 +31,7 @@ from vyos_api.limits import EPOCH_MAX
 KEY = made.OLD
 RING = Keyring(1, {1: KEY, 7: made.NEW})
 CLUSTER = made.CLUSTER_ID
-TAG, HEADER, PEER, GROUP = wire.TAG_BYTES, 64, 20, 34
+TAG, HEADER, PEER, GROUP = wire.TAG_BYTES, made.HEADER, made.PEER, made.GROUP
 EDGES = (b"\x00", b"\x01", b"\x02", b"\x7f", b"\x80", b"\xfe", b"\xff", bytes(4), b"\xff" * 4, bytes(8), b"\xff" * 8)
 
 
@@ -40,9 +40,10 @@ class Fuzzer:
 
     def __init__(self, seed: int) -> None:
         self._rng = random.Random(seed)
-        beats = [made.a_beat(), made.largest(8, 32), made.largest(3, 2), made.exact()]
-        beats += [made.a_beat(peers=(), groups=()), *wire.split(made.largest(64, 32))]
-        self._seeds = [wire.seal(beat, CLUSTER, RING) for beat in beats]
+        frames = [made.a_beat(), made.largest(8, 32), made.largest(3, 2), made.exact(), made.EXAMPLE]
+        frames += [made.a_beat(peers=(), groups=()), *wire.split(made.largest(64, 32))]
+        self._seeds = [wire.seal(frame, CLUSTER, RING) for frame in frames]
+        self._seeds += [made.extended(s) for s in self._seeds if len(s) < 400]
         self._small = [s for s in self._seeds if len(s) < 400]
 
     def forgery(self) -> bytes:
@@ -103,20 +104,25 @@ class Fuzzer:
         return bytes(new[: len(data)])
 
     def _counted(self, data: bytes) -> bytes:
-        """Change the numbers of entries together with the counts in the header, so that only values can be invalid."""
+        """Change entries and options together with their counts and lengths, so that only values can be invalid."""
         rng = self._rng
-        peers, groups = rng.randrange(4), rng.randrange(4)
-        entries = rng.randbytes(peers * PEER) + rng.randbytes(groups * GROUP)
-        return data[:10] + bytes((peers, groups)) + data[12:HEADER] + entries
+        peers, groups, options = (rng.randrange(4) for _ in range(3))
+        peer_bytes, group_bytes = PEER + rng.randrange(3), GROUP + rng.randrange(3)
+        # Both epochs are 0, because few random ones are within the limit.
+        entries = [rng.randbytes(4) + bytes(7) + rng.randbytes(17) + bytes(group_bytes - 28) for _ in range(groups)]
+        # Half of the options name a group of this frame.
+        values = [rng.choice((b"", b"".join(entries)[:4])) + rng.randbytes(rng.randrange(9)) for _ in range(options)]
+        entries += [bytes((rng.randrange(3), len(value))) + value for value in values]
+        header = data[:10] + bytes((peers, groups)) + data[12:64] + bytes((HEADER, peer_bytes, group_bytes, options))
+        return header + rng.randbytes(peers * peer_bytes) + b"".join(entries)
 
     def _repeated(self, data: bytes) -> bytes:
         """Overwrite an entry with another one of the same kind."""
-        groups_at = HEADER + data[10] * PEER
-        size, first = self._rng.choice(((PEER, HEADER), (GROUP, groups_at)))
-        room = (groups_at if size == PEER else len(data)) - first
-        if room < 2 * size:
+        peers, groups = (data[10], data[65], data[64]), (data[11], data[66], data[64] + data[10] * data[65])
+        count, size, first = self._rng.choice((peers, groups))
+        if count < 2:
             return data
-        source, target = (first + self._rng.randrange(room // size) * size for _ in range(2))
+        source, target = (first + self._rng.randrange(count) * size for _ in range(2))
         return data[:target] + data[source : source + size] + data[target + size :]
 
     def pairs(self) -> Iterator[tuple[bytes, bool]]:
@@ -142,16 +148,15 @@ def check(data: bytes, genuine: bool) -> str:
     return "accepted"
 
 
-def _sane(beat: wire.Frame, data: bytes) -> None:
-    """Check that an accepted frame is within the limits and encodes to the same bytes."""
-    assert 0 not in (beat.sender, beat.sequence), data.hex()
-    assert beat.part < beat.parts, data.hex()
-    assert 0 < 2 * beat.keepalive_ms < beat.dead_ms <= 60_000, data.hex()
-    assert all(g.epoch <= EPOCH_MAX and g.claim_epoch <= EPOCH_MAX for g in beat.groups), data.hex()
-    assert len({(p.member, p.incarnation) for p in beat.peers}) == len(beat.peers), data.hex()
-    assert len({g.group for g in beat.groups}) == len(beat.groups), data.hex()
-    again = wire.seal(beat, CLUSTER, Keyring(data[5], RING.keys))
-    assert again[:-TAG] == data[:-TAG], data.hex()
+def _sane(frame: wire.Frame, data: bytes) -> None:
+    """Check that an accepted frame is within the limits and that encoding loses nothing of it."""
+    assert 0 not in (frame.sender, frame.sequence), data.hex()
+    assert frame.part < frame.parts, data.hex()
+    assert 0 < 2 * frame.keepalive_ms < frame.dead_ms <= 60_000, data.hex()
+    assert all(g.epoch <= EPOCH_MAX and g.claim_epoch <= EPOCH_MAX for g in frame.groups), data.hex()
+    assert len({(p.member, p.incarnation) for p in frame.peers}) == len(frame.peers), data.hex()
+    assert len({g.group for g in frame.groups}) == len(frame.groups), data.hex()
+    assert wire.unseal(wire.seal(frame, CLUSTER, RING), CLUSTER, RING) == frame, data.hex()
 
 
 def run(inputs: int, seed: int) -> collections.Counter[str]:

@@ -229,8 +229,8 @@ BELIEF = (
         "a-tie-moves",
         "a group moves only to a member that reaches more monitors, never because of a tie",
         "reaches_more",
-        "self.monitors > other.monitors",
-        "self.monitors >= other.monitors",
+        "(self.checks, self.monitors) > (other.checks, other.monitors)",
+        "(self.checks, self.monitors) >= (other.checks, other.monitors)",
         _E + "test_tie_moves_no_group",
     ),
     Mutant(

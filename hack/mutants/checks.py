@@ -8,14 +8,6 @@ _C = "sim/schedules/test_checks.py::"
 
 CHECKS = (
     Mutant(
-        "monitors-outweigh-a-check",
-        "one health check counts more than all monitors",
-        "rating",
-        "passed * (monitors + 1) + reached",
-        "passed + reached",
-        _C + "test_health_check_takes_precedence_over_monitors",
-    ),
-    Mutant(
         "a-common-failure-moves",
         "an owner waits until all members can have noticed the failure of a common server",
         "MovePolicy._better",
@@ -29,7 +21,7 @@ CHECKS = (
         "list_hash",
         "(f'check {name}' for name in sorted(checks))",
         "()",
-        "protocol/test_health_checks.py::test_checks_and_monitors_are_sent_as_one_number",
+        "protocol/test_health_checks.py::test_checks_and_monitors_are_counted_separately",
     ),
     Mutant(
         "owns-with-a-failed-check",

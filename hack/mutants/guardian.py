@@ -11,9 +11,9 @@ GUARDIAN = (
     Mutant(
         "leave-frame-claims",
         "the leave frame claims none of the released groups",
-        "_released",
-        "_STANDBY",
-        "body[at + 11]",
+        "_released_entry",
+        "State.STANDBY",
+        "g.state",
         _G + "test_takeover_from_a_killed_daemon_takes_milliseconds",
     ),
     Mutant(

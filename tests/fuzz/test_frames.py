@@ -8,6 +8,7 @@ import random
 import pytest
 
 from hack import fuzz as frames
+from protocol.frames import GROUP, HEADER, PEER
 from protocol.lab import CLUSTER_ID, INCARNATION, KEY, Lab, config, group, member
 from vyos_agent.core.model import Drop, wire_id
 from vyos_api.node_config import Address
@@ -55,11 +56,12 @@ def bench() -> Lab:
 def fuzzed_frame(body: bytes, sequence: int, acked: int) -> bytes:
     """Return a fuzzed body as member b's next frame: it acknowledges the node and names a known group."""
     head = body[:12] + CLUSTER_ID + member("b").to_bytes(4, "big") + bytes(7) + b"\x0b" + sequence.to_bytes(8, "big")
-    rest = body[48:]
-    if body[10] and len(rest) >= 16 + 20:
+    whole = bytearray(head + body[48:])
+    peers_at = body[64]
+    groups_at = peers_at + body[10] * body[65]
+    if body[10] and peers_at >= HEADER and len(body) >= peers_at + PEER:
         entry = member("a").to_bytes(4, "big") + INCARNATION.to_bytes(8, "big") + acked.to_bytes(4, "big") + b"\0\1\1\0"
-        rest = rest[:16] + entry + rest[36:]
-    if body[11] and len(rest) >= 16 + 34:
-        rest = rest[:-34] + wire_id("g0").to_bytes(4, "big") + rest[-30:]
-    whole = head + rest
-    return whole + hmac.digest(KEY, whole, "sha256")
+        whole[peers_at : peers_at + PEER] = entry
+    if body[11] and groups_at >= HEADER and len(body) >= groups_at + GROUP:
+        whole[groups_at : groups_at + 4] = wire_id("g0").to_bytes(4, "big")
+    return bytes(whole) + hmac.digest(KEY, whole, "sha256")

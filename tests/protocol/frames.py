@@ -17,6 +17,8 @@ CLUSTER_ID = bytes.fromhex("8d2f6c1e4b7a4f0e9c3d5a6b7c8d9e0f")
 OLD, NEW = bytes(range(32)), bytes(range(0xFF, 0xDF, -1))
 RING = Keyring(1, {1: OLD})
 TAG = wire.TAG_BYTES
+HEADER, PEER, GROUP = 68, 20, 36
+UNKNOWN_OPTION = b"of a later release"
 U32, U64 = 2**32 - 1, 2**64 - 1
 
 
@@ -67,14 +69,16 @@ EXAMPLE = a_beat(
             state=State.GIVING,
             rank=0,
             candidate=False,
+            checks=1,
             monitors=2,
-            list_hash=ranking.list_hash(("192.0.2.1", "192.0.2.2")),
+            list_hash=ranking.list_hash(("192.0.2.1", "192.0.2.2"), ("web",)),
             handover=wire.Handover.GO,
             cause=Cause.CORDON,
             target=MemberId(wire_id("node2")),
             claim_owner=MemberId(wire_id("node3")),
             claim_epoch=6,
             claim_rank=2,
+            withheld=0b10,
         ),
     ),
 )
@@ -92,8 +96,32 @@ def patched(offset: int, new: bytes, beat: wire.Frame | None = None) -> bytes:
     return sealed(body[:offset] + new + body[offset + len(new) :])
 
 
+def extended(data: bytes, key: bytes = OLD) -> bytes:
+    """Return a datagram as a later release could send it, with everything that a receiver must ignore.
+
+    It has a longer header, longer entries, every unknown flag, an unknown option before the others, and trailing bytes.
+    """
+    header = bytearray(data[:HEADER])
+    groups_at = HEADER + header[10] * PEER
+    options_at = groups_at + header[11] * GROUP
+    peers = [bytearray(data[at : at + PEER]) for at in range(HEADER, groups_at, PEER)]
+    groups = [bytearray(data[at : at + GROUP]) for at in range(groups_at, options_at, GROUP)]
+    header[6] |= 0xFC
+    header[64:] = HEADER + 5, PEER + 2, GROUP + 3, header[67] + 1
+    header += b"\xff" * 5
+    for peer in peers:
+        peer[18] |= 0xFE
+        peer += b"\xff" * 2
+    for group in groups:
+        group[13] |= 0xE0
+        group += b"\xff" * 3
+    # Its value looks like that of the option `withheld`, so that a receiver that ignores the type would misread it.
+    unknown = bytes((200, 4 + len(UNKNOWN_OPTION))) + data[groups_at : groups_at + 4].ljust(4) + UNKNOWN_OPTION
+    return sealed(b"".join([header, *peers, *groups, unknown, data[options_at:-TAG], b"\x01\xfftrailing"]), key)
+
+
 def exact() -> wire.Frame:
-    """Return a part that fills a datagram completely, from a realistic cluster of 27 peers and 24 groups."""
-    whole = largest(28, 24)
+    """Return a part that fills a datagram completely, from a realistic cluster of 19 peers and 27 groups."""
+    whole = largest(20, 27)
     assert len(wire.seal(whole, CLUSTER_ID, RING)) == wire.FRAME_MAX
     return whole

@@ -56,7 +56,7 @@ def targeted(kind: Handover = Handover.ASK, cause: Cause = Cause.REQUESTED, **fi
     lab, peer = owner(epoch=5, lab=Lab(config(**fields)) if fields else None)
     lab.run(600)
     state = State.GIVING if kind is Handover.GO else State.ASKING
-    peer.set_state(state, epoch=5, handover=kind, cause=cause, target=lab.me)
+    peer.set_state(state, epoch=5, handover=kind, cause=cause, hard=cause is Cause.LEAVING, target=lab.me)
     return lab, peer
 
 

@@ -54,6 +54,7 @@ class Dice:
             handover=rng.choice(list(Handover)),
             target=rng.choice((self.lab.me, 0)),
             cause=rng.choice(list(Cause)),
+            hard=rng.random() < 0.4,
             services_stopped=rng.random() < 0.8,
         ).send_frame()
 

@@ -72,11 +72,11 @@ def test_short_interruption_does_not_restart_the_wait() -> None:
 def test_permanently_configured_address_is_reported() -> None:
     lab, peer = owner()
     lab.run(K)
-    assert (lab.entry().handover, lab.entry().cause) == (Handover.NONE, Cause.NONE)
+    assert not lab.entry().occupied
     sent_count = len(lab.sent_beats)
     lab.feed(Occupied(frozenset({SHARED.ip})))
     assert len(lab.sent_beats) == sent_count + 1, "it claims immediately"
-    assert (lab.entry().handover, lab.entry().cause, lab.entry().candidate) == (Handover.NONE, Cause.NOT_ABLE, False)
+    assert not lab.entry().candidate
     assert lab.entry().occupied
     peer.stop_sending()
     lab.run(2 * D)
@@ -100,20 +100,20 @@ def test_report_names_only_affected_groups() -> None:
 @pytest.mark.parametrize("state", [State.STANDBY, State.LISTENING, State.NONE])
 def test_no_first_claim_while_another_machine_has_the_address(state: State) -> None:
     lab = Lab()
-    peer = lab.scripted_peer("b").set_state(state, candidate=False, cause=Cause.NOT_ABLE)
+    peer = lab.scripted_peer("b").set_state(state, candidate=False, occupied=True)
     lab.meet(peer)
     lab.run(4 * INIT)
     assert lab.state() is State.STANDBY
     peer.set_state(state, candidate=False, handover=Handover.REFUSE, cause=Cause.NOT_ABLE).send_frame()
     lab.run(K)
-    assert lab.state() is State.OWNER, "during a handover the field has another meaning"
+    assert lab.state() is State.OWNER, "a refusal does not mean that the address is occupied"
 
 
 @pytest.mark.rule("ELECT-16")
 @pytest.mark.parametrize("how", ["removed", "dead"])
 def test_first_claim_follows_when_the_address_is_free(how: str) -> None:
     lab = Lab()
-    peer = lab.scripted_peer("b").set_state(State.STANDBY, candidate=False, cause=Cause.NOT_ABLE)
+    peer = lab.scripted_peer("b").set_state(State.STANDBY, candidate=False, occupied=True)
     lab.meet(peer)
     lab.run(2 * INIT)
     assert lab.state() is State.STANDBY
@@ -132,7 +132,7 @@ def test_owner_keeps_the_group_while_another_machine_has_the_address() -> None:
     peer = lab.scripted_peer("b").set_state(State.STANDBY)
     lab.meet(peer).run(3 * K)
     assert lab.state() is State.OWNER
-    peer.set_state(State.STANDBY, candidate=False, cause=Cause.NOT_ABLE).send_frame()
+    peer.set_state(State.STANDBY, candidate=False, occupied=True).send_frame()
     lab.feed(Occupied(frozenset({SHARED.ip})))
     lab.run(4 * INIT)
     assert lab.state() is State.OWNER

@@ -35,7 +35,7 @@ def alone(*strangers: Address, **changes: Any) -> Lab:
 def follower(withheld: int, **fields: Any) -> tuple[Lab, ScriptedPeer]:
     """Return a standby, and the owner, which states these addresses as withheld."""
     lab = Lab(refuse())
-    peer = lab.scripted_peer("b").set_state(State.OWNER, epoch=5, claim_epoch=withheld, **fields)
+    peer = lab.scripted_peer("b").set_state(State.OWNER, epoch=5, withheld=withheld, **fields)
     lab.meet(peer).run(50)
     assert lab.state() is State.STANDBY
     return lab, peer
@@ -90,7 +90,7 @@ def test_conflict_policy_report_adds_addresses_immediately() -> None:
 @pytest.mark.rule("ELECT-17")
 def test_probe_result_after_a_move_is_ignored() -> None:
     lab = alone(SHARED)
-    peer = lab.scripted_peer("b").set_state(State.OWNER, epoch=50, claim_epoch=FIRST)
+    peer = lab.scripted_peer("b").set_state(State.OWNER, epoch=50, withheld=FIRST)
     lab.meet(peer).run(100)
     assert lab.state() is State.STANDBY
     lab.feed(LanAnswered(frozenset({SHARED}), frozenset()))
@@ -107,7 +107,7 @@ def test_takeover_does_not_probe_addresses(generation: int) -> None:
     lab, peer = follower(0)
     lab.strangers |= {SHARED, OTHER}
     peer.generation = generation
-    peer.set_state(State.OWNER, epoch=5, claim_epoch=FIRST if generation == 2 else 0).send_frame()
+    peer.set_state(State.OWNER, epoch=5, withheld=FIRST if generation == 2 else 0).send_frame()
     peer.stop_sending()
     lab.run(D + 5)
     assert lab.holds() == {SHARED, OTHER}
@@ -133,9 +133,9 @@ def test_next_owner_does_not_add_an_address_in_use() -> None:
 def test_handover_target_does_not_add_an_address_in_use() -> None:
     lab, peer = follower(FIRST)
     lab.strangers.add(SHARED)
-    peer.set_state(State.ASKING, epoch=5, claim_epoch=FIRST, handover=Handover.ASK, target=lab.me).send_frame()
+    peer.set_state(State.ASKING, epoch=5, withheld=FIRST, handover=Handover.ASK, target=lab.me).send_frame()
     lab.run(10)
-    peer.set_state(State.GIVING, epoch=5, claim_epoch=FIRST, handover=Handover.GO, target=lab.me).send_frame()
+    peer.set_state(State.GIVING, epoch=5, withheld=FIRST, handover=Handover.GO, target=lab.me).send_frame()
     lab.run(10)
     assert lab.holds() == {OTHER}
     assert lab.entry().ready, "the old owner must not wait"
@@ -175,6 +175,15 @@ def test_claim_of_another_owner_shows_that_the_address_was_held() -> None:
     lab.run(10)
     assert lab.state() is State.OWNER
     assert lab.holds() == {SHARED, OTHER}
+
+
+@pytest.mark.rule("ELECT-19")
+def test_owner_states_its_missing_addresses_while_it_hears_another_claim() -> None:
+    lab = alone(OTHER)
+    lab.run(ASK_MS + 10)
+    rival = lab.scripted_peer("b").set_state(State.OWNER, epoch=0, withheld=SECOND)
+    lab.meet(rival).run(K)
+    assert (lab.entry().claim_owner, lab.entry().withheld, lab.holds()) == (rival.id, SECOND, {SHARED})
 
 
 @pytest.mark.rule("ELECT-19")
@@ -242,10 +251,8 @@ def test_new_member_learns_of_missing_addresses_during_a_handover() -> None:
     """The member has just started, and the group returns to it at once."""
     lab = Lab(refuse())
     lab.strangers.add(SHARED)
-    peer = lab.scripted_peer("b").set_state(
-        State.ASKING, epoch=5, claim_epoch=FIRST, handover=Handover.ASK, target=lab.me
-    )
+    peer = lab.scripted_peer("b").set_state(State.ASKING, epoch=5, withheld=FIRST, handover=Handover.ASK, target=lab.me)
     lab.meet(peer).run(10)
-    peer.set_state(State.GIVING, epoch=5, claim_epoch=FIRST, handover=Handover.GO, target=lab.me).send_frame()
+    peer.set_state(State.GIVING, epoch=5, withheld=FIRST, handover=Handover.GO, target=lab.me).send_frame()
     lab.run(10)
     assert lab.holds() == {OTHER}

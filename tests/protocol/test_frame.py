@@ -1,4 +1,4 @@
-"""Rules of the frame and of versions (docs/protocol.md sections 2 and 3), and its example frame (section 25)."""
+"""Rules of the frame and of its version (docs/protocol.md sections 2 and 3), and its example frame (section 25)."""
 
 from __future__ import annotations
 
@@ -11,17 +11,17 @@ from msgspec import structs
 
 from edge.support import values
 from protocol import document, frames
-from protocol.frames import a_beat, a_group, a_peer, patched, sealed
+from protocol.frames import GROUP, HEADER, PEER, a_beat, a_group, a_peer, patched, sealed
 from protocol.lab import CLUSTER_ID, KEY, K, Lab, config, group, member
 from vyos_agent.core import wire
 from vyos_agent.core.model import Cause, Drop, GroupId, Keyring, MemberId, wire_id
 from vyos_agent.edge.config import resolve as configs
-from vyos_api.limits import DEAD_MS_MAX, EPOCH_MAX
+from vyos_api.limits import DEAD_MS_MAX, EPOCH_MAX, SERVICES
 from vyos_api.node_config import ConfigError
 from vyos_api.states_and_reasons import State
 
 RING = Keyring(1, {1: KEY})
-GROUP_AT = 64 + 20
+GROUP_AT = HEADER + PEER
 """Offset of the only group entry of `a_beat`."""
 OVER = (EPOCH_MAX + 1).to_bytes(7, "big")
 GOOD = wire.seal(a_beat(), frames.CLUSTER_ID, frames.RING)
@@ -39,28 +39,28 @@ REFUSED = {
 MALFORMED = {
     "one peer more than there is": patched(10, b"\x02"),
     "one group more than there is": patched(11, b"\x02"),
-    "one peer fewer than there is": patched(10, b"\x00"),
-    "a byte between the entries and the tag": sealed(GOOD[:-32] + b"\x00"),
+    "one option more than there is": patched(67, b"\x01"),
+    "an option without a length": sealed(patched(67, b"\x01")[:-32] + b"\xc8"),
+    "an option that reaches into the tag": sealed(patched(67, b"\x01")[:-32] + b"\xc8\x02\x00"),
+    "a header that is too short": patched(64, bytes([HEADER - 1]), a_beat(peers=(), groups=())),
+    "a header that is longer than the frame": patched(64, b"\xff", a_beat(peers=(), groups=())),
+    "peer entries that are too short": patched(65, bytes([PEER - 1]), a_beat(groups=())),
+    "group entries that are too short": patched(66, bytes([GROUP - 1])),
+    "entries without a length": patched(65, bytes(2), a_beat(peers=(), groups=())),
     "part 1 of 1": patched(8, b"\x01\x01"),
     "part 0 of 0": patched(8, b"\x00\x00"),
-    "an unnamed flag": patched(6, b"\x04"),
     "sender 0": patched(28, bytes(4)),
     "sequence 0": patched(40, bytes(8)),
     "a keepalive of 0": patched(52, bytes(4)),
     "a dead interval of twice the keepalive": patched(48, (10_000).to_bytes(4, "big")),
     "a dead interval above a minute": patched(48, (60_001).to_bytes(4, "big")),
     "a keepalive whose double has 33 bits": patched(52, b"\xff" * 4),
-    "peer 0": patched(64, bytes(4)),
-    "an unnamed state of a peer": patched(64 + 18, b"\x02"),
+    "peer 0": patched(HEADER, bytes(4)),
     "a life of a peer twice": wire.seal(a_beat(peers=(a_peer("b"), a_peer("b"))), frames.CLUSTER_ID, frames.RING),
     "group 0": patched(GROUP_AT, bytes(4)),
     "a group twice": wire.seal(a_beat(groups=(a_group("g"), a_group("g", epoch=1))), frames.CLUSTER_ID, frames.RING),
     "an epoch above 2^53 - 1": patched(GROUP_AT + 4, OVER),
-    "a claim's epoch above 2^53 - 1": patched(GROUP_AT + 26, OVER),
-    "an unnamed state of a group": patched(GROUP_AT + 11, bytes([len(State)])),
-    "an unnamed flag of a group": patched(GROUP_AT + 13, b"\x10"),
-    "an unnamed step of a handover": patched(GROUP_AT + 17, b"\x06"),
-    "an unnamed cause of a handover": patched(GROUP_AT + 17, bytes([(max(Cause) + 1) << 4])),
+    "a claim's epoch above 2^53 - 1": patched(GROUP_AT + 28, OVER),
 }
 
 
@@ -80,9 +80,9 @@ def test_documented_example_frame() -> None:
     assert data == wire.seal(frames.EXAMPLE, frames.CLUSTER_ID, frames.RING)
     assert wire.unseal(data, frames.CLUSTER_ID, frames.RING) == frames.EXAMPLE
     fields = []
-    for first, heading in ((0, "Header, 64 bytes"), (64, "Peer entry, 20 bytes"), (84, "Group entry, 34 bytes")):
+    for first, heading in ((0, "Header, 68 bytes"), (68, "Peer entry, 20 bytes"), (88, "Group entry, 36 bytes")):
         fields += [(first + int(at), int(size), name) for at, size, name, _ in document.tables(heading)[0]]
-    fields.append((118, 32, "tag"))
+    fields += [(124, 1, "type"), (125, 1, "length"), (126, 5, "value"), (131, 32, "tag")]
     assert [(int(at), len(shown.strip("`")) // 2, name) for at, shown, name, _ in example] == fields
 
 
@@ -113,7 +113,10 @@ def test_documented_example_frame() -> None:
                         group=GroupId(2**32 - 1),
                         epoch=EPOCH_MAX,
                         rank=255,
-                        suspended=True,
+                        occupied=True,
+                        hard=True,
+                        withheld=2**SERVICES - 1,
+                        checks=255,
                         monitors=255,
                         list_hash=2**16 - 1,
                         target=MemberId(2**32 - 1),
@@ -142,16 +145,16 @@ def test_frame_can_be_sealed_again_for_another_link_and_key() -> None:
 @pytest.mark.rule("WIRE-1")
 def test_frame_size_limits() -> None:
     small = good(peers=(), groups=())
-    assert len(small) == 96
+    assert len(small) == 100
     assert verdict(small) is None
-    assert verdict(small[:95]) is Drop.TOO_SHORT
+    assert verdict(small[:99]) is Drop.TOO_SHORT
     large = wire.seal(frames.exact(), CLUSTER_ID, RING)
     assert len(large) == 1452
     assert verdict(large) is None
     assert verdict(sealed(large[: -wire.TAG_BYTES] + b"\0", KEY)) is Drop.TOO_LONG
     for members, groups in ((2, 1), (8, 32), (64, 32)):
         parts = wire.split(frames.largest(members, groups))
-        assert all(96 <= len(wire.seal(p, CLUSTER_ID, RING)) <= 1452 for p in parts)
+        assert all(100 <= len(wire.seal(p, CLUSTER_ID, RING)) <= 1452 for p in parts)
 
 
 @pytest.mark.rule("WIRE-3")
@@ -163,7 +166,7 @@ def test_frame_checks_have_a_fixed_order() -> None:
         Drop.OTHER_CLUSTER: lambda d: d.__setitem__(12, d[12] ^ 1),
         Drop.UNKNOWN_KEY: lambda d: d.__setitem__(5, 9),
         Drop.BAD_TAG: lambda d: d.__setitem__(-1, d[-1] ^ 1),
-        Drop.MALFORMED: lambda d: d.__setitem__(6, 0xFF),
+        Drop.MALFORMED: lambda d: d.__setitem__(8, 0xFF),
     }
     names = list(damage)
     for first in range(len(names)):
@@ -172,7 +175,7 @@ def test_frame_checks_have_a_fixed_order() -> None:
                 broken = bytearray(data)
                 for name in (names[first], *others):
                     damage[name](broken)
-                # The flag for the old key makes the tag invalid, and a frame with an invalid tag is not parsed.
+                # The wrong part number makes the tag invalid, and a frame with an invalid tag is not parsed.
                 expected = Drop.BAD_TAG if names[first] is Drop.MALFORMED else names[first]
                 assert verdict(bytes(broken)) is expected, (names[first], others)
 
@@ -220,11 +223,11 @@ def test_malformed_frames_are_dropped(data: bytes) -> None:
 
 @pytest.mark.rule("WIRE-8")
 def test_votes_byte_has_no_effect_without_a_quorum_rule() -> None:
-    """The byte was spare once. Every value is valid, and without a quorum rule it has no effect."""
+    """Every value is valid, and without a quorum rule it has no effect."""
     data = good()
-    assert data[64 + 19] == 0
+    assert data[HEADER + 19] == 0
     for value in (1, 128, 255):
-        moved = data[: 64 + 19] + bytes([value]) + data[64 + 20 : -32]
+        moved = data[: HEADER + 19] + bytes([value]) + data[HEADER + PEER : -32]
         found = wire.unseal(sealed(moved, KEY), CLUSTER_ID, RING)
         assert isinstance(found, wire.Frame)
         assert found.peers[0].votes == value
@@ -240,9 +243,20 @@ def test_large_frame_is_split_into_parts() -> None:
     assert tuple(e for p in parts for e in p.peers) == whole.peers
     assert tuple(e for p in parts for e in p.groups) == whole.groups
     assert [p.member for p in whole.peers] == sorted(p.member for p in whole.peers)
-    assert wire.FRAME_MAX - len(wire.seal(parts[0], CLUSTER_ID, RING)) < 34, "the first part is full"
+    assert wire.FRAME_MAX - len(wire.seal(parts[0], CLUSTER_ID, RING)) < GROUP, "the first part is full"
     heads = {wire.seal(p, CLUSTER_ID, RING)[:8] + wire.seal(p, CLUSTER_ID, RING)[12:40] for p in parts}
     assert len(heads) == 1, "every part has the complete header"
+
+
+@pytest.mark.rule("WIRE-9")
+@pytest.mark.parametrize("members", [8, 9, 10, 11, 64])
+def test_options_are_in_the_part_of_their_group(members: int) -> None:
+    healthy = frames.largest(members, 32)
+    groups = tuple(structs.replace(g, state=State.OWNER, withheld=1 << i) for i, g in enumerate(healthy.groups))
+    parts = wire.split(structs.replace(healthy, groups=groups))
+    assert len(parts) > 1
+    assert tuple(wire.unseal(wire.seal(p, CLUSTER_ID, RING), CLUSTER_ID, RING) for p in parts) == parts
+    assert tuple(e for p in parts for e in p.groups) == groups
 
 
 def test_frame_of_a_large_cluster_is_sorted_and_split() -> None:
@@ -293,25 +307,15 @@ def test_frame_of_another_version_is_dropped() -> None:
         assert verdict(other + bytes(32)) is Drop.BAD_VERSION
 
 
-@pytest.mark.rule("VERSION-2")
-def test_supported_versions() -> None:
-    data = good()
-    bodies = (data[:4] + bytes([version]) + data[5:-32] for version in range(256))
-    understood = [body[4] for body in bodies if verdict(sealed(body, KEY)) is None]
-    assert understood == [1]
-    assert wire.VERSION == 1
-
-
 @pytest.mark.rule("GUARD-2")
 @pytest.mark.rule("GUARD-3")
 def test_leave_frame_only_releases_the_groups() -> None:
-    owned, other = a_group("mine", state=State.OWNER, services_stopped=False, claim_epoch=3), a_group("theirs")
+    owned = a_group("mine", state=State.GIVING, services_stopped=False, handover=wire.Handover.GO, withheld=1)
+    other = a_group("kept", state=State.OWNER, withheld=2)
     beat = a_beat(peers=(a_peer("node2", votes=0x80), a_peer("node3")), groups=(owned, other), answer_please=True)
     sent = [wire.seal(structs.replace(beat, link=link), CLUSTER_ID, RING) for link in (0, 1)]
     data, second = (wire.leave_frame(each, frozenset({owned.group}), KEY) for each in sent)
-    released = structs.replace(
-        owned, state=State.STANDBY, candidate=False, ready=False, claim_epoch=0, services_stopped=False
-    )
+    released = a_group("mine", candidate=False, ready=False, services_stopped=False)
     silent = tuple(structs.replace(p, state=wire.PeerState.UNPROVED, votes=0) for p in beat.peers)
     assert wire.unseal(data, CLUSTER_ID, RING) == structs.replace(
         beat,

@@ -402,7 +402,9 @@ def test_target_that_failed_refuses_the_same_handover() -> None:
     lab.refuses.clear()
     giver.stop_sending().set_state(State.OWNER, epoch=7).send_frame()
     lab.run(100)
-    giver.set_state(State.ASKING, epoch=7, handover=Handover.ASK, cause=Cause.LEAVING, target=lab.me).send_frame()
+    giver.set_state(
+        State.ASKING, epoch=7, handover=Handover.ASK, cause=Cause.LEAVING, hard=True, target=lab.me
+    ).send_frame()
     lab.run(20)
     assert lab.entry().handover is Handover.READY, "a new handover is accepted"
 

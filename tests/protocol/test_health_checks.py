@@ -7,11 +7,11 @@ from typing import Any
 import pytest
 
 from protocol.lab import D, K, Lab, ScriptedPeer, config, group, owner, owning
-from vyos_agent.core.election import health_checks, ranking
+from protocol.scenes import targeted
+from vyos_agent.core.election import ranking
 from vyos_agent.core.events import Checked, Monitored
 from vyos_agent.core.model import Cause, Check, Config
 from vyos_agent.core.wire import Handover
-from vyos_api.limits import GROUP_CHECKS, MONITORS
 from vyos_api.states_and_reasons import Reason, State
 
 WEB, DNS = Check("web", releases=False), Check("dns", releases=False)
@@ -31,7 +31,7 @@ def report(lab: Lab, **results: bool) -> Lab:
 
 def reaches(peer: ScriptedPeer, passed: int, monitors: int = 2) -> ScriptedPeer:
     """Let a standby say how many checks it passes, and how many monitors it reaches."""
-    return peer.set_state(State.STANDBY, monitors=3 * passed + monitors, list_hash=LIST)
+    return peer.set_state(State.STANDBY, checks=passed, monitors=monitors, list_hash=LIST)
 
 
 def passing(check: Check, **fields: Any) -> tuple[Lab, ScriptedPeer]:
@@ -44,14 +44,13 @@ def passing(check: Check, **fields: Any) -> tuple[Lab, ScriptedPeer]:
 
 
 @pytest.mark.rule("CHECK-1")
-def test_checks_and_monitors_are_sent_as_one_number() -> None:
+def test_checks_and_monitors_are_counted_separately() -> None:
     lab, _ = owning(config_=checked(WEB, DNS))
     lab.feed(Monitored(dict.fromkeys(ADDRESSES, False)))
-    assert (lab.entry().monitors, lab.entry().list_hash) == (2 * 3 + 0, LIST)
+    assert (lab.entry().checks, lab.entry().monitors, lab.entry().list_hash) == (2, 0, LIST)
     report(lab, web=True, dns=False)
-    assert lab.entry().monitors == 1 * 3 + 0
+    assert (lab.entry().checks, lab.entry().monitors) == (1, 0)
     assert ranking.list_hash(ADDRESSES, ()) == ranking.list_hash(ADDRESSES) != LIST
-    assert health_checks.rating(GROUP_CHECKS, MONITORS, MONITORS) < 256, "the field has one byte"
 
 
 @pytest.mark.rule("CHECK-2")
@@ -59,7 +58,7 @@ def test_check_without_a_result_counts_as_passed_but_not_ready() -> None:
     lab, _ = owner(lab=Lab(checked(WEB, DNS)))
     lab.feed(Monitored(dict.fromkeys(ADDRESSES, True)))
     report(lab, web=True)
-    assert lab.entry().monitors == 2 * 3 + 2
+    assert lab.entry().checks == 2
     assert lab.entry().candidate
     assert not lab.entry().ready
     report(lab, web=True, dns=False)
@@ -73,7 +72,9 @@ def test_member_that_fails_a_required_check_claims_no_group() -> None:
         if passes is not None:
             report(lab, web=passes)
         assert lab.entry().candidate is able
-    peer.set_state(State.ASKING, epoch=5, handover=Handover.ASK, cause=Cause.LEAVING, target=lab.me).send_frame()
+    peer.set_state(
+        State.ASKING, epoch=5, handover=Handover.ASK, cause=Cause.LEAVING, hard=True, target=lab.me
+    ).send_frame()
     lab.run(K)
     assert lab.entry().handover is Handover.REFUSE
     peer.stop_sending()
@@ -115,35 +116,18 @@ def test_group_moves_to_a_member_that_passes_more_checks(passed: int, monitors: 
 
 
 @pytest.mark.rule("CHECK-5")
-@pytest.mark.parametrize(
-    ("check", "cause"), [(WEB, Cause.MONITORS), (NEEDED, Cause.MAINTENANCE)], ids=["Demote", "Release"]
-)
-def test_failed_check_is_the_cause_of_the_move(check: Check, cause: Cause) -> None:
-    lab, _ = passing(check, monitors=1, list_hash=ranking.list_hash((), ("web",)))
+@pytest.mark.parametrize(("check", "hard"), [(WEB, False), (NEEDED, True)], ids=["Demote", "Release"])
+def test_failed_check_is_the_cause_of_the_move(check: Check, hard: bool) -> None:
+    lab, _ = passing(check, checks=1, list_hash=ranking.list_hash((), ("web",)))
     report(lab, web=False)
     lab.run(3 * K)
-    assert (lab.entry().handover, lab.entry().cause) == (Handover.ASK, cause)
+    assert (lab.entry().handover, lab.entry().cause, lab.entry().hard) == (Handover.ASK, Cause.CHECK_FAILED, hard)
 
 
 @pytest.mark.rule("CHECK-5")
-@pytest.mark.parametrize(
-    ("check", "cause", "passed", "maintenance", "reason"),
-    [
-        (WEB, Cause.MONITORS, 0, "", Reason.CHECK_FAILED),
-        (WEB, Cause.MONITORS, 1, "", Reason.MONITORS_LOST),
-        (WEB, Cause.MAINTENANCE, 0, "", Reason.MAINTENANCE),
-        (NEEDED, Cause.MAINTENANCE, 0, "", Reason.CHECK_FAILED),
-        (NEEDED, Cause.MAINTENANCE, 0, "b", Reason.MAINTENANCE),
-    ],
-)
-def test_target_reports_the_failed_check_as_reason(
-    check: Check, cause: Cause, passed: int, maintenance: str, reason: Reason
-) -> None:
-    lab, peer = owner(lab=Lab(config(groups=[group(checks=[check], maintenance=frozenset(maintenance))])))
-    report(lab, web=True).run(K)
-    list_hash = ranking.list_hash((), ("web",))
-    fields: dict[str, Any] = {"epoch": 5, "cause": cause, "target": lab.me, "monitors": passed, "list_hash": list_hash}
-    peer.set_state(State.GIVING, handover=Handover.GO, **fields).send_frame()
+def test_target_reports_the_failed_check_as_reason() -> None:
+    lab, peer = targeted(Handover.GO, Cause.CHECK_FAILED)
+    peer.send_frame()
     lab.run(10)
     assert lab.state() is State.OWNER
-    assert lab.decided()[-1].reason is reason
+    assert lab.decided()[-1].reason is Reason.CHECK_FAILED

@@ -184,7 +184,13 @@ def test_failed_service_is_reported_with_its_latest_message() -> None:
 def test_target_waits_until_the_old_owners_services_have_stopped() -> None:
     lab, peer = targeted(Handover.GO, Cause.LEAVING, groups=[group(units=UNITS)])
     peer.set_state(
-        State.GIVING, epoch=5, handover=Handover.GO, cause=Cause.LEAVING, target=lab.me, services_stopped=False
+        State.GIVING,
+        epoch=5,
+        handover=Handover.GO,
+        cause=Cause.LEAVING,
+        hard=True,
+        target=lab.me,
+        services_stopped=False,
     ).send_frame()
     lab.run(300)
     assert lab.node.report().groups[0].message == "waiting for b to stop them"

@@ -289,7 +289,13 @@ def test_failed_stop_of_services_cancels_only_soft_moves(hard: bool) -> None:
     for dies in (False, True):
         target, giver = targeted(Handover.GO, Cause.LEAVING, groups=[group(units=UNITS)])
         giver.set_state(
-            State.GIVING, epoch=5, handover=Handover.GO, cause=Cause.LEAVING, target=target.me, services_stopped=False
+            State.GIVING,
+            epoch=5,
+            handover=Handover.GO,
+            cause=Cause.LEAVING,
+            hard=True,
+            target=target.me,
+            services_stopped=False,
         ).send_frame()
         target.run(300)
         assert target.holds() == {SHARED}

@@ -32,8 +32,7 @@ CHECK_TIMEOUT_MOST = "30s"
 CHECK_RUNS = 100
 """Runs in a row after which a check fails or passes again."""
 GROUP_CHECKS = 14
-"""Checks of one group, including those of Services. A frame has one byte for passed checks and reached monitors
-(docs/protocol.md [CHECK-1]), and 14 x (16 + 1) + 16 = 254."""
+"""Checks of one group, including those of Services."""
 SERVICE_CHECK_NAME = 135
 """`Service NAMESPACE/NAME`. Both names are DNS labels with at most 63 characters (RFC 1123)."""
 HTTP_PATH = 256

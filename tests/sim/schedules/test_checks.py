@@ -141,8 +141,8 @@ def test_flapping_check_moves_no_group() -> None:
 
 
 @pytest.mark.parametrize("check", [WEB, NEEDED], ids=["Demote", "Release"])
-def test_member_of_a_release_without_checks_stays_in_the_cluster(check: Check) -> None:
-    """In a rolling upgrade, one member does not know the checks: docs/protocol.md [CHECK-1] [CHECK-5]."""
+def test_member_without_the_checks_stays_in_the_cluster(check: Check) -> None:
+    """The configuration of one member lacks the checks: docs/protocol.md [CHECK-1] [CHECK-5]."""
     a, b = group(checks=[check]), group()
     world = World([config("a", [a]), config("b", [b])])
     world.start()
@@ -153,6 +153,6 @@ def test_member_of_a_release_without_checks_stays_in_the_cluster(check: Check) -
     world.run(10 * D)
     assert len(world.owners()) == 1
     assert [(who, why) for _, who, why in moves(world, since)] == (
-        [("b", Reason.MAINTENANCE)] if check.releases else []
+        [("b", Reason.CHECK_FAILED)] if check.releases else []
     ), transcript(world)
     assert world.without_holder_ms(since) == 0

@@ -10,10 +10,9 @@ from vyos_agent.core import wire
 from vyos_agent.core.effects import Send
 from vyos_agent.core.election.snapshot import RELEASING_EPOCH, GroupSnapshot
 from vyos_agent.core.membership.peers import Peers
-from vyos_agent.core.model import NOBODY, Cause, Config
-from vyos_agent.core.ownership import handover
+from vyos_agent.core.model import NOBODY, Config
 from vyos_agent.core.ownership.group import GroupMachine
-from vyos_api.states_and_reasons import OWNING, State
+from vyos_api.states_and_reasons import OWNING
 
 
 def frame(
@@ -71,15 +70,18 @@ def entry(machine: GroupMachine, snap: GroupSnapshot) -> wire.GroupEntry:
         candidate=machine.candidate(snap),
         ready=machine.ready(snap) or (machine.here(snap) and not machine.pending_config.addresses),
         services_stopped=machine.services.stopped(machine.group.units),
-        suspended=machine.state is State.SUSPENDED,
+        occupied=snap.occupied,
+        checks=snap.mine.checks,
         monitors=snap.mine.monitors,
         list_hash=snap.mine.list_hash,
         handover=machine.signal.kind,
-        cause=Cause.NOT_ABLE if snap.occupied and machine.signal == handover.SILENT else machine.signal.cause,
+        cause=machine.signal.cause,
+        hard=machine.signal.hard,
         target=machine.signal.partner,
         claim_owner=heard.owner if heard else NOBODY,
-        claim_epoch=heard.epoch if heard else _withheld(machine),
+        claim_epoch=heard.epoch if heard else 0,
         claim_rank=heard.rank if heard else 0,
+        withheld=_withheld(machine),
     )
 
 
@@ -102,7 +104,7 @@ def is_news(old: wire.GroupEntry | None, new: wire.GroupEntry) -> bool:
         claim_epoch=new.claim_epoch,
         claim_rank=new.claim_rank,
     )
-    return said != new or old.withheld != new.withheld
+    return said != new
 
 
 def is_relayed_news(old: wire.GroupEntry | None, new: wire.GroupEntry) -> bool:

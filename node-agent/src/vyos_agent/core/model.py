@@ -154,9 +154,10 @@ class Config:
 
 
 class Cause(enum.IntEnum):
-    """Why a planned move is requested or refused. Frames contain these numbers (four bits), so never change them."""
+    """Why a planned move is requested or refused. Frames contain these numbers, so never change them."""
 
     NONE = 0
+    """No cause is stated, or one that this release does not know ([VERSION-6])."""
     REQUESTED = 1
     FAILBACK = 2
     MONITORS = 3
@@ -165,12 +166,15 @@ class Cause(enum.IntEnum):
     MAINTENANCE = 6
     SERVICE = 7
     REMOVED = 8
-    NOT_STANDBY = 9
+    CHECK_FAILED = 9
+    NOT_STANDBY = 10
     """Refused: the target is still listening, is recovering from a stall, is releasing the group, or is not a
     member."""
-    NOT_ABLE = 10
+    NOT_ABLE = 11
     """Refused: a link is down, a service failed or is absent, an address is permanently configured there, or the target
     is in maintenance, cordoned or leaving."""
+    UNSUPPORTED = 12
+    """Refused: the sender does not know the handover signal that it received."""
 
 
 class Ending(enum.StrEnum):

@@ -5,7 +5,7 @@ from __future__ import annotations
 import dataclasses
 from collections.abc import Iterable, Mapping
 
-from vyos_agent.core.election import health_checks, ranking
+from vyos_agent.core.election import ranking
 from vyos_agent.core.election.ranking import Candidate
 from vyos_agent.core.election.snapshot import GroupSnapshot
 from vyos_agent.core.membership.peer import Peer
@@ -131,7 +131,7 @@ def _handover(machine: GroupMachine, snap: GroupSnapshot) -> HandoverReport | No
     asker = handover.asker(snap)
     if asker is None or machine.state in OWNING:
         return None
-    return HandoverReport(machine.me, handover.taker_reason(asker, machine.group, snap), given=False)
+    return HandoverReport(machine.me, handover.taker_reason(asker), given=False)
 
 
 def _candidates(machine: GroupMachine, snap: GroupSnapshot) -> tuple[CandidateReport, ...]:
@@ -146,20 +146,16 @@ def _candidates(machine: GroupMachine, snap: GroupSnapshot) -> tuple[CandidateRe
     ranked = [c for c in rows if c.member in machine.group.member_ids]
     order = sorted(ranked, key=lambda c: (not rows[c][1], ranking.position(ranked, c), c.rank))
     names = {member: name for name, member, _ in members}
-    found = [_row(names[c.member], c, rows[c], mine, len(machine.group.monitors)) for c in order]
+    found = [_row(names[c.member], c, rows[c], mine) for c in order]
     unknown = [CandidateReport(n, None, rank, False, False, None) for n, m, rank in members if m not in known]
     return (*found, *unknown)
 
 
-def _row(
-    name: str, candidate: Candidate, reported: tuple[State, bool, bool], mine: Candidate, monitors: int
-) -> CandidateReport:
+def _row(name: str, candidate: Candidate, reported: tuple[State, bool, bool], mine: Candidate) -> CandidateReport:
     state, able, ready = reported
     if candidate.list_hash != mine.list_hash:
         return CandidateReport(name, state, candidate.rank, able, ready, None)
-    reached = health_checks.reached_in(candidate.monitors, monitors)
-    passed = health_checks.passed_in(candidate.monitors, monitors)
-    return CandidateReport(name, state, candidate.rank, able, ready, reached, passed)
+    return CandidateReport(name, state, candidate.rank, able, ready, candidate.monitors, candidate.checks)
 
 
 def _peer(name: str, peer: Peer, interfaces: tuple[LinkName, ...]) -> PeerReport:

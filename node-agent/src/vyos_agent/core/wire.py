@@ -4,9 +4,13 @@
     8  part             9  parts       10  peers     11  groups    12  cluster id (16)
    28  sender (4)      32  incarnation (8)           40  sequence (8)
    48  dead ms (4)     52  keepalive ms (4)          56  generation (8)
-   64  peer entries (20 each), then group entries (34 each), then HMAC-SHA256 over all before (32)
+   64  header bytes    65  peer bytes  66  group bytes           67  options
+   68  peer entries (20 each), group entries (36 each), options, then HMAC-SHA256 over all before (32)
 
 All numbers are big-endian. An invalid datagram results in a `Drop`, never in an exception.
+
+A later release may add flags, options, numbers and bytes. The decoder accepts such a frame, because otherwise the
+sender would be judged dead (docs/protocol.md, section 3).
 """
 
 from __future__ import annotations
@@ -16,13 +20,12 @@ import functools
 import hashlib
 import hmac
 import struct
-from collections.abc import Sequence
 
 import msgspec
 
 from vyos_agent.core.model import NOBODY, Cause, Drop, GroupId, Keyring, MemberId
 from vyos_api.limits import DEAD_MS_MAX, EPOCH_MAX
-from vyos_api.states_and_reasons import OWNING, State
+from vyos_api.states_and_reasons import State
 
 MAGIC = b"VYCB"
 VERSION = 1
@@ -35,11 +38,13 @@ TAG_BYTES = 32
 AGE_MS_MAX = 0xFFFF
 LOW_32 = 0xFFFFFFFF
 
-_HEADER = struct.Struct("!4s8B16sIQQIIQ")
-_FLAGS_AND_SEQUENCE = struct.Struct("!6sB33sQ16s")
-"""The header as these two fields and the bytes around them."""
+_HEADER = struct.Struct("!4s8B16sIQQIIQ4B")
+_LEAVE_HEADER = struct.Struct("!6sB33sQ19sB")
+"""The header as the fields that a leave frame changes (flags, sequence, options), and the bytes around them."""
 _PEER = struct.Struct("!IQIHBB")
-_GROUP = struct.Struct("!I7sBBBBHBII7sB")
+_GROUP = struct.Struct("!I7sBBBBBHBBII7sB")
+_OPTION = struct.Struct("!BB")
+"""The type of an option, and the length of the value that follows."""
 _HEADER_BYTES, _PEER_BYTES, _GROUP_BYTES = _HEADER.size, _PEER.size, _GROUP.size
 FRAME_MIN = _HEADER_BYTES + TAG_BYTES
 CACHED_ENTRIES = 4096
@@ -53,14 +58,17 @@ LEAVE_AHEAD = 128
 running, its next frames are older than the leave frame, and have no effect ([GUARD-3])."""
 
 _LEAVING, _ANSWER = 1, 2
-_CANDIDATE, _READY, _STOPPED, _SUSPENDED = 1, 2, 4, 8
+_ALIVE = 1
+_CANDIDATE, _READY, _STOPPED, _OCCUPIED, _HARD = 1, 2, 4, 8, 16
+_WITHHELD = 1
+"""The type of the option for `GroupEntry.withheld`. Its value is the group's identity, followed by the bits."""
 
 
 class PeerState(enum.IntEnum):
     """Whether the sender believes a peer in its list."""
 
     UNPROVED = 0
-    ALIVE = 1
+    ALIVE = _ALIVE
 
 
 class Handover(enum.IntEnum):
@@ -72,16 +80,18 @@ class Handover(enum.IntEnum):
     REFUSE = 3
     GO = 4
     WANT = 5
+    UNKNOWN = 255
+    """Stands for every number that this release does not know. It is refused, and never sent ([VERSION-5])."""
 
 
-_STATES, _PEER_STATES, _HANDOVERS, _CAUSES = tuple(State), tuple(PeerState), tuple(Handover), tuple(Cause)
-"""Enum members by number. The numbers have no gaps, and an enum's own lookup takes five times as long."""
-_STATE_NUMBERS = {state: number for number, state in enumerate(_STATES)}
-_STANDBY = _STATE_NUMBERS[State.STANDBY]
+_PEER_STATES = tuple(PeerState)
+"""By number. An enum's own lookup takes five times as long, and peer entries are not cached."""
+_STATES = dict(enumerate(State))
+_STATE_NUMBERS = {state: number for number, state in _STATES.items()}
+_HANDOVERS = {signal.value: signal for signal in Handover}
+_CAUSES = {cause.value: cause for cause in Cause}
 _SILENT = bytes((PeerState.UNPROVED, 0))
 """The end of a peer entry that reports and promises nothing."""
-_NO_CLAIM = bytes(17)
-"""The end of a group entry without a handover and without another member's claim."""
 
 
 class PeerEntry(msgspec.Struct, frozen=True):
@@ -109,29 +119,24 @@ class GroupEntry(msgspec.Struct, frozen=True, cache_hash=True):
     ready: bool
     """Of a standby: a planned move to it may begin. Of an owner: its kernel holds the addresses."""
     services_stopped: bool = False
-    suspended: bool = False
+    occupied: bool = False
+    """Whether one of the group's addresses is permanently configured on the sender ([ELECT-15])."""
+    checks: int = 0
     monitors: int = 0
     list_hash: int = 0
     handover: Handover = Handover.NONE
     cause: Cause = Cause.NONE
-    """Why the handover is requested or refused: the upper four bits of the handover byte. Without a handover: see
-    `occupied`."""
+    """Why the handover is requested or refused."""
+    hard: bool = False
+    """Whether the owner must give the group away, so that its target need not be a candidate ([HAND-15])."""
     target: MemberId = NOBODY
     """The other member of the handover: the target of an owner, or the owner that a target answers."""
     claim_owner: MemberId = NOBODY
     claim_epoch: int = 0
-    """Without a `claim_owner`: see `withheld`."""
     claim_rank: int = 0
-
-    @property
-    def occupied(self) -> bool:
-        """Whether one of the group's addresses is permanently configured on the sender ([ELECT-15])."""
-        return self.handover is Handover.NONE and self.cause is Cause.NOT_ABLE
-
-    @property
-    def withheld(self) -> int | None:
-        """Of an owner: one bit for each address of the group that no member has held ([ELECT-19]); None: not stated."""
-        return self.claim_epoch if self.state in OWNING and not self.claim_owner else None
+    withheld: int = 0
+    """Of an owner: one bit for each address of the group that it must not add yet ([ELECT-19]). It is rare, so it is
+    sent as an option."""
 
 
 class Frame(msgspec.Struct, frozen=True):
@@ -152,16 +157,19 @@ class Frame(msgspec.Struct, frozen=True):
     parts: int = 1
 
 
-def split(beat: Frame) -> tuple[Frame, ...]:
-    """Split a frame into parts: the peers in order, then the groups. Each part has a sequence of its own ([WIRE-9])."""
+def split(frame: Frame) -> tuple[Frame, ...]:
+    """Split a frame into parts: the peers in order, then the groups. Each part has a sequence of its own ([WIRE-9]).
+
+    A group's options stay with its entry, so that a lost part cannot make them appear absent.
+    """
     room = FRAME_MAX - FRAME_MIN
-    if len(beat.peers) * _PEER_BYTES + len(beat.groups) * _GROUP_BYTES <= room:
-        return (beat,)
+    if len(frame.peers) * _PEER_BYTES + len(_pack_groups(frame.groups)[0]) <= room:
+        return (frame,)
     slices: list[tuple[list[PeerEntry], list[GroupEntry]]] = [([], [])]
     left = room
-    entries: list[PeerEntry | GroupEntry] = [*beat.peers, *beat.groups]
+    entries: list[PeerEntry | GroupEntry] = [*frame.peers, *frame.groups]
     for entry in entries:
-        size = _PEER_BYTES if isinstance(entry, PeerEntry) else _GROUP_BYTES
+        size = _PEER_BYTES if isinstance(entry, PeerEntry) else _group_bytes(entry)
         if size > left:
             slices.append(([], []))
             left = room
@@ -172,35 +180,44 @@ def split(beat: Frame) -> tuple[Frame, ...]:
             slices[-1][1].append(entry)
     return tuple(
         msgspec.structs.replace(
-            beat, sequence=beat.sequence + i, part=i, parts=len(slices), peers=tuple(peers), groups=tuple(groups)
+            frame, sequence=frame.sequence + i, part=i, parts=len(slices), peers=tuple(peers), groups=tuple(groups)
         )
         for i, (peers, groups) in enumerate(slices)
     )
 
 
-def seal(beat: Frame, cluster_id: bytes, keyring: Keyring) -> bytes:
+def _group_bytes(entry: GroupEntry) -> int:
+    return _GROUP_BYTES + sum(map(len, _pack_options(entry)))
+
+
+def seal(frame: Frame, cluster_id: bytes, keyring: Keyring) -> bytes:
     """Encode one part, and seal it with the sending key."""
+    groups, option_count = _pack_groups(frame.groups)
     body = _HEADER.pack(
         MAGIC,
         VERSION,
         keyring.send_id,
-        beat.leaving * _LEAVING | beat.answer_please * _ANSWER,
-        beat.link,
-        beat.part,
-        beat.parts,
-        len(beat.peers),
-        len(beat.groups),
+        frame.leaving * _LEAVING | frame.answer_please * _ANSWER,
+        frame.link,
+        frame.part,
+        frame.parts,
+        len(frame.peers),
+        len(frame.groups),
         cluster_id,
-        beat.sender,
-        beat.incarnation,
-        beat.sequence,
-        beat.dead_ms,
-        beat.keepalive_ms,
-        beat.generation,
+        frame.sender,
+        frame.incarnation,
+        frame.sequence,
+        frame.dead_ms,
+        frame.keepalive_ms,
+        frame.generation,
+        _HEADER_BYTES,
+        _PEER_BYTES,
+        _GROUP_BYTES,
+        option_count,
     )
-    for p in beat.peers:
+    for p in frame.peers:
         body += _PEER.pack(p.member, p.incarnation, p.sequence & LOW_32, p.age_ms, p.state, p.votes)
-    body += _pack_groups(beat.groups)
+    body += groups
     return body + _tag(keyring.keys[keyring.send_id], body)
 
 
@@ -229,29 +246,33 @@ def reseal(data: bytes, link: int, key_id: int, key: bytes) -> bytes:
 
 
 def leave_frame(data: bytes, released: frozenset[GroupId], key: bytes) -> bytes:
-    """Return what the guardian sends instead of one part of a frame to say that its sender has left ([GUARD-2]).
+    """Return what the guardian sends instead of one part of a frame, to report that its sender has left ([GUARD-2]).
 
     The new frame acknowledges the same frames, claims none of the `released` groups, and reports nothing about other
-    members.
+    members. `data` must be a result of `seal`.
     """
     groups_at = _HEADER_BYTES + data[10] * _PEER_BYTES
-    before, _, between, sequence, after = _FLAGS_AND_SEQUENCE.unpack_from(data)
-    body = _FLAGS_AND_SEQUENCE.pack(before, _LEAVING, between, sequence + LEAVE_AHEAD, after)
+    before, _, between, sequence, after, option_count = _LEAVE_HEADER.unpack_from(data)
+    groups, option_count = _released(data[groups_at:-TAG_BYTES], data[11], option_count, released)
+    body = _LEAVE_HEADER.pack(before, _LEAVING, between, sequence + LEAVE_AHEAD, after, option_count)
     for at in range(_HEADER_BYTES, groups_at, _PEER_BYTES):
         body += data[at : at + 18] + _SILENT
-    body += _released(data[groups_at:-TAG_BYTES], released)
+    body += groups
     return body + _tag(key, body)
 
 
 @functools.lru_cache(CACHED_FRAMES)
-def _released(entries: bytes, released: frozenset[GroupId]) -> bytes:
-    body = bytearray(entries)
-    for at in range(0, len(body), _GROUP_BYTES):
-        if int.from_bytes(body[at : at + 4], "big") in released:
-            body[at + 11] = _STANDBY
-            body[at + 13] &= _STOPPED
-            body[at + 17 : at + 34] = _NO_CLAIM
-    return bytes(body)
+def _released(data: bytes, group_count: int, option_count: int, released: frozenset[GroupId]) -> tuple[bytes, int]:
+    entries = _unpack_groups(data, group_count, _GROUP_BYTES, option_count)
+    assert entries is not None
+    return _pack_groups(tuple(_released_entry(g) if g.group in released else g for g in entries))
+
+
+def _released_entry(g: GroupEntry) -> GroupEntry:
+    """Return the entry of a released group. It is built from nothing, so that a new field promises nothing either."""
+    return GroupEntry(
+        g.group, g.epoch, State.STANDBY, g.rank, candidate=False, ready=False, services_stopped=g.services_stopped
+    )
 
 
 def unseal(data: bytes, cluster_id: bytes, keyring: Keyring) -> Frame | Drop:
@@ -276,21 +297,23 @@ def unseal(data: bytes, cluster_id: bytes, keyring: Keyring) -> Frame | Drop:
 
 
 def _decode(body: bytes) -> Frame | Drop:
-    (_, _, _, flags, link, part, parts, peer_count, group_count, _, *numbers) = _HEADER.unpack_from(body)
-    sender, incarnation, sequence, dead_ms, keepalive_ms, generation = numbers
-    groups_at = _HEADER_BYTES + peer_count * _PEER_BYTES
-    if len(body) != groups_at + group_count * _GROUP_BYTES:
-        return Drop.MALFORMED
+    header = _HEADER.unpack_from(body)
+    flags, link, part, parts, peer_count, group_count = header[3:9]
+    sender, incarnation, sequence, dead_ms, keepalive_ms, generation = header[10:16]
+    header_bytes, peer_bytes, group_bytes, option_count = header[16:]
+    groups_at = header_bytes + peer_count * peer_bytes
+    complete = header_bytes >= _HEADER_BYTES and peer_bytes >= _PEER_BYTES and group_bytes >= _GROUP_BYTES
     sane = part < parts and sender and sequence and 0 < 2 * keepalive_ms < dead_ms <= DEAD_MS_MAX
-    if not sane or flags & ~(_LEAVING | _ANSWER):
+    if not (complete and sane) or len(body) < groups_at + group_count * group_bytes:
         return Drop.MALFORMED
     peers: list[PeerEntry] = []
-    for member, life, low, age_ms, state, votes in _PEER.iter_unpack(body[_HEADER_BYTES:groups_at]):
-        if not member or state >= len(_PEER_STATES):
+    for at in range(header_bytes, groups_at, peer_bytes):
+        member, life, low, age_ms, peer_flags, votes = _PEER.unpack_from(body, at)
+        if not member:
             return Drop.MALFORMED
-        peers.append(PeerEntry(member, life, low, age_ms, _PEER_STATES[state], votes))
-    groups = _unpack_groups(body[groups_at:])
-    if groups is None or (peer_count > 1 and _repeats([(p.member, p.incarnation) for p in peers])):
+        peers.append(PeerEntry(member, life, low, age_ms, _PEER_STATES[peer_flags & _ALIVE], votes))
+    groups = _unpack_groups(body[groups_at:], group_count, group_bytes, option_count)
+    if groups is None or (peer_count > 1 and len({(p.member, p.incarnation) for p in peers}) < peer_count):
         return Drop.MALFORMED
     return Frame(
         sender=sender,
@@ -310,35 +333,68 @@ def _decode(body: bytes) -> Frame | Drop:
 
 
 @functools.lru_cache(CACHED_FRAMES)
-def _pack_groups(groups: tuple[GroupEntry, ...]) -> bytes:
-    return b"".join(map(_pack_group, groups))
+def _pack_groups(groups: tuple[GroupEntry, ...]) -> tuple[bytes, int]:
+    """Return the entries followed by their options, and the number of options."""
+    options = [option for g in groups for option in _pack_options(g)]
+    return b"".join([*map(_pack_group, groups), *options]), len(options)
 
 
 @functools.lru_cache(CACHED_FRAMES)
-def _unpack_groups(data: bytes) -> tuple[GroupEntry, ...] | None:
-    groups: list[GroupEntry] = []
-    for at in range(0, len(data), _GROUP_BYTES):
+def _unpack_groups(data: bytes, group_count: int, group_bytes: int, option_count: int) -> tuple[GroupEntry, ...] | None:
+    """Decode everything between the peer entries and the tag; None: it is malformed."""
+    groups: dict[int, GroupEntry] = {}
+    options_at = group_count * group_bytes
+    for at in range(0, options_at, group_bytes):
         entry = _unpack_group(data[at : at + _GROUP_BYTES])
-        if entry is None:
+        if entry is None or entry.group in groups:
             return None
-        groups.append(entry)
-    return None if _repeats([g.group for g in groups]) else tuple(groups)
+        groups[entry.group] = entry
+    options = _unpack_options(data[options_at:], option_count)
+    if options is None:
+        return None
+    for kind, value in options:
+        if kind == _WITHHELD and (entry := groups.get(int.from_bytes(value[:4], "big"))) is not None:
+            groups[entry.group] = msgspec.structs.replace(entry, withheld=int.from_bytes(value[4:], "big"))
+    return tuple(groups.values())
+
+
+def _pack_options(g: GroupEntry) -> tuple[bytes, ...]:
+    if not g.withheld:
+        return ()
+    value = g.group.to_bytes(4, "big") + g.withheld.to_bytes((g.withheld.bit_length() + 7) // 8, "big")
+    return (_OPTION.pack(_WITHHELD, len(value)) + value,)
+
+
+def _unpack_options(data: bytes, count: int) -> list[tuple[int, bytes]] | None:
+    """Return the type and the value of the first `count` options; None: one of them is incomplete."""
+    options: list[tuple[int, bytes]] = []
+    for _ in range(count):
+        if len(data) < _OPTION.size:
+            return None
+        kind, length = _OPTION.unpack_from(data)
+        end = _OPTION.size + length
+        if len(data) < end:
+            return None
+        options.append((kind, data[_OPTION.size : end]))
+        data = data[end:]
+    return options
 
 
 @functools.lru_cache(CACHED_ENTRIES)
 def _pack_group(g: GroupEntry) -> bytes:
-    flags = (
-        g.candidate * _CANDIDATE | g.ready * _READY | g.services_stopped * _STOPPED | g.suspended * _SUSPENDED
-    )  # fmt: skip
+    flags = g.candidate * _CANDIDATE | g.ready * _READY | g.services_stopped * _STOPPED
+    flags |= g.occupied * _OCCUPIED | g.hard * _HARD
     return _GROUP.pack(
         g.group,
         g.epoch.to_bytes(7, "big"),
         _STATE_NUMBERS[g.state],
         g.rank,
         flags,
+        g.checks,
         g.monitors,
         g.list_hash,
-        g.cause << 4 | g.handover,
+        g.handover,
+        g.cause,
         g.target,
         g.claim_owner,
         g.claim_epoch.to_bytes(7, "big"),
@@ -349,32 +405,29 @@ def _pack_group(g: GroupEntry) -> bytes:
 @functools.lru_cache(CACHED_ENTRIES)
 def _unpack_group(data: bytes) -> GroupEntry | None:
     fields = _GROUP.unpack(data)
-    (group, epoch7, state, rank, flags, monitors, list_hash, handover, target, owner, claim7, claim_rank) = fields
-    epoch, claim_epoch = int.from_bytes(epoch7, "big"), int.from_bytes(claim7, "big")
-    cause, handover = handover >> 4, handover & 0xF
-    if not group or state >= len(_STATES) or handover >= len(_HANDOVERS) or cause >= len(_CAUSES):
-        return None
-    if epoch > EPOCH_MAX or claim_epoch > EPOCH_MAX or flags & ~(_CANDIDATE | _READY | _STOPPED | _SUSPENDED):
+    group, epoch7, state, rank, flags, checks, monitors, list_hash = fields[:8]
+    handover, cause, target, claim_owner, claim_epoch7, claim_rank = fields[8:]
+    epoch, claim_epoch = int.from_bytes(epoch7, "big"), int.from_bytes(claim_epoch7, "big")
+    if not group or epoch > EPOCH_MAX or claim_epoch > EPOCH_MAX:
         return None
     return GroupEntry(
         group=GroupId(group),
         epoch=epoch,
-        state=_STATES[state],
+        # In an unknown state, the sender may hold the addresses. Any other guess could result in two holders.
+        state=_STATES.get(state, State.OWNER),
         rank=rank,
         candidate=bool(flags & _CANDIDATE),
         ready=bool(flags & _READY),
         services_stopped=bool(flags & _STOPPED),
-        suspended=bool(flags & _SUSPENDED),
+        occupied=bool(flags & _OCCUPIED),
+        checks=checks,
         monitors=monitors,
         list_hash=list_hash,
-        handover=_HANDOVERS[handover],
-        cause=_CAUSES[cause],
+        handover=_HANDOVERS.get(handover, Handover.UNKNOWN),
+        cause=_CAUSES.get(cause, Cause.NONE),
+        hard=bool(flags & _HARD),
         target=MemberId(target),
-        claim_owner=MemberId(owner),
+        claim_owner=MemberId(claim_owner),
         claim_epoch=claim_epoch,
         claim_rank=claim_rank,
     )
-
-
-def _repeats(ids: Sequence[object]) -> bool:
-    return len(set(ids)) != len(ids)

@@ -1,14 +1,11 @@
 """Health checks of a group: their results on this node, and their part in the ranking of members.
 
 The edge runs the checks and decides when one has failed. Here, a failed check either ranks this member below those that
-pass more checks (`onFailure: Demote`), or excludes it from the candidates (`onFailure: Release`). A frame has one
-number for passed checks and reached monitors, so that releases without health checks can read it (docs/protocol.md,
-section 9).
+pass more checks (`onFailure: Demote`), or excludes it from the candidates (`onFailure: Release`).
 """
 
 from __future__ import annotations
 
-from vyos_agent.core.election.ranking import Candidate
 from vyos_agent.core.events import Results
 from vyos_agent.core.model import Group
 
@@ -46,25 +43,3 @@ class CheckResults:
         found = self.of(group)
         required = [found[check.name] for check in group.checks if check.releases]
         return False if False in required else None if None in required else True
-
-
-def rating(passed: int, reached: int, monitors: int) -> int:
-    """Return one number for passed checks and reached monitors, in which one check outweighs all monitors."""
-    return passed * (monitors + 1) + reached
-
-
-def passed_in(rating_: int, monitors: int) -> int:
-    """Return the number of passed checks in a rating."""
-    return rating_ // (monitors + 1)
-
-
-def reached_in(rating_: int, monitors: int) -> int:
-    """Return the number of reached monitors in a rating."""
-    return rating_ % (monitors + 1)
-
-
-def passes_more(one: Candidate, other: Candidate, group: Group) -> bool:
-    """Whether one member passes more checks than the other, with the same lists of checks and monitors."""
-    monitors = len(group.monitors)
-    same = one.list_hash == other.list_hash
-    return same and passed_in(one.monitors, monitors) > passed_in(other.monitors, monitors)

@@ -1,8 +1,8 @@
 """The ranking of claims and of candidates. The same input gives the same result on every node.
 
-*Claims* are settled by epoch, rank and identity, as the two frames state them. *Candidates* are ranked by the monitors
-that they reach, then by rank. That ranking is used for takeover, monitors and failback alike (docs/protocol.md,
-sections 9 and 10).
+*Claims* are settled by epoch, rank and identity, as the two frames state them. *Candidates* are ranked by the checks
+that they pass, then by the monitors that they reach, then by rank. That ranking is used for takeover, monitors and
+failback alike (docs/protocol.md, sections 9 and 10).
 """
 
 from __future__ import annotations
@@ -41,14 +41,19 @@ class Candidate(msgspec.Struct, frozen=True):
     member: MemberId
     rank: int
     monitors: int = 0
-    """The number of monitors that it reaches. A monitor without a verdict counts as reachable ([ELECT-8]). If the group
-    has health checks, this is `health_checks.rating`."""
+    """The number of monitors that it reaches. A monitor without a verdict counts as reachable ([ELECT-8])."""
     list_hash: int = 0
     """The hash of its lists of monitors and checks. Numbers for different lists cannot be compared."""
+    checks: int = 0
+    """The number of checks that it passes. A check without a result counts as passed ([CHECK-2])."""
+
+    def passes_more(self, other: Candidate) -> bool:
+        """Whether, with the same lists, this member passes more checks."""
+        return self.list_hash == other.list_hash and self.checks > other.checks
 
     def reaches_more(self, other: Candidate) -> bool:
         """Whether, with the same lists, this member passes more checks, or as many and reaches more monitors."""
-        return self.list_hash == other.list_hash and self.monitors > other.monitors
+        return self.list_hash == other.list_hash and (self.checks, self.monitors) > (other.checks, other.monitors)
 
     def outranks(self, other: Candidate) -> bool:
         """Whether this member has a better rank, and the other does not reach more monitors."""
@@ -57,7 +62,7 @@ class Candidate(msgspec.Struct, frozen=True):
     def comes_before(self, other: Candidate) -> bool:
         """Whether this member is ranked first. Members that are otherwise equal are ranked by identity."""
         if self.reaches_more(other) or other.reaches_more(self):
-            return self.monitors > other.monitors
+            return self.reaches_more(other)
         return (self.rank, self.member) < (other.rank, other.member)
 
 

@@ -8,7 +8,6 @@ from collections.abc import Iterable, Mapping
 import msgspec
 
 from vyos_agent.core import wire
-from vyos_agent.core.election import health_checks
 from vyos_agent.core.election.health_checks import CheckResults
 from vyos_agent.core.election.ranking import Candidate, Claim, list_hash, strongest
 from vyos_agent.core.membership.peer import Peer, RelayedFrame, SentLog, ahead, is_newer
@@ -64,8 +63,8 @@ class LocalHealth:
     def standing(self, me: MemberId, rank: int, group: Group) -> Candidate:
         """Return this node as a candidate. A monitor without a verdict counts as reachable ([ELECT-8])."""
         reachable = sum(self.monitors.get(address) is not False for address in group.monitors)
-        rating = health_checks.rating(self.checks.passed(group), reachable, len(group.monitors))
-        return Candidate(me, rank, rating, list_hash(group.monitors, tuple(check.name for check in group.checks)))
+        lists = list_hash(group.monitors, tuple(check.name for check in group.checks))
+        return Candidate(me, rank, monitors=reachable, list_hash=lists, checks=self.checks.passed(group))
 
     def judged(self, group: Group) -> bool:
         """Whether every monitor and every check of the group has a verdict."""
@@ -253,7 +252,7 @@ def view(peers: Peers, group: Group, reachable: frozenset[MemberId], generation:
 
 def _standing(peer: Peer, entry: wire.GroupEntry, rank: int, reachable: frozenset[MemberId]) -> Standing:
     """Combine a peer with its entry. `rank`: the stated one, or this node's if the configurations differ."""
-    candidate = Candidate(peer.id, rank, entry.monitors, entry.list_hash)
+    candidate = Candidate(peer.id, rank, monitors=entry.monitors, list_hash=entry.list_hash, checks=entry.checks)
     return Standing(peer, entry, candidate, peer.id in reachable)
 
 

@@ -305,7 +305,7 @@ class GroupMachine:
         self._claim_above(snap)
         self.first_use.begin(snap.now, first=False)
         patience_ms = handover.patience_ms(snap.node.config.keepalive_ms, giver.peer.keepalive_ms)
-        reason = handover.taker_reason(giver, self.group, snap)
+        reason = handover.taker_reason(giver)
         self._enter(State.OWNER, reason, snap.now, snap.name(giver.peer.id))
         self.taken = AcceptedHandover(
             giver.peer.id,
@@ -449,14 +449,15 @@ class GroupMachine:
     def learn_holders(self, snap: GroupSnapshot) -> None:
         """Learn from another owner's frames which addresses no member has held ([ELECT-18]).
 
-        An owner that does not state this is assumed to hold all of them.
+        An owner that is known only from reports, or that numbers the addresses by another configuration, is assumed to
+        hold all of them.
         """
         rival = strongest(snap.view.claims)
         if rival is None:
             return
         standing = snap.view.standings.get(rival.owner)
         numbered = standing is not None and standing.peer.generation == snap.node.config.generation
-        bits = standing.entry.withheld if standing is not None and numbered else None
+        bits = standing.entry.withheld if standing is not None and numbered and standing.entry.state in OWNING else None
         withheld = frozenset(v.scoped for i, v in enumerate(self.group.addresses) if (bits or 0) >> i & 1)
         if self.state in OWNING:
             if standing is not None and bits is not None and standing.entry.ready and self.state is State.OWNER:

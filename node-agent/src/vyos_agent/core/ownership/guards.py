@@ -297,7 +297,7 @@ def _may_take(m: GroupMachine, giver: Standing, snap: GroupSnapshot) -> bool:
 def _is_willing(m: GroupMachine, giver: Standing, snap: GroupSnapshot) -> bool:
     if giver.peer.id == m.declined:
         return False
-    return m.able(snap) if handover.is_hard(giver.entry.cause) else m.candidate(snap)
+    return m.able(snap) if giver.entry.hard else m.candidate(snap)
 
 
 def _forget_giver(m: GroupMachine, snap: GroupSnapshot) -> None:
@@ -329,7 +329,7 @@ def _signal(m: GroupMachine, snap: GroupSnapshot) -> handover.HandoverSignal:
     if m.state in OWNING:
         m.end_force_active()
         if asker is None or asker.entry.handover is not Handover.GO or not m.here(snap):
-            return handover.SILENT
+            return handover.refusal_of_unknown(snap)
         return handover.HandoverSignal(Handover.READY, asker.peer.id)
     if asker is not None:
         m.end_force_active()
@@ -344,7 +344,7 @@ def _signal(m: GroupMachine, snap: GroupSnapshot) -> handover.HandoverSignal:
         m.note(Reason.CANCELLED)
     if m.force_active_until_ms is not None and owner is not None:
         return handover.HandoverSignal(Handover.WANT, owner.owner, Cause.REQUESTED)
-    return handover.SILENT
+    return handover.refusal_of_unknown(snap)
 
 
 def _serve(m: GroupMachine, snap: GroupSnapshot) -> None:

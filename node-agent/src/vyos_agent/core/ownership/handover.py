@@ -15,7 +15,7 @@ from __future__ import annotations
 import dataclasses
 from collections.abc import Iterable
 
-from vyos_agent.core.election import health_checks, ranking
+from vyos_agent.core.election import ranking
 from vyos_agent.core.election.snapshot import GroupSnapshot, Standing
 from vyos_agent.core.membership.peer import SentLog
 from vyos_agent.core.model import NOBODY, Cause, Group, MemberId
@@ -48,26 +48,19 @@ CAUSES = {
     Reason.MAINTENANCE: Cause.MAINTENANCE,
     Reason.SERVICE_FAILED: Cause.SERVICE,
     Reason.REMOVED: Cause.REMOVED,
+    Reason.CHECK_FAILED: Cause.CHECK_FAILED,
 }
-"""The causes of all reasons except CheckFailed. Its cause is Monitors, or Maintenance if the owner must no longer own
-the group. Releases without health checks would drop frames with a new cause ([CHECK-5])."""
 _REASONS = {cause: reason for reason, cause in CAUSES.items()} | {
     Cause.LEAVING: Reason.PEER_LEFT,
     Cause.REMOVED: Reason.PEER_RELEASED,
 }
-_HARD_CAUSES = frozenset({Cause.LEAVING, Cause.REMOVED, Cause.MAINTENANCE, Cause.SERVICE})
-"""Causes that are more important than the target's monitors, rank and readiness."""
+_HARD_REASONS = frozenset({Reason.LEAVING, Reason.REMOVED, Reason.MAINTENANCE, Reason.SERVICE_FAILED})
+"""Reasons that are more important than the target's monitors, rank and readiness. So is a failed required check."""
 
 
-def taker_reason(giver: Standing, group: Group, snap: GroupSnapshot) -> Reason:
+def taker_reason(giver: Standing) -> Reason:
     """Return why this member, the target, gets the group from its owner."""
-    cause = giver.entry.cause
-    if cause is Cause.MONITORS and health_checks.passes_more(snap.mine, giver.candidate, group):
-        return Reason.CHECK_FAILED
-    in_maintenance = snap.name(giver.peer.id) in group.maintenance
-    if cause is Cause.MAINTENANCE and not in_maintenance and any(check.releases for check in group.checks):
-        return Reason.CHECK_FAILED
-    return _REASONS.get(cause, Reason.PEER_RELEASED)
+    return _REASONS.get(giver.entry.cause, Reason.PEER_RELEASED)
 
 
 def patience_ms(mine_ms: int, theirs_ms: int) -> int:
@@ -82,6 +75,7 @@ class HandoverSignal:
     kind: Handover = Handover.NONE
     partner: MemberId = NOBODY
     cause: Cause = Cause.NONE
+    hard: bool = False
 
 
 SILENT = HandoverSignal()
@@ -93,7 +87,8 @@ class PlannedMove:
 
     target: MemberId
     reason: Reason
-    cause: Cause
+    hard: bool
+    """Whether this member must give the group away, so that the target need not be a candidate."""
     patience_ms: int
     """V."""
     answer_ms: int
@@ -114,21 +109,19 @@ class PlannedMove:
     """When the target reported that it holds the addresses."""
 
     @property
-    def hard(self) -> bool:
-        """Whether the reason is a hard one."""
-        return is_hard(self.cause)
-
-    @property
     def said(self) -> HandoverSignal:
         """What the owner's frames say."""
         kind = Handover.ASK if self.go_ms is None else Handover.GO
-        return HandoverSignal(kind, self.target, self.cause)
+        return HandoverSignal(kind, self.target, CAUSES[self.reason], self.hard)
 
     def answer(self, target: Standing | None, me: MemberId) -> Handover:
         """Return READY or REFUSE if the target's frame answers the latest question, else NONE."""
         if target is None or target.peer.acked <= self.ack_floor or target.entry.target != me:
             return Handover.NONE
         kind = target.entry.handover
+        # After GO, a refusal lets this member take the group back. An unknown signal does not prove that this is safe.
+        if kind is Handover.UNKNOWN and self.go_ms is None:
+            return Handover.REFUSE
         return kind if kind in (Handover.READY, Handover.REFUSE) else Handover.NONE
 
     def go(self, snap: GroupSnapshot) -> None:
@@ -147,7 +140,7 @@ class PlannedMove:
             self.claimed_ms = snap.now
         target = snap.view.direct(self.target)
         entry = target.entry if target is not None else None
-        # A target of an earlier release reports only `ready`.
+        # A target that no longer hears this member, or that has begun its own move, reports only `ready`.
         here = entry is not None and entry.state in OWNING and (entry.ready or entry.handover is Handover.READY)
         over = self.claimed_ms is not None and snap.now >= self.claimed_ms + 2 * self.patience_ms
         if self.taken_ms is None and claims and (here or over):
@@ -180,9 +173,8 @@ def begin(snap: GroupSnapshot, reason: Reason, target: MemberId) -> PlannedMove:
     """Start a move by asking the target."""
     wait_ms = patience_ms(snap.node.config.keepalive_ms, snap.view.standings[target].peer.keepalive_ms)
     answer_ms = min(wait_ms, LEAVING_ANSWER_MS) if reason is Reason.LEAVING else wait_ms
-    failed = Cause.MAINTENANCE if snap.healthy is False else Cause.MONITORS
-    cause = failed if reason is Reason.CHECK_FAILED else CAUSES[reason]
-    return PlannedMove(target, reason, cause, wait_ms, answer_ms, snap.now, snap.node.sent.newest)
+    hard = reason in _HARD_REASONS or (reason is Reason.CHECK_FAILED and snap.healthy is False)
+    return PlannedMove(target, reason, hard, wait_ms, answer_ms, snap.now, snap.node.sent.newest)
 
 
 # -- the owner's choice of a target
@@ -260,9 +252,12 @@ def asker(snap: GroupSnapshot) -> Standing | None:
     return max(asking, key=lambda s: (s.entry.epoch, -s.entry.rank, -s.peer.id), default=None)
 
 
-def is_hard(cause: Cause) -> bool:
-    """Whether the owner moves the group for a hard reason."""
-    return cause in _HARD_CAUSES
+def refusal_of_unknown(snap: GroupSnapshot) -> HandoverSignal:
+    """Return REFUSE for a member that sends this one an unknown signal, so that it need not wait; otherwise SILENT."""
+    for s in snap.view.standings.values():
+        if s.direct and s.entry.target == snap.node.me and s.entry.handover is Handover.UNKNOWN:
+            return HandoverSignal(Handover.REFUSE, s.peer.id, Cause.UNSUPPORTED)
+    return SILENT
 
 
 def go_is_fresh(giver: Standing, sent: SentLog, keepalive_ms: int, now: int) -> bool:

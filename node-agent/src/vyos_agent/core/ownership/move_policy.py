@@ -10,7 +10,6 @@ from __future__ import annotations
 
 import dataclasses
 
-from vyos_agent.core.election import health_checks
 from vyos_agent.core.election.ranking import BetterMembers, Candidate
 from vyos_agent.core.election.snapshot import GroupSnapshot
 from vyos_agent.core.model import Group, MemberId
@@ -179,7 +178,7 @@ class MovePolicy:
         for candidate in ready:
             peer = snap.view.standings[candidate.member].peer
             keepalive_ms = max(snap.node.config.keepalive_ms, peer.keepalive_ms)
-            passes_more = health_checks.passes_more(candidate, snap.mine, group)
+            passes_more = candidate.passes_more(snap.mine)
             lost = Reason.CHECK_FAILED if passes_more else Reason.MONITORS_LOST
             lag_ms = snap.check_lag_ms if passes_more else 0
             waits = (
