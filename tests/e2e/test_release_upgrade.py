@@ -1,7 +1,6 @@
-"""Upgrade from an earlier release with `helm upgrade`, as docs/operations.md describes, while addresses are in use.
+"""Upgrade to a later release with `helm upgrade`, as docs/operations.md describes, while addresses are in use.
 
-The earlier release is the first commit with all features. It has its own chart, images and CustomResourceDefinition,
-which are built when the test runs.
+The later release is the last commit with one more field. Its images are built when the test runs.
 """
 
 from __future__ import annotations
@@ -16,14 +15,13 @@ import pytest
 
 from e2e.watch import Holders
 from hack.release import archives
-from testbed.containers.images import VERSION, images_of
+from testbed.containers.images import images_of
 from testbed.machines import nodes
 from testbed.paths import digest
 from testbed.product import AGENTS_NAMESPACE, ROOT, Product, group, manifest
 
 pytestmark = pytest.mark.e2e_long
 
-BEFORE = "fcbcd357ddef8f86f5047ffd31a59d32647c1b3c"
 SHARED, SECOND = "192.168.0.123", "192.168.0.124"
 THREE = ("node1", "node2", "node3")
 PROBE_MS = 1
@@ -38,7 +36,7 @@ def extract(commit: str, folder: Path) -> None:
     with tempfile.NamedTemporaryFile() as archive:
         done = subprocess.run(["git", "-C", str(ROOT), "archive", commit], stdout=archive, stderr=subprocess.PIPE)
         if done.returncode != 0:
-            pytest.fail(f"commit {commit} is needed, so a whole clone: {done.stderr.decode().strip()}", pytrace=False)
+            pytest.fail(f"commit {commit} cannot be read: {done.stderr.decode().strip()}", pytrace=False)
         archives.unpack(Path(archive.name), folder)
 
 
@@ -49,30 +47,15 @@ def load_images(sources: Path, tag: str) -> None:
             nodes.import_image(node, archive)
 
 
-@pytest.fixture
-def upgraded_from(product: Product, tmp_path: Path) -> Iterator[Product]:
-    """Install the earlier release in place of this one, and restore this one at the end."""
-    tag = BEFORE[:12]
-    extract(BEFORE, tmp_path)
-    load_images(tmp_path, tag)
-    product.uninstall()
-    try:
-        product.install(chart=tmp_path / "charts/vyos-cluster", tag=tag)
-        yield product
-    finally:
-        product.upgrade()
-
-
-def test_helm_upgrade_from_the_first_release_does_not_interrupt_clients(
-    upgraded_from: Product, holders: Holders, capsys: pytest.CaptureFixture[str]
+def test_helm_upgrade_does_not_interrupt_clients(
+    product: Product, later: str, holders: Holders, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    product, testbed = upgraded_from, upgraded_from.testbed
+    testbed = product.testbed
     groups = [
         group("a", THREE, f"{SHARED}/24/eth0", auto_failback=True),
         group("b", THREE[1:], f"{SECOND}/24/eth0"),
     ]
     with product.cluster(manifest("release", *groups)) as name:
-        assert BEFORE[:12] in image(product, "node1")
         before = {node: product.agent(node) for node in THREE}
         for address in (SHARED, SECOND):
             holders.watch(address)
@@ -82,7 +65,7 @@ def test_helm_upgrade_from_the_first_release_does_not_interrupt_clients(
         ):
             time.sleep(0.5)
             at = time.monotonic()
-            product.upgrade()
+            product.upgrade(f"--set=operator.image.tag={later},agents.image.tag={later}")
             took_s = time.monotonic() - at
             product.wait_owner(name, "a", "node1", LISTENED_S)
             time.sleep(1)
@@ -90,10 +73,10 @@ def test_helm_upgrade_from_the_first_release_does_not_interrupt_clients(
             for address, probe in ((SHARED, first), (SECOND, second)):
                 lost = f"{probe.lost} of {len(probe.samples)} probes lost, longest gap {probe.longest_gap_ms:.0f} ms"
                 lost += f", held by no router for {holders.without_holder_ms(address)} ms"
-                print(f"\n{address} while {BEFORE[:7]} was upgraded in {took_s:.0f} s: {lost}")
+                print(f"\n{address} during an upgrade of {took_s:.0f} s: {lost}")
         for node in THREE:
             assert product.agent(node) != before[node]
-            assert image(product, node).endswith(f":{VERSION}")
+            assert image(product, node).endswith(later)
         for address, probe in ((SHARED, first), (SECOND, second)):
             assert probe.longest_gap_ms < NOTICEABLE_MS, (address, probe, holders.history(address))
             assert holders.without_holder_ms(address) < NOTICEABLE_MS, holders.history(address)

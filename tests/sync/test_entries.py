@@ -98,7 +98,6 @@ def test_entries_match_the_schema() -> None:
 
 
 def test_node_without_checks_does_not_report_them() -> None:
-    """A CRD of a release without health checks has no field for them."""
     assert "checks" not in found(cluster(OWNER))["vyos-cluster-node-node1"]
     assert found(cluster(OWNER, checks=Count(1, 2)))["vyos-cluster-node-node1"]["checks"] == "1/2"
 

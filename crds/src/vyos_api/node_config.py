@@ -159,8 +159,7 @@ class NodeConfig(msgspec.Struct, frozen=True, rename="camel", tag_field="version
     unicast: bool = False
     fence: Literal["None", "Nftables"] = "None"
     quorum: Literal["None", "Majority", "Witness"] = "None"
-    conflict_policy: Literal["Refuse", "Report"] = "Report"
-    """The default is what agents did before this field existed."""
+    conflict_policy: Literal["Refuse", "Report"] = "Refuse"
     nodes: Mapping[str, tuple[str, ...]] = {}
     """Node addresses of the members, which also receive frames if `unicast` is set."""
     standby: bool = False

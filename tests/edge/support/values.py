@@ -46,6 +46,7 @@ def config(node: str = "r1", *groups: Group, **changes: Any) -> NodeConfig:
         ttl=1,
         announcements=Announcements(),
         groups=groups or (group(),),
+        conflict_policy="Report",
     )
     return msgspec.structs.replace(built, **changes)
 

@@ -99,7 +99,6 @@ def test_restarted_agent_gets_keys_although_the_spec_is_invalid(more: dict[str, 
 
 
 def test_agent_without_a_public_key_keeps_its_encrypted_keys() -> None:
-    """An agent of an earlier release replaces its entry by one without a public key."""
     now = carried_out(published(stored(working())))
     body = copy.deepcopy(dict(now.cluster))
     for entry in body["status"]["nodes"]:
