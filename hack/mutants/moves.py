@@ -11,7 +11,7 @@ MOVES = (
         "hands-over-to-a-removed-member",
         "before GO, the owner cancels a move to a member that was removed from the group",
         "_must_not_give",
-        "peer.id not in m.group.member_ids and peer.generation < snap.node.config.generation",
+        "peer.id not in member_ids(m.group) and peer.generation < snap.node.config.generation",
         "False",
         _H + "test_handover_to_a_removed_member_is_cancelled",
     ),

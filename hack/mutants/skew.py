@@ -38,7 +38,7 @@ SKEW = (
         "rank-of-another-configuration",
         "a member with another configuration is ranked by the receiver's configuration",
         "view",
-        "p.id in group.member_ids and p.generation != generation",
+        "p.id in members and p.generation != generation",
         "False",
         _S + "test_takeover_during_a_configuration_change_follows_the_ranks",
     ),

@@ -14,6 +14,7 @@ import time
 from collections.abc import AsyncIterator, Callable, Iterator
 from typing import Any
 
+import msgspec
 import pytest
 
 from edge.support import values, wire
@@ -49,7 +50,7 @@ LONG_MS = 20_000
 def core(*addresses: Address, keepalive_ms: int = K, dead_ms: int = D, fence: str = "Nftables") -> Config:
     built = values.desired("r1", keepalive_ms=keepalive_ms, dead_ms=dead_ms, fence=fence).core
     return dataclasses.replace(
-        built, groups=(dataclasses.replace(built.groups[0], addresses=addresses or (SHARED, SHARED6)),)
+        built, groups=(msgspec.structs.replace(built.groups[0], addresses=addresses or (SHARED, SHARED6)),)
     )
 
 

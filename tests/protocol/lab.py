@@ -16,9 +16,9 @@ from msgspec import structs
 
 from vyos_agent.core import effects, events, wire
 from vyos_agent.core.membership.peers import Peers
-from vyos_agent.core.model import Config, Group, GroupId, Keyring, MemberId, wire_id
+from vyos_agent.core.model import Config, GroupId, Keyring, MemberId, group_id, wire_id
 from vyos_agent.core.node import Node
-from vyos_api.node_config import Address
+from vyos_api.node_config import Address, Group
 from vyos_api.states_and_reasons import Serving, State
 
 KEY = bytes(range(32))
@@ -38,7 +38,7 @@ def group(
     name: str = "g", members: Iterable[str] = "ab", addresses: Iterable[Address] = (SHARED,), **fields: Any
 ) -> Group:
     base = Group(name, tuple(members), auto_failback=False, failback_delay_ms=D, addresses=tuple(addresses))
-    return dataclasses.replace(base, **fields)
+    return structs.replace(base, **fields)
 
 
 def config(me: str = "a", groups: Sequence[Group] | None = None, **fields: Any) -> Config:
@@ -100,7 +100,7 @@ class ScriptedPeer:
             ready=state in (State.STANDBY, State.OWNER),
         )
         plain |= dict(services_stopped=True, monitors=len(found.monitors))
-        self.groups[found.id] = wire.GroupEntry(group=found.id, state=state, **{**plain, **fields})
+        self.groups[group_id(found)] = wire.GroupEntry(group=group_id(found), state=state, **{**plain, **fields})
         return self
 
     def beat(self, **fields: Any) -> wire.Frame:

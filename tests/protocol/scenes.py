@@ -5,11 +5,14 @@ from __future__ import annotations
 import dataclasses
 from typing import Any
 
+import msgspec
+
 from protocol.lab import D, K, Lab, ScriptedPeer, config, group, owner, owning
 from vyos_agent.core.election import ranking
 from vyos_agent.core.events import Configured, Forced, Monitored, Served, Stopping
-from vyos_agent.core.model import Cause, Config, Group
+from vyos_agent.core.model import Cause, Config
 from vyos_agent.core.wire import Handover
+from vyos_api.node_config import Group
 from vyos_api.states_and_reasons import Force, Serving, State
 
 MONITORS = ("192.0.2.1", "192.0.2.2")
@@ -87,9 +90,9 @@ def push(lab: Lab, how: str) -> None:
         case "service":
             lab.feed(Served("g", Serving.FAILED))
         case "maintenance":
-            configure(lab, dataclasses.replace(only, maintenance=frozenset({"a"})))
+            configure(lab, msgspec.structs.replace(only, maintenance=("a",)))
         case "removed":
-            configure(lab, dataclasses.replace(only, members=("b", "c")))
+            configure(lab, msgspec.structs.replace(only, members=("b", "c")))
         case "cordon":
             lab.feed(Configured(dataclasses.replace(plain, standby=True)))
 

@@ -8,6 +8,7 @@ from __future__ import annotations
 import dataclasses
 import random
 
+import msgspec
 import pytest
 
 from protocol.lab import SHARED, Lab, ScriptedPeer, config, group
@@ -79,8 +80,8 @@ class Dice:
 
     def configure(self) -> None:
         rng, old = self.rng, self.lab.node.config
-        barred = frozenset(rng.sample("abc", rng.choice((0, 0, 1))))
-        groups = (dataclasses.replace(self.group, maintenance=barred),)
+        barred = tuple(rng.sample("abc", rng.choice((0, 0, 1))))
+        groups = (msgspec.structs.replace(self.group, maintenance=barred),)
         new = dataclasses.replace(old, generation=old.generation + 1, standby=rng.random() < 0.3, groups=groups)
         self.lab.feed(Configured(new))
 

@@ -11,9 +11,9 @@ from protocol import document
 from sim.cluster import MOTIVES, UNITS, D, K, cluster, hand_over, moves, transcript
 from sim.episode import CATALOGUE
 from sim.scenario import Scenario
-from vyos_agent.core.model import Group
 from vyos_agent.core.ownership.group import TRANSITIONS, GroupMachine, ImpossibleTransitionError
 from vyos_api import lease_timing
+from vyos_api.node_config import Group
 from vyos_api.states_and_reasons import Reason, State
 
 MINUTE_MS = 60_000

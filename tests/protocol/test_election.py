@@ -83,7 +83,7 @@ def test_conditions_for_being_a_candidate() -> None:
     lab.feed(LinkChanged("eth0", True))
     assert candidate(lab)
     plain = lab.node.config
-    lab.feed(Configured(dataclasses.replace(plain, groups=(group(maintenance=frozenset("a")),))))
+    lab.feed(Configured(dataclasses.replace(plain, groups=(group(maintenance=("a",)),))))
     assert not candidate(lab)
     lab.feed(Configured(dataclasses.replace(plain, standby=True)))
     assert not candidate(lab)

@@ -374,7 +374,7 @@ def test_answer_of_the_target(cause: Cause) -> None:
     hard = cause is Cause.LEAVING
     lab.feed(Configured(dataclasses.replace(lab.node.config, standby=True)))
     assert lab.entry().handover is (Handover.READY if hard else Handover.REFUSE), "a cordoned member is not a candidate"
-    lab.feed(Configured(dataclasses.replace(lab.node.config, groups=(group(maintenance=frozenset("a")),))))
+    lab.feed(Configured(dataclasses.replace(lab.node.config, groups=(group(maintenance=("a",)),))))
     assert (lab.entry().handover, lab.entry().cause) == (Handover.REFUSE, Cause.NOT_ABLE)
     young = Lab(netlink_ms=5_000)
     young.meet(

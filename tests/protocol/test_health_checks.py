@@ -8,14 +8,16 @@ import pytest
 
 from protocol.lab import D, K, Lab, ScriptedPeer, config, group, owner, owning
 from protocol.scenes import targeted
+from sim.build import check
 from vyos_agent.core.election import ranking
 from vyos_agent.core.events import Checked, Monitored
-from vyos_agent.core.model import Cause, Check, Config
+from vyos_agent.core.model import Cause, Config
 from vyos_agent.core.wire import Handover
+from vyos_api.node_config import Check
 from vyos_api.states_and_reasons import Reason, State
 
-WEB, DNS = Check("web", releases=False), Check("dns", releases=False)
-NEEDED = Check("web", releases=True)
+WEB, DNS = check("web"), check("dns")
+NEEDED = check("web", releases=True)
 ADDRESSES = ("192.0.2.1", "192.0.2.2")
 LIST = ranking.list_hash(ADDRESSES, ("web", "dns"))
 

@@ -26,7 +26,7 @@ def _two_that_stand_by() -> tuple[Lab, ScriptedPeer, ScriptedPeer]:
 def test_removed_owner_waits_for_its_heir(how: str, learns: bool) -> None:
     lab, b, c = _two_that_stand_by()
     changed = {
-        "maintenance": {"groups": (group(members="abc", maintenance=frozenset("a")),)},
+        "maintenance": {"groups": (group(members="abc", maintenance=("a",)),)},
         "removed": {"groups": (group(members="bc"),)},
         "cordon": {"standby": True},
     }[how]

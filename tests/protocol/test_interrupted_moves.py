@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import dataclasses
 
+import msgspec
 import pytest
 
 from protocol.lab import SHARED, K, Lab, config, group, owner, owning
@@ -155,7 +156,7 @@ def test_move_is_cancelled_when_its_reason_ends(how: str) -> None:
     elif how == "monitors":
         lab.feed(Monitored(dict.fromkeys(MONITORS, True)))
     else:
-        configure(lab, dataclasses.replace(lab.node.config.groups[0], auto_failback=False))
+        configure(lab, msgspec.structs.replace(lab.node.config.groups[0], auto_failback=False))
     assert lab.state() is State.OWNER
 
 

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 
-from vyos_agent.core.model import Check, Config, Group, Keyring
-from vyos_api.node_config import Address
+from vyos_agent.core.model import Config, Keyring
+from vyos_api.node_config import Address, Check, Group, TcpProbe
 from vyos_api.states_and_reasons import Quorum
 
 KEY = bytes(range(32))
@@ -34,9 +34,15 @@ def group(
         addresses=(address,),
         monitors=tuple(monitors),
         units=tuple(units),
-        maintenance=frozenset(maintenance),
+        maintenance=tuple(maintenance),
         checks=tuple(checks),
     )
+
+
+def check(name: str = "web", *, releases: bool = False, interval_ms: int = 0, timeout_ms: int = 0) -> Check:
+    """Return a health check whose results the test reports. By default, all members notice a failure at once."""
+    probe = TcpProbe("127.0.0.1", 80)
+    return Check(name, probe, interval_ms, timeout_ms, fall=1, rise=1, on_failure="Release" if releases else "Demote")
 
 
 def config(

@@ -6,10 +6,13 @@ import dataclasses
 from collections.abc import Iterable
 from typing import Any
 
+import msgspec
+
 from sim.build import config, group
 from sim.world import World
 from vyos_agent.core.events import Forced, Stopping
-from vyos_agent.core.model import Config, Group
+from vyos_agent.core.model import Config
+from vyos_api.node_config import Group
 from vyos_api.states_and_reasons import Force, Reason, State
 
 D, K = 3000, 500
@@ -82,7 +85,7 @@ def hand_over(world: World, motive: str, *, gap_ms: int = K) -> None:
             a.monitors[shared.monitors[0]] = False
             a.tell_monitors()
         case "maintenance" | "cordon":
-            groups = (dataclasses.replace(shared, maintenance=frozenset("a")),)
+            groups = (msgspec.structs.replace(shared, maintenance=("a",)),)
             for name in reversed(list(world.hosts)):
                 changes = {"groups": groups} if motive == "maintenance" else {"standby": name == "a"}
                 reconfigure(world, name, **changes)

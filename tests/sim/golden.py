@@ -14,8 +14,8 @@ from sim.machine.host import Host
 from sim.machine.kernel import LATE_MS
 from sim.world import World
 from vyos_agent.core.events import Forced, LinkChanged, Stopping
-from vyos_agent.core.model import Config, Group
-from vyos_api.node_config import Address
+from vyos_agent.core.model import Config
+from vyos_api.node_config import Address, Group
 from vyos_api.states_and_reasons import Force
 
 SECOND = Address("192.168.0.124", 24, "eth0")

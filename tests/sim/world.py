@@ -19,8 +19,8 @@ from sim.network import Network
 from sim.witness import Witness
 from vyos_agent.core.effects import Decided
 from vyos_agent.core.events import Configured, Event, Hint, Served
-from vyos_agent.core.model import Config, Group, LinkName
-from vyos_api.node_config import Address
+from vyos_agent.core.model import Config, LinkName
+from vyos_api.node_config import Address, Group
 from vyos_api.states_and_reasons import AWAY, Quorum, State
 
 __all__ = ["KEY", "SHARED", "World", "config", "group"]

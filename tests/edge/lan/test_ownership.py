@@ -5,6 +5,7 @@ from __future__ import annotations
 import dataclasses
 from typing import Any
 
+import msgspec
 import pytest
 
 from edge.support import values
@@ -113,6 +114,6 @@ def test_expected_owner_of_each_address(ownership: Verifier, stub: Stub) -> None
     ownership.update(values.desired().core, stub)  # type: ignore[arg-type]
     assert stub.roles == {SHARED: Role("r1", mine=False)}
     core = values.desired().core
-    lost = dataclasses.replace(core.groups[0], addresses=(dataclasses.replace(SHARED, interface=None),))
+    lost = msgspec.structs.replace(core.groups[0], addresses=(dataclasses.replace(SHARED, interface=None),))
     ownership.update(dataclasses.replace(core, groups=(lost,)), stub)  # type: ignore[arg-type]
     assert stub.roles == {}

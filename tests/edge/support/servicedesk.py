@@ -6,6 +6,8 @@ import asyncio
 import dataclasses
 from collections.abc import Sequence
 
+import msgspec
+
 from edge.support import values
 from edge.support.hosts import Host
 from edge.support.waiting import until
@@ -75,5 +77,5 @@ class Desk:
 def config(*units: str, keepalive_ms: int = 500, dead_ms: int = 20_000) -> Config:
     """Return a configuration whose service lease a busy machine renews in time. Tests of the lease shorten it."""
     core = values.desired("r1", keepalive_ms=keepalive_ms, dead_ms=dead_ms).core
-    groups = tuple(dataclasses.replace(g, units=units) for g in core.groups)
+    groups = tuple(msgspec.structs.replace(g, units=units) for g in core.groups)
     return dataclasses.replace(core, groups=groups)

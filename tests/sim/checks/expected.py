@@ -6,7 +6,7 @@ import enum
 import typing
 
 from sim.checks import bounds
-from vyos_agent.core.model import Group
+from vyos_api.node_config import Group
 
 if typing.TYPE_CHECKING:
     from sim.machine.host import Host
@@ -35,7 +35,7 @@ def fitness(world: World, host: Host, group: Group) -> Fitness:
         or units & (host.systemd.fails | host.systemd.absent)
     ):
         return Fitness.UNFIT
-    if any(check.releases and (group.name, check.name) in host.failing for check in group.checks):
+    if any(check.on_failure == "Release" and (group.name, check.name) in host.failing for check in group.checks):
         return Fitness.UNFIT
     if world.history.backs_off(host.name, group.name, bounds.of(world).placed_ms) or units & host.systemd.stuck:
         return Fitness.UNSURE

@@ -11,6 +11,7 @@ from collections.abc import Callable, Sequence
 
 from sim.checks import bounds
 from sim.checks.excuses import gives_up
+from vyos_agent.core.model import group_id
 from vyos_agent.core.wire import Frame, GroupEntry, Handover
 from vyos_api.states_and_reasons import OWNING, State
 
@@ -103,7 +104,7 @@ class FrameChecks:
         held = world.held[host.name] - host.node.relocated
         for group in host.node.config.groups:  # the daemon may not have processed the newest configuration yet
             name = group.name
-            if group.id == entry.group and any(
+            if group_id(group) == entry.group and any(
                 not gives_up(world, host, address) for address in held & set(group.addresses)
             ):
                 self._fail(

@@ -8,8 +8,7 @@ from collections.abc import Callable
 from sim.checks import bounds, expected
 from sim.checks.expected import Fitness
 from sim.machine.kernel import LATE_MS
-from vyos_agent.core.model import Group
-from vyos_api.node_config import Address
+from vyos_api.node_config import Address, Group
 from vyos_api.states_and_reasons import Quorum
 
 if typing.TYPE_CHECKING:

@@ -15,8 +15,9 @@ from sim.faults.kinds import Fault, inflict
 from sim.machine.host import Host
 from sim.machine.transport import PORT
 from sim.world import World
-from vyos_agent.core.model import Config, Group, Keyring
+from vyos_agent.core.model import Config, Keyring
 from vyos_agent.edge.transport.staged_heartbeats import FORMER_MAX
+from vyos_api.node_config import Group
 from vyos_api.states_and_reasons import Quorum
 
 HEAL_LIMIT_MS = 3_600_000

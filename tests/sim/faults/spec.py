@@ -5,11 +5,13 @@ from __future__ import annotations
 import dataclasses
 import random
 
+from msgspec import structs
+
 from sim.faults.driver import Driver, Spec
 from sim.faults.kinds import Args, Shape, for_host, host, kind
-from vyos_agent.core.model import Group, Keyring
+from vyos_agent.core.model import Keyring
 from vyos_api.lease_timing import min_quorum_dead_ms
-from vyos_api.node_config import Address
+from vyos_api.node_config import Address, Group
 from vyos_api.states_and_reasons import Quorum
 
 
@@ -41,10 +43,10 @@ def maintenance(driver: Driver, group: str, name: str, for_ms: str) -> bool:
         return False
 
     def enter(g: Group) -> Group:
-        return dataclasses.replace(g, maintenance=g.maintenance | {name})
+        return structs.replace(g, maintenance=(*g.maintenance, name))
 
     def leave(g: Group) -> Group:
-        return dataclasses.replace(g, maintenance=g.maintenance - {name})
+        return structs.replace(g, maintenance=tuple(m for m in g.maintenance if m != name))
 
     _publish(driver, driver.with_group(group, enter), [group])
     driver.end_later(int(for_ms), lambda: _publish(driver, driver.with_group(group, leave), [group]))
@@ -69,7 +71,7 @@ def reorder_members(driver: Driver, group: str, seed: str) -> bool:
     rng = random.Random(int(seed))
 
     def shuffle(g: Group) -> Group:
-        return dataclasses.replace(g, members=tuple(rng.sample(g.members, len(g.members))))
+        return structs.replace(g, members=tuple(rng.sample(g.members, len(g.members))))
 
     if group not in driver.world.groups:
         return False
@@ -82,7 +84,9 @@ def toggle_failback(driver: Driver, group: str) -> bool:
     if group not in driver.world.groups:
         return False
     _publish(
-        driver, driver.with_group(group, lambda g: dataclasses.replace(g, auto_failback=not g.auto_failback)), [group]
+        driver,
+        driver.with_group(group, lambda g: structs.replace(g, auto_failback=not g.auto_failback)),
+        [group],
     )
     return True
 
@@ -119,10 +123,10 @@ def remove_member(driver: Driver, group: str, name: str, for_ms: str) -> bool:
         return False  # schedules/test_quorum.py has the changes of the voters
 
     def leave(g: Group) -> Group:
-        return dataclasses.replace(g, members=tuple(m for m in g.members if m != name))
+        return structs.replace(g, members=tuple(m for m in g.members if m != name))
 
     def back(g: Group) -> Group:
-        return g if name in g.members else dataclasses.replace(g, members=(*g.members, name))
+        return g if name in g.members else structs.replace(g, members=(*g.members, name))
 
     _publish(driver, driver.with_group(group, leave), [group])
     driver.end_later(int(for_ms), lambda: _publish(driver, driver.with_group(group, back), [group]))
@@ -202,7 +206,7 @@ def move_address(driver: Driver, source: str, target: str) -> bool:
     def move(spec: Spec) -> Spec:
         return dataclasses.replace(
             spec,
-            groups=tuple(dataclasses.replace(g, addresses=addresses.get(g.name, g.addresses)) for g in spec.groups),
+            groups=tuple(structs.replace(g, addresses=addresses.get(g.name, g.addresses)) for g in spec.groups),
         )
 
     _publish(driver, move, [source, target])
@@ -225,10 +229,10 @@ def add_address(driver: Driver, group: str, for_ms: str, interface: str) -> bool
     if driver.spec.asks_first and number % 2:
         driver.world.strangers.add(new)
         driver.end_later(int(for_ms) // 2, lambda: driver.world.strangers.discard(new))
-    _publish(driver, driver.with_group(group, lambda g: dataclasses.replace(g, addresses=(*g.addresses, new))), [group])
+    _publish(driver, driver.with_group(group, lambda g: structs.replace(g, addresses=(*g.addresses, new))), [group])
 
     def remove(g: Group) -> Group:
-        return dataclasses.replace(g, addresses=tuple(v for v in g.addresses if v != new) or g.addresses)
+        return structs.replace(g, addresses=tuple(v for v in g.addresses if v != new) or g.addresses)
 
     def over() -> None:
         groups = tuple(remove(g) for g in driver.spec.groups)
@@ -245,10 +249,10 @@ def remove_address(driver: Driver, group: str, for_ms: str) -> bool:
     *others, last = next(g.addresses for g in driver.spec.groups if g.name == group)
     if not others:
         return False
-    _publish(driver, driver.with_group(group, lambda g: dataclasses.replace(g, addresses=tuple(others))), [group])
+    _publish(driver, driver.with_group(group, lambda g: structs.replace(g, addresses=tuple(others))), [group])
 
     def back(g: Group) -> Group:
-        return dataclasses.replace(g, addresses=(*g.addresses, last))
+        return structs.replace(g, addresses=(*g.addresses, last))
 
     driver.end_later(int(for_ms), lambda: _publish(driver, driver.with_group(group, back), [group]))
     return True

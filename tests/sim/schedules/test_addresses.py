@@ -4,14 +4,14 @@ from __future__ import annotations
 
 import dataclasses
 
+import msgspec
 import pytest
 
 from sim.build import SHARED, group
 from sim.cluster import D, K, cluster, moves, reconfigure, transcript
 from sim.world import World
 from vyos_agent.core.events import Forced
-from vyos_agent.core.model import Group
-from vyos_api.node_config import Address
+from vyos_api.node_config import Address, Group
 from vyos_api.states_and_reasons import Force, Quorum, State
 
 HANDED_MS = 20 + 2 + 2 * 3 + 5
@@ -24,8 +24,8 @@ def groups(
 ) -> tuple[Group, ...]:
     """Return two groups: `g`, which a owns, and `h`, which b owns."""
     return (
-        dataclasses.replace(group("g", members=first), addresses=g),
-        dataclasses.replace(group("h", members=second), addresses=h),
+        msgspec.structs.replace(group("g", members=first), addresses=g),
+        msgspec.structs.replace(group("h", members=second), addresses=h),
     )
 
 
@@ -115,7 +115,7 @@ def test_address_moved_to_a_third_group_during_a_move_is_kept_until_it_is_added(
     since = world.now
     reconfigure(world, "a", groups=groups((SHARED,), (THIRD, SECOND)))
     world.run(K)
-    third = dataclasses.replace(group("i", members="cab"), addresses=(SECOND,))
+    third = msgspec.structs.replace(group("i", members="cab"), addresses=(SECOND,))
     for name in "abc":
         reconfigure(world, name, groups=(*groups((SHARED,), (THIRD,)), third), generation=3)
     world.run(2 * D)
@@ -145,7 +145,7 @@ def test_removed_group_ends_although_another_group_of_its_owner_has_its_address(
         reconfigure(world, name, groups=groups((SHARED,), (THIRD, SECOND))[1:])
     world.run(2 * D)
     for name in "abc":
-        reconfigure(world, name, groups=(dataclasses.replace(group("i", members="bac"), addresses=(SECOND,)),))
+        reconfigure(world, name, groups=(msgspec.structs.replace(group("i", members="bac"), addresses=(SECOND,)),))
     world.run(2 * D)
     assert world.without_holder_ms(since, SECOND) == 0, transcript(world)
     assert reported(world) == [[("i", "b")]] * 3
@@ -211,7 +211,7 @@ def test_changed_form_of_an_address_is_not_a_new_address(change: dict[str, objec
     """The owner changes the address at once, because no other member can hold it."""
     world = cluster("abc", interfaces=("eth0", "eth1"))
     new = dataclasses.replace(SHARED, **change)  # type: ignore[arg-type]
-    reconfigure(world, "a", groups=(dataclasses.replace(group(members="abc"), addresses=(new,)),))
+    reconfigure(world, "a", groups=(msgspec.structs.replace(group(members="abc"), addresses=(new,)),))
     world.run(K + 50)
     assert world.holders(new) == {"a"}, transcript(world)
 

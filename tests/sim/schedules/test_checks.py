@@ -2,18 +2,16 @@
 
 from __future__ import annotations
 
-import dataclasses
-
 import pytest
 
-from sim.build import config, group
+from sim.build import check, config, group
 from sim.cluster import D, K, cluster, moves, reasons, transcript
 from sim.world import World
-from vyos_agent.core.model import Check
+from vyos_api.node_config import Check
 from vyos_api.states_and_reasons import Reason
 
-WEB, DNS = Check("web", releases=False), Check("dns", releases=False)
-NEEDED = Check("web", releases=True)
+WEB, DNS = check("web"), check("dns")
+NEEDED = check("web", releases=True)
 
 
 def test_group_moves_to_a_member_that_passes_its_check() -> None:
@@ -55,7 +53,7 @@ def test_check_that_fails_on_all_members_moves_no_group() -> None:
 
 def test_common_failure_noticed_at_different_times_moves_no_group() -> None:
     """A server on which all members depend fails. The runs of its check do not coincide: docs/protocol.md [CHECK-4]."""
-    world = cluster("ab", checks=[dataclasses.replace(WEB, lag_ms=D)])
+    world = cluster("ab", checks=[check(interval_ms=D)])
     since = world.now
     for passes in (False, True):
         world.hosts["a"].check("g", "web", passes=passes)
@@ -153,6 +151,6 @@ def test_member_without_the_checks_stays_in_the_cluster(check: Check) -> None:
     world.run(10 * D)
     assert len(world.owners()) == 1
     assert [(who, why) for _, who, why in moves(world, since)] == (
-        [("b", Reason.CHECK_FAILED)] if check.releases else []
+        [("b", Reason.CHECK_FAILED)] if check is NEEDED else []
     ), transcript(world)
     assert world.without_holder_ms(since) == 0

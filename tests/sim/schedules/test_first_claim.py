@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-import dataclasses
 from typing import Any
 
+import msgspec
 import pytest
 
 from sim.build import SHARED, group
@@ -101,7 +101,7 @@ def test_member_with_a_permanent_address_is_not_a_handover_target() -> None:
 
 def pair(address: Address = SHARED, other: Address = OTHER, **settings: Any) -> World:
     """Return a cluster of three whose group has two addresses. A host outside the cluster has the first one."""
-    shared = [dataclasses.replace(group(members="abc", **settings), addresses=(address, other))]
+    shared = [msgspec.structs.replace(group(members="abc", **settings), addresses=(address, other))]
     world = cluster("abc", groups=shared, settle=False, asks_first=True)
     world.strangers.add(address)
     return world

@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-import dataclasses
-
+import msgspec
 import pytest
 
 from sim.build import SHARED, group
@@ -54,7 +53,7 @@ def test_old_owner_does_not_wait_for_an_address_that_the_target_must_not_add_yet
     """The new address waits for member c, which does not have the configuration yet ([SKEW-2])."""
     world = cluster("abc")
     shared = group(members="abc")
-    more = dataclasses.replace(shared, addresses=(*shared.addresses, SECOND))
+    more = msgspec.structs.replace(shared, addresses=(*shared.addresses, SECOND))
     since = world.now
     for name in "ab":
         reconfigure(world, name, groups=(more,))
@@ -69,7 +68,7 @@ def test_old_owner_does_not_wait_for_an_address_that_the_target_must_not_add_yet
 def test_target_adds_a_new_address_that_the_old_owner_has() -> None:
     """Member c does not get the configuration. a has waited long enough for it, but b gets it much later than a."""
     world = cluster("abc")
-    more = (dataclasses.replace(group(members="abc"), addresses=(SHARED, SECOND)),)
+    more = (msgspec.structs.replace(group(members="abc"), addresses=(SHARED, SECOND)),)
     world.run(reconfigure(world, "a", groups=more).init_dead_ms + K)
     reconfigure(world, "b", groups=more)
     world.run(K + 20)
@@ -251,7 +250,7 @@ def test_force_active_is_only_a_request_to_the_owner() -> None:
 
 def test_force_active_during_a_failback_starts_after_it() -> None:
     """The new owner starts no move before the old one has released the group: docs/protocol.md [HAND-11]."""
-    only = dataclasses.replace(group(members="abc", auto_failback=True), failback_delay_ms=0)
+    only = msgspec.structs.replace(group(members="abc", auto_failback=True), failback_delay_ms=0)
     world = cluster("abc", groups=[only])
     since = world.now
     world.hosts["c"].feed(Forced(Force.ACTIVE, "g"))

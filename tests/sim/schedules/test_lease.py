@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import msgspec
 import pytest
 
 from sim.build import group
@@ -167,9 +168,8 @@ def test_group_with_only_host_services_is_not_adopted() -> None:
     """Without an address, the kernel cannot show who owned the group. It is claimed again, and its services run once:
     docs/protocol.md [ADOPT-1].
     """
-    import dataclasses
 
-    only = dataclasses.replace(group(units=("ssh.service",)), addresses=())
+    only = msgspec.structs.replace(group(units=("ssh.service",)), addresses=())
     world = cluster(groups=[only])
     assert world.serving() == {"a"}
     world.hosts["a"].kill()

@@ -63,7 +63,7 @@ def entry(machine: GroupMachine, snap: GroupSnapshot) -> wire.GroupEntry:
     if snap.node.voting and machine.state not in OWNING and not (heard is not None and heard.epoch == RELEASING_EPOCH):
         heard = machine.ballot.claim
     return wire.GroupEntry(
-        group=machine.group.id,
+        group=machine.id,
         epoch=machine.epoch,
         state=machine.state,
         rank=max(0, machine.rank),

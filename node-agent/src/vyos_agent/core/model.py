@@ -1,6 +1,7 @@
 """The basic types of the core: its configuration, the causes of planned moves, and the reasons for dropped frames.
 
-`vyos_agent.edge.config.resolve` creates the configuration from the NodeConfig.
+`vyos_agent.edge.config.resolve` creates the configuration from the NodeConfig. Its groups are those of the
+NodeConfig, so a new field of a group needs no change here.
 """
 
 from __future__ import annotations
@@ -11,7 +12,7 @@ import functools
 import hashlib
 from typing import NewType
 
-from vyos_api.node_config import Address
+from vyos_api.node_config import Group
 from vyos_api.states_and_reasons import Quorum
 
 Millis = NewType("Millis", int)
@@ -47,47 +48,19 @@ def _id_set(names: tuple[str, ...]) -> frozenset[MemberId]:
     return frozenset(_ids(names))
 
 
-@dataclasses.dataclass(frozen=True, slots=True)
-class Check:
-    """A health check of a group. The edge runs it, and knows its details."""
-
-    name: str
-    releases: bool
-    """Whether a member that fails it must not own the group. If false, that member is only ranked lower."""
-    lag_ms: int = 0
-    """How much later than this member another member may notice the same failure."""
+def group_id(group: Group) -> GroupId:
+    """Return the group's identity in frames."""
+    return GroupId(wire_id(group.name))
 
 
-@dataclasses.dataclass(frozen=True, slots=True)
-class Group:
-    """One resource group. `members` are in order of preference, so a member's rank is its index."""
+def member_ids(group: Group) -> frozenset[MemberId]:
+    """Return the identities of the group's members in frames."""
+    return _id_set(group.members)
 
-    name: str
-    members: tuple[str, ...]
-    auto_failback: bool
-    failback_delay_ms: int
-    addresses: tuple[Address, ...]
-    monitors: tuple[str, ...] = ()
-    """Addresses that a member pings to check its uplink."""
-    units: tuple[str, ...] = ()
-    """Host services in the order in which they start."""
-    maintenance: frozenset[str] = frozenset()
-    """Members that must not own the group."""
-    checks: tuple[Check, ...] = ()
 
-    @property
-    def id(self) -> GroupId:
-        """The group's identity in frames."""
-        return GroupId(wire_id(self.name))
-
-    @property
-    def member_ids(self) -> frozenset[MemberId]:
-        """The members' identities in frames."""
-        return _id_set(self.members)
-
-    def rank(self, member: MemberId) -> int:
-        """Return a member's place in the order of preference."""
-        return _ids(self.members).index(member)
+def rank_of(member: MemberId, group: Group) -> int:
+    """Return a member's place in the group's order of preference. Raises ValueError if it is not a member."""
+    return _ids(group.members).index(member)
 
 
 @dataclasses.dataclass(frozen=True, slots=True)

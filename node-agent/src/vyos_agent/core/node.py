@@ -46,7 +46,7 @@ from vyos_agent.core.membership.gaps import Gaps
 from vyos_agent.core.membership.path_change import Staging
 from vyos_agent.core.membership.peer import FOREVER_AGO
 from vyos_agent.core.membership.peers import Peers
-from vyos_agent.core.model import NEVER_MS, Config, Drop, Ending, LinkName, MemberId, wire_id
+from vyos_agent.core.model import NEVER_MS, Config, Drop, Ending, LinkName, MemberId, group_id, wire_id
 from vyos_agent.core.ownership.handover import RESEND_MS
 from vyos_agent.core.quorum_rule import QuorumRule
 from vyos_agent.core.report import NodeReport
@@ -312,7 +312,7 @@ class Node:
         self._address_plan.lease.outdate()
         self.staging.configure(config, now)
         self._names = {MemberId(wire_id(m)): m for m in config.members}
-        self._peers.configure(frozenset(self._names), now, frozenset(g.id for g in config.groups))
+        self._peers.configure(frozenset(self._names), now, frozenset(group_id(g) for g in config.groups))
         self._quorum.configure(config, self._peers, self._groups.all, now, first=self._first)
         numbered = config.generation > before.generation
         self._groups.configure(config, self._epochs, now, running=self._listened, numbered=numbered)
@@ -423,7 +423,7 @@ class Node:
             quorum_needed=self._quorum.in_force,
             quorum_possible=self._quorum.possible(self._peers, now),
             without_voters=frozenset(
-                g.id for g in self.config.groups if not self._quorum.possible(self._peers, now, g.id)
+                group_id(g) for g in self.config.groups if not self._quorum.possible(self._peers, now, group_id(g))
             ),
         )
 

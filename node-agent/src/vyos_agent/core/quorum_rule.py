@@ -163,12 +163,12 @@ class QuorumRule:
 
     def _supports(self, peer: Peer, machine: GroupMachine, now: int) -> bool:
         """Whether the peer's newest complete frame is a vote for this member's claim ([QUORUM-4])."""
-        entry, promises = peer.groups.get(machine.group.id), peer.promises
+        entry, promises = peer.groups.get(machine.id), peer.promises
         if entry is None or entry.claim_owner != self._me or entry.claim_epoch == RELEASING_EPOCH:
             return False
         if promises.pledged <= machine.authority.floor:
             return False  # it has not heard this claim
-        if not peer.names(machine.group.id):
+        if not peer.names(machine.id):
             return False  # its newest frame does not name the group
         gives = entry.handover is Handover.GO and entry.target == self._me
         continues = machine.authority.votes_ms.get(peer.id, 0) > now

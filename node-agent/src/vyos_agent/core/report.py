@@ -10,7 +10,7 @@ from vyos_agent.core.election.ranking import Candidate
 from vyos_agent.core.election.snapshot import GroupSnapshot
 from vyos_agent.core.membership.peer import Peer
 from vyos_agent.core.membership.peers import Peers
-from vyos_agent.core.model import Config, LinkName, MemberId, wire_id
+from vyos_agent.core.model import Config, LinkName, MemberId, member_ids, wire_id
 from vyos_agent.core.ownership import handover
 from vyos_agent.core.ownership.group import GroupMachine
 from vyos_agent.core.quorum_rule import QuorumReport
@@ -143,7 +143,7 @@ def _candidates(machine: GroupMachine, snap: GroupSnapshot) -> tuple[CandidateRe
         rows[standing.candidate] = (entry.state, entry.candidate, handover.is_ready(standing, snap))
     known = {c.member: c for c in rows}
     members = [(name, MemberId(wire_id(name)), rank) for rank, name in enumerate(machine.group.members)]
-    ranked = [c for c in rows if c.member in machine.group.member_ids]
+    ranked = [c for c in rows if c.member in member_ids(machine.group)]
     order = sorted(ranked, key=lambda c: (not rows[c][1], ranking.position(ranked, c), c.rank))
     names = {member: name for name, member, _ in members}
     found = [_row(names[c.member], c, rows[c], mine) for c in order]

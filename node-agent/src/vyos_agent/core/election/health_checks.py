@@ -7,7 +7,7 @@ pass more checks (`onFailure: Demote`), or excludes it from the candidates (`onF
 from __future__ import annotations
 
 from vyos_agent.core.events import Results
-from vyos_agent.core.model import Group
+from vyos_api.node_config import Group
 
 
 class CheckResults:
@@ -34,12 +34,15 @@ class CheckResults:
         return None not in self.of(group).values()
 
     def lag_ms(self, group: Group) -> int:
-        """Return how much later than this member others may notice the same failures ([CHECK-4])."""
+        """Return how much later than this member others may notice the same failures ([CHECK-4]).
+
+        Another member's run may start an interval later, and last until its timeout.
+        """
         found = self.of(group)
-        return max((check.lag_ms for check in group.checks if found[check.name] is False), default=0)
+        return max((c.interval_ms + c.timeout_ms for c in group.checks if found[c.name] is False), default=0)
 
     def healthy(self, group: Group) -> bool | None:
         """Return whether this member passes every check that an owner must pass; None: a result is missing."""
         found = self.of(group)
-        required = [found[check.name] for check in group.checks if check.releases]
+        required = [found[check.name] for check in group.checks if check.on_failure == "Release"]
         return False if False in required else None if None in required else True

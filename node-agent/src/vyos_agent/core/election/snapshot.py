@@ -12,8 +12,8 @@ from vyos_agent.core.election.health_checks import CheckResults
 from vyos_agent.core.election.ranking import Candidate, Claim, list_hash, strongest
 from vyos_agent.core.membership.peer import Peer, RelayedFrame, SentLog, ahead, is_newer
 from vyos_agent.core.membership.peers import Peers
-from vyos_agent.core.model import Config, Group, GroupId, LinkName, MemberId
-from vyos_api.node_config import Address
+from vyos_agent.core.model import Config, GroupId, LinkName, MemberId, group_id, member_ids, rank_of
+from vyos_api.node_config import Address, Group
 from vyos_api.states_and_reasons import OWNING, State
 
 
@@ -218,22 +218,22 @@ def view(peers: Peers, group: Group, reachable: frozenset[MemberId], generation:
     `reachable`: the peers that this node hears over a link that is up. `generation`: the generation of its
     configuration.
     """
-    living = peers.living()
-    ranks = {p.id: group.rank(p.id) for p in living if p.id in group.member_ids and p.generation != generation}
+    identity, members, living = group_id(group), member_ids(group), peers.living()
+    ranks = {p.id: rank_of(p.id, group) for p in living if p.id in members and p.generation != generation}
     standings = {
         p.id: _standing(p, e, ranks.get(p.id, e.rank), reachable)
         for p in living
-        if (e := p.groups.get(group.id)) is not None
+        if (e := p.groups.get(identity)) is not None
     }
     claims = {m: Claim(m, s.entry.epoch, s.entry.rank) for m, s in standings.items() if s.entry.state in OWNING}
     yielding = [s for s in standings.values() if s.entry.state is State.YIELDING]
     heard_claim = strongest([*claims.values(), *(Claim(s.peer.id, RELEASING_EPOCH, s.entry.rank) for s in yielding)])
-    _relayed(peers, living, group.id, generation, now, claims)
-    going = [g.until_ms for p in living if (g := p.former_claims.get(group.id)) is not None]
+    _relayed(peers, living, identity, generation, now, claims)
+    going = [g.until_ms for p in living if (g := p.former_claims.get(identity)) is not None]
     going += [s.peer.last_ms + s.peer.dead_ms for s in yielding]
     # A group that a member has not named yet may follow in another part of its frame, within two keepalives.
-    silent = [p for p in living if p.id in group.member_ids and p.id not in standings]
-    named_ms = peers.groups_since_ms.get(group.id, 0)
+    silent = [p for p in living if p.id in members and p.id not in standings]
+    named_ms = peers.groups_since_ms.get(identity, 0)
     unknown = [max(p.since_ms, named_ms) + 2 * p.keepalive_ms for p in silent]
     able = [s for m, s in standings.items() if m in peers.members and not s.peer.leaving and s.entry.candidate]
     return GroupView(
@@ -241,7 +241,7 @@ def view(peers: Peers, group: Group, reachable: frozenset[MemberId], generation:
         releasing_until_ms=max((ms for ms in going if ms > now), default=None),
         unknown_until_ms=max((ms for ms in unknown if ms > now), default=None),
         candidates=tuple(s.candidate for s in able if s.entry.state is State.STANDBY),
-        silent=tuple(Candidate(p.id, group.rank(p.id)) for p in silent),
+        silent=tuple(Candidate(p.id, rank_of(p.id, group)) for p in silent),
         coming=tuple(s.candidate for s in able if s.entry.state is State.LISTENING),
         heard_claim=heard_claim,
         epoch=max([s.entry.epoch for s in standings.values()] + [c.epoch for c in claims.values()], default=0),

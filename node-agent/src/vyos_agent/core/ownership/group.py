@@ -28,7 +28,7 @@ from vyos_agent.core.addresses.first_use import FirstUse
 from vyos_agent.core.effects import Decided
 from vyos_agent.core.election.ranking import Claim, strongest, wait_ms
 from vyos_agent.core.election.snapshot import GroupSnapshot, Standing
-from vyos_agent.core.model import NEVER_MS, Group, MemberId
+from vyos_agent.core.model import NEVER_MS, MemberId, group_id
 from vyos_agent.core.ownership import handover
 from vyos_agent.core.ownership.host_services import FailureBackoff, Services
 from vyos_agent.core.ownership.move_policy import MovePolicy
@@ -40,7 +40,7 @@ from vyos_agent.core.quorum.authority import Authority
 from vyos_agent.core.quorum.ballot import Ballot
 from vyos_agent.core.wire import Handover
 from vyos_api.limits import EPOCH_MAX
-from vyos_api.node_config import Address
+from vyos_api.node_config import Address, Group
 from vyos_api.states_and_reasons import OWNING, Force, Reason, Serving, State
 
 LINK_LOSS_WAIT_MS = 10
@@ -91,6 +91,7 @@ class GroupMachine:
 
     def __init__(self, group: Group, me: str, now: int, *, epoch: int, fresh_since_ms: int | None) -> None:
         self.group = group
+        self.id = group_id(group)
         self.me = me
         self.rank = group.members.index(me) if me in group.members else -1
         """This member's place in the order of preference; -1: it is not a member of the group."""
@@ -141,7 +142,7 @@ class GroupMachine:
         """The newest sequence sent before this member became a candidate; None: it is not a candidate."""
         self.link_loss: LinkLoss | None = None
         """The loss of a link that the group's addresses need, while this member owns the group."""
-        self.ballot = Ballot(group.id)
+        self.ballot = Ballot(self.id)
         """This member's vote for another member's claim."""
         self.lacks_quorum = False
         """Whether this member would claim the group now if a quorum could support it."""
@@ -500,7 +501,7 @@ class GroupMachine:
     def end_votes(self) -> None:
         """Forget all votes, because the members no longer vote."""
         self.authority.end()
-        self.ballot = Ballot(self.group.id)
+        self.ballot = Ballot(self.id)
         self.lacks_quorum = False
 
     def stop_waiting(self) -> None:

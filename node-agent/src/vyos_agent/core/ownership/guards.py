@@ -9,7 +9,7 @@ from __future__ import annotations
 from vyos_agent.core.addresses import lease
 from vyos_agent.core.election import ranking
 from vyos_agent.core.election.snapshot import GroupSnapshot, Standing
-from vyos_agent.core.model import Cause, MemberId
+from vyos_agent.core.model import Cause, MemberId, member_ids
 from vyos_agent.core.ownership import handover
 from vyos_agent.core.ownership.group import LINK_LOSS_WAIT_MS, GroupMachine
 from vyos_agent.core.wire import Handover
@@ -92,7 +92,7 @@ def _standby(m: GroupMachine, snap: GroupSnapshot) -> None:
     place = m.owner_tracker.place(snap, since=m.candidate_since)
     if snap.now - since_ms < ranking.wait_ms(place, snap.node.config.keepalive_ms):
         return
-    if m.group.id not in snap.node.without_voters and not m.ballot.binds(snap.now):
+    if m.id not in snap.node.without_voters and not m.ballot.binds(snap.now):
         m.take_over(snap)
     else:
         m.await_quorum(lacks=True)
@@ -178,7 +178,7 @@ def _must_not_give(m: GroupMachine, target: Standing | None, snap: GroupSnapshot
     if target is None:
         return True
     peer = target.peer
-    return peer.id not in m.group.member_ids and peer.generation < snap.node.config.generation
+    return peer.id not in member_ids(m.group) and peer.generation < snap.node.config.generation
 
 
 def _yielding(m: GroupMachine, snap: GroupSnapshot) -> None:
@@ -199,8 +199,8 @@ def _held_for_other_groups(m: GroupMachine, snap: GroupSnapshot) -> frozenset[Ad
 def _may_be_claimed(m: GroupMachine, snap: GroupSnapshot) -> bool:
     """Whether another member may still have this removed group in its configuration."""
     node = snap.node
-    absent = any(member in node.names for member in (node.dead | node.left).intersection(m.group.member_ids))
-    states = {s.entry.state for s in snap.view.standings.values() if s.peer.names(m.group.id)}
+    absent = any(member in node.names for member in (node.dead | node.left).intersection(member_ids(m.group)))
+    states = {s.entry.state for s in snap.view.standings.values() if s.peer.names(m.id)}
     return absent or snap.now < m.since_ms + node.config.dead_ms or not states <= {State.NONE, State.YIELDING}
 
 

@@ -18,8 +18,9 @@ from collections.abc import Iterable
 from vyos_agent.core.election import ranking
 from vyos_agent.core.election.snapshot import GroupSnapshot, Standing
 from vyos_agent.core.membership.peer import SentLog
-from vyos_agent.core.model import NOBODY, Cause, Group, MemberId
+from vyos_agent.core.model import NOBODY, Cause, MemberId, member_ids
 from vyos_agent.core.wire import Handover
+from vyos_api.node_config import Group
 from vyos_api.states_and_reasons import OWNING, Reason, State
 
 PATIENCE_KEEPALIVES = 4
@@ -204,7 +205,7 @@ def is_ready(standing: Standing, snap: GroupSnapshot) -> bool:
 
 def heir(group: Group, snap: GroupSnapshot, *, tried: Iterable[MemberId]) -> Standing | None:
     """Return the best other member of the group that could take it now, with any configuration."""
-    found = [s for m, s in snap.view.standings.items() if m in group.member_ids and m not in tried and _could_take(s)]
+    found = [s for m, s in snap.view.standings.items() if m in member_ids(group) and m not in tried and _could_take(s)]
     ranked = _ranked([s.candidate for s in found])
     return snap.view.standings[ranked[0].member] if ranked else None
 

@@ -12,9 +12,10 @@ import dataclasses
 
 from vyos_agent.core.election.ranking import BetterMembers, Candidate
 from vyos_agent.core.election.snapshot import GroupSnapshot
-from vyos_agent.core.model import Group, MemberId
+from vyos_agent.core.model import MemberId
 from vyos_agent.core.ownership import handover
 from vyos_agent.core.ownership.host_services import FailureBackoff
+from vyos_api.node_config import Group
 from vyos_api.states_and_reasons import Reason, State
 
 MONITORS_KEEPALIVES = 2

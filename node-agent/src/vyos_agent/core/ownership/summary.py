@@ -28,7 +28,7 @@ def releasable(groups: Iterable[tuple[GroupMachine, GroupSnapshot]]) -> Releasab
     kept: set[Address] = set()
     for machine, snap in groups:
         if machine.state is State.YIELDING or (machine.state in OWNING and snap.view.candidates):
-            released[machine.group.id] = machine.group.name
+            released[machine.id] = machine.group.name
         else:
             kept.update(machine.wanted)
     return Releasable(frozenset(released), frozenset(released.values()), frozenset(kept))

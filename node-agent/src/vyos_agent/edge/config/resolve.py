@@ -11,10 +11,11 @@ import ipaddress
 import uuid
 from collections.abc import Iterable
 
-from vyos_agent.core.model import UNICAST, Check, Config, Group, Keyring, wire_id
+import msgspec
+
+from vyos_agent.core.model import UNICAST, Config, Keyring, wire_id
 from vyos_api import limits
-from vyos_api.node_config import Address, ConfigError, KeySet, NodeConfig
-from vyos_api.node_config import Group as ConfigGroup
+from vyos_api.node_config import Address, ConfigError, Group, KeySet, NodeConfig
 from vyos_api.states_and_reasons import Quorum
 
 
@@ -92,21 +93,12 @@ def _node_address(path: str, text: str) -> None:
         raise ConfigError(f"{path}: {address} is not an address that frames can be sent to")
 
 
-def _group(path: str, group: ConfigGroup) -> Group:
-    return Group(
-        name=group.name,
-        members=group.members,
-        auto_failback=group.auto_failback,
-        failback_delay_ms=group.failback_delay_ms,
+def _group(path: str, group: Group) -> Group:
+    """Return the group with its addresses and monitors in canonical spelling."""
+    return msgspec.structs.replace(
+        group,
         addresses=tuple(_address(f"{path}.addresses[{j}]", a) for j, a in enumerate(group.addresses)),
         monitors=tuple(_monitor(f"{path}.monitors[{j}]", a) for j, a in enumerate(group.monitors)),
-        units=group.units,
-        maintenance=frozenset(group.maintenance),
-        checks=tuple(
-            # Another member's run may start an interval later, and last until its timeout.
-            Check(check.name, check.on_failure == "Release", lag_ms=check.interval_ms + check.timeout_ms)
-            for check in group.checks
-        ),
     )
 
 

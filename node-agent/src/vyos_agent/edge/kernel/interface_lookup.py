@@ -10,6 +10,8 @@ import dataclasses
 import ipaddress
 from collections.abc import Collection, Iterable, Mapping, Sequence
 
+import msgspec
+
 from vyos_agent.core.model import Config
 from vyos_agent.edge.config.configure_request import DesiredCluster
 from vyos_agent.edge.kernel.rtnetlink import Entry
@@ -63,7 +65,7 @@ class Finder:
 
 def _with(core: Config, interfaces: Mapping[str, str | None]) -> Config:
     groups = tuple(
-        dataclasses.replace(
+        msgspec.structs.replace(
             group,
             addresses=tuple(
                 dataclasses.replace(v, interface=interfaces.get(v.ip, v.interface)) for v in group.addresses
