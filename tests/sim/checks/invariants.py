@@ -47,6 +47,7 @@ class Invariants:
         self._world = world
         self._excuses = Excuses(world)
         self._frame_checks = FrameChecks(self._fail)
+        self._restored_ms: dict[str, int] = {}
         self._tables = TableBounds(self._fail)
         self._quorum_checks = QuorumChecks(world, self._fail)
         self.off: set[str] = set()
@@ -383,6 +384,8 @@ class Invariants:
         taker = self._world.hosts.get(giving.target or "") if giving is not None else None
         if giving is None or taker is None or not taker.runs or max(taker.up_ms, taker.robbed_ms) > giving.at_ms:
             return False
+        if self._restored_ms.get(giver, 0) > giving.at_ms:
+            return False  # the giver was restored from a snapshot, and completes a handover that is long over
         if taker.last_reason.get(name) is Reason.LINK_LOST and not self._world.network.hears(giver, taker.name):
             return False  # it lost its link during the takeover, and cannot notify the old owner
         if taker.last_reason.get(name) is Reason.MAINTENANCE and taker.name in self._world.groups[name].maintenance:
@@ -405,6 +408,7 @@ class Invariants:
     def restored(self, host: Host) -> None:
         """Forget the statements of a machine that was restored to an earlier state."""
         self._frame_checks.forget(host.name)
+        self._restored_ms[host.name] = self._world.now
 
     def stepped(self, host: Host, at_ms: int) -> None:
         """Check a node after one of its steps."""
