@@ -21,7 +21,7 @@ from testbed.kind import __main__ as kind_demo
 from testbed.kind.cluster import has_docker
 from testbed.product import AGENTS_NAMESPACE, NAMESPACE, ROOT, Product
 from testbed.programs import packages
-from testbed.shell import TestbedError, exit_code, say
+from testbed.shell import TestbedError, exit_code, progress
 
 EXAMPLE = "examples/demo.yaml"
 ADDRESS = "192.168.0.123"
@@ -46,33 +46,33 @@ def _tour() -> int:
     if missing := _unmet_requirement():
         if not has_docker():
             raise TestbedError(f"this needs either {missing}, or Docker and kind (docs/start.md#on-kind)")
-        say(f"using kind, because Docker responds, and routers in network namespaces would need {missing}")
+        progress(f"using kind, because Docker responds, and routers in network namespaces would need {missing}")
         return kind_demo.main([])
-    say("using routers in network namespaces, because they need no Docker; to use kind, run `make demo ON=kind`")
+    progress("using routers in network namespaces, because they need no Docker; to use kind, run `make demo ON=kind`")
     packages.install()
     with running() as testbed:
         show(testbed)
-    say("everything was removed. To try it yourself, run `testbed/testbed up`, and then install the chart:")
-    say(f"  {INSTALL}")
+    progress("everything was removed. To try it yourself, run `testbed/testbed up`, and then install the chart:")
+    progress(f"  {INSTALL}")
     return 0
 
 
 def show(testbed: Testbed) -> None:
     """Run the demo on a testbed. Raises TestbedError if a step takes too long."""
     product = Product(testbed)
-    say("installing the chart: the operator, and an agent on every router ...")
+    progress("installing the chart: the operator, and an agent on every router ...")
     product.install()
-    say(f"the operator runs in namespace {NAMESPACE}, the agents in {AGENTS_NAMESPACE}")
+    progress(f"the operator runs in namespace {NAMESPACE}, the agents in {AGENTS_NAMESPACE}")
     _run(testbed, "apply", "-f", EXAMPLE)
     product.wait_condition("edge", "Available")
     _run(testbed, "get", "vyosclusters")
     owner = testbed.wait_holder(ADDRESS)
     _addresses(testbed, owner)
     dead = next(d for d in yaml.safe_load_all((ROOT / EXAMPLE).read_text()) if d["kind"] == "VyosCluster")
-    say(f"a client at {layout.address('client')} pings {ADDRESS} every {INTERVAL_MS} ms")
+    progress(f"a client at {layout.address('client')} pings {ADDRESS} every {INTERVAL_MS} ms")
     with testbed.probe(ADDRESS, interval_ms=INTERVAL_MS) as probe:
         time.sleep(BEFORE_S)
-        say(f"cutting the power of {owner} (deadInterval: {dead['spec']['deadInterval']}) ...")
+        progress(f"cutting the power of {owner} (deadInterval: {dead['spec']['deadInterval']}) ...")
         testbed.fault.power_off(owner)
         heir = testbed.wait_holder(ADDRESS, 30, other_than=owner)
         time.sleep(AFTER_S)
@@ -80,9 +80,9 @@ def show(testbed: Testbed) -> None:
     product.wait_owner("edge", "cluster", heir)
     _run(testbed, "get", "vyosclusters")
     for event in product.events("edge"):
-        say(f"  event {event['reason']}: {event['message']}")
-    say(f"{heir} now owns {ADDRESS}. The client got no reply for {probe.longest_gap_ms} ms")
-    say(f"({probe})")
+        progress(f"  event {event['reason']}: {event['message']}")
+    progress(f"{heir} now owns {ADDRESS}. The client got no reply for {probe.longest_gap_ms} ms")
+    progress(f"({probe})")
 
 
 def _run(testbed: Testbed, *arguments: str) -> None:

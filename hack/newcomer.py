@@ -27,7 +27,7 @@ def main() -> int:
     """Measure. Return 1 if it took too long."""
     begun_s = time.monotonic()
 
-    def tell(what: str) -> None:
+    def print_time(what: str) -> None:
         print(f"{time.monotonic() - begun_s:6.1f} s  {what}", flush=True)
 
     first, kill = marked("README.md", "lab")
@@ -38,17 +38,17 @@ def main() -> int:
             "PIP_NO_CACHE_DIR": "1",
         }  # an empty cache, as on a new machine
         subprocess.run(["git", "clone", "--quiet", f"file://{ROOT}", str(clone)], check=True)
-        tell("cloned")
+        print_time("cloned")
         with terminal(first, clone, Path(folder) / "log", 2 * PROMISED_S) as up:
             up.wait("up: node1, node2")
-            tell("installed (`make setup`), and the lab is up")
+            print_time("installed (`make setup`), and the lab is up")
             up.wait(*READY)
-            tell("node1 owns the address, and it answers")
+            print_time("node1 owns the address, and it answers")
             up.wait_peers()
             run([kill], clone)
             up.wait(*MOVED)
             took_s = time.monotonic() - begun_s
-            tell("node1 was killed; node2 owns the address, and it answers again")
+            print_time("node1 was killed; node2 owns the address, and it answers again")
     print(f"{took_s:.0f} s in total, on {os.cpu_count()} CPUs; README.md promises {PROMISED_S} s")
     return int(took_s > PROMISED_S)
 

@@ -12,7 +12,7 @@ from testbed.instruments.probe import Probe
 from testbed.machines import nodes
 from testbed.programs import packages
 from testbed.programs.bins import bins
-from testbed.shell import TestbedError, exit_code, say, step
+from testbed.shell import TestbedError, exit_code, progress, step
 
 INSTALL = "testbed/testbed helm install vyos-cluster charts/vyos-cluster --namespace vyos-cluster --create-namespace"
 """Command that installs the chart. The testbed has the images under the chart's default names."""
@@ -42,7 +42,7 @@ class Commands:
         """Start three routers, a control plane and a client, and wait until the nodes are Ready."""
         lifecycle.up()
         print(f"export KUBECONFIG={lifecycle.KUBECONFIG}")
-        say(f"to install VyosCluster: {INSTALL}")
+        progress(f"to install VyosCluster: {INSTALL}")
 
     def down(self) -> None:
         """Stop and remove everything, also after a crash."""
@@ -51,7 +51,7 @@ class Commands:
                 lifecycle.down()
         else:
             lifecycle.down()  # removes the files of an `up` that failed early
-            say("the testbed is not running")
+            progress("the testbed is not running")
 
     def load(self) -> None:
         """Build changed images and load them into the running nodes."""

@@ -19,7 +19,7 @@ from testbed.machines import cgroups, daemons, network, nodes, seed
 from testbed.paths import STATE, cache, locked
 from testbed.programs import packages
 from testbed.programs.bins import bins
-from testbed.shell import TestbedError, in_parallel, say, wait
+from testbed.shell import TestbedError, in_parallel, progress, wait
 from testbed.tree import node_tree
 
 KUBECONFIG = STATE / "pki" / "root.conf"
@@ -95,14 +95,14 @@ def up() -> None:
         shutil.rmtree(kept, ignore_errors=True)
         if (STATE / "log").exists():
             shutil.copytree(STATE / "log", kept)
-            say(f"the testbed did not start; the logs are in {kept}")
+            progress(f"the testbed did not start; the logs are in {kept}")
         down()
         raise
 
 
 def _up(images: Path, start: float) -> None:
     def lap(what: str) -> None:
-        say(f"{time.monotonic() - start:5.1f} s  {what}")
+        progress(f"{time.monotonic() - start:5.1f} s  {what}")
 
     shutil.rmtree(STATE, ignore_errors=True)
     STATE.mkdir(parents=True, mode=0o700)

@@ -18,7 +18,7 @@ from testbed.api import Cluster, Testbed
 from testbed.apiserver import CLUSTERS
 from testbed.containers.images import VERSION
 from testbed.instruments import timeline
-from testbed.shell import TestbedError, say
+from testbed.shell import TestbedError, progress
 
 ROOT = Path(__file__).resolve().parents[1]
 CHART = ROOT / "charts/vyos-cluster"
@@ -45,12 +45,12 @@ class Release:
 
     def install(self, *more: str, chart: Path = CHART, tag: str = VERSION) -> str:
         """Install a chart as the README describes, wait until everything runs, and return helm's output."""
-        said = self._helm("install", chart, tag, "--create-namespace", *more)
+        output = self._helm("install", chart, tag, "--create-namespace", *more)
         self._kubernetes.kubectl(
             "label", "namespace", NAMESPACE, "--overwrite", "pod-security.kubernetes.io/enforce=restricted"
         )
         self.wait_rollout()
-        return said
+        return output
 
     def installed(self) -> bool:
         """Return whether a namespace of the release exists."""
@@ -60,7 +60,7 @@ class Release:
     def install_if_missing(self) -> None:
         """Install the chart at first use, or after a test has uninstalled it."""
         if not self.installed():
-            say("helm install")
+            progress("helm install")
             self.install()
 
     def upgrade(self, *more: str) -> None:
@@ -105,7 +105,7 @@ class Release:
                 lines = timeline.of_pods(self._kubernetes, (NAMESPACE, AGENTS_NAMESPACE))
             except TestbedError as error:
                 lines = [f"not available: {error}"]
-            say("\n".join(["timeline of the pods:", *lines]))
+            progress("\n".join(["timeline of the pods:", *lines]))
             raise
 
     def _replaced(self) -> bool:

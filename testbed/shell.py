@@ -38,7 +38,7 @@ def scaled(timeout_s: float) -> float:
     return timeout_s * int(text)
 
 
-def say(text: str) -> None:
+def progress(text: str) -> None:
     """Print a progress line with the time of day."""
     print(f"{time.strftime('%H:%M:%S')} {text}", file=sys.stderr, flush=True)
 
@@ -47,9 +47,9 @@ def say(text: str) -> None:
 def step(what: str) -> Iterator[None]:
     """Print a line at the start of a step, and another with its duration at the end."""
     start = time.monotonic()
-    say(f"{what} ...")
+    progress(f"{what} ...")
     yield
-    say(f"{what}: {time.monotonic() - start:.1f} s")
+    progress(f"{what}: {time.monotonic() - start:.1f} s")
 
 
 def run(

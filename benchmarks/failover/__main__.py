@@ -18,7 +18,7 @@ from benchmarks.failover.results.rows import Row
 from benchmarks.failover.results.store import BUILD, Store, remember, write
 from benchmarks.failover.systems import SYSTEMS
 from benchmarks.failover.words import SETTINGS, Fault
-from testbed.shell import TestbedError, exit_code, say
+from testbed.shell import TestbedError, exit_code, progress
 from vyos_api.limits import GROUPS
 from vyos_api.runtime import env_settings
 
@@ -82,7 +82,7 @@ def _bench(options: argparse.Namespace) -> None:
         raise TestbedError("no trial matches SYSTEMS, SETTINGS and FAULTS")
     command = "make bench WHAT=defaults" if options.what == "defaults" else "make bench"
     store = Store(name, machine.prepare(systems) | {"run": command, "lanes": count})
-    say(f"{sum(job.trials for job in todo)} trials and {len(rests)} pairs at rest, in at most {minutes:g} minutes")
+    progress(f"{sum(job.trials for job in todo)} trials and {len(rests)} pairs at rest, in at most {minutes:g} minutes")
     deadline_s = begin_s + minutes * 60
     missed: list[Work] = []
     try:
@@ -93,11 +93,11 @@ def _bench(options: argparse.Namespace) -> None:
         with env_settings.readable(end=False):
             print("\n\n".join(pages.tables(store.rows, store.rest)))
     for job in missed:
-        say(f"skipped, because the time was over: {job}")
+        progress(f"skipped, because the time was over: {job}")
     whole = limits == Limits() and not (missed or store.lost)
     for path in pages.draw(name, store.rows, store.rest, pages.DOCS if whole else pages.PARTIAL):
-        say(f"wrote {path}")
-    say(f"{(time.monotonic() - begin_s) / 60:.0f} minutes; results are in build/{name}.json")
+        progress(f"wrote {path}")
+    progress(f"{(time.monotonic() - begin_s) / 60:.0f} minutes; results are in build/{name}.json")
 
 
 def _parse(argv: Sequence[str] | None) -> argparse.Namespace:

@@ -29,13 +29,13 @@ from benchmarks.failover.environment.lan import PREFIX, Lan, lan
 from benchmarks.failover.environment.probe import Prober
 from benchmarks.failover.plan import Job, Large, Rest, Work
 from benchmarks.failover.session import Unsteady, session
-from testbed.shell import TestbedError, say
+from testbed.shell import TestbedError, progress
 
 END_S = 15
-Tell = Callable[[str, Any], None]
+Send = Callable[[str, Any], None]
 
 
-def work(count: int, todo: Sequence[Work], deadline_s: float, take: Tell) -> list[Work]:
+def work(count: int, todo: Sequence[Work], deadline_s: float, take: Send) -> list[Work]:
     """Run the jobs, and return those that were not started in time. `take` receives the lanes' messages."""
     left = list(todo)
     with _lanes(count, deadline_s) as lanes:
@@ -48,7 +48,7 @@ def work(count: int, todo: Sequence[Work], deadline_s: float, take: Tell) -> lis
 
 
 def _answer(
-    pipe: Connection, open_: dict[Connection, ForkProcess], left: list[Work], deadline_s: float, take: Tell
+    pipe: Connection, open_: dict[Connection, ForkProcess], left: list[Work], deadline_s: float, take: Send
 ) -> None:
     try:
         what, content = pipe.recv()
@@ -97,7 +97,7 @@ def _lane(number: int, pipe: Connection, others: list[Connection], deadline_s: f
     signal.signal(signal.SIGTERM, _leave)
     cage.die_with_parent(signal.SIGTERM)
 
-    def tell(what: str, content: Any) -> None:
+    def send(what: str, content: Any) -> None:
         pipe.send((what, content))
 
     try:
@@ -107,22 +107,22 @@ def _lane(number: int, pipe: Connection, others: list[Connection], deadline_s: f
             contextlib.closing(Prober(wires.places["c"])) as prober,
         ):
             while True:
-                tell("next", None)
+                send("next", None)
                 job = pipe.recv()
                 if job is None:
                     return
                 if isinstance(job, Large):
-                    tell("large", large.measure(job, Path(directory)))
+                    send("large", large.measure(job, Path(directory)))
                     continue
-                _carry_out(job, wires, prober, Path(directory), deadline_s, tell)
+                _carry_out(job, wires, prober, Path(directory), deadline_s, send)
     except (BrokenPipeError, EOFError):
         sys.exit(1)
     except Exception:
-        say(f"lane {number} failed:\n{traceback.format_exc()}")
+        progress(f"lane {number} failed:\n{traceback.format_exc()}")
         sys.exit(1)
 
 
-def _carry_out(job: Job | Rest, wires: Lan, prober: Prober, directory: Path, deadline_s: float, tell: Tell) -> None:
+def _carry_out(job: Job | Rest, wires: Lan, prober: Prober, directory: Path, deadline_s: float, send: Send) -> None:
     at_s = time.monotonic()
     links = job.links if isinstance(job, Job) else 1
     groups, separate = (job.groups, job.separate) if isinstance(job, Rest) else (1, False)
@@ -132,17 +132,17 @@ def _carry_out(job: Job | Rest, wires: Lan, prober: Prober, directory: Path, dea
         ) as s:
             if isinstance(job, Rest):
                 for figures in idle_cost.measure(s, wires):
-                    tell("rest", figures)
+                    send("rest", figures)
             else:
                 for trial in s.trials(Counter(dict(job.wanted))):
-                    tell("trial", trial)
+                    send("trial", trial)
                     if time.monotonic() > deadline_s:
-                        say(f"{job}: stopped, because the time is over")
+                        progress(f"{job}: stopped, because the time is over")
                         break
     except (Unsteady, CageError) as error:
-        say(f"{job}: failed: {error}")
-        tell("lost", str(job))
-    tell("done", f"{job}: {time.monotonic() - at_s:.0f} s")
+        progress(f"{job}: failed: {error}")
+        send("lost", str(job))
+    send("done", f"{job}: {time.monotonic() - at_s:.0f} s")
 
 
 def _leave(number: int, frame: FrameType | None) -> None:

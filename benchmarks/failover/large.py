@@ -25,7 +25,7 @@ from sim.machine.host import Host
 from sim.memo import shared_decoding
 from sim.world import World
 from testbed.instruments.sockets import socket_in
-from testbed.shell import TestbedError, say, wait
+from testbed.shell import TestbedError, progress, wait
 from vyos_api.node_config import Address
 
 SETTING = SETTINGS["default"]
@@ -49,9 +49,9 @@ def measure(job: Large, directory: Path) -> Row:
                 _simulate(job, row)
         else:
             _run(job, Path(tempfile.mkdtemp(dir=directory)), row)
-        say(f"{job}: done")
+        progress(f"{job}: done")
     except (TestbedError, TimeoutError) as error:
-        say(f"{job}: failed: {error}")
+        progress(f"{job}: failed: {error}")
     return row | {"load": round(os.getloadavg()[0], 2), "date": time.strftime("%Y-%m-%dT%H:%M:%S")}
 
 

@@ -26,7 +26,7 @@ from benchmarks.failover.results.timeline import Course
 from benchmarks.failover.systems import SYSTEMS
 from benchmarks.failover.systems.base import NotAvailable, System
 from benchmarks.failover.words import CRASHES, DEADLY, HEALED, SETTINGS, STORMS, Fault
-from testbed.shell import say
+from testbed.shell import progress
 
 OLD, NEW = NODES
 Trial = dict[str, Any]
@@ -68,7 +68,7 @@ class Session:
                 yield self._trial(fault)
             except NotAvailable as error:
                 del left[fault]
-                say(f"{self.system.name} {self.system.setting.name} {fault}: not available: {error}")
+                progress(f"{self.system.name} {self.system.setting.name} {fault}: not available: {error}")
 
     def start(self, node: str) -> None:
         """Start a router's daemon."""

@@ -25,7 +25,7 @@ from benchmarks.failover.results import pages, table
 from benchmarks.failover.results.store import BUILD, write
 from benchmarks.failover.session import Session, session
 from benchmarks.failover.systems import SYSTEMS
-from testbed.shell import say
+from testbed.shell import progress
 
 OURS = "vyoscluster"
 REST_MINUTES, LOAD_MINUTES = 30, 10
@@ -90,7 +90,7 @@ def run(rest_minutes: int | None, load_minutes: int | None, systems: Sequence[st
         if not pairs:
             continue
         what = ", ".join(f"{name} {setting} {groups} groups" for name, setting, groups in pairs)
-        say(f"{phase}, {minutes} minutes: {what}")
+        progress(f"{phase}, {minutes} minutes: {what}")
         try:
             for row in _phase(phase, pairs, minutes * 60):
                 found.append(row | facts)
@@ -99,8 +99,8 @@ def run(rest_minutes: int | None, load_minutes: int | None, systems: Sequence[st
             print(table.markdown(table.SOAK_HEAD, table.soak_lines(found)))
     whole = not (rest_minutes or load_minutes or systems)
     for path in pages.draw_soak(found, pages.DOCS if whole else pages.PARTIAL):
-        say(f"wrote {path}")
-    say("build/soak.json")
+        progress(f"wrote {path}")
+    progress("build/soak.json")
 
 
 def _phase(phase: str, pairs: Sequence[tuple[str, str, int]], seconds: float) -> Iterator[dict[str, Any]]:
@@ -141,7 +141,7 @@ def _watch(pairs: Sequence[Pair], seconds: float) -> None:
         if now_s - told_s >= TELL_S:
             told_s = now_s
             changes = sum(len(pair.wires.watcher.changes) for pair in pairs)
-            say(f"{(now_s - begin_s) / 60:.0f} min: the addresses changed {changes} times")
+            progress(f"{(now_s - begin_s) / 60:.0f} min: the addresses changed {changes} times")
         time.sleep(min(SAMPLE_S, max(0.1, begin_s + seconds - now_s)))
 
 

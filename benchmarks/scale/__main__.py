@@ -24,7 +24,7 @@ from benchmarks.scale.http import Http, connected
 from sync.fakes import Daemon
 from testbed.apiserver import CLUSTERS, ApiServer, apiserver
 from testbed.paths import REPO
-from testbed.shell import say
+from testbed.shell import progress
 from vyos_api.runtime import env_settings
 
 MEMBERS = 3
@@ -68,7 +68,7 @@ def main(argv: Sequence[str]) -> int:
     options.out.write_text(json.dumps(rows, indent=1) + "\n")
     for name, value in rows.items():
         print(f"{name:<44} {value}")
-    say(f"results are in {options.out}")
+    progress(f"results are in {options.out}")
     return 0
 
 
@@ -81,7 +81,7 @@ async def _run(server: ApiServer, folder: Path, options: argparse.Namespace) -> 
         )
         fleet = Fleet(http, installation.AGENT_NS, frozenset({REAL}))
         async with installation.simulated(fleet), Daemon(folder / "control.sock", REAL).life() as daemon:
-            say("starting the operator")
+            progress("starting the operator")
             with (
                 installation.kube_sync(server, REAL, daemon.path) as sync,
                 installation.operator(server, folder) as operator,
@@ -95,7 +95,7 @@ async def _run(server: ApiServer, folder: Path, options: argparse.Namespace) -> 
                 rows["cold to last ConfigMap, s"] = round(max(at for _, at in fleet.seen.values()) - begun, 1)
                 rows["processor seconds while cold"] = machine.since(before, processes)
                 rows["writes while cold"] = await http.writes()
-                say(f"all Programmed after {rows['cold to Programmed, s']} s; {options.edits} edits")
+                progress(f"all Programmed after {rows['cold to Programmed, s']} s; {options.edits} edits")
                 before = machine.processor_s(processes)
                 rows |= await _edits(http, fleet, options)
                 rows |= await _moves(http, fleet, daemon, options.moves)

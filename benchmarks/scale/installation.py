@@ -16,7 +16,7 @@ from benchmarks.scale.fleet import Fleet
 from benchmarks.scale.http import Http, Json
 from testbed.apiserver import CLUSTERS, ApiServer, free_ports
 from testbed.paths import REPO
-from testbed.shell import say
+from testbed.shell import progress
 from vyos_operator.kube.resources import PODS
 from vyos_operator.status.agent_pods import HEARTBEAT, KUBE_SYNC
 
@@ -30,7 +30,7 @@ async def count_idle_writes(http: Http, minutes: float, processes: dict[str, int
     before = await http.writes()
     if not all(before[kind] for kind in ("configmaps", "secrets", "vyosclusters")):
         raise RuntimeError(f"the API server's metrics do not include all kinds: {before}")
-    say(f"counting writes for {minutes:g} quiet minutes")
+    progress(f"counting writes for {minutes:g} quiet minutes")
     used = machine.processor_s(processes)
     await asyncio.sleep(minutes * 60)
     after = await http.writes()
@@ -45,7 +45,7 @@ async def count_idle_writes(http: Http, minutes: float, processes: dict[str, int
 
 async def populate(server: ApiServer, http: Http, nodes: list[str], clusters: list[Json]) -> None:
     """Create the CustomResourceDefinition, the Nodes and the clusters."""
-    say(f"creating {len(nodes)} nodes and {len(clusters)} clusters")
+    progress(f"creating {len(nodes)} nodes and {len(clusters)} clusters")
     server.kubectl("apply", "-f", str(REPO / "crds/vyosclusters.cluster.vyos.io.yaml"))
     server.kubectl("wait", "--for=condition=Established", "crd/vyosclusters.cluster.vyos.io")
     for namespace in (OPERATOR_NS, AGENT_NS):

@@ -21,7 +21,7 @@ from benchmarks.scale.fleet import Fleet
 from benchmarks.scale.http import Http, Json, connected
 from testbed.apiserver import CLUSTERS, ApiServer
 from testbed.instruments.sockets import addresses
-from testbed.shell import say, wait
+from testbed.shell import progress, wait
 
 OWNER, STANDBY = NODES
 SPEC = {"quorum": "Witness", "keepaliveInterval": "1s", "deadInterval": "5s"}
@@ -60,7 +60,7 @@ async def run(server: ApiServer, folder: Path, options: argparse.Namespace) -> d
         rows |= await installation.count_idle_writes(http, options.quiet_minutes, {"operator": operator.pid})
         rows["writes of Leases while quiet"] = len(lease_writes)
 
-        say(f"powering off {OWNER}")
+        progress(f"powering off {OWNER}")
         lease_writes.clear()
         before, lost_s = await http.writes(), time.monotonic()
         syncs[OWNER].kill()

@@ -12,7 +12,7 @@ from hack.release.chart import write_artifact
 from hack.release.images import Builder
 from testbed.containers.images import DOCKERFILES, VERSION
 from testbed.paths import REPO
-from testbed.shell import exit_code, run, say
+from testbed.shell import exit_code, progress, run
 
 
 def main() -> int:
@@ -56,7 +56,7 @@ def _build(arguments: argparse.Namespace) -> None:
     about = dist / f"vyos-cluster-{version}.intoto.json"
     about.write_text(provenance.statement(files, commit, parameters, bases, arguments.builder))
     (dist / "SHA256SUMS").write_text(checksums([*files, about]))
-    say(f"{dist}: {len(files) + 2} files; SHA256SUMS lists them")
+    progress(f"{dist}: {len(files) + 2} files; SHA256SUMS lists them")
 
 
 if __name__ == "__main__":

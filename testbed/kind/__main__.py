@@ -6,7 +6,7 @@ import sys
 import time
 
 from testbed.kind.cluster import Kind, down, running
-from testbed.shell import exit_code, say
+from testbed.shell import exit_code, progress
 
 
 def main(arguments: list[str]) -> int:
@@ -20,30 +20,30 @@ def main(arguments: list[str]) -> int:
 def _run() -> None:
     with running() as kind:
         show(kind)
-    say("the kind cluster was removed")
+    progress("the kind cluster was removed")
 
 
 def show(kind: Kind) -> None:
     """Run the demo on a cluster. Raises TestbedError if a step takes too long."""
     print(kind.kubectl("get", "nodes"), flush=True)
-    say("installing the chart: the operator, and an agent on every node ...")
+    progress("installing the chart: the operator, and an agent on every node ...")
     product = kind.install()
-    say("applying examples/demo.yaml with this cluster's nodes and an address of its network")
+    progress("applying examples/demo.yaml with this cluster's nodes and an address of its network")
     print(kind.kubectl("apply", "-f", "-", stdin=kind.example()), flush=True)
     product.wait_condition("edge", "Available")
     address = kind.address().partition("/")[0]
     owner = kind.wait_holder(address)
     print(kind.kubectl("get", "vyosclusters"), flush=True)
     kind.wait(lambda: kind.answers(address), 10, f"{address} to answer")
-    say(f"{address} answers on {owner}; running `docker kill {owner}` ...")
+    progress(f"{address} answers on {owner}; running `docker kill {owner}` ...")
     start = time.monotonic()
     kind.run("docker", "kill", owner)
     heir = kind.wait_holder(address, other_than=owner)
     kind.wait(lambda: kind.answers(address), 10, f"{address} to answer")
-    say(f"{address} answers again on {heir}, {time.monotonic() - start:.1f} s after the kill")
+    progress(f"{address} answers again on {heir}, {time.monotonic() - start:.1f} s after the kill")
     product.wait_owner("edge", "cluster", heir)
     print(kind.kubectl("get", "vyosclusters"), flush=True)
-    say("deleting the VyosCluster and uninstalling the chart")
+    progress("deleting the VyosCluster and uninstalling the chart")
     product.delete("edge")
     product.uninstall(wait=False)  # the former owner is still off
 

@@ -8,7 +8,7 @@ from pathlib import Path
 
 from testbed.paths import cache, digest, locked
 from testbed.programs import golang
-from testbed.shell import say
+from testbed.shell import progress
 
 HERE = Path(__file__).resolve().parent
 PROGRAMS = {"kind": "sigs.k8s.io/kind", "coredns": "."}
@@ -20,7 +20,7 @@ def kind_bins() -> Path:
     out = cache() / "kind" / f"bin-{digest(HERE / 'src', str(PROGRAMS))}"
     with locked("kind-bins"):
         if not out.exists():
-            say("building kind and CoreDNS from source; this takes 1 to 3 minutes, once per machine")
+            progress("building kind and CoreDNS from source; this takes 1 to 3 minutes, once per machine")
             out.parent.mkdir(exist_ok=True)
             with tempfile.TemporaryDirectory(dir=out.parent, prefix=".building-") as work:
                 _build(Path(work) / "bin")

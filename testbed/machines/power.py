@@ -14,7 +14,7 @@ import sys
 from testbed.layout import netns
 from testbed.machines import cgroups, network
 from testbed.paths import HERE
-from testbed.shell import say
+from testbed.shell import progress
 
 # reboot(2) in a PID namespace makes the kernel kill its PID 1 with SIGHUP (restart) or SIGINT (power off), and unshare
 # then dies from the same signal.
@@ -32,7 +32,7 @@ def supply(node: str, environment: dict[str, str]) -> None:
         boot = ["unshare", *namespaces.split(), "--", "sh", "-c", script]
         command = network.inside(netns(node), *boot)
         code = subprocess.run(["setpriv", "--pdeathsig=KILL", "--", *command], env=environment).returncode
-        say(f"{node} ended with code {code}")
+        progress(f"{node} ended with code {code}")
         network.uncable(node)
         cgroups.end(node)
         if code != _RESTART:

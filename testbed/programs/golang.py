@@ -10,7 +10,7 @@ from pathlib import Path
 
 from testbed.paths import HERE, cache, digest, locked
 from testbed.programs import wheels
-from testbed.shell import TestbedError, run, say, step
+from testbed.shell import TestbedError, progress, run, step
 
 OLDEST = (1, 24)  # the highest `go` line of the go.mod files
 LOCK = HERE / "go.lock"
@@ -27,7 +27,7 @@ def go() -> str:
     home = cache() / f"go-{digest(LOCK)}"
     with locked("go"):
         if not home.exists():
-            say("there is no Go 1.24 or newer: installing it in the testbed's cache")
+            progress("there is no Go 1.24 or newer: installing it in the testbed's cache")
             _install(home)
     return str(home / "bin" / "go")
 
@@ -62,7 +62,7 @@ def _follow(running: subprocess.Popen[str], name: str, total: int) -> str:
             others = [*others, line][-ERROR_LINES:]
         if time.monotonic() - shown >= PROGRESS_S:
             shown = time.monotonic()
-            say(f"go build {name}: {compiled} of {total} packages after {shown - start:.0f} s")
+            progress(f"go build {name}: {compiled} of {total} packages after {shown - start:.0f} s")
     return "".join(others)
 
 

@@ -15,7 +15,7 @@ from pathlib import Path
 
 from testbed.paths import REPO, cache, locked
 from testbed.programs import packages
-from testbed.shell import say, step
+from testbed.shell import progress, step
 from testbed.vm import system
 from testbed.vm.client import Client
 from testbed.vm.machine import Machine
@@ -66,7 +66,7 @@ def running(*names: str, cards: tuple[int, ...] = (0,)) -> Iterator[Site]:
             for machine in site.machines.values():
                 machine.power_off()
             shutil.rmtree(folder)
-            say(f"logs of the virtual machines: {LOGS}")
+            progress(f"logs of the virtual machines: {LOGS}")
 
 
 def _free_ports(count: int) -> list[int]:

@@ -17,7 +17,7 @@ from testbed.containers.store import store
 from testbed.paths import HERE, REPO, cache, locked
 from testbed.programs import packages
 from testbed.programs.bins import bins
-from testbed.shell import CAGE, TestbedError, exit_code, run, say, step
+from testbed.shell import CAGE, TestbedError, exit_code, progress, run, step
 from testbed.tree import node_tree
 
 _PACKAGES = [
@@ -76,7 +76,7 @@ def _build(folder: Path, results: list[Path], job: str) -> None:
 def _boot(folder: Path, log_file: Path) -> int:
     """Boot the machine, print its output, and return 0 if the job succeeds."""
     log_file.parent.mkdir(exist_ok=True)
-    say(f"log: {log_file}; for a shell in the machine: socat - UNIX:{folder / 'shell'}")
+    progress(f"log: {log_file}; for a shell in the machine: socat - UNIX:{folder / 'shell'}")
     # With --pdeathsig, the machine ends with this process, also after kill -9
     command = ["setpriv", "--pdeathsig=KILL", "--", *_qemu(folder)]
     with (

@@ -63,7 +63,7 @@ def may_create(api: ApiServer) -> bool:
         return False
 
 
-def say(api: ApiServer, namespace: str, thing: str, **status: int) -> None:
+def set_status(api: ApiServer, namespace: str, thing: str, **status: int) -> None:
     """Write the status of a Deployment or DaemonSet, as its controller would with running pods."""
     where = ("patch", thing, f"--namespace={namespace}", "--subresource=status", "--type=merge")
     generation = json.loads(api.kubectl("get", thing, f"--namespace={namespace}", "-o", "json"))["metadata"][
@@ -133,8 +133,10 @@ class TestAtTheApiServer:
         api.kubectl("create", "--dry-run=server", "-f", "-", stdin=json.dumps(one(hooks(), "Pod")))
 
     def test_missing_workloads_are_reported(self, api: ApiServer, account: Path) -> None:
-        say(api, RELEASE_NAMESPACE, f"deployment/{OPERATOR}", replicas=1, updatedReplicas=1, unavailableReplicas=1)
-        say(api, AGENT_NAMESPACE, f"daemonset/{AGENT}", **NOBODY)
+        set_status(
+            api, RELEASE_NAMESPACE, f"deployment/{OPERATOR}", replicas=1, updatedReplicas=1, unavailableReplicas=1
+        )
+        set_status(api, AGENT_NAMESPACE, f"daemonset/{AGENT}", **NOBODY)
         done = run(account, "--wait=0")
         assert (done.returncode, done.stdout) == (1, "")
         first, second = done.stderr.splitlines()
@@ -147,8 +149,10 @@ class TestAtTheApiServer:
         agents = NOBODY | {"currentNumberScheduled": 2, "desiredNumberScheduled": 2}
 
         def well() -> bool:
-            say(api, RELEASE_NAMESPACE, f"deployment/{OPERATOR}", **running)
-            say(api, AGENT_NAMESPACE, f"daemonset/{AGENT}", **agents | {"numberReady": 2, "updatedNumberScheduled": 2})
+            set_status(api, RELEASE_NAMESPACE, f"deployment/{OPERATOR}", **running)
+            set_status(
+                api, AGENT_NAMESPACE, f"daemonset/{AGENT}", **agents | {"numberReady": 2, "updatedNumberScheduled": 2}
+            )
             return run(account, "--wait=0").returncode == 0
 
         wait(well, 30, "the checkup to find all well", every_s=0.5)

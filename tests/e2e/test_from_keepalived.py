@@ -13,7 +13,7 @@ import yaml
 
 from e2e.watch import Holders
 from testbed.product import Manifest, Product
-from testbed.shell import say
+from testbed.shell import progress
 
 pytestmark = pytest.mark.e2e_long
 
@@ -84,4 +84,4 @@ def test_only_the_last_step_of_the_migration_interrupts_clients(
         assert holders.overlap_ms(SHARED) == 0, holders.history(SHARED)
         assert probe.longest_gap_ms < VRRP_DEAD_MS, (probe, holders.history(SHARED))
     with capsys.disabled():
-        say(f"conflictPolicy {policy}: the client got no answer for {probe.longest_gap_ms:.0f} ms")
+        progress(f"conflictPolicy {policy}: the client got no answer for {probe.longest_gap_ms:.0f} ms")

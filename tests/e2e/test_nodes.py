@@ -38,10 +38,10 @@ def test_kubelet_restart_on_the_owner_keeps_the_node_address(product: Product, h
     with product.cluster(cluster("kubelet")):
         holders.watch(SHARED)
         before = _addresses(product, "node1")
-        beat = _kubelet_beat(product, "node1")
+        heartbeat = _kubelet_heartbeat(product, "node1")
         testbed.fault.service_stop("node1", "kubelet")
         testbed.fault.service_start("node1", "kubelet")
-        testbed.wait(lambda: _kubelet_beat(product, "node1") != beat, 60, "the kubelet to report again")
+        testbed.wait(lambda: _kubelet_heartbeat(product, "node1") != heartbeat, 60, "the kubelet to report again")
         testbed.wait(lambda: testbed.ready("node1"), 30, "node1 to be Ready")
         assert _addresses(product, "node1") == before
         assert ("InternalIP", SHARED) not in before
@@ -239,7 +239,7 @@ def _register(product: Product, node: str) -> None:
     product.testbed.wait(lambda: product.testbed.ready(node), 60, f"{node} to be registered and Ready")
 
 
-def _kubelet_beat(product: Product, node: str) -> str:
+def _kubelet_heartbeat(product: Product, node: str) -> str:
     """Return when the kubelet last updated its Node. It does so when it starts, with the addresses that it found."""
     found = product.testbed.get("node", node)["status"]["conditions"]
     return next(str(c["lastHeartbeatTime"]) for c in found if c["type"] == "Ready")

@@ -10,7 +10,7 @@ import pytest
 
 from testbed.layout import NODES
 from testbed.product import NAMESPACE, OPERATOR, OPERATORS, Product, group, manifest
-from testbed.shell import say
+from testbed.shell import progress
 
 pytestmark = pytest.mark.e2e
 
@@ -80,7 +80,7 @@ def test_standby_operator_takes_over_when_the_leaders_node_fails(
 ) -> None:
     pause_s = measure_status_pause_s(spread)
     with capsys.disabled():
-        say(f"the status was written again after {pause_s:.1f} s")
+        progress(f"the status was written again after {pause_s:.1f} s")
 
 
 @pytest.mark.e2e_long
@@ -88,4 +88,4 @@ def test_standby_operator_takes_over_when_the_leaders_node_fails(
 def test_standby_operator_takes_over_ten_times(spread: Product, capsys: pytest.CaptureFixture[str]) -> None:
     pauses_s = [measure_status_pause_s(spread) for _ in range(10)]
     with capsys.disabled():
-        say("the status was written again after " + ", ".join(f"{pause_s:.1f}" for pause_s in pauses_s) + " s")
+        progress("the status was written again after " + ", ".join(f"{pause_s:.1f}" for pause_s in pauses_s) + " s")

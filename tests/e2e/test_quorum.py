@@ -11,7 +11,7 @@ import pytest
 from e2e.watch import Holders
 from testbed.api import Testbed
 from testbed.product import AGENTS_NAMESPACE, Manifest, Product, group, manifest
-from testbed.shell import TestbedError, say
+from testbed.shell import TestbedError, progress
 
 pytestmark = pytest.mark.e2e
 
@@ -172,7 +172,9 @@ def test_no_fault_leaves_two_owners(
 ) -> None:
     times_ms = [_run(product, holders, edge, FAULTS[fault]) for _ in range(RUNS)]
     with capsys.disabled():
-        say(f"{fault}: {RUNS} runs, no overlap, {statistics.median(times_ms)} ms without an owner, max {max(times_ms)}")
+        progress(
+            f"{fault}: {RUNS} runs, no overlap, {statistics.median(times_ms)} ms without an owner, max {max(times_ms)}"
+        )
 
 
 @pytest.mark.e2e_long
@@ -186,4 +188,4 @@ def test_duration_of_a_takeover_after_a_power_off(
         time.sleep(GRANT_S + 2)  # until the agents have known the Lease for long enough to take it
         times_ms = [_run(product, holders, name, lambda g, owner, other: g.fault.power_off(owner)) for _ in range(RUNS)]
     with capsys.disabled():
-        say(f"quorum {rule}: {statistics.median(times_ms)} ms without an owner, max {max(times_ms)}")
+        progress(f"quorum {rule}: {statistics.median(times_ms)} ms without an owner, max {max(times_ms)}")

@@ -107,23 +107,23 @@ class Holders:
             try:
                 sock = self._testbed.socket(node, socket.AF_NETLINK, socket.SOCK_RAW, socket.NETLINK_ROUTE)
             except (TestbedError, OSError):
-                self._note_all(node, off=True)
+                self._record_all(node, off=True)
                 self._stop.wait(0.1)
                 continue
             with contextlib.closing(sock):
                 sock.bind((0, RTMGRP_ADDRESSES))
                 sock.settimeout(0.1)
-                self._note_all(node, off=False)
+                self._record_all(node, off=False)
                 while not self._stop.is_set() and self._on(node):
                     with contextlib.suppress(TimeoutError):
                         self._take(node, sock.recv(65536))
-            self._note_all(node, off=True)
+            self._record_all(node, off=True)
 
     def _on(self, node: str) -> bool:
         """Return whether the router has power. Without power, all its addresses are gone at once."""
         return daemons.alive(f"power-{node}")
 
-    def _note_all(self, node: str, *, off: bool) -> None:
+    def _record_all(self, node: str, *, off: bool) -> None:
         for address, watched in self._watched.items():
             held = watched.spans()[-1][2]
             has = not off and node in self._testbed.holders(address)

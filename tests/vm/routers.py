@@ -9,7 +9,7 @@ from typing import Any
 
 import msgspec
 
-from testbed.shell import TestbedError, say, wait
+from testbed.shell import TestbedError, progress, wait
 from testbed.vm.api import Site
 from testbed.vm.client import Client
 from testbed.vm.machine import DATA, Machine
@@ -126,7 +126,7 @@ class Routers:
         The outage of each address is recorded.
         """
         self.give(self.r1)
-        say(f"{fault} ...")
+        progress(f"{fault} ...")
         start_s = time.monotonic()
         cause()
         try:
@@ -151,7 +151,7 @@ class Routers:
     def _measured(self, fault: str, since_s: float) -> None:
         for kind, client in self._clients.items():
             self._outages[kind.name, fault] = f"{client.outage_ms(since_s) / 1000:.1f}"
-        say(f"{fault}: {', '.join(f'{kind.name} {self._outages[kind.name, fault]} s' for kind in KINDS)}")
+        progress(f"{fault}: {', '.join(f'{kind.name} {self._outages[kind.name, fault]} s' for kind in KINDS)}")
 
 
 @contextmanager

@@ -14,7 +14,7 @@ from benchmarks.failover.environment import lan, oom
 from benchmarks.failover.systems import SYSTEMS
 from testbed.paths import REPO
 from testbed.programs import packages
-from testbed.shell import TestbedError, run, say
+from testbed.shell import TestbedError, progress, run
 from vyos_api import __version__
 
 TOOLS = ("iproute2", "procps", "util-linux")
@@ -30,7 +30,7 @@ def prepare(systems: Sequence[str]) -> dict[str, Any]:
         with _nothing_started():
             packages.install(wanted)
     for name in lan.sweep_stale():
-        say(f"removed the namespace {name} of a killed run")
+        progress(f"removed the namespace {name} of a killed run")
     oom.sweep_stale()
     versions = {name: SYSTEMS[name].build() or _version(SYSTEMS[name].packages) for name in systems}
     return {"machine": _machine(), "versions": versions, "started": time.strftime("%Y-%m-%dT%H:%M:%S")}

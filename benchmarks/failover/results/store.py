@@ -9,7 +9,7 @@ from typing import Any
 
 from benchmarks.failover.results import rows
 from testbed.paths import REPO
-from testbed.shell import say
+from testbed.shell import progress
 
 BUILD = REPO / "build"
 DOCS = REPO / "docs/benchmarks"
@@ -48,7 +48,7 @@ class Store:
                 self.lost.append(content)
             case "done":
                 self.save()
-                say(f"{content}; {len(self.trials)} trials so far")
+                progress(f"{content}; {len(self.trials)} trials so far")
             case _:
                 raise AssertionError(what)
 

@@ -10,7 +10,7 @@ from benchmarks.failover.results import table
 from benchmarks.failover.results.store import DOCS, HISTORY
 from benchmarks.failover.results.table import Row, number
 from benchmarks.failover.systems import SYSTEMS
-from testbed.shell import TestbedError, say
+from testbed.shell import TestbedError, progress
 
 PAGE, PUBLISHED = DOCS.with_suffix(".md"), DOCS / "newest.jsonl"
 BEGIN, END = "<!-- make bench WHAT=page writes from here -->", "<!-- to here -->"
@@ -31,7 +31,7 @@ def publish() -> None:
         raise TestbedError(f"{PAGE} has no place for the tables: add the lines {BEGIN} and {END}")
     PUBLISHED.write_text("".join(json.dumps(row) + "\n" for row in rows))
     PAGE.write_text("\n\n".join([before + BEGIN, *paragraphs(rows), END + rest.partition(END)[2]]))
-    say(f"wrote {PAGE} and {PUBLISHED}")
+    progress(f"wrote {PAGE} and {PUBLISHED}")
 
 
 def newest(rows: Iterable[Row]) -> list[Row]:
