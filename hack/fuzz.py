@@ -40,8 +40,8 @@ class Fuzzer:
 
     def __init__(self, seed: int) -> None:
         self._rng = random.Random(seed)
-        frames = [made.a_beat(), made.largest(8, 32), made.largest(3, 2), made.exact(), made.EXAMPLE]
-        frames += [made.a_beat(peers=(), groups=()), *wire.split(made.largest(64, 32))]
+        frames = [made.a_frame(), made.largest(8, 32), made.largest(3, 2), made.exact(), made.EXAMPLE]
+        frames += [made.a_frame(peers=(), groups=()), *wire.split(made.largest(64, 32))]
         self._seeds = [wire.seal(frame, CLUSTER, RING) for frame in frames]
         self._seeds += [made.extended(s) for s in self._seeds if len(s) < 400]
         self._small = [s for s in self._seeds if len(s) < 400]

@@ -62,7 +62,7 @@ def main(argv: Sequence[str]) -> int:
         return 1
     begun = time.monotonic()
     with concurrent.futures.ThreadPoolExecutor(args.jobs) as pool:
-        alive = [m for m, dead in zip(chosen, pool.map(_tell, chosen), strict=True) if not dead]
+        alive = [m for m, dead in zip(chosen, pool.map(_is_detected, chosen), strict=True) if not dead]
     simulated = sum(m.killer.startswith("sim/") for m in chosen)
     print(f"\n{len(chosen) - len(alive)} of {len(chosen)} mutants detected, {simulated} by simulator tests, "
           f"in {time.monotonic() - begun:.0f} s")  # fmt: skip
@@ -86,7 +86,7 @@ def _healthy(mutants: Sequence[Mutant]) -> bool:
     return done.returncode == 0
 
 
-def _tell(mutant: Mutant) -> bool:
+def _is_detected(mutant: Mutant) -> bool:
     """Run one mutant, print its result, and return whether its test failed."""
     with tempfile.TemporaryDirectory(prefix="mutant-") as scratch:
         source = pathlib.Path(scratch)

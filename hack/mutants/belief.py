@@ -77,7 +77,7 @@ BELIEF = (
         "withheld-frames-count",
         "a frame that was made longer than a dead interval ago is no sign of life, even of a believed member",
         "_is_recent",
-        "at_ms - (sent + age_ms + age_ms // CLOCK_ERROR) <= max(dead_ms, beat.dead_ms)",
+        "at_ms - (sent + age_ms + age_ms // CLOCK_ERROR) <= max(dead_ms, frame.dead_ms)",
         "True",
         _B + "test_withheld_frames_delay_a_takeover_by_at_most_one_dead_interval",
     ),
@@ -92,7 +92,7 @@ BELIEF = (
     Mutant(
         "no-answer",
         "an authentic frame that proves nothing yet is answered at once",
-        "Node._hear",
+        "Node._receive",
         "drop in (Drop.UNPROVED, Drop.OWN_NAME)",
         "False",
         _B + "test_members_that_start_together_believe_each_other_after_three_messages",
@@ -110,22 +110,22 @@ BELIEF = (
         "recordings of earlier incarnations do not hide the current one",
         "Peers._list",
         "min(peer.unproved, key=...)",
-        "beat.incarnation",
+        "frame.incarnation",
         _B + "test_flood_of_old_incarnations_does_not_hide_the_current_one",
     ),
     Mutant(
         "old-sequences-count",
         "a frame whose sequence number is not newer is a recording",
         "Peers.take",
-        "if beat.sequence <= peer.newest:\n    return ... if recent else ...",
+        "if frame.sequence <= peer.newest:\n    return ... if recent else ...",
         "pass",
         "sim/test_stories.py::test_replayed_frames_do_not_revive_a_dead_owner",
     ),
     Mutant(
         "copied-frames-prove-a-link",
         "a frame that was copied to another link does not make that link count as working",
-        "_note_link",
-        "beat.link == link",
+        "_record_link",
+        "frame.link == link",
         "True",
         _B + "test_copied_frame_can_make_another_link_look_healthy",
     ),
@@ -140,7 +140,7 @@ BELIEF = (
     Mutant(
         "relays-unbelieved-members-as-alive",
         "only a member that believes another one can report that it is alive",
-        "_note_evidence",
+        "_record_evidence",
         "alive",
         "True",
         "protocol/test_relay.py::test_only_reports_of_living_peers_count",
@@ -148,7 +148,7 @@ BELIEF = (
     Mutant(
         "clone-keeps-its-incarnation",
         "an acknowledgement of a frame that was never sent starts a new incarnation",
-        "Node._hear",
+        "Node._receive",
         "drop is Drop.NEVER_SENT",
         "False",
         _B + "test_rolled_back_machine_restarts_with_a_new_incarnation",
@@ -156,7 +156,7 @@ BELIEF = (
     Mutant(
         "duplicate-name-not-detected",
         "a member stops, and reports why, when another incarnation with its own name has proved itself",
-        "_note_duplicate",
+        "_record_duplicate",
         "self.duplicate = ...",
         "self.duplicate = None",
         "sim/schedules/test_lease.py::test_second_agent_with_the_same_name_stops_and_reports_it",
@@ -164,7 +164,7 @@ BELIEF = (
     Mutant(
         "relayed-liveness-ignored",
         "a member is dead only if no other member has heard it within the dead interval either",
-        "_note_evidence",
+        "_record_evidence",
         "about.relayed_alive_ms = max(about.relayed_alive_ms, at_ms - entry.age_ms)",
         "pass",
         _E + "test_owner_is_unique_while_two_of_three_members_cannot_hear_each_other",
@@ -308,7 +308,7 @@ BELIEF = (
     Mutant(
         "claims-as-soon-as-a-link-works",
         "after all links were unusable, a first claim waits for initDeadInterval again",
-        "Contact.look",
+        "Contact.update",
         "self._listens_since_ms, self._met = (now, False)",
         "pass",
         _F + "test_member_listens_first_on_a_link_that_comes_up_later",
@@ -346,6 +346,6 @@ BELIEF = (
             "pass",
             "protocol/test_belief.py::test_repeated_group_entries_count_again_after_a_change",
         )
-        for name, method in (("restart", "_believe"), ("edit", "configure"), ("change", "_note_groups"))
+        for name, method in (("restart", "_believe"), ("edit", "configure"), ("change", "_record_groups"))
     ),
 )

@@ -66,7 +66,7 @@ FIRST_USE = (
     Mutant(
         "probes-after-a-restart",
         "an address that an earlier incarnation held is not probed",
-        "Node._note_held",
+        "Node._record_held",
         "machine.first_use.held(addresses)",
         "pass",
         _PROTOCOL + "test_address_that_was_too_old_to_be_adopted_is_not_probed",

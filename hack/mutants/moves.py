@@ -154,7 +154,7 @@ MOVES = (
     Mutant(
         "gives-before-it-is-taken",
         "the old owner keeps its addresses until the target's kernel holds them",
-        "note_claim",
+        "track_claim",
         "here or over",
         "True",
         _H + "test_the_target_claims_when_its_kernel_holds_the_addresses",
@@ -186,7 +186,7 @@ MOVES = (
     Mutant(
         "remaining-owner-does-not-announce",
         "the remaining owner repeats its announcements when the other one has released the group",
-        "AddressDefence.look",
+        "AddressDefence.defend",
         "self._rival = None",
         "self._rival = None; self._seen_lives = lives; return",
         "sim/schedules/test_time.py::test_arp_caches_have_the_remaining_owner_after_a_partition",

@@ -83,7 +83,7 @@ QUORUM = (
     Mutant(
         "votes-again-after-a-restart",
         "a restarted member gives no new vote while one of its earlier incarnation may count",
-        "QuorumRule.look",
+        "QuorumRule.update",
         "now >= self._started_ms + longest_ms",
         "True",
         _SIM + "test_restarted_member_does_not_vote_twice",
@@ -91,7 +91,7 @@ QUORUM = (
     Mutant(
         "votes-survive-a-suspension",
         "an owner whose machine slept asks for all votes again",
-        "QuorumRule.look",
+        "QuorumRule.update",
         "slept or not before[0]",
         "not before[0]",
         _PROTOCOL + "test_suspension_of_the_machine_ends_all_votes",

@@ -78,7 +78,7 @@ SKEW = (
         "waits-for-a-member-that-released",
         "a claim in the status is outbid after two keepalive intervals if its member is heard and claims nothing",
         "to_outbid",
-        "not self._says_nothing(pending, snap)",
+        "not self._is_heard_without_claim(pending, snap)",
         "True",
         _S + "test_epoch_is_raised_above_a_released_claim_as_soon_as_its_member_is_heard",
     ),
@@ -94,8 +94,8 @@ SKEW = (
         "relays-claims-from-the-status",
         "a claim that is known only from the status is not relayed in frames",
         "GroupMachine.hint",
-        "self.status_claims.note(other, epoch, now)",
-        "self.status_claims.note(other, epoch, now); self.epoch = max(self.epoch, epoch)",
+        "self.status_claims.learn(other, epoch, now)",
+        "self.status_claims.learn(other, epoch, now); self.epoch = max(self.epoch, epoch)",
         _SETTLEMENT + "test_claim_read_in_the_status_is_not_sent_to_peers",
     ),
     Mutant(
@@ -109,7 +109,7 @@ SKEW = (
     Mutant(
         "closes-the-former-endpoints-at-once",
         "frames also use the former port and addresses until every living member has proved that it uses the new ones",
-        "Staging.look",
+        "Staging.update",
         "owing = ...",
         "owing = []",
         _STAGING + "test_frames_use_both_ports_until_every_member_has_changed",
@@ -117,7 +117,7 @@ SKEW = (
     Mutant(
         "any-frame-proves-the-new-endpoints",
         "only a frame that was sent to the new endpoints alone proves that a member receives it",
-        "Staging.look",
+        "Staging.update",
         "any(first <= peer.acked <= last for first, last in self._proofs)",
         "peer.acked",
         _STAGING + "test_former_port_is_kept_while_the_new_one_is_filtered",
@@ -125,7 +125,7 @@ SKEW = (
     Mutant(
         "copied-frames-prove-the-new-endpoints",
         "an acknowledgement by a member with an older generation does not prove that it uses the new endpoints",
-        "Staging.look",
+        "Staging.update",
         "peer.generation >= self._generation",
         "True",
         _STAGING + "test_copied_frames_do_not_prove_the_new_port",
@@ -133,7 +133,7 @@ SKEW = (
     Mutant(
         "reordered-interfaces-prove-the-new-endpoints",
         "a member that is heard only through the former endpoints has proved nothing, even if it acknowledges",
-        "Staging.look",
+        "Staging.update",
         "self._heard(peer)",
         "True",
         "sim/schedules/test_transport.py::test_late_change_of_endpoints_on_one_member_moves_no_group",
@@ -141,7 +141,7 @@ SKEW = (
     Mutant(
         "proof-requests-no-answer",
         "a frame that is sent only to the new endpoints requests an answer, which acknowledges it",
-        "Node._speak",
+        "Node._send_if_due",
         "self.staging.proving or not self._stall_guard.awake or self._groups.summary.wants_answer",
         "not self._stall_guard.awake or self._groups.summary.wants_answer",
         "sim/schedules/test_transport.py::test_members_with_synchronized_frames_can_prove_new_endpoints",
@@ -165,7 +165,7 @@ SKEW = (
     Mutant(
         "closes-the-former-endpoints-early",
         "a member receives frames on the former port and addresses until no member uses them",
-        "Staging.look",
+        "Staging.update",
         "heard",
         "False",
         _STAGING + "test_former_port_is_closed_after_every_member_has_changed",
@@ -181,7 +181,7 @@ SKEW = (
     Mutant(
         "waits-without-limit-for-a-dead-member",
         "a dead member delays the change of port or addresses for at most an hour",
-        "Staging.look",
+        "Staging.update",
         "now - self._missed_ms < WAIT_MS",
         "True",
         _STAGING + "test_former_port_is_kept_for_an_hour_for_a_dead_member",
@@ -189,7 +189,7 @@ SKEW = (
     Mutant(
         "does-not-wait-for-a-dead-member",
         "the change of port or addresses also waits for a dead member",
-        "Staging.look",
+        "Staging.update",
         "p.id in peers.members",
         "False",
         _STAGING + "test_former_port_is_kept_for_an_hour_for_a_dead_member",

@@ -35,7 +35,7 @@ def test_node_survives_false_frames_of_a_valid_member() -> None:
     lab, believed = bench(), 0
     rng, fuzzer = random.Random(4), frames.Fuzzer(5)
     for sequence in range(1, 3_000):
-        data = fuzzed_frame(fuzzer.body(), sequence, lab.sent_beats[-1][1].sequence)
+        data = fuzzed_frame(fuzzer.body(), sequence, lab.sent_frames[-1][1].sequence)
         lab.hear(data)
         lab.run(rng.choice((0, 1, 1, 20, 600)))
         believed += lab.peer("b") != "Unheard"

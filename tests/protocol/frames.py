@@ -34,7 +34,7 @@ def a_group(name: str, **changed: Any) -> wire.GroupEntry:
     return structs.replace(base, **changed)
 
 
-def a_beat(**changed: Any) -> wire.Frame:
+def a_frame(**changed: Any) -> wire.Frame:
     base = wire.Frame(
         sender=MemberId(wire_id("node1")),
         incarnation=0x0123456789ABCDEF,
@@ -54,13 +54,13 @@ def a_beat(**changed: Any) -> wire.Frame:
 def largest(members: int, groups: int) -> wire.Frame:
     """Return the largest frame of a member in a cluster of this size."""
     names = sorted((f"node{i}" for i in range(2, members + 1)), key=wire_id)
-    return a_beat(
+    return a_frame(
         peers=tuple(a_peer(n, sequence=i, age_ms=i) for i, n in enumerate(names)),
         groups=tuple(a_group(f"group{i}", epoch=i, rank=i % members) for i in range(groups)),
     )
 
 
-EXAMPLE = a_beat(
+EXAMPLE = a_frame(
     answer_please=True,
     link=1,
     groups=(
@@ -90,9 +90,9 @@ def sealed(body: bytes, key: bytes = OLD) -> bytes:
     return body + hmac.digest(key, body, hashlib.sha256)
 
 
-def patched(offset: int, new: bytes, beat: wire.Frame | None = None) -> bytes:
+def patched(offset: int, new: bytes, frame: wire.Frame | None = None) -> bytes:
     """Return a frame with these bytes replaced, under a valid tag."""
-    body = wire.seal(beat or a_beat(), CLUSTER_ID, RING)[:-TAG]
+    body = wire.seal(frame or a_frame(), CLUSTER_ID, RING)[:-TAG]
     return sealed(body[:offset] + new + body[offset + len(new) :])
 
 

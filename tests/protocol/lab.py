@@ -83,7 +83,7 @@ class ScriptedPeer:
         self.groups: dict[GroupId, wire.GroupEntry] = {}
         self.lists: dict[MemberId, wire.PeerEntry] = {}
         """Entries for other members in its peer list."""
-        self._beating = 0
+        self._sending = 0
 
     @property
     def id(self) -> MemberId:
@@ -103,7 +103,7 @@ class ScriptedPeer:
         self.groups[group_id(found)] = wire.GroupEntry(group=group_id(found), state=state, **{**plain, **fields})
         return self
 
-    def beat(self, **fields: Any) -> wire.Frame:
+    def frame(self, **fields: Any) -> wire.Frame:
         """Return its next frame."""
         self.sequence += 1
         lists = dict(self.lists)
@@ -131,7 +131,7 @@ class ScriptedPeer:
     def sealed(self, **fields: Any) -> bytes:
         """Return its next frame as a datagram, for the test to deliver."""
         mine = self.lab.node.config
-        return wire.seal(self.beat(**fields), mine.cluster_id, self.ring or mine.keyring)
+        return wire.seal(self.frame(**fields), mine.cluster_id, self.ring or mine.keyring)
 
     def send_frame(self, **fields: Any) -> bytes:
         """Send the next frame now, and return the datagram, for example to replay it later."""
@@ -145,16 +145,16 @@ class ScriptedPeer:
 
     def keep_sending(self, every_ms: int | None = None) -> ScriptedPeer:
         """Send a frame now and after each keepalive interval, until `stop_sending` is called."""
-        self._beating += 1
-        self._again(self._beating, every_ms or self.keepalive_ms)
+        self._sending += 1
+        self._again(self._sending, every_ms or self.keepalive_ms)
         return self
 
     def stop_sending(self) -> ScriptedPeer:
-        self._beating += 1
+        self._sending += 1
         return self
 
     def _again(self, turn: int, every_ms: int) -> None:
-        if turn == self._beating:
+        if turn == self._sending:
             self.send_frame()
             self.lab.at(self.lab.now + every_ms, lambda: self._again(turn, every_ms))
 
@@ -184,7 +184,7 @@ class Lab:
         self.refuses: set[Address] = set()
         self.strangers: set[Address] = set()
         """Addresses that another host on the LAN has."""
-        self.sent_beats: list[tuple[int, wire.Frame]] = []
+        self.sent_frames: list[tuple[int, wire.Frame]] = []
         """All frames that the node sent on the first interface, one entry for each part."""
         self.sent: list[tuple[int, dict[str, tuple[bytes, ...]]]] = []
         self.did: list[tuple[int, effects.Effect]] = []
@@ -266,16 +266,16 @@ class Lab:
         self.sent.append((self.now, dict(datagrams)))
         self.events.append((self.now, "frame"))
         for data in next(iter(datagrams.values())):
-            beat = wire.unseal(data, self.node.config.cluster_id, self.node.config.keyring)
-            assert isinstance(beat, wire.Frame), beat
-            self.sent_beats.append((self.now, beat))
+            frame = wire.unseal(data, self.node.config.cluster_id, self.node.config.keyring)
+            assert isinstance(frame, wire.Frame), frame
+            self.sent_frames.append((self.now, frame))
             for scripted_peer in self.scripted_peers:
                 if (
                     self.accepts
                     and not scripted_peer.deaf
                     and (scripted_peer.hears is None or scripted_peer.hears in datagrams)
                 ):
-                    scripted_peer.heard = (beat.incarnation, beat.sequence, self.now)
+                    scripted_peer.heard = (frame.incarnation, frame.sequence, self.now)
         self.feed(events.Sent(self.accepts))
 
     def _netlink(self, lifetimes_ms: dict[Address, int]) -> None:
@@ -328,12 +328,12 @@ class Lab:
 
     def entry(self, name: str = "g", sender: wire.Frame | None = None) -> wire.GroupEntry:
         """Return the entry for a group in the node's newest frame."""
-        beat = sender or self.sent_beats[-1][1]
-        return next(e for e in beat.groups if e.group == wire_id(name))
+        frame = sender or self.sent_frames[-1][1]
+        return next(e for e in frame.groups if e.group == wire_id(name))
 
     def listed(self, name: str) -> wire.PeerEntry | None:
         """Return the entry for a peer in the node's newest frame."""
-        return next((p for p in self.sent_beats[-1][1].peers if p.member == member(name)), None)
+        return next((p for p in self.sent_frames[-1][1].peers if p.member == member(name)), None)
 
     def peer(self, name: str) -> str:
         return next(p.state for p in self.node.report().peers if p.name == name)

@@ -102,10 +102,10 @@ def test_node_invariants_hold_with_random_frames_and_faults(seed: int) -> None:
     lab, seen, highest = dice.lab, 0, 0
     for _ in range(STEPS):
         dice.rng.choice(dice.acts)()
-        epochs = [lab.entry(sender=beat).epoch for _, beat in lab.sent_beats[seen:]]
+        epochs = [lab.entry(sender=frame).epoch for _, frame in lab.sent_frames[seen:]]
         assert sorted(epochs) == epochs, "an epoch never decreases"
         assert not epochs or epochs[0] >= highest
-        highest, seen = max([highest, *epochs]), len(lab.sent_beats)
+        highest, seen = max([highest, *epochs]), len(lab.sent_frames)
         if lab.entry().state is State.STANDBY:
             assert SHARED not in lab.holds(), "a standby must not hold any address"
             ordered = [what for _, what in lab.events if what.startswith(("start", "stop"))]

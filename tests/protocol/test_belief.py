@@ -37,7 +37,7 @@ def test_peer_list_acknowledges_received_frames() -> None:
     assert heard[1] is not None
     assert (heard[0].incarnation, heard[0].sequence, heard[0].state) == (0xB5, 2, wire.PeerState.UNPROVED)
     assert (heard[1].incarnation, heard[1].sequence, heard[1].state) == (0xC5, proved.sequence, wire.PeerState.ALIVE)
-    at_ms = lab.sent_beats[-1][0]
+    at_ms = lab.sent_frames[-1][0]
     assert heard[0].age_ms >= at_ms - (lab.now - K)
 
 
@@ -55,7 +55,7 @@ def test_age_is_rounded_up_and_has_a_maximum() -> None:
 @pytest.mark.parametrize("after_ms", [0, 1, D - 50, D - 1])
 def test_peer_is_believed_if_it_acknowledges_a_recent_frame(after_ms: int) -> None:
     lab = Lab()
-    first = lab.sent_beats[-1][1].sequence
+    first = lab.sent_frames[-1][1].sequence
     peer = lab.scripted_peer("b", 0xB5)
     peer.send_frame()
     assert lab.drops() == {Drop.UNPROVED: 1}
@@ -64,7 +64,7 @@ def test_peer_is_believed_if_it_acknowledges_a_recent_frame(after_ms: int) -> No
     peer.heard = (INCARNATION + 1, first, lab.now)
     peer.send_frame()
     assert lab.peer("b") == "Unheard"
-    sent = {b.sequence: at for at, b in lab.sent_beats}
+    sent = {b.sequence: at for at, b in lab.sent_frames}
     peer.deaf = True
     newest = max(sent)
     lab.run(after_ms)
@@ -74,7 +74,7 @@ def test_peer_is_believed_if_it_acknowledges_a_recent_frame(after_ms: int) -> No
     stale = Lab()
     late = stale.scripted_peer("b", 0xB6)
     late.deaf = True
-    late.heard = (INCARNATION, stale.sent_beats[-1][1].sequence, stale.now)
+    late.heard = (INCARNATION, stale.sent_frames[-1][1].sequence, stale.now)
     stale.run(D + 1)
     late.send_frame()
     assert stale.peer("b") == "Unheard"
@@ -82,7 +82,7 @@ def test_peer_is_believed_if_it_acknowledges_a_recent_frame(after_ms: int) -> No
 
 def test_new_incarnation_must_acknowledge_a_frame_sent_after_the_change() -> None:
     lab, peer = owner()
-    acked = lab.sent_beats[-1][1].sequence
+    acked = lab.sent_frames[-1][1].sequence
     second = lab.scripted_peer("b", 0xB9).set_state(State.LISTENING)
     peer.stop_sending()
     second.heard = (INCARNATION, acked, lab.now)
@@ -91,7 +91,7 @@ def test_new_incarnation_must_acknowledge_a_frame_sent_after_the_change() -> Non
     lab.run(15)
     second.send_frame()
     lab.run(K)
-    assert {p.incarnation for p in lab.sent_beats[-1][1].peers if p.state is wire.PeerState.ALIVE} == {0xB9}
+    assert {p.incarnation for p in lab.sent_frames[-1][1].peers if p.state is wire.PeerState.ALIVE} == {0xB9}
     # Then the earlier incarnation returns, and acknowledges a frame that was sent before the change.
     peer.heard = (INCARNATION, acked, lab.now)
     unproved = lab.drops()[Drop.UNPROVED]
@@ -128,7 +128,7 @@ def test_unproved_frame_changes_no_state() -> None:
 
 def _next_list(lab: Lab) -> tuple[wire.PeerEntry, ...]:
     lab.run(K)
-    return lab.sent_beats[-1][1].peers
+    return lab.sent_frames[-1][1].peers
 
 
 @pytest.mark.rule("BELIEF-5")
@@ -137,13 +137,13 @@ def test_unproved_frames_are_answered_immediately_with_a_rate_limit() -> None:
     lab.run(100)
     stranger = lab.scripted_peer("b", 0xB9)
     stranger.deaf = True
-    at, sent_count = lab.now, len(lab.sent_beats)
+    at, sent_count = lab.now, len(lab.sent_frames)
     stranger.send_frame()
-    assert [when for when, _ in lab.sent_beats[sent_count:]] == [at]
+    assert [when for when, _ in lab.sent_frames[sent_count:]] == [at]
     for _ in range(200):
         stranger.send_frame()
         lab.run(1)
-    times = [when for when, _ in lab.sent_beats[sent_count:]]
+    times = [when for when, _ in lab.sent_frames[sent_count:]]
     assert min(b - a for a, b in itertools.pairwise(times)) >= 10
     assert len(times) >= 20
 
@@ -161,14 +161,14 @@ def test_all_recent_incarnations_are_listed() -> None:
         for recording in recordings:
             recording.send_frame()
         lab.run(1)
-    listed = {p.incarnation for p in lab.sent_beats[-1][1].peers if p.member == member("b")}
+    listed = {p.incarnation for p in lab.sent_frames[-1][1].peers if p.member == member("b")}
     assert listed == {peer.incarnation, 0xB9, *(r.incarnation for r in recordings)}
     living.send_frame()
     lab.run(K)
-    alive = [p for p in lab.sent_beats[-1][1].peers if p.state is wire.PeerState.ALIVE]
+    alive = [p for p in lab.sent_frames[-1][1].peers if p.state is wire.PeerState.ALIVE]
     assert [p.incarnation for p in alive] == [0xB9], "the current incarnation proved itself in one exchange"
     lab.run(D + K)
-    assert {p.incarnation for p in lab.sent_beats[-1][1].peers if p.member == member("b")} == {0xB9}
+    assert {p.incarnation for p in lab.sent_frames[-1][1].peers if p.member == member("b")} == {0xB9}
 
 
 def test_number_of_listed_incarnations_is_limited() -> None:
@@ -177,7 +177,7 @@ def test_number_of_listed_incarnations_is_limited() -> None:
         lab.scripted_peer("bcdefg"[number % 6], 0xC000 + number, deaf=True).send_frame()
         lab.run(1)
     lab.run(K)
-    lives = [p.incarnation for p in lab.sent_beats[-1][1].peers if p.state is wire.PeerState.UNPROVED]
+    lives = [p.incarnation for p in lab.sent_frames[-1][1].peers if p.state is wire.PeerState.UNPROVED]
     assert sorted(lives) == [0xC000 + number for number in range(6 * 8 - 32, 6 * 8)], "only the 32 heard last"
 
 
@@ -185,7 +185,7 @@ def test_number_of_listed_incarnations_is_limited() -> None:
 @pytest.mark.parametrize("how", ["acknowledged", "used"])
 def test_acknowledgement_of_an_unsent_frame_restarts_the_node(how: str) -> None:
     lab, peer = owner()
-    newest = lab.sent_beats[-1][1].sequence
+    newest = lab.sent_frames[-1][1].sequence
     peer.deaf = True
     if how == "acknowledged":
         peer.heard = (INCARNATION, newest + 1, lab.now)
@@ -209,13 +209,13 @@ def test_two_nodes_with_the_same_name(late: bool) -> None:
     lab.run(20)
     assert lab.drops()[Drop.OWN_NAME] == 1
     assert lab.over is None, "it may be a recording until it is proved"
-    twin.heard = (INCARNATION, lab.sent_beats[-1][1].sequence, lab.now)
+    twin.heard = (INCARNATION, lab.sent_frames[-1][1].sequence, lab.now)
     twin.send_frame()
     assert (lab.over == Stopped(Ending.TWIN)) is late
     for mine, theirs, stops in ((5, 6, True), (6, 5, False)):
         fresh = Lab(incarnation=mine)
         other = fresh.scripted_peer("a", theirs).set_state(State.LISTENING)
-        other.heard = (mine, fresh.sent_beats[-1][1].sequence, fresh.now)
+        other.heard = (mine, fresh.sent_frames[-1][1].sequence, fresh.now)
         other.send_frame()
         assert (fresh.over == Stopped(Ending.TWIN)) is stops
 
@@ -234,7 +234,7 @@ def test_new_incarnation_starts_without_peers() -> None:
     first, _ = owner()
     second = Lab(incarnation=INCARNATION + 1, epochs={"g": 5})
     for lab in (first, second):
-        assert (lab.sent_beats[0][1].sequence, lab.sent_beats[0][1].peers) == (1, ())
+        assert (lab.sent_frames[0][1].sequence, lab.sent_frames[0][1].peers) == (1, ())
 
 
 @pytest.mark.rule("BELIEF-11")
@@ -284,7 +284,7 @@ def _story(rng: random.Random | None) -> list[tuple[tuple[str, ...], int]]:
 def test_node_with_a_duplicate_name_releases_everything_and_stops(units: tuple[str, ...]) -> None:
     lab = Lab(config(groups=[group(units=units)])).run(2)
     twin = lab.scripted_peer("a", 1).set_state(State.OWNER)
-    twin.heard = (INCARNATION, lab.sent_beats[-1][1].sequence, lab.now)
+    twin.heard = (INCARNATION, lab.sent_frames[-1][1].sequence, lab.now)
     before = len(lab.did)
     twin.send_frame()
     done = [e for _, e in lab.did[before:]]
@@ -305,7 +305,7 @@ def test_report_of_an_ended_node_after_a_new_group() -> None:
     """The last sequence number is used, and the next event is a configuration with one more group."""
     lab = Lab()
     lab.peer_table().sent.newest = SEQUENCE_MAX
-    while not lab.sent_beats or lab.sent_beats[-1][1].sequence <= SEQUENCE_MAX:
+    while not lab.sent_frames or lab.sent_frames[-1][1].sequence <= SEQUENCE_MAX:
         lab.run(1)
     lab.feed(Configured(config(groups=[group(), group("new", addresses=[])], generation=2)))
     assert lab.over == Stopped(Ending.ROLLED_BACK)
@@ -314,7 +314,7 @@ def test_report_of_an_ended_node_after_a_new_group() -> None:
 
 def test_deadline_stays_in_the_future_after_the_node_stops() -> None:
     lab, peer = owner()
-    peer.heard = (INCARNATION, lab.sent_beats[-1][1].sequence + 9, lab.now)
+    peer.heard = (INCARNATION, lab.sent_frames[-1][1].sequence + 9, lab.now)
     lab.now = lab.node.deadline
     peer.send_frame()
     assert lab.over == Stopped(Ending.ROLLED_BACK)
@@ -336,7 +336,7 @@ def test_newest_frame_of_an_unproved_incarnation_is_acknowledged() -> None:
 @pytest.mark.rule("BELIEF-12")
 def test_very_old_acknowledgement_proves_nothing() -> None:
     lab, peer = owner()
-    old = lab.sent_beats[-1][1].sequence
+    old = lab.sent_frames[-1][1].sequence
     lab.run(300_000)
     peer.stop_sending()
     unproved = lab.drops()[Drop.UNPROVED]
@@ -351,17 +351,17 @@ def test_repeated_group_entries_count_again_after_a_change(between: str) -> None
     lab, (peer,) = owning()
     table, ids = Peers(lab.me, INCARNATION), frozenset(peer.groups)
     table.configure(frozenset({peer.id}), lab.now, ids)
-    table.sent.sent(lab.sent_beats[-1][1].sequence, lab.now)
-    assert table.take(peer.beat(parts=2), lab.now, 0, dead_ms=D) is None
+    table.sent.sent(lab.sent_frames[-1][1].sequence, lab.now)
+    assert table.take(peer.frame(parts=2), lab.now, 0, dead_ms=D) is None
     entries = dict(peer.groups)
     match between:
         case "restart":
             peer.incarnation += 1
-            table.sent.sent(lab.run(K).sent_beats[-1][1].sequence, lab.now)
+            table.sent.sent(lab.run(K).sent_frames[-1][1].sequence, lab.now)
         case "group removed":
             table.configure(frozenset({peer.id}), lab.now)
             table.configure(frozenset({peer.id}), lab.now, ids)
         case _:
-            table.take(peer.set_state(State.OWNER, epoch=9).beat(part=1, parts=2), lab.now, 0, dead_ms=D)
-    assert table.take(peer.beat(parts=2, groups=tuple(entries.values())), lab.now, 0, dead_ms=D) is None
+            table.take(peer.set_state(State.OWNER, epoch=9).frame(part=1, parts=2), lab.now, 0, dead_ms=D)
+    assert table.take(peer.frame(parts=2, groups=tuple(entries.values())), lab.now, 0, dead_ms=D) is None
     assert table.table[peer.id].groups == entries

@@ -28,7 +28,7 @@ def test_removed_group_is_released_and_its_services_stop() -> None:
     assert lab.entry("g").state is State.NONE, "frames name the group until its services have stopped"
     lab.feed(Served("g", Serving.STOPPED))
     lab.run(2 * K)
-    assert {e.group for e in lab.sent_beats[-1][1].groups} == {wire_id("h")}
+    assert {e.group for e in lab.sent_frames[-1][1].groups} == {wire_id("h")}
     lab.feed(Served("g", Serving.STOPPED))
 
 

@@ -47,7 +47,7 @@ def test_member_listens_until_its_former_addresses_are_removed() -> None:
     assert lab.state() is State.LISTENING, "the kernel has not reported yet what it holds"
     lab.run(2_000)
     assert lab.state() is State.STANDBY
-    states = [lab.entry(sender=b).state for _, b in lab.sent_beats]
+    states = [lab.entry(sender=b).state for _, b in lab.sent_frames]
     assert states == sorted(states), "the state changes from Listening to Standby"
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from protocol import frames
-from protocol.frames import GROUP, HEADER, PEER, a_beat, a_group, a_peer
+from protocol.frames import GROUP, HEADER, PEER, a_frame, a_group, a_peer
 from protocol.lab import KEY, SHARED, D, K, ScriptedPeer, owner, owning
 from protocol.scenes import V, answer, given, moving, targeted
 from vyos_agent.core import wire
@@ -31,8 +31,8 @@ def send_unknown(peer: ScriptedPeer, field: int) -> None:
     [
         pytest.param(frames.EXAMPLE, id="with an option"),
         pytest.param(frames.largest(5, 4), id="several entries"),
-        pytest.param(a_beat(peers=(a_peer("b", state=wire.PeerState.UNPROVED),)), id="an unproved peer"),
-        pytest.param(a_beat(peers=(), groups=()), id="nothing but a header"),
+        pytest.param(a_frame(peers=(a_peer("b", state=wire.PeerState.UNPROVED),)), id="an unproved peer"),
+        pytest.param(a_frame(peers=(), groups=()), id="nothing but a header"),
     ],
 )
 def test_unknown_bytes_flags_and_options_are_ignored(frame: wire.Frame) -> None:
@@ -42,9 +42,9 @@ def test_unknown_bytes_flags_and_options_are_ignored(frame: wire.Frame) -> None:
 
 @pytest.mark.rule("VERSION-3")
 def test_option_for_a_group_without_an_entry_is_ignored() -> None:
-    stated = a_beat(groups=(a_group("g", state=State.OWNER, withheld=1),))
+    stated = a_frame(groups=(a_group("g", state=State.OWNER, withheld=1),))
     data = frames.patched(HEADER + PEER + GROUP + 2, b"none", stated)
-    assert wire.unseal(data, frames.CLUSTER_ID, frames.RING) == a_beat(groups=(a_group("g", state=State.OWNER),))
+    assert wire.unseal(data, frames.CLUSTER_ID, frames.RING) == a_frame(groups=(a_group("g", state=State.OWNER),))
 
 
 @pytest.mark.rule("VERSION-4")

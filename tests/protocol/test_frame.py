@@ -11,7 +11,7 @@ from msgspec import structs
 
 from edge.support import values
 from protocol import document, frames
-from protocol.frames import GROUP, HEADER, PEER, a_beat, a_group, a_peer, patched, sealed
+from protocol.frames import GROUP, HEADER, PEER, a_frame, a_group, a_peer, patched, sealed
 from protocol.lab import CLUSTER_ID, KEY, K, Lab, config, group, member
 from vyos_agent.core import wire
 from vyos_agent.core.model import Cause, Drop, GroupId, Keyring, MemberId, wire_id
@@ -22,9 +22,9 @@ from vyos_api.states_and_reasons import State
 
 RING = Keyring(1, {1: KEY})
 GROUP_AT = HEADER + PEER
-"""Offset of the only group entry of `a_beat`."""
+"""Offset of the only group entry of `a_frame`."""
 OVER = (EPOCH_MAX + 1).to_bytes(7, "big")
-GOOD = wire.seal(a_beat(), frames.CLUSTER_ID, frames.RING)
+GOOD = wire.seal(a_frame(), frames.CLUSTER_ID, frames.RING)
 REFUSED = {
     "nothing": (b"", Drop.TOO_SHORT),
     "one byte short of a header and a tag": (GOOD[: wire.FRAME_MIN - 1], Drop.TOO_SHORT),
@@ -42,11 +42,11 @@ MALFORMED = {
     "one option more than there is": patched(67, b"\x01"),
     "an option without a length": sealed(patched(67, b"\x01")[:-32] + b"\xc8"),
     "an option that reaches into the tag": sealed(patched(67, b"\x01")[:-32] + b"\xc8\x02\x00"),
-    "a header that is too short": patched(64, bytes([HEADER - 1]), a_beat(peers=(), groups=())),
-    "a header that is longer than the frame": patched(64, b"\xff", a_beat(peers=(), groups=())),
-    "peer entries that are too short": patched(65, bytes([PEER - 1]), a_beat(groups=())),
+    "a header that is too short": patched(64, bytes([HEADER - 1]), a_frame(peers=(), groups=())),
+    "a header that is longer than the frame": patched(64, b"\xff", a_frame(peers=(), groups=())),
+    "peer entries that are too short": patched(65, bytes([PEER - 1]), a_frame(groups=())),
     "group entries that are too short": patched(66, bytes([GROUP - 1])),
-    "entries without a length": patched(65, bytes(2), a_beat(peers=(), groups=())),
+    "entries without a length": patched(65, bytes(2), a_frame(peers=(), groups=())),
     "part 1 of 1": patched(8, b"\x01\x01"),
     "part 0 of 0": patched(8, b"\x00\x00"),
     "sender 0": patched(28, bytes(4)),
@@ -56,9 +56,9 @@ MALFORMED = {
     "a dead interval above a minute": patched(48, (60_001).to_bytes(4, "big")),
     "a keepalive whose double has 33 bits": patched(52, b"\xff" * 4),
     "peer 0": patched(HEADER, bytes(4)),
-    "a life of a peer twice": wire.seal(a_beat(peers=(a_peer("b"), a_peer("b"))), frames.CLUSTER_ID, frames.RING),
+    "a life of a peer twice": wire.seal(a_frame(peers=(a_peer("b"), a_peer("b"))), frames.CLUSTER_ID, frames.RING),
     "group 0": patched(GROUP_AT, bytes(4)),
-    "a group twice": wire.seal(a_beat(groups=(a_group("g"), a_group("g", epoch=1))), frames.CLUSTER_ID, frames.RING),
+    "a group twice": wire.seal(a_frame(groups=(a_group("g"), a_group("g", epoch=1))), frames.CLUSTER_ID, frames.RING),
     "an epoch above 2^53 - 1": patched(GROUP_AT + 4, OVER),
     "a claim's epoch above 2^53 - 1": patched(GROUP_AT + 28, OVER),
 }
@@ -70,7 +70,7 @@ def verdict(data: bytes, ring: Keyring = RING) -> Drop | None:
 
 
 def good(**changed: Any) -> bytes:
-    return wire.seal(a_beat(**changed), CLUSTER_ID, RING)
+    return wire.seal(a_frame(**changed), CLUSTER_ID, RING)
 
 
 @pytest.mark.rule("WIRE-2")
@@ -87,16 +87,16 @@ def test_documented_example_frame() -> None:
 
 
 @pytest.mark.parametrize(
-    "beat",
+    "frame",
     [
-        pytest.param(a_beat(peers=(), groups=(), leaving=True), id="nothing but a header"),
-        pytest.param(a_beat(peers=(a_peer("b"), a_peer("b", incarnation=1))), id="two incarnations of a peer"),
-        pytest.param(a_beat(peers=(a_peer("b", state=wire.PeerState.UNPROVED),)), id="an unproved peer"),
-        pytest.param(a_beat(groups=tuple(a_group(s.name, state=s) for s in State)), id="every state"),
-        pytest.param(a_beat(groups=tuple(a_group(h.name, handover=h) for h in wire.Handover)), id="every step"),
-        pytest.param(a_beat(groups=tuple(a_group(c.name, cause=c) for c in Cause)), id="every cause"),
+        pytest.param(a_frame(peers=(), groups=(), leaving=True), id="nothing but a header"),
+        pytest.param(a_frame(peers=(a_peer("b"), a_peer("b", incarnation=1))), id="two incarnations of a peer"),
+        pytest.param(a_frame(peers=(a_peer("b", state=wire.PeerState.UNPROVED),)), id="an unproved peer"),
+        pytest.param(a_frame(groups=tuple(a_group(s.name, state=s) for s in State)), id="every state"),
+        pytest.param(a_frame(groups=tuple(a_group(h.name, handover=h) for h in wire.Handover)), id="every step"),
+        pytest.param(a_frame(groups=tuple(a_group(c.name, cause=c) for c in Cause)), id="every cause"),
         pytest.param(
-            a_beat(
+            a_frame(
                 sender=MemberId(2**32 - 1),
                 incarnation=2**64 - 1,
                 sequence=2**64 - 1,
@@ -130,8 +130,8 @@ def test_documented_example_frame() -> None:
         ),
     ],
 )
-def test_frame_is_decoded_as_encoded(beat: wire.Frame) -> None:
-    assert wire.unseal(wire.seal(beat, CLUSTER_ID, RING), CLUSTER_ID, RING) == beat
+def test_frame_is_decoded_as_encoded(frame: wire.Frame) -> None:
+    assert wire.unseal(wire.seal(frame, CLUSTER_ID, RING), CLUSTER_ID, RING) == frame
 
 
 def test_frame_can_be_sealed_again_for_another_link_and_key() -> None:
@@ -139,7 +139,7 @@ def test_frame_can_be_sealed_again_for_another_link_and_key() -> None:
     assert wire.opens(again, 9, frames.NEW)
     assert not wire.opens(again, 8, frames.NEW)
     assert not wire.opens(again, 9, KEY)
-    assert wire.unseal(again, CLUSTER_ID, Keyring(9, {9: frames.NEW})) == a_beat(link=3)
+    assert wire.unseal(again, CLUSTER_ID, Keyring(9, {9: frames.NEW})) == a_frame(link=3)
 
 
 @pytest.mark.rule("WIRE-1")
@@ -264,7 +264,7 @@ def test_frame_of_a_large_cluster_is_sorted_and_split() -> None:
     groups = [group(f"g{i}", ["m00", *names[1 + i * 10 : 30 + i * 10]], addresses=()) for i in range(5)]
     lab = Lab(config("m00", groups))
     lab.meet(*map(lab.scripted_peer, names[1:])).run(K)
-    first, second = (b for _, b in lab.sent_beats[-2:])
+    first, second = (b for _, b in lab.sent_frames[-2:])
     assert (first.part, first.parts, second.part) == (0, 2, 1)
     members = [p.member for p in (*first.peers, *second.peers)]
     assert members == sorted(members)
@@ -292,10 +292,10 @@ def test_same_frame_is_sent_on_all_links() -> None:
 def test_dropped_frames_are_counted_once() -> None:
     for name, (data, drop) in {**REFUSED, **{n: (d, Drop.MALFORMED) for n, d in MALFORMED.items()}}.items():
         lab = Lab(config(cluster_id=frames.CLUSTER_ID, keyring=frames.RING))
-        before = len(lab.sent_beats)
+        before = len(lab.sent_frames)
         lab.hear(data)
         assert lab.drops() == {drop: 1}, name
-        assert len(lab.sent_beats) == before
+        assert len(lab.sent_frames) == before
 
 
 @pytest.mark.rule("VERSION-1")
@@ -312,14 +312,14 @@ def test_frame_of_another_version_is_dropped() -> None:
 def test_leave_frame_only_releases_the_groups() -> None:
     owned = a_group("mine", state=State.GIVING, services_stopped=False, handover=wire.Handover.GO, withheld=1)
     other = a_group("kept", state=State.OWNER, withheld=2)
-    beat = a_beat(peers=(a_peer("node2", votes=0x80), a_peer("node3")), groups=(owned, other), answer_please=True)
-    sent = [wire.seal(structs.replace(beat, link=link), CLUSTER_ID, RING) for link in (0, 1)]
+    frame = a_frame(peers=(a_peer("node2", votes=0x80), a_peer("node3")), groups=(owned, other), answer_please=True)
+    sent = [wire.seal(structs.replace(frame, link=link), CLUSTER_ID, RING) for link in (0, 1)]
     data, second = (wire.leave_frame(each, frozenset({owned.group}), KEY) for each in sent)
     released = a_group("mine", candidate=False, ready=False, services_stopped=False)
-    silent = tuple(structs.replace(p, state=wire.PeerState.UNPROVED, votes=0) for p in beat.peers)
+    silent = tuple(structs.replace(p, state=wire.PeerState.UNPROVED, votes=0) for p in frame.peers)
     assert wire.unseal(data, CLUSTER_ID, RING) == structs.replace(
-        beat,
-        sequence=beat.sequence + wire.LEAVE_AHEAD,
+        frame,
+        sequence=frame.sequence + wire.LEAVE_AHEAD,
         leaving=True,
         answer_please=False,
         peers=silent,

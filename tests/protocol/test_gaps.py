@@ -72,7 +72,7 @@ def test_refused_frame_does_not_end_a_gap() -> None:
     receiver.run(K // 2)
     other = Keyring(1, {1: bytes(32)})
     receiver.hear(recorded)
-    receiver.hear(wire.seal(b.beat(), CLUSTER_ID, other))
+    receiver.hear(wire.seal(b.frame(), CLUSTER_ID, other))
     b.sequence -= 1
     held_back = b.sealed()
     b.sequence -= 1
@@ -89,9 +89,9 @@ def test_frame_received_on_two_links_is_one_heartbeat() -> None:
     receiver = Receiver(interfaces=("eth0", "eth1"))
     b = living_peer(receiver)
     receiver.run(K)
-    beat = b.beat()
+    frame = b.frame()
     for number in (0, 1):
-        sealed = wire.seal(structs.replace(beat, link=number), CLUSTER_ID, Keyring(1, {1: KEY}))
+        sealed = wire.seal(structs.replace(frame, link=number), CLUSTER_ID, Keyring(1, {1: KEY}))
         receiver.hear(sealed, f"eth{number}")
         receiver.run(2)
     assert receiver.counted() == {750: 1}

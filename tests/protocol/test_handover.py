@@ -77,14 +77,14 @@ def test_frames_are_sent_frequently_during_a_handover() -> None:
     lab, _ = moving()
     at = lab.now
     lab.run(1_000)
-    times = [when for when, b in lab.sent_beats if when >= at and lab.entry(sender=b).handover is Handover.ASK]
+    times = [when for when, b in lab.sent_frames if when >= at and lab.entry(sender=b).handover is Handover.ASK]
     assert max(b - a for a, b in itertools.pairwise(times)) <= 50
     standby, giver = targeted()
     giver.stop_sending()
     giver.send_frame()
     at = standby.now
     standby.run(1_000)
-    ready = [when for when, b in standby.sent_beats if standby.entry(sender=b).handover is Handover.READY]
+    ready = [when for when, b in standby.sent_frames if standby.entry(sender=b).handover is Handover.READY]
     assert max(b - a for a, b in itertools.pairwise(ready)) <= 50
     assert ready[-1] > at + 900
 
@@ -194,16 +194,16 @@ def test_target_claims_adds_announces_and_starts_services() -> None:
     lab, peer = targeted(Handover.GO, groups=[group(units=UNITS)], keepalive_ms=500, dead_ms=10_000)
     lab.netlink_ms = 75
     at = lab.now
-    sent_count = len(lab.sent_beats)
+    sent_count = len(lab.sent_frames)
     peer.send_frame()
     lab.run(60)
-    frames = [lab.entry(sender=b) for _, b in lab.sent_beats[sent_count:]]
+    frames = [lab.entry(sender=b) for _, b in lab.sent_frames[sent_count:]]
     assert {(e.state, e.epoch, e.handover) for e in frames} == {(State.OWNER, 6, Handover.NONE)}
     lab.run(40)
     assert (lab.entry().state, lab.entry().handover, lab.entry().target) == (State.OWNER, Handover.READY, peer.id), (
         "its kernel holds them, and it reports that immediately"
     )
-    assert lab.sent_beats[-1][0] <= at + 75 + 1
+    assert lab.sent_frames[-1][0] <= at + 75 + 1
     seen = [seen for when, seen in lab.events if when >= at]
     order = [seen.index(what) for what in ("frame", f"add {SHARED.ip}", f"announce {SHARED.ip}", "start g")]
     assert order == sorted(order)
@@ -241,7 +241,7 @@ def test_old_owner_releases_only_after_the_target_is_ready() -> None:
     takes(peer.stop_sending(), epoch=2).send_frame()
     lab.run(200)
     assert lab.when("remove", at) == [at + 20 + 1]
-    standby = [(when, lab.entry(sender=b)) for when, b in lab.sent_beats if lab.entry(sender=b).state is State.STANDBY]
+    standby = [(when, lab.entry(sender=b)) for when, b in lab.sent_frames if lab.entry(sender=b).state is State.STANDBY]
     late = [(when, e.epoch) for when, e in standby if when >= at]
     assert late[0] == (at + 21, 2)
     silent, peer = given()
@@ -311,7 +311,7 @@ def test_one_handover_at_a_time() -> None:
     lab.feed(Forced(Force.STANDBY))
     answer(c, Handover.WANT).send_frame()
     lab.run(100)
-    assert {lab.entry(sender=x).target for _, x in lab.sent_beats if lab.entry(sender=x).handover} == {b.id}
+    assert {lab.entry(sender=x).target for _, x in lab.sent_frames if lab.entry(sender=x).handover} == {b.id}
     answer(b, Handover.READY).send_frame()
     lab.run(100)
     assert (lab.state(), lab.entry().target) == (State.GIVING, b.id)
@@ -359,7 +359,7 @@ def test_leaving_owner_asks_the_next_member_after_a_refusal() -> None:
     lab.run(12_000)
     assert lab.holds() == frozenset()
     assert lab.over is not None
-    farewells = [(at, x) for at, x in lab.sent_beats if x.leaving][-3:]
+    farewells = [(at, x) for at, x in lab.sent_frames if x.leaving][-3:]
     assert [b - a for (a, _), (b, _) in itertools.pairwise(farewells)] == [20, 20]
     assert all(lab.entry(sender=x).state is State.STANDBY for _, x in farewells)
 
@@ -419,5 +419,5 @@ def test_second_stop_does_not_delay_the_end() -> None:
             lab.feed(Stopping())
         lab.run(20_000)
         assert lab.over is not None
-        ends_ms.append(lab.sent_beats[-1][0])
+        ends_ms.append(lab.sent_frames[-1][0])
     assert ends_ms[0] == ends_ms[1]

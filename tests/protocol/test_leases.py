@@ -54,7 +54,7 @@ def test_address_lifetime_follows_the_intervals(keepalive_ms: int, dead_ms: int,
     at = lab.now
     lab.feed(Configured(longer))
     lab.run(10 * keepalive_ms)
-    frames = [when for when, b in lab.sent_beats if when >= at and b.dead_ms == dead_ms + 20_000]
+    frames = [when for when, b in lab.sent_frames if when >= at and b.dead_ms == dead_ms + 20_000]
     grown = [when for when, ms in lab.lives_ms() if ms > life_ms]
     assert grown[0] == frames[2]
     at = lab.now
@@ -84,7 +84,7 @@ def test_lifetimes_are_renewed_only_after_an_accepted_frame() -> None:
 def test_lifetimes_are_renewed_between_frames_if_needed() -> None:
     lab, _ = owning(config_=config(keepalive_ms=1_500, dead_ms=5_000))
     lab.run(9_000)
-    frames = {at for at, _ in lab.sent_beats}
+    frames = {at for at, _ in lab.sent_frames}
     renewals = [at for at, _ in lab.lives_ms()]
     assert max(b - a for a, b in itertools.pairwise(renewals)) == 600, "1 s less 0.4 s"
     assert any(at not in frames for at in renewals)
@@ -126,7 +126,7 @@ def test_fence_is_renewed_after_every_accepted_frame(fenced: bool) -> None:
     lab = _resting(fenced=fenced)
     at = lab.now
     lab.run(1_000)
-    frames = {when for when, _ in lab.sent_beats if when > at}
+    frames = {when for when, _ in lab.sent_frames if when > at}
     skipped = frames - {when for when, _ in lab.lives_ms()}
     lab.accepts = False
     lab.run(20)
@@ -266,7 +266,7 @@ def test_addresses_that_are_not_adopted_are_removed_before_standby() -> None:
     lab = Lab(config(), left_ms={SHARED: 900, TWO: 900}, netlink_ms=20)
     lab.meet(lab.scripted_peer("b").set_state(State.OWNER, epoch=8)).run(200)
     assert lab.holds() == frozenset()
-    standby = min(at for at, b in lab.sent_beats if lab.entry(sender=b).state is State.STANDBY)
+    standby = min(at for at, b in lab.sent_frames if lab.entry(sender=b).state is State.STANDBY)
     assert standby >= max(lab.when("remove"))
 
 

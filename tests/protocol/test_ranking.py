@@ -44,9 +44,9 @@ def test_hash_of_monitors_does_not_depend_on_their_order() -> None:
 
 def test_member_that_was_not_better_in_between_waits_again() -> None:
     watch = BetterMembers()
-    watch.see([A, B], 100)
-    watch.see([B], 200)
-    watch.see([A, B], 300)
+    watch.update([A, B], 100)
+    watch.update([B], 200)
+    watch.update([A, B], 300)
     assert (watch.since_ms(A), watch.since_ms(B), watch.since_ms(C)) == (300, 100, None)
     watch.restart()
     assert watch.since_ms(B) is None

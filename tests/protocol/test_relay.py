@@ -43,17 +43,17 @@ def test_frame_part_without_an_acknowledgement_is_no_sign_of_life() -> None:
 def test_withheld_frame_is_answered_and_listed() -> None:
     lab, peer = owner()
     peer.stop_sending()
-    witness = lab.sent_beats[-1][1].sequence
+    witness = lab.sent_frames[-1][1].sequence
     for _ in range(7):
         lab.run(K)
         peer.sequence += 1
         _tell_alive(lab, peer)
     assert lab.peer("b") == "Alive", "another member hears it"
-    beat = len(lab.sent_beats)
-    held = peer.beat()
+    frame = len(lab.sent_frames)
+    held = peer.frame()
     entry_ = structs.replace(held.peers[0], sequence=witness, age_ms=1)
     lab.hear(wire.seal(structs.replace(held, peers=(entry_,)), lab.node.config.cluster_id, RING))
-    assert len(lab.sent_beats) > beat, "the frame was answered"
+    assert len(lab.sent_frames) > frame, "the frame was answered"
     listed = lab.listed("b")
     assert listed is not None
     assert (listed.sequence, listed.state) == (peer.sequence, wire.PeerState.UNPROVED)
@@ -183,9 +183,9 @@ def test_reported_claims_are_not_relayed_again() -> None:
     lab.run(K)
     report = lab.node.report().groups[0]
     assert report.owner == "d"
-    beat = lab.sent_beats[-1][1]
+    frame = lab.sent_frames[-1][1]
     assert lab.entry().claim_owner == 0
-    assert member("d") not in {p.member for p in beat.peers}
+    assert member("d") not in {p.member for p in frame.peers}
 
 
 @pytest.mark.rule("LIFE-7")
@@ -265,7 +265,7 @@ def test_report_with_two_incarnations_uses_the_living_one() -> None:
     alive = structs.replace(a.entry(), sequence=a.sequence + 1)
     recorded = structs.replace(alive, incarnation=1, state=wire.PeerState.UNPROVED)
     for order in ((alive, recorded), (recorded, alive)):
-        b.send_frame(peers=(*b.beat().peers, *order))
+        b.send_frame(peers=(*b.frame().peers, *order))
         assert _owner(lab) is None
 
 
@@ -366,14 +366,14 @@ def test_copied_frame_on_another_link_does_not_prove_that_link() -> None:
     assert _links(lab) == ("eth0",), "the frame says that it was sent on the first link"
     assert lab.drops()[Drop.OLD] == 1
     peer.sequence -= 1
-    twin = wire.seal(peer.beat(link=1), lab.node.config.cluster_id, RING)
+    twin = wire.seal(peer.frame(link=1), lab.node.config.cluster_id, RING)
     lab.hear(twin, "eth1")
     assert _links(lab) == ("eth0", "eth1")
     lab.hear(twin, "eth1")
     assert lab.drops()[Drop.OLD] == 2
     for _ in range(8):  # frames of the first link arrive only on the second one
         lab.run(K)
-        lab.hear(wire.seal(peer.beat(), lab.node.config.cluster_id, RING), "eth1")
+        lab.hear(wire.seal(peer.frame(), lab.node.config.cluster_id, RING), "eth1")
     assert lab.peer("b") == "Alive"
     assert _links(lab) == ()
 
@@ -413,13 +413,13 @@ def test_peer_table_size_is_limited() -> None:
     peers = Peers(member("a"), 1)
     peers.configure(frozenset({member("a"), member("b")}), 0)
     peers.sent.sent(1, 0)
-    beat = Lab().scripted_peer("b").beat(peers=(wire.PeerEntry(member("a"), 1, 1, 1, wire.PeerState.ALIVE),))
+    frame = Lab().scripted_peer("b").frame(peers=(wire.PeerEntry(member("a"), 1, 1, 1, wire.PeerState.ALIVE),))
     for i in range(100):
-        stranger = structs.replace(beat, sender=MemberId(1000 + i))
+        stranger = structs.replace(frame, sender=MemberId(1000 + i))
         drop = peers.take(structs.replace(stranger, peers=()), 1, 0, dead_ms=D)
         assert drop is Drop.UNPROVED, "an unproved member is replaced by another one"
         assert len(peers.table) <= 17
-    drops = [peers.take(structs.replace(beat, sender=MemberId(2000 + i)), 1, 0, dead_ms=D) for i in range(20)]
+    drops = [peers.take(structs.replace(frame, sender=MemberId(2000 + i)), 1, 0, dead_ms=D) for i in range(20)]
     assert drops == [None] * 16 + [Drop.TABLE_FULL] * 4
     assert len(peers.table) == 17
 
@@ -429,9 +429,9 @@ def test_number_of_incarnations_per_peer_is_limited() -> None:
     peers = Peers(member("a"), 1)
     peers.configure(frozenset({member("a"), member("b")}), 0)
     peers.sent.sent(1, 0)
-    beat = Lab().scripted_peer("b").beat()
+    frame = Lab().scripted_peer("b").frame()
     for i in range(50):
-        peers.take(structs.replace(beat, incarnation=i), 10 + i, 0, dead_ms=D)
+        peers.take(structs.replace(frame, incarnation=i), 10 + i, 0, dead_ms=D)
     lives = [p.incarnation for p in peers.entries(100, D) if p.member == member("b")]
     assert len(lives) == 8
     assert lives == list(range(42, 50)), "the members heard last, if no other acknowledges more"

@@ -64,18 +64,18 @@ def test_frame_is_sent_every_keepalive_interval() -> None:
 @pytest.mark.rule("SEND-2")
 def test_state_changes_are_sent_immediately() -> None:
     lab, peer = owner(epoch=5)
-    sent_count, at = len(lab.sent_beats), lab.now
+    sent_count, at = len(lab.sent_frames), lab.now
     peer.stop_sending().set_state(State.STANDBY, epoch=5).send_frame()
-    assert lab.sent_beats[sent_count:], "it claims, and sends a frame in the same turn"
-    assert lab.sent_beats[-1][0] == at
+    assert lab.sent_frames[sent_count:], "it claims, and sends a frame in the same turn"
+    assert lab.sent_frames[-1][0] == at
     assert lab.entry().state is State.OWNER
     other, peer = owner(lab=Lab(config(groups=[group(members="abc")])))
     third = other.scripted_peer("c").set_state(State.STANDBY, epoch=5)
     other.meet(third).run(1)
-    sent_count = len(other.sent_beats)
+    sent_count = len(other.sent_frames)
     third.stop_sending().set_state(State.STANDBY, epoch=9).send_frame()
     other.run(1)
-    assert len(other.sent_beats) == sent_count, "a higher epoch alone is sent with the next keepalive"
+    assert len(other.sent_frames) == sent_count, "a higher epoch alone is sent with the next keepalive"
 
 
 @pytest.mark.rule("SEND-3")
@@ -86,7 +86,7 @@ def test_new_claim_is_relayed_immediately() -> None:
     at = lab.now
     third.set_state(State.OWNER, epoch=10).send_frame()
     lab.run(10)
-    entries = [(when, lab.entry(sender=b)) for when, b in lab.sent_beats if when >= at]
+    entries = [(when, lab.entry(sender=b)) for when, b in lab.sent_frames if when >= at]
     assert [(e.claim_owner, e.claim_epoch) for _, e in entries] == [(third.id, 10)]
     third.set_state(State.STANDBY, epoch=10).send_frame()
     lab.run(10)
@@ -101,7 +101,7 @@ def test_leaving_member_sends_three_final_frames() -> None:
     at = lab.now
     lab.feed(Stopping())
     lab.run(10 * D)
-    final = [(when - at, b.leaving) for when, b in lab.sent_beats if when >= at]
+    final = [(when - at, b.leaving) for when, b in lab.sent_frames if when >= at]
     assert final[-3:] == [(0, True), (20, True), (40, True)]
     assert all(leaving for _, leaving in final)
     assert lab.over == Stopped(Ending.LEFT)
@@ -109,7 +109,7 @@ def test_leaving_member_sends_three_final_frames() -> None:
     busy.feed(Stopping())
     busy.run(300)
     assert busy.holds(), "it has not released everything yet"
-    assert all(b.leaving for when, b in busy.sent_beats if when > at + D)
+    assert all(b.leaving for when, b in busy.sent_frames if when > at + D)
     assert busy.over is None
 
 
@@ -117,8 +117,8 @@ def test_leaving_member_sends_three_final_frames() -> None:
 def test_receivers_use_the_intervals_of_the_sender() -> None:
     lab = Lab(config("b", [group(members="abc")], dead_ms=7000, keepalive_ms=900, generation=12))
     entry = lab.entry()
-    assert (entry.rank, lab.sent_beats[-1][1].generation) == (1, 12)
-    assert (lab.sent_beats[-1][1].dead_ms, lab.sent_beats[-1][1].keepalive_ms) == (7000, 900)
+    assert (entry.rank, lab.sent_frames[-1][1].generation) == (1, 12)
+    assert (lab.sent_frames[-1][1].dead_ms, lab.sent_frames[-1][1].keepalive_ms) == (7000, 900)
     peer = lab.scripted_peer("a").set_state(State.OWNER, epoch=1)
     peer.dead_ms, peer.keepalive_ms = 1000, 300
     lab.meet(peer)
@@ -147,11 +147,11 @@ def test_member_of_a_pair_sends_together_with_its_peer(offset_ms: int) -> None:
     lab, (peer,) = owning()
     peer.stop_sending()
     lab.run(K)
-    lab.run(lab.sent_beats[-1][0] + K + offset_ms - lab.now)
+    lab.run(lab.sent_frames[-1][0] + K + offset_ms - lab.now)
     since_ms = lab.now
     peer.keep_sending()
     lab.run(3 * K)
-    assert [at_ms - since_ms for at_ms, _ in lab.sent_beats if at_ms >= since_ms] == [0, K, 2 * K, 3 * K]
+    assert [at_ms - since_ms for at_ms, _ in lab.sent_frames if at_ms >= since_ms] == [0, K, 2 * K, 3 * K]
 
 
 @pytest.mark.rule("SEND-6")
@@ -176,17 +176,17 @@ def test_frames_that_do_not_shorten_the_interval(case: str) -> None:
     if case == "quorum":
         lab.feed(Configured(dataclasses.replace(lab.node.config, quorum=Quorum.MAJORITY)))
     lab.run(K)
-    lab.run(lab.sent_beats[-1][0] + K - lab.now)
-    beat = peer.beat()  # a prompt reply
+    lab.run(lab.sent_frames[-1][0] + K - lab.now)
+    frame = peer.frame()  # a prompt reply
     lab.run(3 * K // 4)
     if case != "late reply":
-        beat = peer.beat()
+        frame = peer.frame()
     if case == "late copy":
-        lab.hear(wire.seal(beat, CLUSTER_ID, RING))
+        lab.hear(wire.seal(frame, CLUSTER_ID, RING))
         lab.run(3 * K // 4)
-        beat = structs.replace(beat, link=1)
+        frame = structs.replace(frame, link=1)
     count, drops = len(lab.sent), dict(lab.node.drops)
-    lab.hear(wire.seal(beat, CLUSTER_ID, RING), lab.node.config.interfaces[beat.link])
+    lab.hear(wire.seal(frame, CLUSTER_ID, RING), lab.node.config.interfaces[frame.link])
     assert (len(lab.sent), lab.node.drops) == (count, drops)
 
 

@@ -82,17 +82,17 @@ def test_loser_removes_its_addresses_before_it_reports_standby() -> None:
     lab.run(20)
     lab.netlink_ms = 30
     lab.feed(LinkChanged("eth0", True))
-    at, sent_count = lab.now, len(lab.sent_beats)
+    at, sent_count = lab.now, len(lab.sent_frames)
     peer.set_state(State.OWNER, epoch=9).send_frame()
     lab.run(200)
     removed = lab.when("remove", at)
     assert removed == [at + 30]
-    standby = [when for when, b in lab.sent_beats[sent_count:] if lab.entry(sender=b).state is State.STANDBY]
+    standby = [when for when, b in lab.sent_frames[sent_count:] if lab.entry(sender=b).state is State.STANDBY]
     assert min(standby) >= removed[0]
-    assert {lab.entry(sender=b).state for when, b in lab.sent_beats[sent_count:] if when < removed[0]} == {
+    assert {lab.entry(sender=b).state for when, b in lab.sent_frames[sent_count:] if when < removed[0]} == {
         State.YIELDING
     }
-    assert {lab.entry(sender=b).epoch for when, b in lab.sent_beats[sent_count:] if when >= removed[0]} == {9}
+    assert {lab.entry(sender=b).epoch for when, b in lab.sent_frames[sent_count:] if when >= removed[0]} == {9}
     assert lab.when("announce", at) == []
 
 
@@ -149,7 +149,7 @@ def test_owner_announces_when_a_peer_returns() -> None:
     at = lab.now
     back = lab.scripted_peer("b", 0xB9).set_state(State.STANDBY, epoch=1)
     lab.meet(back).run(1_000)
-    met = next(when for when, b in lab.sent_beats if when >= at and b.peers[-1].state)
+    met = next(when for when, b in lab.sent_frames if when >= at and b.peers[-1].state)
     assert len(announcements(lab, at)) == 3
     assert announcements(lab, at)[0] <= met - at + 25
 
@@ -164,7 +164,7 @@ def test_epochs_are_stored_and_reported() -> None:
     claim = next(i for i, (_, e) in enumerate(lab.did) if isinstance(e, Persist))
     assert Persist in order
     assert lab.did[claim][1] == Persist({"g": 1})
-    claimed = next(at for at, b in lab.sent_beats if lab.entry(sender=b).state is State.OWNER)
+    claimed = next(at for at, b in lab.sent_frames if lab.entry(sender=b).state is State.OWNER)
     assert claimed == lab.did[claim][0], "the claim is sent in the turn that writes it to the disk, without waiting"
     standby, peer = owner(epoch=41)
     assert standby.entry().epoch == 41, "a standby reports it too"

@@ -106,7 +106,7 @@ def test_some_frames_are_sent_only_to_the_new_port() -> None:
     lab.run(5 * D)
     sent, proofs = both_ways(lab, since), one_way(lab, since)
     assert len(proofs) > D // K
-    assert {at for at, beat in lab.sent_beats if at >= since and beat.answer_please} == set(proofs)
+    assert {at for at, frame in lab.sent_frames if at >= since and frame.answer_please} == set(proofs)
     assert max(b - a for a, b in itertools.pairwise(sent)) <= K
     renewed = {at for at, effect in lab.did if isinstance(effect, Hold)}
     assert renewed.isdisjoint(proofs)
@@ -128,7 +128,7 @@ def test_proving_frames_end_when_the_change_is_reverted() -> None:
     lab.run(D)
     peer.send_frame(answer_please=True)
     lab.run(D)
-    assert [at for at, beat in lab.sent_beats if at > since and beat.answer_please] == []
+    assert [at for at, frame in lab.sent_frames if at > since and frame.answer_please] == []
 
 
 @pytest.mark.rule("SKEW-9")

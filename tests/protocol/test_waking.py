@@ -86,7 +86,7 @@ def test_late_owner_is_suspended() -> None:
     assert lab.state() is State.SUSPENDED
     assert not any(isinstance(e, Announce) for _, e in during)
     assert [ms for when, ms in lab.lives_ms() if when >= at] == []
-    frames = [x for when, x in lab.sent_beats if when >= at]
+    frames = [x for when, x in lab.sent_frames if when >= at]
     assert len(frames) >= 15
     assert all(x.answer_please for x in frames)
     assert (lab.peer("b"), lab.peer("c")) == ("Alive", "Alive"), "the largest dead interval of any member is 8 s"
@@ -105,13 +105,13 @@ def test_late_owner_is_suspended() -> None:
 def test_suspended_owner_resumes_after_an_acknowledgement() -> None:
     lab, peer = sleeper()
     assert lab.state() is State.SUSPENDED
-    asleep = lab.sent_beats[-1][1].sequence
+    asleep = lab.sent_frames[-1][1].sequence
     peer.deaf = True
     peer.heard = (INCARNATION, asleep - 1, lab.now)
     peer.send_frame()
     lab.run(20)
     assert lab.state() is State.SUSPENDED, "it has not acknowledged any frame sent since"
-    peer.heard = (INCARNATION, lab.sent_beats[-1][1].sequence, lab.now)
+    peer.heard = (INCARNATION, lab.sent_frames[-1][1].sequence, lab.now)
     peer.send_frame()
     lab.run(2)
     assert lab.state() is State.OWNER
@@ -166,10 +166,10 @@ def test_answer_does_not_request_an_answer() -> None:
     peer.stop_sending()
     lab.stall(D + 600)
     lab.run(20)
-    assert lab.sent_beats[-1][1].answer_please
+    assert lab.sent_frames[-1][1].answer_please
     peer.send_frame(answer_please=True)
     lab.run(10)
-    assert not lab.sent_beats[-1][1].answer_please
+    assert not lab.sent_frames[-1][1].answer_please
 
 
 @pytest.mark.rule("SLEEP-7")

@@ -30,7 +30,7 @@ def frame(
 
     `former`: use former links too. `votes`: what the sender promises to living members (`membership.promises`).
     """
-    beat = wire.Frame(
+    whole = wire.Frame(
         sender=peers.me,
         incarnation=peers.incarnation,
         sequence=peers.sent.newest + 1,
@@ -43,7 +43,7 @@ def frame(
         peers=peers.entries(now, config.dead_ms, votes),
         groups=tuple(entries),
     )
-    parts = wire.split(beat)
+    parts = wire.split(whole)
     sealed = tuple([wire.seal(part, config.cluster_id, config.keyring) for part in parts])
     key_id, keys = config.keyring.send_id, config.keyring.keys
     datagrams = {
@@ -97,14 +97,14 @@ def is_news(old: wire.GroupEntry | None, new: wire.GroupEntry) -> bool:
         return True
     if old == new:
         return False
-    said = msgspec.structs.replace(
+    comparable = msgspec.structs.replace(
         old,
         epoch=old.epoch if new.state in OWNING else new.epoch,
         claim_owner=new.claim_owner,
         claim_epoch=new.claim_epoch,
         claim_rank=new.claim_rank,
     )
-    return said != new
+    return comparable != new
 
 
 def is_relayed_news(old: wire.GroupEntry | None, new: wire.GroupEntry) -> bool:

@@ -83,7 +83,9 @@ class Groups:
             ]
             moved = relocated((*held, *machine.relocated), machine.group.name, config)
             own = {v.scoped for group in config.groups if group.name == machine.group.name for v in group.addresses}
-            if machine.state not in OWNING and config.quorum is Quorum.NONE:  # [SKEW-12]
+            # The group came back while its addresses were kept. They stay until its owner has them, but not with a
+            # quorum rule, because no votes support them ([SKEW-12]).
+            if machine.state not in OWNING and config.quorum is Quorum.NONE:
                 moved |= {address: machine.group.name for address in machine.relocated if address.scoped in own}
             starts = {address: Relocated(new, now, config.generation, numbered) for address, new in moved.items()}
             machine.relocate(starts, own=own)

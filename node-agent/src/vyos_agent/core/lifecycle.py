@@ -22,7 +22,7 @@ class GracefulLeave:
     def __init__(self) -> None:
         self._begun_ms: int | None = None
         self._next_ms = 0
-        self._said = 0
+        self._farewells = 0
 
     @property
     def begun(self) -> bool:
@@ -38,20 +38,20 @@ class GracefulLeave:
         """Whether every group must be released now, even if no other member has taken it."""
         return self._begun_ms is not None and now >= self._begun_ms + STOP_LIMIT_MS
 
-    def say(self, *, busy: bool, now: int) -> bool:
+    def take_farewell(self, *, busy: bool, now: int) -> bool:
         """Whether a last frame is due. `busy`: this node still holds an address or runs a host service."""
         if self._begun_ms is None or now < self._next_ms:
             return False
         if busy and now < self._begun_ms + STOP_LIMIT_MS + RELEASE_LIMIT_MS:
             return False
-        self._said += 1
+        self._farewells += 1
         self._next_ms = now + FAREWELL_GAP_MS
         return True
 
     @property
     def over(self) -> bool:
         """Whether all last frames were sent."""
-        return self._said >= FAREWELLS
+        return self._farewells >= FAREWELLS
 
     def due_ms(self) -> list[int]:
         """When the next step is due."""
@@ -93,7 +93,7 @@ class StallGuard:
         return self.sleep is None
 
     def is_late(self, overdue_ms: int, slept_ms: int, dead_ms: int) -> bool:
-        """Whether the event loop or the machine was late by more than the limit ([SLEEP-3])."""
+        """Whether the event loop or the machine was late by so much that peers may have taken over ([SLEEP-3])."""
         limit_ms = dead_ms if dead_ms >= SHORT_DEAD_MS else dead_ms // 2
         return max(overdue_ms, slept_ms) > limit_ms
 
@@ -116,7 +116,7 @@ class StallGuard:
         heard = [p for p in peers.living() if p.last_ms >= self.sleep.since_ms]
         return bool(heard) and all(p.acked > self.sleep.ack_floor for p in heard)
 
-    def see_carrier(self, *, up: bool, now: int, dead_ms: int) -> bool:
+    def record_carrier(self, *, up: bool, now: int, dead_ms: int) -> bool:
         """Record whether any heartbeat link has a carrier. Returns whether this ends an isolation."""
         if not up:
             self._isolated_since_ms = now if self._isolated_since_ms is None else self._isolated_since_ms

@@ -86,7 +86,7 @@ class Node:
         self._health = LocalHealth()
         self._serving: dict[str, tuple[str, ...]] = {}
         self._epochs = dict(epochs)
-        self._next_beat_ms = self._beat_ms = now
+        self._next_frame_ms = self._last_frame_ms = now
         self._phase_ms: int | None = None
         self._answers = Answers(now)
         self._decide_ms = now
@@ -115,14 +115,14 @@ class Node:
             return self._rest(now, end_ms)
         changed |= self._judge(now) or late
         confirmed = (changed or self._quorum.votes) and self._count_votes(event, now)
-        self.staging.look(self._peers, now)
+        self.staging.update(self._peers, now)
         out: list[Effect] = [self._address_plan.first(self.config)] if self._first else []
         changed |= self._first or not self._stall_guard.awake or self._peers.changed
         self._first = False
-        looked = changed or confirmed or self._groups.awaits_ack or now >= self._decide_ms
-        news = self._decide(now, out) if looked else False
-        self._speak(now, out, news=news or confirmed)
-        self._act(now, out, looked=looked)
+        decided = changed or confirmed or self._groups.awaits_ack or now >= self._decide_ms
+        news = self._decide(now, out) if decided else False
+        self._send_if_due(now, out, news=news or confirmed)
+        self._act(now, out, decided=decided)
         if self._quorum.votes and (question := self._quorum.ask(self._groups.all, self._peers, self.config, now)):
             out.append(question)
         self._plan_rest(now)
@@ -145,7 +145,7 @@ class Node:
     @property
     def run_by_ms(self) -> int:
         """When the guardian must release the addresses if this process has not run until then ([GUARD-5])."""
-        by_ms, lease_end_ms = self._beat_ms + self._stall_limit_ms, self._address_plan.lease.end_ms
+        by_ms, lease_end_ms = self._last_frame_ms + self._stall_limit_ms, self._address_plan.lease.end_ms
         return min(by_ms, lease_end_ms) if lease_end_ms > self.deadline else by_ms
 
     def frames_can_wait(self, now: int) -> bool:
@@ -200,17 +200,17 @@ class Node:
             case Woke():
                 if event.released:
                     self._peers.sent.skip(2 * wire.LEAVE_AHEAD)
-                for frame in event.frames:
-                    self._hear(frame)
+                for datagram in event.frames:
+                    self._receive(datagram)
                 return False
             case Aligned(phase_ms):
                 self._phase_ms = phase_ms
                 return False
             case Held():
-                self._note_held(event, now)
+                self._record_held(event, now)
             case LinkChanged(interface, up, carries):
-                self._health.see_link(interface, up=up, carries=carries)
-                self._see_carrier(now)
+                self._health.record_link(interface, up=up, carries=carries)
+                self._record_carrier(now)
             case Occupied(addresses):
                 self._health.occupied = addresses
             case LanAnswered(asked, taken):
@@ -231,7 +231,7 @@ class Node:
                         machine.force(command, now, self.config.keepalive_ms)
             case Configured(config):
                 self._configure(config, now)
-                self._see_carrier(now)
+                self._record_carrier(now)
             case Hinted(hints):
                 self._groups.hint(hints, self.config.me, now)
             case WitnessAnswered():
@@ -244,28 +244,28 @@ class Node:
         self.revision += 1
         return True
 
-    def _hear(self, frame: Datagram) -> None:
-        beat = wire.unseal(frame.data, self.config.cluster_id, self.config.keyring)
-        if isinstance(beat, Drop):
-            self.drops[beat] += 1
+    def _receive(self, datagram: Datagram) -> None:
+        frame = wire.unseal(datagram.data, self.config.cluster_id, self.config.keyring)
+        if isinstance(frame, Drop):
+            self.drops[frame] += 1
             return
-        peer = self._peers.table.get(beat.sender)
+        peer = self._peers.table.get(frame.sender)
         before = (peer.believed, peer.incarnation, peer.leaving) if peer else None
         newest = peer.newest if peer else 0
-        drop = self._peers.take(beat, frame.at_ms, self._link_of(frame.interface), dead_ms=self.config.dead_ms)
-        peer = self._peers.table.get(beat.sender)
+        drop = self._peers.take(frame, datagram.at_ms, self._link_of(datagram.interface), dead_ms=self.config.dead_ms)
+        peer = self._peers.table.get(frame.sender)
         after = (peer.believed, peer.incarnation, peer.leaving) if peer else None
         if before != after:
             self.revision += 1
         if drop is None:
-            if beat.answer_please or before != after:
-                self._answers.ask(frame.at_ms)
-            if beat.sequence > newest and self._joins_peer(beat, frame.at_ms):
-                self._next_beat_ms = min(self._next_beat_ms, frame.at_ms)
+            if frame.answer_please or before != after:
+                self._answers.ask(datagram.at_ms)
+            if frame.sequence > newest and self._joins_peer(frame, datagram.at_ms):
+                self._next_frame_ms = min(self._next_frame_ms, datagram.at_ms)
         else:
             self.drops[drop] += 1
             if drop in (Drop.UNPROVED, Drop.OWN_NAME):
-                self._answers.ask(frame.at_ms)
+                self._answers.ask(datagram.at_ms)
             if drop is Drop.NEVER_SENT:
                 self._ending = Ending.ROLLED_BACK
         duplicate = self._peers.duplicate
@@ -275,15 +275,15 @@ class Node:
         ):
             self._ending = Ending.TWIN
 
-    def _joins_peer(self, beat: wire.Frame, at_ms: int) -> bool:
+    def _joins_peer(self, frame: wire.Frame, at_ms: int) -> bool:
         """Whether the next frame follows the peer's at once, so that one wake-up serves both ([SEND-6])."""
         if len(self._peers.members) != 1 or self._phase_ms is not None or self._quorum.votes or self.config.former:
             return False
         half_ms = self.config.keepalive_ms // 2
         # A frame that followed this node's is not followed. Otherwise, the round trip would become the interval.
-        return at_ms - self._beat_ms > half_ms and all(entry.age_ms > half_ms for entry in beat.peers)
+        return at_ms - self._last_frame_ms > half_ms and all(entry.age_ms > half_ms for entry in frame.peers)
 
-    def _note_held(self, held: Held, now: int) -> None:
+    def _record_held(self, held: Held, now: int) -> None:
         before, first = self._address_plan.held or frozenset(), self._address_plan.held is None
         self._address_plan.answer(held)
         addresses = {address.scoped for address in held.addresses}
@@ -299,9 +299,9 @@ class Node:
             elif not (held.addresses - before).isdisjoint(machine.announced):
                 machine.announcements.burst(now, self.config.announce_count)
 
-    def _see_carrier(self, now: int) -> None:
+    def _record_carrier(self, now: int) -> None:
         up = bool(self._health.up_links(self.config.interfaces))
-        if self._stall_guard.see_carrier(up=up, now=now, dead_ms=self.config.dead_ms):
+        if self._stall_guard.record_carrier(up=up, now=now, dead_ms=self.config.dead_ms):
             self._fall_asleep(now, spare_linked=True)
 
     def _configure(self, config: Config, now: int) -> None:
@@ -318,7 +318,7 @@ class Node:
         self._groups.configure(config, self._epochs, now, running=self._listened, numbered=numbered)
         if self._graceful_leave.begun:
             self._groups.stop(now, at_once=False)
-        self._next_beat_ms = min(self._next_beat_ms, now + config.keepalive_ms)
+        self._next_frame_ms = min(self._next_frame_ms, now + config.keepalive_ms)
 
     # -- judgement of this node and its peers
 
@@ -347,7 +347,7 @@ class Node:
             over = now - self._started_ms >= self.config.init_dead_ms
             self._listened = over or self._peers.all_members_believed()
             changed |= self._listened
-        mute_changed = self._contact.look(self.config, self._health, self._peers, now)
+        mute_changed = self._contact.update(self.config, self._health, self._peers, now)
         self.revision += mute_changed
         if self._stall_guard.isolated(now, self.config.dead_ms):
             self._groups.suspend_isolated(now)
@@ -359,7 +359,7 @@ class Node:
     def _count_votes(self, event: Notification, now: int) -> bool:
         """Count the votes for this node's claims. Returns whether one of them has just reached a quorum."""
         slept = isinstance(event, Woke) and (event.slept_ms > 0 or event.released)
-        if self._quorum.look(self._peers, self.config, now, slept=slept, machines=self._groups.all):
+        if self._quorum.update(self._peers, self.config, now, slept=slept, machines=self._groups.all):
             self._answers.ask(now)
         self.revision += self._quorum.revised(self._peers, now)
         return self._quorum.in_force and self._recount(now)
@@ -385,10 +385,10 @@ class Node:
 
     def _rest(self, now: int, end_ms: int) -> tuple[Effect, ...]:
         """Send the next frame if it is due. The received frames have only repeated earlier ones."""
-        if now < self.deadline <= self._next_beat_ms and self.deadline <= end_ms:
+        if now < self.deadline <= self._next_frame_ms and self.deadline <= end_ms:
             return ()
         self._peers.judge(now, awake=True, ahead_ms=self.config.keepalive_ms)
-        out = (self._frame(now),) if now >= self._next_beat_ms else ()
+        out = (self._frame(now),) if now >= self._next_frame_ms else ()
         self.deadline = self._next_deadline(now)
         return out
 
@@ -433,7 +433,7 @@ class Node:
         outcome = self._groups.decide(self._snapshot(now), self._peers)
         out.extend(outcome.decided)
         if any(d.reason is Reason.NO_QUORUM for d in outcome.decided):
-            self._quorum.note_loss(self._peers)
+            self._quorum.record_loss(self._peers)
         self.revision += outcome.moved
         if outcome.relayed:
             self._answers.ask(now)
@@ -451,10 +451,10 @@ class Node:
 
     # -- effects
 
-    def _speak(self, now: int, out: list[Effect], *, news: bool) -> None:
+    def _send_if_due(self, now: int, out: list[Effect], *, news: bool) -> None:
         answer = self._answers.take(now)
         self.staging.proving = False
-        if not (news or answer or now >= self._next_beat_ms):
+        if not (news or answer or now >= self._next_frame_ms):
             if now < self.staging.due_ms or self._graceful_leave.begun:
                 return
             self.staging.proving = True
@@ -486,13 +486,13 @@ class Node:
         self._peers.sent.sent(newest, now, self.config.dead_ms)
         if self.staging.proving:
             return send
-        self._beat_ms = now
+        self._last_frame_ms = now
         gap_ms = self.config.keepalive_ms
         if self._groups.summary.fast_frames:
             gap_ms = min(RESEND_MS, gap_ms)
         elif self._phase_ms is not None and not self._quorum.votes:  # voters follow the owner's frames instead
             gap_ms -= (now - self._phase_ms) % gap_ms
-        self._next_beat_ms = now + gap_ms
+        self._next_frame_ms = now + gap_ms
         return send
 
     def _sent(self, accepted: bool, now: int) -> tuple[Effect, ...]:
@@ -523,16 +523,16 @@ class Node:
         self._groups.summarize()
         return () if announcement is None else (announcement,)
 
-    def _act(self, now: int, out: list[Effect], *, looked: bool) -> None:
-        """Add the effects on addresses, announcements and services. `looked`: the groups have made decisions."""
+    def _act(self, now: int, out: list[Effect], *, decided: bool) -> None:
+        """Add the effects on addresses, announcements and services. `decided`: the groups have made decisions."""
         lease = self._address_plan.lease
-        removal = self._address_plan.removal(self._groups.all) if looked else None
+        removal = self._address_plan.removal(self._groups.all) if decided else None
         if removal is not None:
             out.insert(0, removal)  # before the frame that reports the release
         elif 0 < lease.top_up_ms() <= now and lease.may_top_up(now, self.config.keepalive_ms, not self._peers.living()):
             out += self._address_plan.renewal(self._groups, self.config, now)
         out += self._announcement(now)
-        serving = self._groups.serving() if looked else self._serving
+        serving = self._groups.serving() if decided else self._serving
         if serving != self._serving:
             self._serving = serving
             out.append(Serve(serving))
@@ -541,10 +541,10 @@ class Node:
 
     def _leave(self, now: int, out: list[Effect]) -> None:
         busy = any(m.busy for m in self._groups.all)
-        if self._graceful_leave.say(busy=busy, now=now):
+        if self._graceful_leave.take_farewell(busy=busy, now=now):
             returned = None if busy else self._quorum.leave(self.config)
             out.extend([] if returned is None else [returned])
-            self._speak(now, out, news=True)
+            self._send_if_due(now, out, news=True)
         if self._graceful_leave.over:
             out.append(Stopped())
 
@@ -559,8 +559,8 @@ class Node:
 
     def _next_deadline(self, now: int) -> int:
         if now < (end_ms := self._rest_end_ms()):
-            return min(end_ms, self._next_beat_ms)
-        due = [self._next_beat_ms, self._answers.due_ms, *self._timeouts_ms()]
+            return min(end_ms, self._next_frame_ms)
+        due = [self._next_frame_ms, self._answers.due_ms, *self._timeouts_ms()]
         if self._stall_guard.awake:
             due.append(self._peers.judge_ms)
         if self._address_plan.lease.end_ms and self._groups.summary.renews:

@@ -96,7 +96,9 @@ class QuorumRule:
 
     # -- the state of the rule
 
-    def look(self, peers: Peers, config: Config, now: int, *, slept: bool, machines: Collection[GroupMachine]) -> bool:
+    def update(
+        self, peers: Peers, config: Config, now: int, *, slept: bool, machines: Collection[GroupMachine]
+    ) -> bool:
         """Update the state from the time and the peers. Returns whether the other members must be notified.
 
         `slept`: the machine was suspended, or the guardian released the addresses, so all votes must be requested
@@ -169,7 +171,7 @@ class QuorumRule:
         if promises.pledged <= machine.authority.floor:
             return False  # it has not heard this claim
         if not peer.names(machine.id):
-            return False  # its newest frame does not name the group
+            return False  # its entry is left from an earlier frame, so it no longer keeps this vote
         gives = entry.handover is Handover.GO and entry.target == self._me
         continues = machine.authority.votes_ms.get(peer.id, 0) > now
         return (entry.state in RELEASED or gives) and (self._may_count(peer) or continues)
@@ -188,7 +190,7 @@ class QuorumRule:
 
     # -- contact: votes that this member could get
 
-    def note_loss(self, peers: Peers) -> None:
+    def record_loss(self, peers: Peers) -> None:
         """Record a release for lack of votes. Only members that acknowledge a later frame can support a new claim."""
         self._lost = peers.sent.newest
 
@@ -277,7 +279,7 @@ class QuorumRule:
         return self._asked <= ASKED_MAX
 
     def due_ms(self, config: Config) -> list[int]:
-        """When `look` or `ask` must be called again if no event comes before."""
+        """When `update` or `ask` must be called again if no event comes before."""
         if self._voters is None:
             return []
         changed = [] if self._former is None and self.in_force else [self._changed_ms + config.init_dead_ms]

@@ -38,7 +38,7 @@ class AddressDefence:
         """Forget everything: this member began or ceased to own the group."""
         self._rival, self._seen_lives = None, frozenset()
 
-    def look(self, snap: GroupSnapshot, announcements: AnnouncementTimer) -> None:
+    def defend(self, snap: GroupSnapshot, announcements: AnnouncementTimer) -> None:
         """Announce once when a competing claim begins, and `announce_count` times when it ends or lasts too long.
 
         The same number is due when a member without a claim appears, because it may have owned the group until it heard
@@ -60,5 +60,5 @@ class AddressDefence:
         self._seen_lives = lives
 
     def due_ms(self) -> list[int]:
-        """When `look` must be called again if no event comes before."""
+        """When `defend` must be called again if no event comes before."""
         return [] if self._rival is None else [self._rival.until_ms]

@@ -66,7 +66,7 @@ class FirstUse:
         self.held(free)
 
     def held(self, addresses: Collection[str]) -> None:
-        """Note addresses that a member holds or may add."""
+        """Record addresses that a member holds or may add."""
         if not self._unheld.isdisjoint(addresses):
             self._unheld = self._unheld.difference(addresses)
 

@@ -43,7 +43,7 @@ class AddressLease:
         self._frame_ms = 0
 
     def frame_sent(self, now: int, dead_ms: int) -> None:
-        """Note that a frame with this dead interval was accepted for sending."""
+        """Record that a frame with this dead interval was accepted for sending."""
         self._dead_ms.append(dead_ms)
         self._frame_ms = now
 
@@ -71,8 +71,8 @@ class AddressLease:
     def may_top_up(self, now: int, keepalive_ms: int, alone: bool) -> bool:
         """Whether addresses may be renewed between frames ([LEASE-4]).
 
-        This is allowed only within one keepalive after an accepted frame. If no peer is living (`alone`), it is always
-        allowed, because no other member can take over.
+        This is allowed only within one keepalive after an accepted frame, because the peers count the dead interval
+        from that frame. If no peer is living (`alone`), it is always allowed, because no other member can take over.
         """
         return alone or now - self._frame_ms <= keepalive_ms
 

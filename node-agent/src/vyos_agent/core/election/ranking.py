@@ -96,7 +96,7 @@ class BetterMembers:
     def __init__(self) -> None:
         self._since_ms: dict[MemberId, int] = {}
 
-    def see(self, better: Iterable[MemberId], now: int) -> None:
+    def update(self, better: Iterable[MemberId], now: int) -> None:
         """Record the members that are better now. The timer of any other member is reset."""
         self._since_ms = {member: self._since_ms.get(member, now) for member in better}
 

@@ -28,7 +28,7 @@ class Contact:
         """Whether no heartbeat link can carry a frame now."""
         return self._mute_since_ms is not None
 
-    def look(self, config: Config, health: LocalHealth, peers: Peers, now: int) -> bool:
+    def update(self, config: Config, health: LocalHealth, peers: Peers, now: int) -> bool:
         """Update whether frames can be sent and whether all members are believed. Returns whether `mute` changed.
 
         A believed member has heard this node, whatever is known about the links.

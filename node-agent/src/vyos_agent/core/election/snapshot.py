@@ -32,8 +32,8 @@ class LocalHealth:
         self.monitors: Mapping[str, bool] = {}
         self.checks = CheckResults()
 
-    def see_link(self, interface: LinkName, *, up: bool, carries: bool | None = None) -> None:
-        """Note an interface's carrier. `carries`: whether it can send a heartbeat; None: it can if it is up."""
+    def record_link(self, interface: LinkName, *, up: bool, carries: bool | None = None) -> None:
+        """Record an interface's carrier. `carries`: whether it can send a heartbeat; None: it can if it is up."""
         self._links[interface] = up
         if carries or (carries is None and up):
             self._mute.discard(interface)

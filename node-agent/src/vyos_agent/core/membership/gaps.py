@@ -26,13 +26,13 @@ class Gaps:
     _first_sequence: int = 0
     _at_ms: int = 0
 
-    def note(self, beat: wire.Frame, at_ms: int) -> None:
+    def record(self, frame: wire.Frame, at_ms: int) -> None:
         """Count the gap before a new frame. Several parts count once, and there is no gap between two incarnations."""
-        first_sequence = beat.sequence - beat.part
-        if beat.incarnation == self._incarnation:
+        first_sequence = frame.sequence - frame.part
+        if frame.incarnation == self._incarnation:
             if first_sequence == self._first_sequence:
                 return
             gap_ms = max(0, at_ms - self._at_ms)
             self.counts[bisect.bisect_left(BOUNDS_MS, gap_ms)] += 1
             self.sum_ms += gap_ms
-        self._incarnation, self._first_sequence, self._at_ms = beat.incarnation, first_sequence, at_ms
+        self._incarnation, self._first_sequence, self._at_ms = frame.incarnation, first_sequence, at_ms

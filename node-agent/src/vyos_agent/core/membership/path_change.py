@@ -29,7 +29,7 @@ WAIT_MS = 3_600_000
 class Staging:
     """The progress of a change of links, port or key.
 
-    Call `configure` with each configuration, `look` after received frames, and `sent` after each sent frame.
+    Call `configure` with each configuration, `update` after received frames, and `sent` after each sent frame.
     """
 
     def __init__(self) -> None:
@@ -66,7 +66,7 @@ class Staging:
         self.due_ms, self._asks = NEVER_MS, False
         self.speaks, self.over = bool(config.former), not config.former
 
-    def look(self, peers: Peers, now: int) -> None:
+    def update(self, peers: Peers, now: int) -> None:
         """Update the progress from the peers and the time."""
         if not self._former:
             return

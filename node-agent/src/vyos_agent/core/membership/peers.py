@@ -85,68 +85,71 @@ class Peers:
 
     # -- received frames
 
-    def take(self, beat: wire.Frame, at_ms: int, link: int, *, dead_ms: int) -> Drop | None:
+    def take(self, frame: wire.Frame, at_ms: int, link: int, *, dead_ms: int) -> Drop | None:
         """Process one authentic frame that arrived at `at_ms` on link `link`. Returns why it is dropped, or None."""
-        if beat.sender == self.me and beat.incarnation == self.incarnation:
-            return Drop.OWN if beat.sequence <= self.sent.newest else Drop.NEVER_SENT
-        entry = self._entry_of_me(beat)
+        if frame.sender == self.me and frame.incarnation == self.incarnation:
+            return Drop.OWN if frame.sequence <= self.sent.newest else Drop.NEVER_SENT
+        entry = self._entry_of_me(frame)
         acked = 0
         if entry is not None:
             whole = self.sent.whole(entry.sequence)
             if whole is None:
                 return Drop.NEVER_SENT
             acked = whole
-        if beat.sender == self.me:
-            self._note_duplicate(beat, at_ms, acked, dead_ms)
+        if frame.sender == self.me:
+            self._record_duplicate(frame, at_ms, acked, dead_ms)
             return Drop.OWN_NAME
-        peer = self.table.get(beat.sender) or self._admit(beat.sender, at_ms)
+        peer = self.table.get(frame.sender) or self._admit(frame.sender, at_ms)
         if peer is None:
             return Drop.TABLE_FULL
-        if peer.believed and beat.incarnation == peer.incarnation:
-            recent = entry is None or self._is_recent(peer, beat, entry.age_ms, acked, at_ms, dead_ms)
-            if beat.sequence <= peer.newest:
-                return self._copy(peer, beat, at_ms, link) if recent else Drop.OLD
+        if peer.believed and frame.incarnation == peer.incarnation:
+            recent = entry is None or self._is_recent(peer, frame, entry.age_ms, acked, at_ms, dead_ms)
+            if frame.sequence <= peer.newest:
+                return self._copy(peer, frame, at_ms, link) if recent else Drop.OLD
             if not recent:
-                self._list(peer, beat, at_ms, acked)
+                self._list(peer, frame, at_ms, acked)
                 return Drop.UNPROVED
         else:
-            if beat.incarnation == peer.incarnation and beat.sequence <= peer.newest:
+            if frame.incarnation == peer.incarnation and frame.sequence <= peer.newest:
                 return Drop.OLD
             if not self._proves(acked, peer.ack_floor, at_ms, dead_ms):
-                self._list(peer, beat, at_ms, acked)
+                self._list(peer, frame, at_ms, acked)
                 return Drop.UNPROVED
-            self._believe(peer, beat, at_ms)
-        self._accept(peer, beat, at_ms, acked)
-        self._note_promise(peer, beat, entry, acked)
-        peer.gaps.note(beat, at_ms)
-        if acked or beat.parts == 1:  # a part that does not name this node cannot be dated
+            self._believe(peer, frame, at_ms)
+        self._accept(peer, frame, at_ms, acked)
+        self._record_promise(peer, frame, entry, acked)
+        peer.gaps.record(frame, at_ms)
+        if acked or frame.parts == 1:  # a part that does not name this node cannot be dated
             peer.last_ms = at_ms
-        self._note_link(peer, beat, at_ms, link)
+        self._record_link(peer, frame, at_ms, link)
         return None
 
-    def _entry_of_me(self, beat: wire.Frame) -> wire.PeerEntry | None:
-        for entry in beat.peers:
+    def _entry_of_me(self, frame: wire.Frame) -> wire.PeerEntry | None:
+        for entry in frame.peers:
             if entry.member == self.me and entry.incarnation == self.incarnation:
                 return entry
         return None
 
-    def _note_duplicate(self, beat: wire.Frame, at_ms: int, acked: int, dead_ms: int) -> None:
-        """Note a frame of another incarnation with this member's name. It is listed, so that it can prove itself."""
+    def _record_duplicate(self, frame: wire.Frame, at_ms: int, acked: int, dead_ms: int) -> None:
+        """Record a frame of another incarnation with this member's name. It is listed, so that it can prove itself."""
         old = self._other_life
-        if old is None or old.incarnation != beat.incarnation or beat.sequence > old.sequence:
-            self._other_life = LastFrame(beat.incarnation, beat.sequence, at_ms, acked)
+        if old is None or old.incarnation != frame.incarnation or frame.sequence > old.sequence:
+            self._other_life = LastFrame(frame.incarnation, frame.sequence, at_ms, acked)
         if self._proves(acked, 0, at_ms, dead_ms):
-            settled = any(e.state not in (State.LISTENING, State.NONE) for e in beat.groups)
-            self.duplicate = DuplicateMember(beat.incarnation, settled)
+            settled = any(e.state not in (State.LISTENING, State.NONE) for e in frame.groups)
+            self.duplicate = DuplicateMember(frame.incarnation, settled)
 
     def _proves(self, acked: int, ack_floor: int, at_ms: int, dead_ms: int) -> bool:
-        """Whether the acknowledged frame was sent after belief ended and within the last dead interval ([BELIEF-2])."""
+        """Whether the acknowledged frame was sent after belief ended and within the last dead interval ([BELIEF-2]).
+
+        A recording cannot acknowledge a frame that was sent after it was made.
+        """
         if acked <= ack_floor:
             return False
         sent_ms = self.sent.at_ms(acked)
         return sent_ms is not None and at_ms - sent_ms <= dead_ms
 
-    def _is_recent(self, peer: Peer, beat: wire.Frame, age_ms: int, acked: int, at_ms: int, dead_ms: int) -> bool:
+    def _is_recent(self, peer: Peer, frame: wire.Frame, age_ms: int, acked: int, at_ms: int, dead_ms: int) -> bool:
         """Whether a believed member sent this frame within the last dead interval ([BELIEF-12]).
 
         Otherwise the frame was withheld on the way. The member received the acknowledged frame after it was sent, and
@@ -158,9 +161,9 @@ class Peers:
         sent = sent_ms if acked == known else self.sent.at_ms(acked)
         if sent is None:
             return False
-        return at_ms - (sent + age_ms + age_ms // CLOCK_ERROR) <= max(dead_ms, beat.dead_ms)
+        return at_ms - (sent + age_ms + age_ms // CLOCK_ERROR) <= max(dead_ms, frame.dead_ms)
 
-    def _believe(self, peer: Peer, beat: wire.Frame, at_ms: int) -> None:
+    def _believe(self, peer: Peer, frame: wire.Frame, at_ms: int) -> None:
         if peer.believed:  # the previous incarnation may have left its addresses behind
             until_ms = peer.last_ms + peer.dead_ms
             for group, entry in peer.groups.items():
@@ -168,7 +171,7 @@ class Peers:
                     peer.former_claims[group] = FormerClaim(entry.epoch, entry.rank, until_ms)
         self.changed = True
         peer.believed = peer.ever = True
-        peer.incarnation = beat.incarnation
+        peer.incarnation = frame.incarnation
         peer.ack_floor = self.sent.newest
         peer.acked = peer.acking = 0
         peer.since_ms = at_ms
@@ -179,39 +182,39 @@ class Peers:
         peer.unproved.clear()
         peer.promises.forget()
 
-    def _accept(self, peer: Peer, beat: wire.Frame, at_ms: int, acked: int) -> None:
-        part = peer.known_parts.get(beat.part)
-        if part is None or part.entries != beat.groups:
-            part = peer.known_parts[beat.part] = self._note_groups(peer, beat.groups)
-        peer.named_in |= dict.fromkeys(part.kept, beat.sequence)
-        if (peer.generation, peer.dead_ms, peer.leaving) != (beat.generation, beat.dead_ms, beat.leaving):
+    def _accept(self, peer: Peer, frame: wire.Frame, at_ms: int, acked: int) -> None:
+        part = peer.known_parts.get(frame.part)
+        if part is None or part.entries != frame.groups:
+            part = peer.known_parts[frame.part] = self._record_groups(peer, frame.groups)
+        peer.named_in |= dict.fromkeys(part.kept, frame.sequence)
+        if (peer.generation, peer.dead_ms, peer.leaving) != (frame.generation, frame.dead_ms, frame.leaving):
             self.changed = True
-        self.judge_ms = min(self.judge_ms, at_ms + beat.dead_ms if beat.dead_ms == peer.dead_ms else at_ms)
-        self._note_part(peer, beat, acked)
+        self.judge_ms = min(self.judge_ms, at_ms + frame.dead_ms if frame.dead_ms == peer.dead_ms else at_ms)
+        self._record_part(peer, frame, acked)
         sent_ms = self.sent.at_ms(acked)
         if sent_ms is not None:
-            if sent_ms - peer.ack_clock[1] > DEAF_KEEPALIVES * beat.keepalive_ms:
+            if sent_ms - peer.ack_clock[1] > DEAF_KEEPALIVES * frame.keepalive_ms:
                 peer.reconnects += 1
                 self.changed = True
             peer.ack_clock = (acked, sent_ms)
-        peer.newest = beat.sequence
-        peer.dead_ms, peer.keepalive_ms, peer.generation = beat.dead_ms, beat.keepalive_ms, beat.generation
-        peer.leaving = beat.leaving
-        peer.listed = LastFrame(beat.incarnation, beat.sequence, at_ms, acked)
+        peer.newest = frame.sequence
+        peer.dead_ms, peer.keepalive_ms, peer.generation = frame.dead_ms, frame.keepalive_ms, frame.generation
+        peer.leaving = frame.leaving
+        peer.listed = LastFrame(frame.incarnation, frame.sequence, at_ms, acked)
         best: dict[MemberId, wire.PeerEntry] = {}
-        for listed in beat.peers:
+        for listed in frame.peers:
             if listed.member == self.me:
                 continue
-            self._note_evidence(listed, at_ms)
+            self._record_evidence(listed, at_ms)
             if listed.member not in best or listed.state is wire.PeerState.ALIVE:
                 best[listed.member] = listed
-        if beat.parts == 1 and peer.newer_frames:
+        if frame.parts == 1 and peer.newer_frames:
             peer.newer_frames = {m: relay for m, relay in peer.newer_frames.items() if m in best}
         for listed in best.values():
-            self._relay(peer, listed, at_ms, beat.sequence)
+            self._relay(peer, listed, at_ms, frame.sequence)
 
-    def _note_groups(self, peer: Peer, entries: tuple[wire.GroupEntry, ...]) -> KnownPart:
-        """Note the entries that differ from those in the peer's earlier frames."""
+    def _record_groups(self, peer: Peer, entries: tuple[wire.GroupEntry, ...]) -> KnownPart:
+        """Record the entries that differ from those in the peer's earlier frames."""
         listening = peer.listening
         for entry in entries:
             if entry == peer.groups.get(entry.group):
@@ -226,31 +229,37 @@ class Peers:
         self.revised |= peer.listening != listening
         return KnownPart(entries, tuple(e.group for e in entries if e.group in peer.groups))
 
-    def _note_part(self, peer: Peer, beat: wire.Frame, acked: int) -> None:
-        """Note one part of a frame. An acknowledgement counts once all parts have arrived in order."""
-        follows = beat.part == 0 or (beat.sequence == peer.newest + 1 and peer.parts_in_order == beat.part)
-        peer.parts_in_order, peer.parts = (beat.part + 1 if follows else 0), beat.parts
-        peer.acking = max(peer.acking, acked)
-        if peer.parts_in_order == beat.parts:
-            peer.acked, peer.whole = peer.acking, beat.sequence
-            self.changed |= beat.parts > 1 and bool(peer.newer_frames)  # its reports about others count from now on
+    def _record_part(self, peer: Peer, frame: wire.Frame, acked: int) -> None:
+        """Record one part of a frame. An acknowledgement counts once all parts have arrived in order.
 
-    def _note_promise(self, peer: Peer, beat: wire.Frame, entry: wire.PeerEntry | None, acked: int) -> None:
-        """Note what the peer promises about its votes. Like an acknowledgement, it counts in complete frames only."""
+        Before that, a group entry from an earlier frame would be taken for the answer.
+        """
+        follows = frame.part == 0 or (frame.sequence == peer.newest + 1 and peer.parts_in_order == frame.part)
+        peer.parts_in_order, peer.parts = (frame.part + 1 if follows else 0), frame.parts
+        peer.acking = max(peer.acking, acked)
+        if peer.parts_in_order == frame.parts:
+            peer.acked, peer.whole = peer.acking, frame.sequence
+            self.changed |= frame.parts > 1 and bool(peer.newer_frames)  # its reports about others count from now on
+
+    def _record_promise(self, peer: Peer, frame: wire.Frame, entry: wire.PeerEntry | None, acked: int) -> None:
+        """Record what the peer promises about its votes. Like an acknowledgement, it counts in complete frames only."""
         if entry is not None and entry.votes:
             self.changed |= peer.promises.hear(entry.votes, acked, self.sent.at_ms(acked) or 0)
-        if peer.parts_in_order == beat.parts:
+        if peer.parts_in_order == frame.parts:
             peer.promises.pledged = peer.promises.pledging
 
-    def _note_evidence(self, entry: wire.PeerEntry, at_ms: int) -> None:
-        """Note a member's report that another member is alive: it counts like a frame received here ([LIFE-2])."""
+    def _record_evidence(self, entry: wire.PeerEntry, at_ms: int) -> None:
+        """Record a member's report that another member is alive: it counts like a frame received here ([LIFE-2]).
+
+        A broken path between two members then moves no group.
+        """
         about = self.table.get(entry.member)
         alive = entry.state is wire.PeerState.ALIVE
         if alive and about is not None and about.believed and about.incarnation == entry.incarnation:
             about.relayed_alive_ms = max(about.relayed_alive_ms, at_ms - entry.age_ms)
 
     def _relay(self, reporter: Peer, entry: wire.PeerEntry, at_ms: int, sequence: int) -> None:
-        """Note whether a peer has a newer frame of another member than this node."""
+        """Record whether a peer has a newer frame of another member than this node."""
         about = self.table.get(entry.member)
         if entry.member == reporter.id:  # another incarnation of the reporter itself
             return
@@ -260,35 +269,35 @@ class Peers:
         elif reporter.newer_frames.pop(entry.member, None) is not None:
             self.changed = True
 
-    def _note_link(self, peer: Peer, beat: wire.Frame, at_ms: int, link: int) -> None:
-        if beat.link == link:  # otherwise it is a replay from another link, or the lists of interfaces differ
-            peer.links[link] = (beat.sequence, at_ms)
+    def _record_link(self, peer: Peer, frame: wire.Frame, at_ms: int, link: int) -> None:
+        if frame.link == link:  # otherwise it is a replay from another link, or the lists of interfaces differ
+            peer.links[link] = (frame.sequence, at_ms)
             if link not in peer.heard_on:
                 peer.heard_on |= {link}
                 self.revised = self.changed = True
 
-    def _copy(self, peer: Peer, beat: wire.Frame, at_ms: int, link: int) -> Drop | None:
+    def _copy(self, peer: Peer, frame: wire.Frame, at_ms: int, link: int) -> Drop | None:
         """Count another copy of a frame for its link only. A second copy on the same link is a replay ([LIFE-5])."""
-        newest, _ = peer.links.get(beat.link, (0, 0))
-        if beat.sequence <= newest:
+        newest, _ = peer.links.get(frame.link, (0, 0))
+        if frame.sequence <= newest:
             return Drop.OLD
-        self._note_link(peer, beat, at_ms, link)
+        self._record_link(peer, frame, at_ms, link)
         return None
 
-    def _list(self, peer: Peer, beat: wire.Frame, at_ms: int, acked: int) -> None:
+    def _list(self, peer: Peer, frame: wire.Frame, at_ms: int, acked: int) -> None:
         """Remember a frame that is not believed, so that the next frame acknowledges it ([BELIEF-6]).
 
         Every incarnation is remembered. If only one was, replays could permanently prevent the living one from proving
         itself.
         """
-        heard = LastFrame(beat.incarnation, beat.sequence, at_ms, acked)
-        if peer.ever and beat.incarnation == peer.incarnation:
+        heard = LastFrame(frame.incarnation, frame.sequence, at_ms, acked)
+        if peer.ever and frame.incarnation == peer.incarnation:
             assert peer.listed is not None
             peer.listed = heard if heard.sequence > peer.listed.sequence else peer.listed
             return
-        old = peer.unproved.get(beat.incarnation)
+        old = peer.unproved.get(frame.incarnation)
         if old is None or heard.sequence > old.sequence:
-            peer.unproved[beat.incarnation] = heard
+            peer.unproved[frame.incarnation] = heard
         if len(peer.unproved) > LIVES_MAX:
             del peer.unproved[
                 min(peer.unproved, key=lambda life: (peer.unproved[life].acked, peer.unproved[life].at_ms))
@@ -391,7 +400,8 @@ class Peers:
     def _promise(self, entry: wire.PeerEntry, votes: int) -> wire.PeerEntry:
         """Promise a living member not to vote against it for its dead interval after its newest frame.
 
-        A member that does not know the current voters gets no vote ([QUORUM-12]).
+        A member that does not know the current voters gets no vote, because a quorum of its outdated list need not
+        share a voter with a quorum of the current one ([QUORUM-12]).
         """
         peer = self.table[entry.member]
         known = entry.member in self.members and peer.generation >= self.voters_since

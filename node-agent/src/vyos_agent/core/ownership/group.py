@@ -111,7 +111,7 @@ class GroupMachine:
         self.move: handover.PlannedMove | None = None
         """Asking, Giving: the planned move."""
         self._gave_before_sleep = False
-        """Suspended: this owner said GO before the stall, so the target may have claimed the next epoch."""
+        """Suspended: this owner sent GO before the stall, so the target may have claimed the next epoch."""
         self.taken: AcceptedHandover | None = None
         """Owning: the handover by which this member got the group, until its giver has released it."""
         self.move_policy = MovePolicy()
@@ -178,7 +178,7 @@ class GroupMachine:
         return self.state in OWNING and (first.awaited or (first.unserved and bool(self.wanted)))
 
     def addresses_answered(self, answered: frozenset[Address]) -> None:
-        """Note for which addresses the kernel has answered, whether it has added or refused them."""
+        """Record for which addresses the kernel has answered, whether it has added or refused them."""
         if not self.first_use.awaited and answered.issuperset(self.wanted):
             self.first_use.unserved = False
 
@@ -237,11 +237,14 @@ class GroupMachine:
         return self.rank >= 0 and snap.linked and not (barred or absent or unhealthy or snap.occupied)
 
     def candidate(self, snap: GroupSnapshot) -> bool:
-        """Whether this node should hold the group (docs/protocol.md [ELECT-4])."""
+        """Whether this node should hold the group: it could, has not just failed, and is not cordoned ([ELECT-4])."""
         return self.able(snap) and not self.backoff.active(snap.now) and not snap.node.config.standby
 
     def ready(self, snap: GroupSnapshot) -> bool:
-        """Whether a planned move to this node may begin (docs/protocol.md [MOVE-3])."""
+        """Whether a planned move to this node may begin ([MOVE-3]).
+
+        A member without all results seems healthier than it may be, and would have to return the group.
+        """
         stopped = self.services.stopped(self.group.units)
         rested = self.state is State.STANDBY and snap.node.awake and snap.judged and stopped
         return rested and snap.node.quorum_possible and self.candidate(snap)
@@ -288,7 +291,8 @@ class GroupMachine:
         self._ask_for_votes(snap)
         if self.adoption is not None and self.adoption.owned:
             self.authority.vote(snap.node.me)
-        self.first_use.learn(frozenset(v.scoped for v in self.group.addresses if v not in snap.node.held))  # [ELECT-18]
+        # The previous incarnation may have withheld an address. Only the kernel shows which ones it held ([ELECT-18]).
+        self.first_use.learn(frozenset(v.scoped for v in self.group.addresses if v not in snap.node.held))
         self.first_use.begin(snap.now, first=False)
         self.announcements.burst(snap.now, snap.node.config.announce_count)
         self._enter(State.OWNER, Reason.ADOPTED, snap.now)
@@ -336,7 +340,7 @@ class GroupMachine:
         self._enter(State.OWNER, reason, snap.now, snap.name(move.target))
 
     def release(self, reason: Reason, now: int, peer: str | None = None) -> None:
-        """Release the group. This member says Standby only when the kernel holds none of the addresses."""
+        """Release the group. This member reports Standby only when the kernel holds none of the addresses."""
         self._enter(State.YIELDING, reason, now, peer)
         self.announcements.cancel()
         if reason is not Reason.REMOVED:
@@ -364,7 +368,7 @@ class GroupMachine:
         self.announcements.burst(snap.now, snap.node.config.announce_count)
         self._enter(State.OWNER, Reason.RESUMED, snap.now)
 
-    def note(self, reason: Reason) -> None:
+    def record_decision(self, reason: Reason) -> None:
         """Record a decision that changes no state."""
         self._decided.append(Decided(self.group.name, self.state, self.state, self.epoch, reason))
 
@@ -408,10 +412,10 @@ class GroupMachine:
         """Learn an epoch from the status or the disk. `other`: the member that claimed it, if it is another one."""
         if other is not None:
             if epoch >= self.epoch:
-                self.status_claims.note(other, epoch, now)
+                self.status_claims.learn(other, epoch, now)
         elif epoch > self.epoch and self.state in OWNING:
             self.raise_epoch(epoch)
-            self.note(Reason.EPOCH_RAISED)
+            self.record_decision(Reason.EPOCH_RAISED)
         else:
             self.epoch = max(self.epoch, epoch)
 
@@ -425,19 +429,25 @@ class GroupMachine:
         self.epoch = min(EPOCH_MAX, over + 1)
 
     def _ask_for_votes(self, snap: GroupSnapshot) -> None:
-        """Begin a claim that no vote supports yet, if votes are needed (docs/protocol.md [QUORUM-4])."""
+        """Begin a claim that no vote supports yet, if votes are needed ([QUORUM-4]).
+
+        Earlier votes do not count, because their voters may have been freed since.
+        """
         if snap.node.quorum_needed:
             self.authority.begin(snap.node.sent.newest, snap.now)
 
     def _claim_above(self, snap: GroupSnapshot) -> None:
-        """Raise the epoch above every one that this member has learned from any source (docs/protocol.md [ELECT-9])."""
+        """Raise the epoch above every one that this member has learned from any source ([ELECT-9]).
+
+        A former owner that returns then loses the settlement.
+        """
         self._ask_for_votes(snap)
         self.raise_epoch(max(self.epoch, snap.view.epoch, self.status_claims.epoch))
 
     # -- observations
 
-    def note_links(self, snap: GroupSnapshot) -> None:
-        """Note the newest sequence sent before this member became a candidate, and before an owner lost a link."""
+    def track_links(self, snap: GroupSnapshot) -> None:
+        """Record the newest sequence sent before this member became a candidate, and before an owner lost a link."""
         if not self.candidate(snap):
             self.candidate_since = None
         elif self.candidate_since is None:
@@ -483,7 +493,7 @@ class GroupMachine:
         return self.first_use.ask((v for v in self.group.addresses if v not in self.pending_config.addresses), now)
 
     def lan_answered(self, asked: Collection[Address], taken: Collection[Address]) -> None:
-        """Note which addresses other hosts have. An answer that arrives after a stall or a move is ignored."""
+        """Record which addresses other hosts have. An answer that arrives after a stall or a move is ignored."""
         mine = {v.scoped for v in self.group.addresses} & {v.scoped for v in asked}
         if mine and self.state is State.OWNER:
             self.first_use.answered(mine - {v.scoped for v in taken})
@@ -495,7 +505,7 @@ class GroupMachine:
         return self.unowned_ms
 
     def await_quorum(self, *, lacks: bool) -> None:
-        """Note whether only a quorum is missing for a claim."""
+        """Record whether only a quorum is missing for a claim."""
         self.lacks_quorum = lacks
 
     def end_votes(self) -> None:
@@ -524,12 +534,12 @@ class GroupMachine:
         """Stop asking the owner for the group."""
         self.force_active_until_ms = None
 
-    def say(self, signal: handover.HandoverSignal) -> None:
+    def set_signal(self, signal: handover.HandoverSignal) -> None:
         """Set what this member's frame says about a handover."""
         self.signal = signal
 
     def found(self, left_ms: Mapping[Address, int], now: int) -> None:
-        """Note what a previous incarnation left in the kernel. Called once, before any decision."""
+        """Record what a previous incarnation left in the kernel. Called once, before any decision."""
         found = lease.witnessed(self.group.addresses, left_ms)
         if found and self.state is State.LISTENING:
             self.adoption = lease.Adoption(found, now)
@@ -542,9 +552,9 @@ class GroupMachine:
             self.release(Reason.ADD_FAILED, now)
 
     def served(self, reported: Serving, message: str, now: int) -> None:
-        """Note the state of the host services. A failure makes this member back off, even if they run later."""
+        """Record the state of the host services. A failure makes this member back off, even if they run later."""
         self.services.report(reported, message)
-        if self.move_policy.see_services(running=reported is Serving.RUNNING, failed=self.services.failed()):
+        if self.move_policy.record_services(running=reported is Serving.RUNNING, failed=self.services.failed()):
             self.backoff.fail(now)
 
     # -- commands and configuration

@@ -1,6 +1,6 @@
 """When a group changes its state: the guards of the state table (docs/protocol.md, section 8).
 
-Each function looks at one snapshot and makes at most one change of state, by a method of `group.GroupMachine`. The
+Each function evaluates one snapshot and makes at most one change of state, by a method of `group.GroupMachine`. The
 guard of the new state then evaluates the same snapshot, until nothing changes.
 """
 
@@ -25,7 +25,7 @@ def decide(m: GroupMachine, snap: GroupSnapshot) -> None:
     node = snap.node
     m.pending_config.ripen(snap.now, node.config.init_dead_ms, same_generation=node.same_generation)
     m.learn_added(snap)
-    m.note_links(snap)
+    m.track_links(snap)
     _forget_giver(m, snap)
     steps = 0
     while steps < STEPS_MAX and _has_moved(m, snap):
@@ -34,16 +34,16 @@ def decide(m: GroupMachine, snap: GroupSnapshot) -> None:
         m.addresses_answered(node.held)
     m.learn_epoch(snap.view.epoch)
     m.learn_holders(snap)
-    m.owner_tracker.see(snap, m.claim(node.me) if m.state in OWNING else None)
+    m.owner_tracker.update(snap, m.claim(node.me) if m.state in OWNING else None)
     _vote(m, snap)
-    m.say(_signal(m, snap))
+    m.set_signal(_signal(m, snap))
     _serve(m, snap)
 
 
 def _has_moved(m: GroupMachine, snap: GroupSnapshot) -> bool:
     """Run the guard of the current state once. Returns whether the state changed."""
     before = m.state
-    _LOOKS[before](m, snap)
+    _GUARDS[before](m, snap)
     return m.state is not before
 
 
@@ -56,12 +56,17 @@ def _listening(m: GroupMachine, snap: GroupSnapshot) -> None:
         return
     ready = snap.node.listened and m.pending_config.since_ms is None
     swept = _is_swept(m, snap, excluding=snap.node.relocated)
+    # Standby promises that this member holds nothing. An owner that is heard ends the wait for the other members,
+    # because that wait only prevents a claim beside an owner that has not been heard yet.
     if swept and (ready or (snap.view.claims and snap.node.awake)):
         m.listened(snap.now)
 
 
 def _adopt_or_leave(m: GroupMachine, found: lease.Adoption, snap: GroupSnapshot) -> None:
-    """Adopt the addresses of a previous incarnation, or let them be removed ([ADOPT-1] to [ADOPT-3])."""
+    """Adopt the addresses of a previous incarnation, or let them be removed ([ADOPT-1] to [ADOPT-3]).
+
+    Peers that have not acknowledged this incarnation may be about to take over, so they must do that first.
+    """
     node = snap.node
     rival = ranking.strongest(snap.view.claims)
     beaten = rival is not None and rival.strength > m.claim(node.me).strength
@@ -80,9 +85,12 @@ def _standby(m: GroupMachine, snap: GroupSnapshot) -> None:
     if giver is not None and _may_take(m, giver, snap):
         m.take(snap, giver)
         return
+    # A member that has just failed would fail again, so it takes over early only from an owner that died or left.
     damped = snap.now < m.backoff.reclaim_ms and m.owner_tracker.was_mine(snap)
     damped |= snap.now < m.backoff.retry_ms and m.owner_tracker.reason(snap) is Reason.PEER_RELEASED
+    # A member that is releasing the group, or whose role is unknown, may hold the addresses without a claim.
     open_to_claims = not snap.view.claims and snap.view.blocked_until_ms is None and m.pending_config.since_ms is None
+    # If no owner was ever heard, the silence may be a fault of this member's own links ([ELECT-14]).
     open_to_claims &= m.owner_tracker.last is not None or snap.may_claim_first
     m.await_quorum(lacks=False)
     if not (open_to_claims and snap.node.awake and m.able(snap)) or damped:
@@ -90,8 +98,10 @@ def _standby(m: GroupMachine, snap: GroupSnapshot) -> None:
         return
     since_ms = m.await_turn(snap.now)
     place = m.owner_tracker.place(snap, since=m.candidate_since)
+    # All candidates notice the vacancy at once. Each waits until the claim of a better one could have arrived.
     if snap.now - since_ms < ranking.wait_ms(place, snap.node.config.keepalive_ms):
         return
+    # A claim that cannot get a quorum would only raise the epoch, and take votes from one that can.
     if m.id not in snap.node.without_voters and not m.ballot.binds(snap.now):
         m.take_over(snap)
     else:
@@ -101,6 +111,7 @@ def _standby(m: GroupMachine, snap: GroupSnapshot) -> None:
 def _owner(m: GroupMachine, snap: GroupSnapshot) -> None:
     if _has_no_quorum(m, snap) or _is_beaten(m, snap) or _has_lost_link(m, snap):
         return
+    # The giver waits only for a limited time. A release lets it take the group back while it has the addresses.
     if m.taken is not None and snap.now >= m.taken.add_by_ms and not m.here(snap):
         m.failed(snap.now)
         return
@@ -113,19 +124,22 @@ def _owner(m: GroupMachine, snap: GroupSnapshot) -> None:
         return
     if proposal is not None:
         m.move_policy.force(wanted=False)
-        m.note(proposal.reason if proposal.reason is Reason.SERVICE_FAILED else Reason.CANCELLED)
+        m.record_decision(proposal.reason if proposal.reason is Reason.SERVICE_FAILED else Reason.CANCELLED)
     _keep_epoch_ahead(m, snap)
-    m.defence.look(snap, m.announcements)
+    m.defence.defend(snap, m.announcements)
 
 
 def _keep_epoch_ahead(m: GroupMachine, snap: GroupSnapshot) -> None:
-    """Raise the epoch above every known one ([EPOCH-2]), but let frames settle a conflict with a second owner."""
-    m.status_claims.see(snap, m.epoch)
+    """Raise the epoch above every known one ([EPOCH-2]), but let frames settle a conflict with a second owner.
+
+    Otherwise the status, which accepts only the highest epoch, would name a former owner.
+    """
+    m.status_claims.track_aware(snap, m.epoch)
     rival = ranking.strongest(snap.view.claims)
     stated = m.status_claims.to_outbid(snap, m.epoch)
     if stated is not None or (rival is not None and rival.epoch >= m.epoch) or snap.view.epoch > m.epoch:
         m.raise_epoch(max(snap.view.epoch, m.epoch, stated or 0))
-        m.note(Reason.EPOCH_RAISED)
+        m.record_decision(Reason.EPOCH_RAISED)
 
 
 def _asking(m: GroupMachine, snap: GroupSnapshot) -> None:
@@ -137,6 +151,7 @@ def _asking(m: GroupMachine, snap: GroupSnapshot) -> None:
     answer = move.answer(target, snap.node.me)
     late = snap.now >= move.asked_ms + move.answer_ms
     over = late or not m.move_policy.still(move, m.group, m.me, snap)
+    # Nothing has changed before READY, so cancelling costs nothing.
     if over or answer is Handover.REFUSE or _must_not_give(m, target, snap):
         m.keep(snap, move, Reason.CANCELLED)
     elif answer is Handover.READY:
@@ -146,18 +161,20 @@ def _asking(m: GroupMachine, snap: GroupSnapshot) -> None:
 def _giving(m: GroupMachine, snap: GroupSnapshot) -> None:
     move = m.move
     assert move is not None
-    claims = move.note_claim(m.epoch, snap)
+    claims = move.track_claim(m.epoch, snap)
     target = snap.view.direct(move.target)
     if _has_no_quorum(m, snap) or _is_beaten(m, snap, excluding=move.target):
         return
     if move.taken_ms is not None and claims:
+        # Clients send to this member until they have received the target's announcement.
         if snap.now - move.taken_ms >= handover.OVERLAP_MS:
             m.release(Reason.HANDED_OVER, snap.now, snap.name(move.target))
     elif claims:
-        return
+        return  # the target's kernel does not hold the addresses yet
     elif move.go_ms is None:
         _before_go(m, move, target, snap)
     elif move.not_taken(target, snap):
+        # GO allowed the target the next epoch. Skipping it defeats a claim that is still on its way ([HAND-10]).
         m.raise_epoch(max(m.epoch + 1, snap.view.epoch))
         m.keep(snap, move, Reason.TAKEN_BACK)
 
@@ -167,6 +184,7 @@ def _before_go(m: GroupMachine, move: handover.PlannedMove, target: Standing | N
     assert move.given_ms is not None
     stuck = m.services.cannot_stop()
     refused = move.answer(target, snap.node.me) is Handover.REFUSE
+    # Services that do not stop would run twice. A hard move goes on, because its target waits before it starts them.
     if _must_not_give(m, target, snap) or refused or (stuck and not move.hard):
         m.keep(snap, move, Reason.CANCELLED)
     elif snap.now >= move.given_ms + handover.GO_DELAY_MS and (stuck or m.services.stopped(m.group.units)):
@@ -174,7 +192,10 @@ def _before_go(m: GroupMachine, move: handover.PlannedMove, target: Standing | N
 
 
 def _must_not_give(m: GroupMachine, target: Standing | None, snap: GroupSnapshot) -> bool:
-    """Whether the target is not heard, or was removed from the group and does not know it yet ([HAND-18])."""
+    """Whether the target is not heard, or was removed from the group and does not know it yet ([HAND-18]).
+
+    The first could not report that it holds the addresses, and the second would have to give them away again.
+    """
     if target is None:
         return True
     peer = target.peer
@@ -182,12 +203,17 @@ def _must_not_give(m: GroupMachine, target: Standing | None, snap: GroupSnapshot
 
 
 def _yielding(m: GroupMachine, snap: GroupSnapshot) -> None:
+    # Other members claim the group as soon as they hear Standby, so the kernel must have removed the addresses.
     if _is_swept(m, snap, excluding=_held_for_other_groups(m, snap)):
         m.released(snap.now)
 
 
 def _held_for_other_groups(m: GroupMachine, snap: GroupSnapshot) -> frozenset[Address]:
-    """Return the addresses that may stay in the kernel although this member has released the group ([SKEW-12])."""
+    """Return the addresses that may stay in the kernel although this member has released the group ([SKEW-12]).
+
+    They belong to other groups now. If the group was removed, a member with the former configuration would add them
+    for it, so this member reports Yielding while there may be such a member.
+    """
     groups = snap.node.config.groups
     if m.group in groups:
         return snap.node.relocated
@@ -211,11 +237,12 @@ def _none(m: GroupMachine, snap: GroupSnapshot) -> None:
 def _suspended(m: GroupMachine, snap: GroupSnapshot) -> None:
     if _has_no_quorum(m, snap):
         return
+    # Another member may have taken over during the stall. Only frames that were sent since then can rule that out.
     if not _is_beaten(m, snap) and snap.node.roused and (snap.linked or not snap.node.isolated):
         m.resume(snap)
 
 
-_LOOKS = {
+_GUARDS = {
     State.NONE: _none,
     State.LISTENING: _listening,
     State.STANDBY: _standby,
@@ -239,7 +266,8 @@ def _is_swept(m: GroupMachine, snap: GroupSnapshot, *, excluding: frozenset[Addr
 def _is_unsettled(m: GroupMachine, snap: GroupSnapshot) -> bool:
     """Whether another member may still hold the addresses, so that no move can begin.
 
-    A hard reason waits only for the giver of the last handover, and only for a short time.
+    A move would then add a third holder ([HAND-11]). A hard reason waits only for the giver of the last handover, and
+    only for a short time, because this member may be about to stop.
     """
     if m.move_policy.hard(m.group, m.me, snap) is not None:
         return m.taken is not None and snap.now < m.taken.hard_wait_until_ms
@@ -247,7 +275,7 @@ def _is_unsettled(m: GroupMachine, snap: GroupSnapshot) -> bool:
 
 
 def _has_no_quorum(m: GroupMachine, snap: GroupSnapshot) -> bool:
-    """Release the group if no quorum supports this owner ([QUORUM-5])."""
+    """Release the group if no quorum supports this owner, because its voters are free to elect another ([QUORUM-5])."""
     if not m.authority.is_lost(snap.now):
         return False
     m.release(Reason.NO_QUORUM, snap.now)
@@ -256,6 +284,8 @@ def _has_no_quorum(m: GroupMachine, snap: GroupSnapshot) -> bool:
 
 def _is_beaten(m: GroupMachine, snap: GroupSnapshot, *, excluding: MemberId | None = None) -> bool:
     """Release the group if another claim is stronger ([SETTLE-1]). `excluding`: the target of a handover.
+
+    Both owners compare the same two claims, so exactly one of them stays.
 
     An owner with a quorum is not beaten by an owner without addresses, because that one has no quorum.
     """
@@ -271,7 +301,10 @@ def _is_beaten(m: GroupMachine, snap: GroupSnapshot, *, excluding: MemberId | No
 
 
 def _has_lost_link(m: GroupMachine, snap: GroupSnapshot) -> bool:
-    """Release the group if an address's link is down and a candidate has answered since ([LINK-1])."""
+    """Release the group if an address's link is down and a candidate has answered since ([LINK-1]).
+
+    An older frame proves nothing, because a switch that restarts disconnects the candidates too.
+    """
     link_loss = m.link_loss
     if link_loss is None or snap.now < link_loss.at_ms + LINK_LOSS_WAIT_MS:
         return False
@@ -283,7 +316,10 @@ def _has_lost_link(m: GroupMachine, snap: GroupSnapshot) -> bool:
 
 
 def _may_take(m: GroupMachine, giver: Standing, snap: GroupSnapshot) -> bool:
-    """Whether the owner with the strongest claim gives the group to this member by a fresh GO ([HAND-6])."""
+    """Whether the owner with the strongest claim gives the group to this member by a fresh GO ([HAND-6]).
+
+    After an old GO, the owner may have taken the group back. A weaker owner cannot give what another one holds.
+    """
     strongest = ranking.strongest(snap.view.claims)
     return (
         strongest is not None
@@ -295,8 +331,10 @@ def _may_take(m: GroupMachine, giver: Standing, snap: GroupSnapshot) -> bool:
 
 
 def _is_willing(m: GroupMachine, giver: Standing, snap: GroupSnapshot) -> bool:
+    # The giver repeats GO until it hears of the failure. Each repetition would cause another claim ([HAND-16]).
     if giver.peer.id == m.declined:
         return False
+    # In a hard move, a cordoned member or one that backs off is better than no owner.
     return m.able(snap) if giver.entry.hard else m.candidate(snap)
 
 
@@ -314,6 +352,7 @@ def _vote(m: GroupMachine, snap: GroupSnapshot) -> None:
     """Support one claim, if the members vote: this member's own, that of its successor, or the strongest."""
     if not snap.node.voting:
         return
+    # After GO, the target may need this member's vote for its quorum.
     gives = m.move is not None and m.move.go_ms is not None
     if m.state in OWNING and not gives:
         m.ballot.keep(snap)
@@ -324,10 +363,11 @@ def _vote(m: GroupMachine, snap: GroupSnapshot) -> None:
 def _signal(m: GroupMachine, snap: GroupSnapshot) -> handover.HandoverSignal:
     """Return what this member's frame says about a handover."""
     if m.move is not None:
-        return m.move.said
+        return m.move.signal
     asker = handover.asker(snap)
     if m.state in OWNING:
         m.end_force_active()
+        # The giver removes its addresses when it hears READY, so the kernel must hold them here first ([HAND-7]).
         if asker is None or asker.entry.handover is not Handover.GO or not m.here(snap):
             return handover.refusal_of_unknown(snap)
         return handover.HandoverSignal(Handover.READY, asker.peer.id)
@@ -341,7 +381,7 @@ def _signal(m: GroupMachine, snap: GroupSnapshot) -> handover.HandoverSignal:
     owner = m.owner_tracker.owner
     if m.force_active_until_ms is not None and snap.now >= m.force_active_until_ms:
         m.end_force_active()
-        m.note(Reason.CANCELLED)
+        m.record_decision(Reason.CANCELLED)
     if m.force_active_until_ms is not None and owner is not None:
         return handover.HandoverSignal(Handover.WANT, owner.owner, Cause.REQUESTED)
     return handover.refusal_of_unknown(snap)
@@ -355,6 +395,6 @@ def _serve(m: GroupMachine, snap: GroupSnapshot) -> None:
         if m.here(snap) and not m.services.awaited:
             m.services.want(True)
     elif m.state is State.LISTENING and (snap.node.maybe_held is None or m.adoption is not None):
-        m.services.want(None)
+        m.services.want(None)  # the group may still be adopted, and a restart must not interrupt its services
     elif m.state is not State.SUSPENDED:
         m.services.want(False)

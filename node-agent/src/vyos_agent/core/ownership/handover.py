@@ -110,13 +110,16 @@ class PlannedMove:
     """When the target reported that it holds the addresses."""
 
     @property
-    def said(self) -> HandoverSignal:
+    def signal(self) -> HandoverSignal:
         """What the owner's frames say."""
         kind = Handover.ASK if self.go_ms is None else Handover.GO
         return HandoverSignal(kind, self.target, CAUSES[self.reason], self.hard)
 
     def answer(self, target: Standing | None, me: MemberId) -> Handover:
-        """Return READY or REFUSE if the target's frame answers the latest question, else NONE."""
+        """Return READY or REFUSE if the target's frame answers the latest question, else NONE.
+
+        A frame that does not acknowledge the question may answer an earlier move.
+        """
         if target is None or target.peer.acked <= self.ack_floor or target.entry.target != me:
             return Handover.NONE
         kind = target.entry.handover
@@ -129,7 +132,7 @@ class PlannedMove:
         """Give the group to the target, from the next frame on."""
         self.go_ms, self.ack_floor = snap.now, snap.node.sent.newest
 
-    def note_claim(self, epoch: int, snap: GroupSnapshot) -> bool:
+    def track_claim(self, epoch: int, snap: GroupSnapshot) -> bool:
         """Whether the target claims the group above this owner's epoch.
 
         The target answers READY again when its kernel holds the addresses. Until then, this member keeps them, because
@@ -149,7 +152,10 @@ class PlannedMove:
         return claims
 
     def not_taken(self, target: Standing | None, snap: GroupSnapshot) -> bool:
-        """After GO: whether the target is gone, refuses, has released the group, or provably will not claim it."""
+        """After GO: whether the target is gone, refuses, has released the group, or provably will not claim it.
+
+        A target acts only on a GO that is younger than V. Silence proves nothing, because its claim may have been lost.
+        """
         assert self.go_ms is not None
         if target is None or self.claimed_ms is not None or self.answer(target, snap.node.me) is Handover.REFUSE:
             return True
@@ -199,7 +205,10 @@ def targets(snap: GroupSnapshot, *, hard: bool, tried: Iterable[MemberId]) -> li
 
 
 def is_ready(standing: Standing, snap: GroupSnapshot) -> bool:
-    """Whether a member is a ready candidate that is heard directly, with the generation of this node."""
+    """Whether a member is a ready candidate that is heard directly, with the generation of this node.
+
+    With another configuration, it might hold other addresses, or return the group at once.
+    """
     return _could_take(standing) and standing.peer.generation == snap.node.config.generation
 
 
@@ -262,7 +271,10 @@ def refusal_of_unknown(snap: GroupSnapshot) -> HandoverSignal:
 
 
 def go_is_fresh(giver: Standing, sent: SentLog, keepalive_ms: int, now: int) -> bool:
-    """Whether the owner's newest frame says GO, and acknowledges a frame that this member sent within V ([HAND-6])."""
+    """Whether the owner's newest frame says GO, and acknowledges a frame that this member sent within V ([HAND-6]).
+
+    The acknowledgement dates the GO by this member's own clock. After V, the owner may take the group back.
+    """
     sent_ms = sent.at_ms(giver.peer.acked)
     fresh_ms = patience_ms(keepalive_ms, giver.peer.keepalive_ms)
     return giver.entry.handover is Handover.GO and sent_ms is not None and now - sent_ms <= fresh_ms

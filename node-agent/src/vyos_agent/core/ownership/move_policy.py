@@ -88,7 +88,7 @@ class MovePolicy:
         """Set whether a user wants this owner to stand by."""
         self.forced = wanted
 
-    def see_services(self, *, running: bool, failed: bool) -> bool:
+    def record_services(self, *, running: bool, failed: bool) -> bool:
         """Record the state of the host services. Returns whether it is a new failure."""
         new = failed and not self.failed_here
         self.failed_here = (self.failed_here or failed) and not running
@@ -116,11 +116,11 @@ class MovePolicy:
             found = handover.targets(snap, hard=True, tried=self._tried)
             return None if not found and self._target_comes_soon(snap) else _to_best(hard, found)
         ready = handover.targets(snap, hard=False, tried=())
-        self._monitors.see((c.member for c in ready if c.reaches_more(snap.mine)), snap.now)
+        self._monitors.update((c.member for c in ready if c.reaches_more(snap.mine)), snap.now)
         outranking = [c for c in ready if group.auto_failback and c.outranks(snap.mine)]
         # A target that reaches fewer monitors than a third member would soon lose the group again ([MOVE-12]).
         lasting = (c.member for c in outranking if not any(other.reaches_more(c) for other in ready))
-        self._ranks.see(lasting, snap.now)
+        self._ranks.update(lasting, snap.now)
         if self.forced:
             return _to_best(Reason.HANDOVER_REQUESTED, ready)
         wanting = handover.wanting(snap)

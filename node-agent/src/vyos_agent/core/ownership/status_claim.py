@@ -47,13 +47,13 @@ class StatusClaims:
         """Forget which members know of this member's claim, because it began or ceased to own the group."""
         self._aware = frozenset()
 
-    def note(self, owner: MemberId, epoch: int, now: int) -> None:
+    def learn(self, owner: MemberId, epoch: int, now: int) -> None:
         """Record a claim of another member. A repeated or lower one changes nothing."""
         pending = self.pending
         if pending is None or epoch > pending.epoch or (epoch == pending.epoch and owner != pending.owner):
             self.pending = StatusClaim(owner, epoch, now)
 
-    def see(self, snap: GroupSnapshot, epoch: int) -> None:
+    def track_aware(self, snap: GroupSnapshot, epoch: int) -> None:
         """Record the members that know of this owner's claim, by the epoch that they state."""
         self._aware |= {member for member, s in snap.view.standings.items() if s.entry.epoch >= epoch}
 
@@ -69,7 +69,7 @@ class StatusClaims:
             return None
         if any(claim.owner == pending.owner for claim in snap.view.claims):
             return None
-        if not self._says_nothing(pending, snap) and snap.now < self._patience_end_ms(pending, snap):
+        if not self._is_heard_without_claim(pending, snap) and snap.now < self._patience_end_ms(pending, snap):
             return None
         self.pending = None
         self._aware |= {pending.owner}  # if it raises its epoch above this owner's again, it is alive
@@ -89,7 +89,7 @@ class StatusClaims:
         return pending.at_ms + deads * snap.node.config.dead_ms
 
     @staticmethod
-    def _says_nothing(pending: StatusClaim, snap: GroupSnapshot) -> bool:
+    def _is_heard_without_claim(pending: StatusClaim, snap: GroupSnapshot) -> bool:
         standing = snap.view.standings.get(pending.owner)
         if standing is None or standing.peer.last_ms < pending.at_ms:
             return False

@@ -16,7 +16,7 @@ class OwnerTracker:
         self.owner: Claim | None = None
         self.last: Claim | None = None
 
-    def see(self, snap: GroupSnapshot, mine: Claim | None) -> None:
+    def update(self, snap: GroupSnapshot, mine: Claim | None) -> None:
         """Record the owner with the strongest claim. `mine`: this member's own claim, if it has one."""
         self.owner = ranking.strongest([*snap.view.claims, *([mine] if mine is not None else [])])
         self.last = self.owner or self.last

@@ -46,7 +46,7 @@ class Authority:
         self.votes_ms = {}
 
     def count(self, until_ms: int, now: int) -> bool:
-        """Note until when a quorum supports the claim. Returns whether addresses may be added again from now on."""
+        """Record until when a quorum supports the claim. Returns whether addresses may be added again from now on."""
         before, self.until_ms = self._open, until_ms
         self._open = self.life_ms(now) >= LIFETIME_MIN_MS
         self.pending &= not self._open

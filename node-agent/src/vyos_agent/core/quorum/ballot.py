@@ -23,7 +23,10 @@ class Ballot:
         self._peer: Peer | None = None
 
     def binds(self, now: int) -> bool:
-        """Whether this member must neither support another claim nor make one ([QUORUM-3])."""
+        """Whether this member must neither support another claim nor make one ([QUORUM-3]).
+
+        The claimant counts the vote, and so may hold the addresses, until it expires or the claimant reports a release.
+        """
         if self._peer is None:
             return False
         entry = self._peer.groups.get(self._group)

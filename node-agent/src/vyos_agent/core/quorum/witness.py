@@ -63,7 +63,7 @@ class WitnessVote:
         return AskWitness(self._question.request, w_ms, config.generation)
 
     def answered(self, event: WitnessAnswered, now: int) -> None:
-        """Record an answer. Answers to earlier questions are ignored ([QUORUM-11])."""
+        """Record an answer. One to an earlier question is ignored, because its grant may be over ([QUORUM-11])."""
         question = self._question
         if question is None or event.request != question.request:
             return
