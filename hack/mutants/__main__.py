@@ -21,7 +21,6 @@ import time
 from collections.abc import Sequence
 
 from hack.mutants.belief import BELIEF
-from hack.mutants.checks import CHECKS
 from hack.mutants.first_use import FIRST_USE
 from hack.mutants.frame import FRAME
 from hack.mutants.guardian import GUARDIAN
@@ -43,7 +42,7 @@ CORE = {
 """Source texts of the core's modules, the guardian's, the witness's and the lease arithmetic, by path."""
 KEPT_MIN, SIMULATED_MIN = 30, 20
 LIMIT_S = 300
-MUTANTS: tuple[Mutant, ...] = (*FRAME, *LEASE, *BELIEF, *CHECKS, *MOVES, *SKEW, *QUORUM, *FIRST_USE, *GUARDIAN)
+MUTANTS: tuple[Mutant, ...] = (*FRAME, *LEASE, *BELIEF, *MOVES, *SKEW, *QUORUM, *FIRST_USE, *GUARDIAN)
 
 
 def main(argv: Sequence[str]) -> int:

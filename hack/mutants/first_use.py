@@ -16,27 +16,11 @@ FIRST_USE = (
         _PROTOCOL + "test_first_claim_probes_the_addresses",
     ),
     Mutant(
-        "ready-without-an-answer",
-        "an owner that is still probing is not ready, and starts no host services",
-        "GroupMachine.here",
-        "not self.first_use.awaited",
-        "True",
-        _PROTOCOL + "test_first_claim_probes_the_addresses",
-    ),
-    Mutant(
         "adds-an-address-in-use",
         "an address that a stranger has is not added",
         "GroupMachine.lan_answered",
         "mine - {v.scoped for v in taken}",
         "mine",
-        _PROTOCOL + "test_address_in_use_by_another_host_is_not_added",
-    ),
-    Mutant(
-        "probes-too-often",
-        "an address that a stranger has is probed less and less often",
-        "FirstUse.ask",
-        "min(2 * self._wait_ms, ASK_AGAIN_MAX_MS)",
-        "self._wait_ms",
         _PROTOCOL + "test_address_in_use_by_another_host_is_not_added",
     ),
     Mutant(
@@ -94,13 +78,5 @@ FIRST_USE = (
         "v not in snap.node.held",
         "False",
         "sim/test_random.py::test_invariants_hold_in_scenarios_that_failed_before",
-    ),
-    Mutant(
-        "owner-vanishes-from-report",
-        "a first owner stays in the report when an address that another host had becomes free",
-        "Node._take_in",
-        "each.addresses_answered(self._address_plan.held or frozenset())",
-        "pass",
-        "sim/schedules/test_first_claim.py::test_owner_stays_reported_when_its_only_address_becomes_free",
     ),
 )

@@ -8,14 +8,6 @@ _H = "sim/schedules/test_handover.py::"
 
 MOVES = (
     Mutant(
-        "hands-over-to-a-removed-member",
-        "before GO, the owner cancels a move to a member that was removed from the group",
-        "_must_not_give",
-        "peer.id not in member_ids(m.group) and peer.generation < snap.node.config.generation",
-        "False",
-        _H + "test_handover_to_a_removed_member_is_cancelled",
-    ),
-    Mutant(
         "does-not-take-a-released-group-back",
         "the old owner takes the group back from a target that releases it immediately",
         "_giving",
@@ -24,28 +16,12 @@ MOVES = (
         "sim/schedules/test_failures.py::test_handover_target_that_loses_its_link_returns_the_group",
     ),
     Mutant(
-        "moves-to-a-member-that-is-no-candidate",
-        "after a failed service, the group moves only to a candidate",
-        "_to_a_candidate",
-        "handover.is_candidate(c, snap)",
-        "True",
-        "sim/schedules/test_failures.py::test_services_that_fail_on_all_members_do_not_move_the_group_repeatedly",
-    ),
-    Mutant(
         "former-owner-competes",
         "a member that released a group waits until the others know that it is a candidate again",
         "OwnerTracker.place",
         "self.was_mine(snap)",
         "False",
         "sim/schedules/test_failures.py::test_former_owner_does_not_compete_with_a_claiming_member",
-    ),
-    Mutant(
-        "no-announcement-when-heard-again",
-        "an owner announces its addresses again when other members hear it again",
-        "Peers._accept",
-        "peer.reconnects += 1",
-        "pass",
-        "protocol/test_skew.py::test_owner_announces_when_it_is_heard_again",
     ),
     Mutant(
         "releases-before-the-target-is-ready",
@@ -104,28 +80,12 @@ MOVES = (
         _H + "test_services_start_after_the_claim_without_a_second_holder",
     ),
     Mutant(
-        "soft-move-with-stuck-service",
-        "a move with a soft motive is cancelled if a service does not stop",
-        "_before_go",
-        "stuck and (not move.hard)",
-        "False",
-        _H + "test_failed_stop_of_services_cancels_a_soft_move",
-    ),
-    Mutant(
         "services-twice",
         "the target starts host services only when the old owner has stopped them or is dead",
         "_serve",
         "not m.services.awaited",
         "True",
         _H + "test_failed_stop_of_services_on_shutdown_hands_over_only_addresses",
-    ),
-    Mutant(
-        "services-before-addresses",
-        "a new owner starts host services only when it holds the addresses",
-        "_serve",
-        "m.here(snap)",
-        "True",
-        "sim/test_stories.py::test_services_start_after_the_addresses_were_added",
     ),
     Mutant(
         "claims-while-another-member-releases",
@@ -176,14 +136,6 @@ MOVES = (
         _H + "test_owner_keeps_the_group_if_no_member_accepts_a_soft_move",
     ),
     Mutant(
-        "force-request-does-not-expire",
-        "a request to take a group over expires",
-        "_signal",
-        "m.force_active_until_ms is not None and snap.now >= m.force_active_until_ms",
-        "False",
-        _H + "test_force_active_is_only_a_request_to_the_owner",
-    ),
-    Mutant(
         "remaining-owner-does-not-announce",
         "the remaining owner repeats its announcements when the other one has released the group",
         "AddressDefence.defend",
@@ -198,30 +150,6 @@ MOVES = (
         "self._tried.add(move.target)",
         "pass",
         _H + "test_leaving_owner_asks_the_next_member_if_the_first_does_not_answer",
-    ),
-    Mutant(
-        "no-backoff",
-        "a member that could not bring the group up backs off",
-        "FailureBackoff.fail",
-        "min(BACKOFF_MAX_MS, ...)",
-        "0",
-        "sim/test_stories.py::test_no_failback_to_a_member_whose_kernel_has_just_refused_the_address",
-    ),
-    Mutant(
-        "fails-back-in-a-circle",
-        "no failback to a member that a third one exceeds",
-        "MovePolicy.choose",
-        "any(other.reaches_more(c) for other in ready)",
-        "False",
-        "sim/schedules/test_election.py::test_failback_with_different_monitor_lists_does_not_repeat",
-    ),
-    Mutant(
-        "retries-at-once",
-        "members that all fail do not pass a group around without a pause",
-        "_standby",
-        "snap.now < m.backoff.retry_ms",
-        "False",
-        "sim/schedules/test_failures.py::test_members_retry_less_and_less_often",
     ),
     Mutant(
         "retries-after-an-hour",

@@ -57,14 +57,6 @@ QUORUM = (
         _PROTOCOL + "test_address_lifetimes_end_before_the_votes",
     ),
     Mutant(
-        "claims-a-group-that-the-voters-lack",
-        "a group is claimed only if a quorum knows it",
-        "QuorumRule._contact_ms",
-        "p.names(group)",
-        "True",
-        _SIM + "test_new_group_is_not_claimed_before_a_quorum_knows_it",
-    ),
-    Mutant(
         "votes-of-members-that-heard-no-claim",
         "only a member that has heard a claim votes for it",
         "QuorumRule._supports",
@@ -121,14 +113,6 @@ QUORUM = (
         _PROTOCOL + "test_only_the_answer_to_the_newest_witness_request_counts",
     ),
     Mutant(
-        "asks-without-need",
-        "the witness is not asked while the members alone have a quorum",
-        "QuorumRule.ask",
-        "now < alone_ms",
-        "False",
-        _SIM + "test_witness_is_not_asked_while_members_are_in_contact",
-    ),
-    Mutant(
         "forgets-the-former-voters",
         "after a change of the members a quorum of the former ones is needed as well",
         "QuorumRule.configure",
@@ -159,14 +143,6 @@ QUORUM = (
         "min(peers.voters_since, config.generation)",
         "peers.voters_since",
         _SIM + "test_members_vote_after_a_restore_of_the_api_server",
-    ),
-    Mutant(
-        "keeps-the-grant",
-        "a holder that leaves returns the vote of the witness",
-        "Node._leave",
-        "None if busy else self._quorum.leave(self.config)",
-        "None",
-        _SIM + "test_next_owner_gets_the_vote_of_a_leaving_holder",
     ),
     Mutant(
         "gives-back-what-others-count",

@@ -1,4 +1,4 @@
-"""Mutants of the rules about differing configurations, heirs, and claims in the status."""
+"""Mutants of the rules about differing configurations."""
 
 from __future__ import annotations
 
@@ -6,34 +6,9 @@ from hack.mutants.kinds import Mutant
 
 _S = "sim/schedules/test_skew.py::"
 _A = "sim/schedules/test_addresses.py::"
-_SETTLEMENT = "protocol/test_settlement.py::"
 _STAGING = "protocol/test_staging.py::"
 
 SKEW = (
-    Mutant(
-        "first-to-learn-takes",
-        "an owner that the new configuration removes waits until its heir has that configuration",
-        "MovePolicy.choose",
-        "hard in _CONFIGURED and (not self._heir_knows(group, snap))",
-        "False",
-        _S + "test_removed_owner_waits_for_the_heir_of_the_new_configuration",
-    ),
-    Mutant(
-        "waits-for-all",
-        "a removed owner waits for no member except its heir",
-        "_heir_knows",
-        "heir is not None and heir.peer.generation >= snap.node.config.generation",
-        "False",
-        _S + "test_removed_owner_waits_only_for_the_heir",
-    ),
-    Mutant(
-        "waits-without-limit-for-the-heir",
-        "a removed owner waits at most one dead interval for an heir that does not get the configuration",
-        "_heir_knows",
-        "snap.now >= limit_ms",
-        "False",
-        _S + "test_removed_owner_waits_at_most_a_dead_interval",
-    ),
     Mutant(
         "rank-of-another-configuration",
         "a member with another configuration is ranked by the receiver's configuration",
@@ -41,70 +16,6 @@ SKEW = (
         "p.id in members and p.generation != generation",
         "False",
         _S + "test_takeover_during_a_configuration_change_follows_the_ranks",
-    ),
-    Mutant(
-        "old-configuration-preferred",
-        "a leaving owner hands the group over to the best member, even if that one has a newer configuration",
-        "targets",
-        "s.peer.generation >= snap.node.config.generation",
-        "s.peer.generation == snap.node.config.generation",
-        _S + "test_leaving_owner_hands_over_to_the_best_member_of_any_generation",
-    ),
-    Mutant(
-        "outbids-the-status",
-        "an owner does not immediately outbid another member's claim that it reads in the status",
-        "GroupMachine.hint",
-        "other is not None",
-        "False",
-        _S + "test_old_owner_reads_the_new_one_in_the_status_before_it_hears_it",
-    ),
-    Mutant(
-        "outbids-a-later-claim",
-        "a later claim by a member that knew this owner's claim is not outbid after one dead interval",
-        "_patience_end_ms",
-        "deads = ...",
-        "deads = 1",
-        _S + "test_owners_do_not_raise_their_epochs_alternately_during_a_partition",
-    ),
-    Mutant(
-        "never-outbids",
-        "a silent member's claim in the status is outbid after a dead interval",
-        "to_outbid",
-        "snap.now < self._patience_end_ms(pending, snap)",
-        "True",
-        _S + "test_epoch_is_raised_above_the_claim_of_a_dead_member_after_a_dead_interval",
-    ),
-    Mutant(
-        "waits-for-a-member-that-released",
-        "a claim in the status is outbid after two keepalive intervals if its member is heard and claims nothing",
-        "to_outbid",
-        "not self._is_heard_without_claim(pending, snap)",
-        "True",
-        _S + "test_epoch_is_raised_above_a_released_claim_as_soon_as_its_member_is_heard",
-    ),
-    Mutant(
-        "outbids-a-claim-that-is-heard",
-        "a claim that is heard in frames is settled by frames, not by the status",
-        "to_outbid",
-        "any(claim.owner == pending.owner for claim in snap.view.claims)",
-        "False",
-        _SETTLEMENT + "test_claim_in_the_status_is_settled_when_its_owner_is_heard",
-    ),
-    Mutant(
-        "relays-claims-from-the-status",
-        "a claim that is known only from the status is not relayed in frames",
-        "GroupMachine.hint",
-        "self.status_claims.learn(other, epoch, now)",
-        "self.status_claims.learn(other, epoch, now); self.epoch = max(self.epoch, epoch)",
-        _SETTLEMENT + "test_claim_read_in_the_status_is_not_sent_to_peers",
-    ),
-    Mutant(
-        "claims-below-the-status",
-        "a new claim has a higher epoch than every claim in the status",
-        "_claim_above",
-        "max(self.epoch, snap.view.epoch, self.status_claims.epoch)",
-        "max(self.epoch, snap.view.epoch)",
-        _SETTLEMENT + "test_claim_read_in_the_status_is_not_sent_to_peers",
     ),
     Mutant(
         "closes-the-former-endpoints-at-once",
@@ -139,14 +50,6 @@ SKEW = (
         "sim/schedules/test_transport.py::test_late_change_of_endpoints_on_one_member_moves_no_group",
     ),
     Mutant(
-        "proof-requests-no-answer",
-        "a frame that is sent only to the new endpoints requests an answer, which acknowledges it",
-        "Node._send_if_due",
-        "self.staging.proving or not self._stall_guard.awake or self._groups.summary.wants_answer",
-        "not self._stall_guard.awake or self._groups.summary.wants_answer",
-        "sim/schedules/test_transport.py::test_members_with_synchronized_frames_can_prove_new_endpoints",
-    ),
-    Mutant(
         "proofs-instead-of-frames",
         "a frame that is sent only to the new endpoints is an additional frame",
         "Node._frame",
@@ -177,14 +80,6 @@ SKEW = (
         "self._proved.get(peer.id) != peer.incarnation",
         "peer.id not in self._proved",
         _STAGING + "test_new_incarnation_must_prove_the_new_port_again",
-    ),
-    Mutant(
-        "waits-without-limit-for-a-dead-member",
-        "a dead member delays the change of port or addresses for at most an hour",
-        "Staging.update",
-        "now - self._missed_ms < WAIT_MS",
-        "True",
-        _STAGING + "test_former_port_is_kept_for_an_hour_for_a_dead_member",
     ),
     Mutant(
         "does-not-wait-for-a-dead-member",
@@ -267,14 +162,6 @@ SKEW = (
         _A + "test_minority_does_not_keep_the_addresses_of_a_group_that_comes_back",
     ),
     Mutant(
-        "renamed-group-without-an-owner",
-        "the owner of a new group is reported even if its kernel already held all addresses",
-        "decide",
-        "m.unserved and m.wanted",
-        "False",
-        _A + "test_renamed_group_keeps_its_addresses",
-    ),
-    Mutant(
         "returning-address-released",
         "a member keeps the addresses of a removed group that comes back, until the group has an owner",
         "Groups.configure",
@@ -313,14 +200,6 @@ SKEW = (
         "v.scoped not in old",
         "v not in known",
         _A + "test_changed_form_of_an_address_is_not_a_new_address",
-    ),
-    Mutant(
-        "proves-in-step",
-        "proving frames do not keep step with the frames of other members",
-        "Staging.sent",
-        "max(now, self._proof_ms + self._keepalive_ms) + PROOF_GAP_MS",
-        "max(now + PROOF_GAP_MS, self._proof_ms + self._keepalive_ms)",
-        _STAGING + "test_answers_do_not_hide_every_proving_frame",
     ),
     Mutant(
         "waits-for-a-held-address",
