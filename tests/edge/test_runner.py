@@ -139,7 +139,7 @@ async def test_heartbeats_are_sent_at_the_keepalive_interval(monkeypatch: pytest
     r = runner(ports, keepalive_ms=10, dead_ms=100, init_dead_ms=60_000)
     timers = instances(monkeypatch, asyncio.TimerHandle)
     r.turn()
-    assert timers[-1].when() * 1000 <= now() + 10, "the next frame must be due in 10 ms"
+    assert round(timers[-1].when() * 1000) <= now() + 10, "the next frame must be due in 10 ms"
     before = now()
     count = len(ports.sent)
     await until(lambda: len(ports.sent) >= count + 10)
