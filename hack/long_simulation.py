@@ -52,6 +52,8 @@ class Total:
     done: collections.Counter[str] = dataclasses.field(default_factory=collections.Counter)
     transitions: collections.Counter[tuple[str, str, str]] = dataclasses.field(default_factory=collections.Counter)
     facts: collections.Counter[str] = dataclasses.field(default_factory=collections.Counter)
+    excuses: collections.Counter[tuple[str, str]] = dataclasses.field(default_factory=collections.Counter)
+    armed: collections.Counter[str] = dataclasses.field(default_factory=collections.Counter)
 
     def add(self, outcome: Outcome) -> None:
         """Add the result of a run."""
@@ -61,6 +63,8 @@ class Total:
         self.done += outcome.done
         self.transitions += outcome.transitions
         self.facts += outcome.facts
+        self.excuses += outcome.excuses
+        self.armed += outcome.armed
 
     def missing(self) -> list[str]:
         """Return what a complete run must include and this one did not."""
@@ -90,6 +94,13 @@ class Total:
         print(f"  asked the LAN for new addresses    {self.facts['asked the LAN']:>8}")
         for row in ROWS:
             print(f"  {row.count(self.transitions, self.facts):>8}  {row.text}")
+        print("\nexcuses and waits that were used")
+        for (invariant, cause), count in sorted(self.excuses.items()):
+            print(f"  {invariant:<14} {cause:<40} {count:>8}")
+        claims = self.armed["claims"]
+        print(f"\nof {claims} claims, the share for which an invariant was armed")
+        for invariant in sorted(self.armed.keys() - {"claims"}):
+            print(f"  {invariant:<28} {self.armed[invariant] / claims:>6.1%}")
 
 
 def seeds(seed: str) -> Iterator[str]:

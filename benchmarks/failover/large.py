@@ -135,7 +135,7 @@ class _BusyHost(Host):
     def readable(self) -> None:
         if self._due_ms <= self.world.now:
             self._due_ms = self.world.now + READ_MS
-            self.later(READ_MS, self.turn_if_running)
+            self.at_local(self.now + READ_MS, super().readable)
 
 
 def _simulate(job: Large, row: Row) -> None:

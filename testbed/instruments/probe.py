@@ -50,14 +50,17 @@ class Sample:
 class Probe:
     """Pings `address` from the client's network during a `with` block."""
 
-    def __init__(self, address: str, *, interval_ms: int = 10, hops: int = 64) -> None:
-        """With `hops=1`, only hosts on the same LAN can answer: routers do not forward the probe (IPv4 only)."""
+    def __init__(self, address: str, *, interval_ms: int = 10, hops: int = 64, place: str | None = None) -> None:
+        """With `hops=1`, only hosts on the same LAN can answer: routers do not forward the probe (IPv4 only).
+
+        `place` is the name of another network namespace to ping from.
+        """
         self.address = address
         self.interval_ms = interval_ms
         self.samples: list[Sample] = []
         self._version = ipaddress.ip_address(address).version
         family, protocol = _ICMP[self._version]
-        self._socket = socket_in(netns("client"), family, socket.SOCK_RAW, protocol)
+        self._socket = socket_in(place or netns("client"), family, socket.SOCK_RAW, protocol)
         # Sending must not block: while ARP gets no reply, packets fill the socket's buffer
         self._socket.setblocking(False)
         self._socket.setsockopt(socket.SOL_SOCKET, _SO_RCVBUFFORCE, _RECEIVE_BYTES)

@@ -101,7 +101,6 @@ def test_systemd_on_the_node_runs_hooks_in_order(
 ) -> None:
     testbed = product.testbed
     found = manifest(f"hooked-{reason.lower()}", group("g", PAIR, f"{SHARED}/24/eth0"))
-    found["spec"]["keepaliveInterval"] = "1s"  # a handover waits four intervals for the hook before-acquire
     with product.cluster(found) as name:
         product.wait_owner(name, "g", "node1")
         assert not calls(product, "node2", name)

@@ -13,18 +13,14 @@ import pytest
 
 from edge.support import values, wire
 from edge.support.daemondesk import Desk, at_work
-from edge.support.observing import instances
 from edge.support.waiting import TIMEOUT_S, until
 from testbed import netns
 from testbed.netns import ip
-from vyos_agent.edge.cluster import Cluster
 from vyos_agent.edge.followers import fence
 from vyos_agent.edge.host import hooks as hooks_module
 from vyos_agent.edge.host.hooks import HookEvent
 from vyos_agent.edge.kernel.rtnetlink import Kernel, Put
 from vyos_agent.edge.lan import prober
-from vyos_agent.edge.process.clock import now
-from vyos_api import lease_timing
 
 pytestmark = [pytest.mark.netns, pytest.mark.usefixtures("own_netns")]
 
@@ -122,7 +118,6 @@ async def test_waiting_claim_does_not_affect_other_addresses(
 async def test_group_is_released_while_its_address_waits(
     desk: Desk, end: Callable[[], None], caplog: pytest.LogCaptureFixture
 ) -> None:
-    """The kernel never had the address, but the member stays in Yielding until its absence is confirmed."""
     caplog.set_level("INFO")
     await desk.configure(order("slow"))
     await until(lambda: "Standby -> Owner" in caplog.text)
@@ -130,21 +125,6 @@ async def test_group_is_released_while_its_address_waits(
     end()
     await until(lambda: "no longer served" in caplog.text)
     assert "Yielding -> Standby" in caplog.text
-
-
-async def test_removal_of_another_group_keeps_the_lifetime_of_a_waiting_address(
-    desk: Desk, end: Callable[[], None], monkeypatch: pytest.MonkeyPatch
-) -> None:
-    """Removing another group's address does not shorten the lifetime of an address that still waits for its hook."""
-    clusters = instances(monkeypatch, Cluster)
-    await desk.configure(order("slow", "other"))
-    await until(lambda: OTHER in shown())
-    (cluster,) = clusters
-    cluster.hold({address: 0 for group in cluster.desired.core.groups for address in group.addresses}, now())
-    assert SLOW not in shown(), "the address must wait for its hook"
-    end()
-    await until(lambda: SLOW in shown(), ADDED_S)
-    assert OTHER in shown()
 
 
 async def test_removal_of_another_group_does_not_delay_a_waiting_address(desk: Desk, end: Callable[[], None]) -> None:
@@ -155,21 +135,6 @@ async def test_removal_of_another_group_does_not_delay_a_waiting_address(desk: D
     assert SLOW not in shown(), "the address must wait for its hook"
     end()
     await until(lambda: SLOW in shown(), ADDED_S)
-
-
-async def test_waiting_address_is_added_with_its_remaining_lifetime(
-    desk: Desk, end: Callable[[], None], caplog: pytest.LogCaptureFixture
-) -> None:
-    caplog.set_level("INFO")
-    await desk.configure(order("slow", "other"))
-    await until(lambda: OTHER in shown())
-    await asyncio.sleep(0.7)  # a part of the lifetime passes while the hook runs
-    end()
-    await until(lambda: SLOW in shown(), ADDED_S)
-    await until(lambda: [found for found in caplog.messages if f"added {SLOW}" in found])
-    (text,) = [found for found in caplog.messages if f"added {SLOW}" in found]
-    life_s = lease_timing.lifetime_ms(dead_ms=D, keepalive_ms=K) // 1000
-    assert 0 < int(text.split()[-2]) < life_s, "the lifetime must start at the claim"
 
 
 # -- address probes before a claim

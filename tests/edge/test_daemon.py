@@ -27,14 +27,14 @@ from vyos_agent.edge.cluster import Cluster
 from vyos_agent.edge.control.handlers import handlers
 from vyos_agent.edge.control.server import RequestError
 from vyos_agent.edge.followers.fence import Fence
-from vyos_agent.edge.host.hooks import GroupHooks
+from vyos_agent.edge.followers.hooks import HookFollower
+from vyos_agent.edge.followers.journal import Journal
+from vyos_agent.edge.followers.lan import LanFollower
 from vyos_agent.edge.host.services import HostServices
 from vyos_agent.edge.kernel.address_worker import AddressKeeper
 from vyos_agent.edge.kernel.link_monitor import Links
 from vyos_agent.edge.process import cluster_lock
 from vyos_agent.edge.state_store import StateStore
-from vyos_agent.edge.telemetry.counters import TransitionCounter
-from vyos_agent.edge.telemetry.history import History
 from vyos_agent.edge.telemetry.report import ClusterReporter
 from vyos_agent.edge.transport.heartbeats import Heartbeats
 from vyos_agent.edge.transport.staged_heartbeats import StagedHeartbeats
@@ -533,22 +533,20 @@ async def test_force_affects_only_the_named_groups(desk: Desk) -> None:
 
 
 async def test_failing_observers_do_not_stop_a_cluster(
-    desk: Desk, monkeypatch: pytest.MonkeyPatch, started: list[Cluster]
+    desk: Desk, monkeypatch: pytest.MonkeyPatch, started: list[Cluster], caplog: pytest.LogCaptureFixture
 ) -> None:
     def fault(*_: object) -> None:
         raise KeyError("a counter")
 
-    for observer in (GroupHooks, TransitionCounter, History):
-        monkeypatch.setattr(observer, "decided", fault)
-    for method in ("held", "announced", "verified"):
-        monkeypatch.setattr(History, method, fault)
-    monkeypatch.setattr(Cluster, "_log", fault)
+    for follower in (HookFollower, Journal, LanFollower):
+        monkeypatch.setattr(follower, "observe", fault)
     await desk.configure(first())
     await desk.owns("edge")
     (cluster,) = started
     await asyncio.sleep(0.3)
     assert (desk.served(), started) == (["edge"], [cluster]), "the cluster must not have been replaced"
     assert "192.168.0.123/32" in shown()
+    assert [record.levelname for record in caplog.records if record.exc_info] == ["ERROR"], "it must be logged once"
 
 
 async def test_slow_disk_does_not_delay_other_clusters(desk: Desk, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -11,14 +11,12 @@ from edge.support import values
 from edge.support.observing import instances
 from edge.support.waiting import until
 from vyos_agent.core import wire
-from vyos_agent.core.effects import Announce, Decided
+from vyos_agent.core.effects import Effect, Hold, Send
 from vyos_agent.core.events import Datagram, Event, Held, Occupied, Stopping
-from vyos_agent.core.guardian_plan import Leave
-from vyos_agent.core.model import Ending
 from vyos_agent.core.node import Node
 from vyos_agent.edge.process.clock import now
 from vyos_agent.edge.process.timer_wheel import TimerWheel
-from vyos_agent.edge.runner import Runner, Task
+from vyos_agent.edge.runner import Runner
 from vyos_api.node_config import Address
 from vyos_api.states_and_reasons import State
 
@@ -31,8 +29,6 @@ class Ports:
         self.frames: tuple[Datagram, ...] = ()
         self.sent: list[Mapping[str, tuple[bytes, ...]]] = []
         self.holds: list[Mapping[Address, int]] = []
-        self.decisions: list[Decided] = []
-        self.accepts = True
         self.error: Exception | None = None
 
     def drain(self, at_ms: int) -> tuple[Datagram, ...]:
@@ -43,33 +39,18 @@ class Ports:
     def released(self) -> bool:
         return False
 
-    def end_turn(self, run_by_ms: int, frames_can_wait: bool) -> None:
-        self.run_by_ms = run_by_ms
-
-    def prepare(self, leave: Leave | None) -> None:
-        self.leave = leave
-
-    def send(self, datagrams: Mapping[str, tuple[bytes, ...]]) -> bool:
+    def send(self, frame: Send) -> bool:
         self.done.append("send")
-        self.sent.append(datagrams)
-        return self.accepts
+        self.sent.append(frame.datagrams)
+        return True
 
-    def hold(self, lifetimes_ms: Mapping[Address, int], at_ms: int) -> None:
-        self.done.append("Hold")
-        self.holds.append(lifetimes_ms)
-
-    def perform(self, effect: Task, at_ms: int) -> None:
+    def perform(self, effect: Effect, at_ms: int) -> None:
         self.done.append(type(effect).__name__)
+        if isinstance(effect, Hold):
+            self.holds.append(effect.lifetimes_ms)
 
-    def decided(self, decision: Decided) -> None:
-        self.done.append("decided")
-        self.decisions.append(decision)
-
-    def changed(self) -> None:
-        self.done.append("changed")
-
-    def stopped(self, ending: Ending) -> None:
-        self.done.append("stopped")
+    def end_turn(self, at_ms: int) -> None:
+        pass
 
     def crashed(self, error: Exception) -> None:
         self.error = error
@@ -93,16 +74,6 @@ async def test_first_frame_acknowledges_no_peer() -> None:
     r.end()
 
 
-async def test_later_turns_read_the_sockets_first() -> None:
-    ports = Ports()
-    r = runner(ports)
-    r.turn()
-    ports.done.clear()
-    r.turn(Held(frozenset()))
-    assert ports.done[0] == "drain"
-    r.end()
-
-
 async def test_guardian_releases_the_addresses_just_before_the_sockets_are_read() -> None:
     """The frames already acknowledge the guardian's leave frame. The node must not conclude that it was rolled back."""
     ports = Ports()
@@ -118,7 +89,7 @@ async def test_guardian_releases_the_addresses_just_before_the_sockets_are_read(
 
     ports.drain = drain  # type: ignore[method-assign]
     r.turn()
-    assert "stopped" not in ports.done
+    assert "Stopped" not in ports.done
     r.end()
 
 
@@ -158,7 +129,7 @@ async def test_single_member_claims_after_the_initial_dead_interval_and_leaves_i
     r.turn()
     r.turn(Held(frozenset()))
     await until(lambda: ports.holds and ports.holds[-1])
-    assert ports.decisions[-1].after is State.OWNER
+    assert r.node.report().groups[0].state is State.OWNER
     (address,) = ports.holds[-1]
     assert ports.holds[-1][address] >= 1000
     r.turn(Held(frozenset({address})))
@@ -167,25 +138,10 @@ async def test_single_member_claims_after_the_initial_dead_interval_and_leaves_i
     assert ports.holds[-1] == {}
     r.turn(Held(frozenset()))
     await until(lambda: r.over)
-    assert ports.done[-1] == "stopped"
+    assert ports.done[-1] == "Stopped"
     count = len(ports.done)
     r.turn()
     assert len(ports.done) == count, "a node that has stopped must take no more turns"
-
-
-@pytest.mark.rule("LEASE-5")
-async def test_no_announcement_without_authority(monkeypatch: pytest.MonkeyPatch) -> None:
-    ports = Ports()
-    r = runner(ports, keepalive_ms=10, dead_ms=100, init_dead_ms=20)
-    monkeypatch.setattr(r.node, "may_hold", lambda at_ms: False)
-    r.turn()
-    r.turn(Held(frozenset()))
-    await until(lambda: ports.holds and ports.holds[-1])
-    monkeypatch.setattr(r.node, "step", lambda event, at_ms: (announce,))
-    announce = Announce(tuple(ports.holds[-1]))
-    r.turn()
-    assert "Announce" not in ports.done
-    r.end()
 
 
 async def test_internal_error_stops_the_runner_and_is_reported(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -200,25 +156,3 @@ async def test_internal_error_stops_the_runner_and_is_reported(monkeypatch: pyte
     r.turn()
     assert r.over
     assert isinstance(ports.error, AssertionError)
-
-
-@pytest.mark.parametrize("observer", ["decided", "changed"])
-async def test_failing_observer_does_not_stop_the_runner(
-    observer: str, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
-) -> None:
-    ports = Ports()
-    r = runner(ports, keepalive_ms=30, dead_ms=100, init_dead_ms=150)
-
-    def fault(*_: object) -> None:
-        raise KeyError("a histogram")
-
-    monkeypatch.setattr(ports, observer, fault)
-    r.turn()
-    r.turn(Held(frozenset()))
-    await until(lambda: ports.holds and ports.holds[-1])
-    assert not r.over
-    assert ports.error is None
-    assert [rec.levelname for rec in caplog.records if "internal error" in rec.getMessage()] == ["ERROR"], (
-        "the error must be logged once"
-    )
-    r.end()

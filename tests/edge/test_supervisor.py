@@ -90,11 +90,12 @@ async def refused(desk: Desk) -> list[str]:
 
 
 @pytest.mark.rule("ADOPT-1")
+@pytest.mark.parametrize("dead_ms", [1_000, 4_500], ids=["lifetime of 1 s", "longer lifetime"])
 async def test_rolled_back_cluster_restarts_at_once_and_adopts_its_addresses(
-    desk: Desk, nodes: list[Node], monkeypatch: pytest.MonkeyPatch
+    desk: Desk, nodes: list[Node], monkeypatch: pytest.MonkeyPatch, dead_ms: int
 ) -> None:
     monkeypatch.setattr(supervisor, "RETRY_MS", NEVER_MS)
-    await desk.configure(first(dead_ms=4500))
+    await desk.configure(first(dead_ms=dead_ms))
     await desk.owns("edge")
     with mock.patch.object(Kernel, "remove", autospec=True, side_effect=Kernel.remove) as remove:
         end(nodes[0], Ending.ROLLED_BACK)

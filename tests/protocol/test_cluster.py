@@ -50,10 +50,12 @@ def test_no_second_holder_after_the_tolerated_number_of_lost_frames(seed: int) -
     since = world.now
     world.run(2 * dead_ms)
     assert world.holders() == {"b"}
+    assert world.overlap_ms(since) == 0, transcript(world)
     if owner.frozen:
         owner.thaw()
         world.run(2 * dead_ms)
-    assert world.overlap_ms(since) == 0, transcript(world)
+        undo_ms = world.netlink_ms[1] * world.history.downs["a"].writing  # [LEASE-6]
+        assert world.overlap_ms(since) <= undo_ms, transcript(world)
 
 
 @pytest.mark.rule("BELIEF-12")
@@ -127,6 +129,7 @@ def observed() -> frozenset[tuple[str, str, str]]:
                 break
         for host in world.hosts.values():
             seen |= {(d.before.name, d.after.name, d.reason.value) for _, d in host.decisions}
+        world.close()
     return frozenset(seen)
 
 

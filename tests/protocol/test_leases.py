@@ -60,7 +60,7 @@ def test_address_lifetime_follows_the_intervals(keepalive_ms: int, dead_ms: int,
     at = lab.now
     lab.feed(Configured(dataclasses.replace(longer, dead_ms=dead_ms)))
     lab.run(2 * keepalive_ms)
-    assert {ms for when, ms in lab.lives_ms() if when > at} == {life_ms}
+    assert {ms for when, ms in lab.lives_ms() if when >= at} == {life_ms}
 
 
 @pytest.mark.rule("LEASE-3")

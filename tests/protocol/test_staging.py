@@ -62,7 +62,7 @@ def test_frames_use_both_ports_until_every_member_has_changed() -> None:
     sent = both_ways(lab, since)
     assert max(b - a for a, b in itertools.pairwise(sent)) <= K
     assert lab.peer("b") == "Alive"
-    assert not lab.node.staging.over
+    assert not lab.node.former_links_unused
     at = lab.now
     assert sent[-1] >= at - K
     learns(peer)
@@ -70,7 +70,7 @@ def test_frames_use_both_ports_until_every_member_has_changed() -> None:
     lab.run(3 * K)
     stopped = both_ways(lab, since)[-1]
     assert stopped <= at + 2 * K
-    assert lab.run(D).node.staging.over
+    assert lab.run(D).node.former_links_unused
     assert both_ways(lab, stopped + 1) == []
     assert [d.after for d in lab.decided() if d.group == "g"][-1] is State.OWNER
 
@@ -143,7 +143,7 @@ def test_answers_do_not_hide_every_proving_frame() -> None:
         data = peer.sealed(answer_please=True)
         lab.run(2).hear(data)
         lab.run(K - 2)
-    assert not lab.node.staging.speaks
+    assert len(lab.run(K).sent[-1][1]) == 1, "frames must no longer be sent to the former port"
 
 
 @pytest.mark.rule("SKEW-9")
@@ -152,9 +152,9 @@ def test_former_port_is_closed_after_every_member_has_changed() -> None:
     learns(peer)
     lab.run(5 * D)
     assert both_ways(lab, lab.now - D) == [], "it has proved that it listens on the new port"
-    assert not lab.node.staging.over, "it still sends to the former port"
+    assert not lab.node.former_links_unused, "it still sends to the former port"
     peer.link = 0
-    assert lab.run(D).node.staging.over
+    assert lab.run(D).node.former_links_unused
 
 
 @pytest.mark.rule("SKEW-9")
@@ -168,10 +168,10 @@ def test_former_port_is_kept_for_an_hour_for_a_dead_member() -> None:
     assert lab.peer("b") == "Alive", "a member that starts with the former configuration can communicate"
     peer.stop_sending()
     lab.run(WAIT_MS)
-    assert not lab.node.staging.over
+    assert not lab.node.former_links_unused
     assert both_ways(lab, lab.now - 5 * K)
     lab.run(at + WAIT_MS + 6 * D - lab.now)
-    assert lab.node.staging.over
+    assert lab.node.former_links_unused
     assert both_ways(lab, lab.now - D) == []
 
 
@@ -188,4 +188,4 @@ def test_new_incarnation_must_prove_the_new_port_again() -> None:
     again.keep_sending()
     lab.run(4 * K)
     assert both_ways(lab, at + K)
-    assert not lab.node.staging.over
+    assert not lab.node.former_links_unused

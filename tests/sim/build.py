@@ -2,16 +2,20 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+import uuid
+from collections.abc import Iterable, Mapping, Sequence
 
+from vyos_agent.core.events import Hint
 from vyos_agent.core.model import Config, Keyring
-from vyos_api.node_config import Address, Check, Group, TcpProbe
+from vyos_agent.edge.config.configure_request import DesiredCluster
+from vyos_api.node_config import Address, Announcements, Check, Group, Key, KeySet, NodeConfig, TcpProbe
 from vyos_api.states_and_reasons import Quorum
 
 KEY = bytes(range(32))
 KEYRING = Keyring(1, {1: KEY})
 SHARED = Address("192.168.0.123", 24, "eth0")
 CLUSTER_ID = b"sim-cluster-uid!"
+UID = str(uuid.UUID(bytes=CLUSTER_ID))
 
 
 def group(
@@ -59,6 +63,8 @@ def config(
     standby: bool = False,
     quorum: Quorum = Quorum.NONE,
     asks_first: bool = False,
+    fenced: bool = False,
+    announcements: tuple[int, int, int] = (5, 200, 60_000),
 ) -> Config:
     return Config(
         cluster_id=CLUSTER_ID,
@@ -68,12 +74,41 @@ def config(
         keepalive_ms=keepalive_ms,
         dead_ms=dead_ms,
         init_dead_ms=init_dead_ms,
-        announce_count=5,
-        announce_interval_ms=200,
-        announce_refresh_ms=60_000,
+        announce_count=announcements[0],
+        announce_interval_ms=announcements[1],
+        announce_refresh_ms=announcements[2],
         groups=tuple(groups),
         keyring=keyring or (KEYRING if key == KEY else Keyring(1, {1: key})),
         standby=standby,
         quorum=quorum,
         asks_first=asks_first,
+        fenced=fenced,
     )
+
+
+def desired(core: Config, port: int, claims: Mapping[str, Hint]) -> DesiredCluster:
+    """Return what the daemon must be given so that its core has this configuration."""
+    announcements = Announcements(core.announce_count, core.announce_interval_ms, core.announce_refresh_ms)
+    node = NodeConfig(
+        cluster="sim",
+        uid=UID,
+        generation=core.generation,
+        node=core.me,
+        interfaces=tuple(map(str, core.interfaces)),
+        keepalive_ms=core.keepalive_ms,
+        dead_ms=core.dead_ms,
+        monitor_dead_ms=core.dead_ms,
+        init_dead_ms=core.init_dead_ms,
+        mcast_group="239.251.252.253",
+        port=port,
+        ttl=1,
+        announcements=announcements,
+        groups=core.groups,
+        fence="Nftables" if core.fenced else "None",
+        quorum=core.quorum.value,
+        conflict_policy="Refuse" if core.asks_first else "Report",
+        standby=core.standby,
+    )
+    ring = core.keyring
+    keys = tuple(Key(number, "send" if number == ring.send_id else "accept", key) for number, key in ring.keys.items())
+    return DesiredCluster(node, KeySet(UID, keys), core, dict(claims))

@@ -10,7 +10,7 @@ import msgspec
 
 from sim.build import config, group
 from sim.world import World
-from vyos_agent.core.events import Forced, Stopping
+from vyos_agent.core.events import Forced
 from vyos_agent.core.model import Config
 from vyos_api.node_config import Group
 from vyos_api.states_and_reasons import Force, Reason, State
@@ -76,14 +76,13 @@ def hand_over(world: World, motive: str, *, gap_ms: int = K) -> None:
     (shared,) = a.config.groups
     match motive:
         case "sigterm":
-            a.feed(Stopping())
+            a.terminate()
         case "force standby":
             a.feed(Forced(Force.STANDBY))
         case "force active":
             world.hosts["b"].feed(Forced(Force.ACTIVE, shared.name))
         case "monitors":
-            a.monitors[shared.monitors[0]] = False
-            a.tell_monitors()
+            a.reaches({shared.monitors[0]: False})
         case "maintenance" | "cordon":
             groups = (msgspec.structs.replace(shared, maintenance=("a",)),)
             for name in reversed(list(world.hosts)):

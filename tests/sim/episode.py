@@ -31,6 +31,8 @@ class Outcome:
     done: collections.Counter[str]
     transitions: collections.Counter[tuple[str, str, str]]
     facts: collections.Counter[str]
+    excuses: collections.Counter[tuple[str, str]]
+    armed: collections.Counter[str]
     bursts: list[Burst]
     broken: Broken | Exception | None = None
     log: list[str] = dataclasses.field(default_factory=list)
@@ -56,6 +58,7 @@ def play(
             _suffer(driver, burst)
     except Exception as error:
         broken = error
+    world.close()
     return Outcome(
         seed=scenario.seed,
         keepalive_ms=scenario.spec.keepalive_ms,
@@ -65,6 +68,8 @@ def play(
             {(b.name, a.name, r.value): n for (b, a, r), n in world.history.transitions.items()}
         ),
         facts=world.history.facts,
+        excuses=world.history.excuses,
+        armed=world.history.armed,
         bursts=done,
         broken=broken,
         log=world.log,

@@ -13,7 +13,7 @@ from sim.cluster import UNITS
 from sim.machine.host import Host
 from sim.machine.kernel import LATE_MS
 from sim.world import World
-from vyos_agent.core.events import Forced, LinkChanged, Stopping
+from vyos_agent.core.events import Forced
 from vyos_agent.core.model import Config
 from vyos_api.node_config import Address, Group
 from vyos_api.states_and_reasons import Force
@@ -36,20 +36,19 @@ class Transcript(World):
         self.note(host.name, f"announces {', '.join(v.ip for v in addresses)}")
         super().announce(host, addresses)
 
-    def look(self, host: Host) -> None:
+    def update_holders(self, host: Host) -> None:
         before = self.held[host.name]
-        super().look(host)
+        super().update_holders(host)
         after = self.held[host.name]
         for address in sorted(after - before):
             self.note(host.name, f"+ {address.ip}")
         for address in sorted(before - after):
             self.note(host.name, f"- {address.ip}")
 
-    def services_changed(self, host: Host, group_name: str | None) -> None:
-        super().services_changed(host, group_name)
-        if group_name is not None:
-            units = host.systemd.running.get(group_name, [])
-            self.note(host.name, f"runs {', '.join(units) or 'nothing'} of {group_name}")
+    def services_changed(self, host: Host) -> None:
+        super().services_changed(host)
+        if self.groups["g"].units:
+            self.note(host.name, f"runs {', '.join(host.systemd.running) or 'nothing'}")
 
     def power_on(self) -> None:
         """Start all hosts, 10 ms apart."""
@@ -86,13 +85,12 @@ def _host(name: str, action: Callable[[Host], object]) -> Callable[[Transcript],
 
 
 def _monitor_lost(host: Host) -> None:
-    host.monitors["192.0.2.1"] = False
-    host.tell_monitors()
+    host.reaches({"192.0.2.1": False})
 
 
 def _carrier_lost(world: Transcript) -> None:
     world.links_without_carrier.add(("a", "eth0"))
-    world.hosts["a"].feed(LinkChanged("eth0", False))
+    world.hosts["a"].kernel.set_carrier("eth0", False)
 
 
 def _refusing(world: Transcript) -> None:
@@ -109,7 +107,7 @@ POWER_LOSS: Step = (5_000, "a loses power", _host("a", Host.power_off))
 POWER_BACK: Step = (10_000, "a has power again", _host("a", Host.start))
 KILL: Step = (5_000, "the agent of a is killed", _host("a", Host.kill))
 FREEZE: Step = (5_000, "the agent of a is frozen", _host("a", Host.freeze))
-STOP: Step = (5_000, "a is asked to stop", _host("a", lambda a: a.feed(Stopping())))
+STOP: Step = (5_000, "a is asked to stop", _host("a", Host.terminate))
 STORIES: dict[str, Callable[[], list[str]]] = {
     "first_claim": lambda: _run(members="abc", end_ms=3_000),
     "alone": lambda: _run((0, "only b is powered on", _host("b", Host.start)), begin=lambda _: None, end_ms=8_000),

@@ -12,7 +12,7 @@ import random
 import typing
 from collections.abc import Iterable
 
-from sim.machine.transport import PORT
+from sim.machine.sockets import PORT
 
 if typing.TYPE_CHECKING:
     from sim.world import World
@@ -126,8 +126,10 @@ class Network:
 
     def _arrive(self, source: str, target: str, interface: str, port: int, data: bytes, number: int) -> None:
         pair, host = self.pairs[source, target], self._world.hosts[target]
-        if not host.transport.listens(interface, port):
+        if not host.listens(interface, port):
             return  # not lost: the two have different configurations, and the frame goes the other way, too
+        if host.node is None or host.clock.paused:
+            return  # not lost by the network
         if (target, interface) in self.deaf or not host.receive(data, interface, port):
             pair.lost_ms = pair.was_cut_ms = self._world.now
             return
@@ -139,7 +141,7 @@ class Network:
 
         def arrive() -> None:
             host = self._world.hosts[target]
-            if (target, interface) not in self.deaf and host.transport.listens(interface, port):
+            if (target, interface) not in self.deaf and host.listens(interface, port):
                 host.receive(data, interface, port)
 
         self._world.at(self._world.now + delay_ms, arrive)

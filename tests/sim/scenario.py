@@ -11,7 +11,7 @@ import functools
 import random
 from collections.abc import Iterator
 
-from sim.build import KEYRING
+from sim.build import KEYRING, check
 from sim.checks import bounds
 from sim.faults import kinds as faults
 from sim.faults.driver import Driver, Spec
@@ -34,7 +34,9 @@ QUORUM = "/quorum/"
 """The members of a cluster vote if its seed contains this."""
 MONITORS = ("192.0.2.1", "192.0.2.2", "192.0.2.3")
 UNITS = ("ssh.service", "named.service", "dhcpd.service")
-FAST_MS = {50: 1, 100: 2, 250: 4, 500: 8, 1_000: 12}
+HOOKS_MS = (0, 30, 600, 1_500, 3_000)
+"""How long a hook may take. The last one exceeds the limit of before-acquire."""
+FAST_MS = {10: 1, 50: 2, 100: 4, 250: 8, 500: 16, 1_000: 24}
 SLOW_MS = {2_000: 2, 3_000: 1, 5_000: 3}
 """Keepalive intervals and their weights. Half of the simulated hours have 1 s or less."""
 MEMBERS = {2: 5, 3: 6, 4: 4, 5: 2, 6: 1, 7: 1, 8: 1}
@@ -72,7 +74,7 @@ class Scenario:
         """Return the scenario of this seed."""
         rng = random.Random(f"scenario {seed}")
         keepalive_ms = _weighted(rng, FAST_MS if seed.endswith("fast") or rng.random() < 0.1 else SLOW_MS)
-        dead_ms = min(29_000, max(2 * keepalive_ms + 1, int(keepalive_ms * rng.choice((2.1, 2.5, 3, 4, 5, 6)))))
+        dead_ms = min(29_000, max(2 * keepalive_ms + 1, 30, int(keepalive_ms * rng.choice((2.1, 2.5, 3, 4, 5, 6)))))
         quorum = Quorum.NONE
         if QUORUM in seed:
             dead_ms = max(dead_ms, min_quorum_dead_ms(keepalive_ms))
@@ -94,6 +96,7 @@ class Scenario:
             init_dead_ms=max(dead_ms, rng.choice((dead_ms, 2 * dead_ms, 30_000))),
             quorum=quorum,
             asks_first=LAN in seed,
+            fenced=rng.random() < 0.3,
             interfaces=interfaces,
             keyring=KEYRING,
         )
@@ -119,7 +122,7 @@ class Scenario:
         members, groups = len(self.shape.members), len(self.shape.groups)
         steps = members * members * HOUR_MS / self.shape.keepalive_ms
         hours = RUN_S / (steps * (STEP_S + groups * STEP_GROUP_S))
-        return int(min(1.0, max(hours, 0.05)) * HOUR_MS)
+        return int(min(1.0, max(hours, 0.02)) * HOUR_MS)
 
     def bursts(self) -> Iterator[Burst]:
         """Yield bursts without end."""
@@ -144,12 +147,15 @@ class Scenario:
         driver = Driver(self.spec, self.shape.members, seed=self.seed, delay_ms=self.delay_ms)
         rng = random.Random(f"clocks {self.seed}")
         guardians = random.Random(f"guardians {self.seed}")
+        hooked = rng.random() < 0.3
         for machine, ppm in zip(driver.world.hosts.values(), self.ppm, strict=True):
-            machine.clock = Clock(driver.world.now, local_ms=rng.randint(1_000, 10**9), ppm=ppm)
+            machine.clock = Clock(driver.world, local_ms=rng.randint(1_000, 10**9), ppm=ppm)
             machine.monitored_after_ms = rng.choice((0, 50, 1_000))
             machine.kube_sync = KubeSync(machine)
-            machine.guarded = guardians.random() < 0.5
-            machine.guardian_steps = guardians.choice((None, None, 0, 1, 2, 3))
+            machine.guarded = guardians.random() < 0.7
+            machine.guardian_steps = guardians.choice((None, None, None, None, 0, 1, 2, 3))
+            if hooked:
+                machine.hooks_ms = {hook: rng.choice(HOOKS_MS) for hook in ("before-acquire", "acquire", "release")}
             if ALIGNED in self.seed and rng.random() < 0.8:
                 machine.phase_ms = rng.randrange(HOUR_MS)
         if self.spec.asks_first:
@@ -183,4 +189,5 @@ def _group(rng: random.Random, number: int, names: tuple[str, ...], interfaces: 
         addresses=tuple(addresses),
         monitors=tuple(rng.sample(MONITORS, rng.choice((0, 0, 1, 2, 3)))),
         units=tuple(f"{number}-{u}" for u in units),
+        checks=(check(releases=rng.random() < 0.5),) if rng.random() < 0.3 else (),
     )

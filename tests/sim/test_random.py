@@ -119,25 +119,6 @@ def test_invariants_hold_in_schedules_that_failed_before(transcript: str) -> Non
         raise outcome.broken
 
 
-@pytest.mark.parametrize(
-    ("seed", "until_ms"),
-    [
-        pytest.param("1/33/quorum/any", 820_000, id="a pause and a cut take the quorum away"),
-        pytest.param("1/71/quorum/fast", 61_000, id="kube-sync restarts when the witness is needed"),
-        pytest.param("1/325/fast", 467_000, id="an owner loses the former group of an address"),
-        pytest.param("1/551/quorum/fast", 490_000, id="kube-sync has an old Lease when the witness is needed"),
-        pytest.param("1/586/fast", 595_000, id="a member returns without the configuration that moved an address"),
-        pytest.param("1/767/fast", 773_000, id="the new owner of an address gets the configuration too late"),
-        pytest.param("1/773/aligned/any", 1_873_000, id="the target of a handover enters maintenance"),
-        pytest.param("1/893/lan/any", 61_000, id="a restarted owner does not add the address of another host"),
-    ],
-)
-def test_invariants_hold_in_scenarios_that_failed_before(seed: str, until_ms: int) -> None:
-    outcome = episode.play(Scenario.drawn(seed), until_ms=until_ms)
-    if outcome.broken is not None:
-        raise outcome.broken
-
-
 def test_transcript_reproduces_its_run() -> None:
     scenario = Scenario.drawn(SMALL[0])
     first = episode.play(scenario, until_ms=3 * bounds.of(scenario.driver().world).placed_ms)

@@ -1,62 +1,21 @@
-"""Tests of the simulator: its clocks, queues and networks behave as described, and it detects violated invariants."""
+"""The simulator detects faults that are put into the product, and repeats its runs."""
 
 from __future__ import annotations
-
-import random
 
 import pytest
 
 from hack import shrink
-from hack.long_simulation import Total
-from hack.state_table import ROWS
 from sim import episode
-from sim.build import SHARED, config, group
-from sim.checks import bounds
+from sim.build import config, group
 from sim.checks.frame_checks import Broken
-from sim.cluster import D
-from sim.faults.kinds import KINDS, SLOW_TIME_KEPT_MS, Fault, draw, draw_api
-from sim.machine.clock import Clock
-from sim.machine.kernel import LATE_MS, Kernel
-from sim.machine.sockets import QUEUE_MAX, Sockets
-from sim.machine.transport import PORT
+from sim.cluster import D, cluster
+from sim.faults.kinds import Fault
 from sim.scenario import Burst, Scenario
 from sim.world import World
 from vyos_agent.core.ownership import guards
-
-
-def test_full_receive_buffer_drops_the_newest_frames() -> None:
-    sockets, clock = Sockets(), Clock(0, local_ms=1)
-    taken = [sockets.receive(bytes([i % 256]), "eth0", PORT, clock.wall_offset_ms + i) for i in range(QUEUE_MAX + 10)]
-    assert taken == [True] * QUEUE_MAX + [False] * 10
-    assert [f.at_ms for f, _ in sockets.drain(5_000, clock)] == [5_000] * QUEUE_MAX, (
-        "none is dated before the previous drain"
-    )
-
-
-def test_simulated_kernel_removes_addresses_late_but_never_early() -> None:
-    for seed in range(50):
-        kernel = Kernel(random.Random(seed))
-        kernel.apply({SHARED: 2_000}, 0)
-        assert kernel.holds(1_999) == {SHARED}
-        assert kernel.holds(2_000 + LATE_MS) == frozenset()
-        assert kernel.left_ms(1_500) == {SHARED: 500}
-
-
-def test_every_kind_of_fault_can_be_drawn_and_parsed() -> None:
-    for seed in range(5):
-        shape = Scenario.drawn(f"kinds/{seed}").shape
-        rng = random.Random(seed)
-        for name, kind in KINDS.items():
-            fault = Fault(rng.randint(0, 9_999), name, kind.draw(rng, shape))
-            assert Fault.parse(fault.text) == fault
-    drawn = {draw(rng, shape, 0).kind for _ in range(5_000)}
-    assert drawn | {draw_api(rng, shape, 0).kind for _ in range(100)} == set(KINDS)
-
-
-def test_shortened_run_is_reported_as_incomplete() -> None:
-    missing = Total().missing()
-    assert len([m for m in missing if m.startswith("fault ")]) == len(KINDS)
-    assert len([m for m in missing if m.startswith("transition ")]) == len(ROWS)
+from vyos_agent.core.ownership.group import GroupMachine
+from vyos_agent.guardian import process as guardian
+from vyos_api.states_and_reasons import Quorum
 
 
 def test_violation_is_detected_and_its_schedule_is_shortened(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -84,28 +43,20 @@ def test_equal_seeds_give_equal_runs() -> None:
     assert logs[0] == logs[1]
 
 
-def test_time_limits_use_the_slowest_pending_kernel_call() -> None:
-    """Seed 14001/28/fast: a call of 400 ms was judged by the maximum of a later, faster period, 20 ms."""
-    driver = Scenario.drawn("1/1/fast").driver()
-    driver.inflict(Fault(0, "slow-netlink", ("a", "400", "400")))
-    driver.inflict(Fault(500, "slow-netlink", ("a", "20", "300")))
-    assert bounds.of(driver.world).netlink_ms == 400
-    driver.world.run(SLOW_TIME_KEPT_MS)
-    assert bounds.of(driver.world).netlink_ms == 20
-    driver.world.run(400)
-    assert bounds.of(driver.world).netlink_ms < 20
+@pytest.mark.parametrize("quorum", [Quorum.NONE, Quorum.MAJORITY])
+def test_missing_takeover_is_detected(quorum: Quorum, monkeypatch: pytest.MonkeyPatch) -> None:
+    world = cluster("abc", quorum=quorum, dead_ms=4_000)
+    monkeypatch.setattr(GroupMachine, "take_over", lambda machine, snap: None)
+    world.hosts["a"].power_off()
+    with pytest.raises(Broken, match="has a holder"):
+        world.run(6_000)
 
 
-def test_removed_group_may_move_until_every_member_has_the_removal() -> None:
-    """Seed 16001/555/any: a member without new configurations still owned a group that had been removed."""
-    driver = Scenario.drawn("1/1/fast").driver()
-    world = driver.world
-    world.start()
-    driver.inflict(Fault(20_000, "extra-group", ("30000",)))
-    world.run(10_000)
-    driver.inflict(Fault(0, "no-config", (next(iter(world.hosts)), "200000")))
-    world.run(60_000)
-    assert "extra" not in world.groups
-    quiet_ms = world.quiet.quiet_since("extra")
-    driver.heal()
-    assert world.quiet.quiet_since("extra") > quiet_ms
+def test_guardian_that_leaves_the_addresses_is_detected(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Without a guardian, this dead interval would excuse the overlap."""
+    world = cluster(keepalive_ms=100, dead_ms=400, init_dead_ms=400, guarded=True)
+    monkeypatch.setattr(guardian.Guardian, "release", lambda self, numbers: None)
+    world.run(D)
+    world.hosts["a"].kill()
+    with pytest.raises(Broken, match="one holder"):
+        world.run(D)

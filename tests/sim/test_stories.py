@@ -5,7 +5,6 @@ from __future__ import annotations
 from sim.build import SHARED, config, group
 from sim.cluster import D, K, cluster
 from sim.world import World
-from vyos_agent.core.events import LinkChanged
 from vyos_api.states_and_reasons import Reason
 
 
@@ -55,7 +54,7 @@ def test_services_start_after_the_addresses_were_added() -> None:
         world.run(1)
         assert world.now < claimed + 2000
     assert world.holders() == {"a"}
-    assert world.hosts["a"].systemd.running["g"] == ["named.service"]
+    assert world.hosts["a"].systemd.running == ["named.service"]
 
 
 def test_no_takeover_while_the_owner_releases() -> None:
@@ -67,7 +66,7 @@ def test_no_takeover_while_the_owner_releases() -> None:
     at = world.now
     world.hosts["a"].netlink_ms = (250, 250)
     world.links_without_carrier.add(("a", "eth0"))
-    world.hosts["a"].feed(LinkChanged("eth0", False))
+    world.hosts["a"].kernel.set_carrier("eth0", False)
     world.run(1000)
     assert world.holders() == {"b"}
     assert world.overlap_ms(at) == 0

@@ -12,15 +12,12 @@ import random
 import typing
 
 from vyos_agent.core.effects import AskWitness
-from vyos_agent.core.events import WitnessAnswered
 from vyos_api.states_and_reasons import WitnessAnswer
 
 if typing.TYPE_CHECKING:
     from sim.machine.host import Host
     from sim.world import World
 
-TIMEOUT_MS = 3_000
-"""After this time without a reply, kube-sync answers Unknown."""
 VERSIONS_MAX = 8
 """How many old versions an API server may still return."""
 COUNTED = (
@@ -77,6 +74,10 @@ class Witness:
         """Whether a machine can ask now, and get an answer in time."""
         return not (self.away or self.hangs_ms or name in self.deaf | self.dumb)
 
+    def serves(self, host: Host) -> bool:
+        """Whether a machine can ask now, and knows the newest version of the Lease or will know it in a moment."""
+        return self.reaches(host.name) and host.kube_sync.runs
+
     def would_grant(self, host: Host) -> bool:
         """Whether a machine is sure to get the vote: it has watched the Lease for long enough, and nobody competes."""
         world = self._world
@@ -126,7 +127,7 @@ class KubeSync:
         self._host = host
         self._life = 0
         self._lease = Lease()
-        self._seen_ms = host.now
+        self.seen_ms = host.now
         """When this process first saw that version, by the machine's clock."""
         self.runs = True
 
@@ -156,7 +157,7 @@ class KubeSync:
 
     def _see(self, lease: Lease, *, again: bool = False) -> None:
         if again or lease.version > self._lease.version:
-            self._lease, self._seen_ms = lease, self._host.now
+            self._lease, self.seen_ms = lease, self._host.now
 
     def _release(self) -> None:
         """Write a Lease without a holder, if it is this machine's."""
@@ -177,23 +178,19 @@ class KubeSync:
         if not question.grant_ms:
             self._release()
             return
-        life, daemon, lease = self._life, host.life, self._lease
-        answered: list[WitnessAnswer] = []
+        life, agent, lease = self._life, host.agent, self._lease
 
         def answer(what: WitnessAnswer) -> None:
-            if life == self._life and daemon == host.life and not answered:
-                answered.append(what)
-                host.feed(WitnessAnswered(question.request, what))
+            if life == self._life and agent is not None:
+                host.at_local(host.now, lambda: agent.call(agent.daemon.witness.answer, question.request, what))
 
         if not self.runs:
-            host.later(0, lambda: answer(WitnessAnswer.UNKNOWN))
             return
-        silent = host.now - self._seen_ms >= lease.duration_ms
+        silent = host.now - self.seen_ms >= lease.duration_ms
         if lease.holder != host.name and not silent:
             witness.count("refused")
-            host.later(0, lambda: answer(WitnessAnswer.REFUSED))
+            answer(WitnessAnswer.REFUSED)
             return
-        host.later(TIMEOUT_MS, lambda: answer(WitnessAnswer.UNKNOWN), outlives=True)
         if host.name in witness.deaf:
             witness.count("answer lost")
             return

@@ -1,27 +1,32 @@
 """Virtual time and the simulated hosts. The same seed always gives the same run.
 
-The world reports every fact to its `Watch`, which checks the invariants.
+The hosts report every fact to the world, which passes it on to the history and the invariants.
 """
 
 from __future__ import annotations
 
+import collections
 import heapq
+import operator
 import random
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable
 
 from sim.build import KEY, SHARED, config, group
-from sim.checks.history import History
+from sim.checks import bounds, expected
+from sim.checks.history import BACKOFF_MS, History
 from sim.checks.invariants import Invariants
 from sim.checks.quiet_times import NEVER, QuietTimes
 from sim.clients import Clients
 from sim.machine.host import Host
+from sim.machine.surroundings import ASK_MS
 from sim.network import Network
 from sim.witness import Witness
-from vyos_agent.core.effects import Decided
-from vyos_agent.core.events import Configured, Event, Hint, Served
-from vyos_agent.core.model import Config, LinkName
+from vyos_agent.core.addresses.first_use import ASK_AGAIN_MAX_MS
+from vyos_agent.core.effects import Decided, Send
+from vyos_agent.core.events import Configured, Event, Hint, Sent, Served
+from vyos_agent.core.model import Config
 from vyos_api.node_config import Address, Group
-from vyos_api.states_and_reasons import AWAY, Quorum, State
+from vyos_api.states_and_reasons import OWNING, Quorum, State
 
 __all__ = ["KEY", "SHARED", "World", "config", "group"]
 
@@ -49,6 +54,10 @@ class World:
         """When a member last found out that another host has an address."""
         self.edited_ms: dict[Address, int] = {}
         """When a configuration last added an address to a group."""
+        self.unit_edited_ms: dict[str, int] = {}
+        """When a configuration last added a unit to a group, or removed it."""
+        self.former_configs: collections.deque[tuple[int, Config]] = collections.deque(maxlen=64)
+        """Configurations with other intervals or another quorum rule, and until when they may still have an effect."""
         self.interfaces: tuple[str, ...] = ()
         self.network = Network(self, seed, delay_ms)
         self.history = History(self)
@@ -128,13 +137,80 @@ class World:
         self.disturbed()
         self.lost_votes(host)
         self.history.started(host)
+        limits = bounds.of(self)
+        for name in self.groups:
+            # The others wait for it while it may hold the addresses of its previous run ([ELECT-3]).
+            self.waits("listening", host, limits.init_dead_ms, name)
+        if self.may_vote:  # [QUORUM-6]
+            self.waits("votes after a start", host, max(limits.init_dead_ms, limits.dead_ms), blocks=True)
         self.recalculate()
 
     def restored(self, host: Host) -> None:
+        self.started(host)
         self.history.restored(host)
         if self.invariants is not None:
             self.invariants.restored(host)
+
+    def waits(
+        self, cause: str, host: Host, for_ms: int, group_name: str | None = None, *, blocks: bool = False
+    ) -> None:
+        """Note the cause of a wait that the protocol prescribes. `blocks`: the other members wait for this one."""
+        if self.invariants is not None:
+            self.invariants.liveness.wait(cause, host, for_ms, group_name, blocks=blocks)
+
+    def _wait_ended(self, cause: str, host: Host, group_name: str) -> None:
+        if self.invariants is not None:
+            self.invariants.liveness.end_waits(cause, host, group_name)
+
+    def _loses_owner(self, host: Host) -> None:
+        """Note that a host stops in the middle of what it did for its groups."""
+        for name, states in self.history.states.items():
+            if self.invariants is not None and states.get(host.name) in (*OWNING, State.YIELDING):
+                self.invariants.liveness.restart(name)
+
+    def paused(self, host: Host) -> None:
+        self.disturbed()
+        self._loses_owner(host)
+        self.update_holders(host)
         self.recalculate()
+
+    def came_back(self, host: Host) -> None:
+        """Note that a daemon was thawed or its machine resumed. It may be late, and listen first ([SLEEP-4])."""
+        self.disturbed()
+        owns = any(states.get(host.name) in OWNING for states in self.history.states.values())
+        self.waits("listening after a stall", host, bounds.of(self).dead_ms, blocks=owns)
+        self.update_holders(host)
+        self.recalculate()
+
+    def link_recovered(self, host: Host) -> None:
+        """Note that a link can carry frames again. Its member may listen first ([LINK-2], [ELECT-14])."""
+        limits = bounds.of(self)
+        self.waits("listening after a lost link", host, limits.dead_ms, blocks=True)
+        self.waits("listening after a lost link", host, limits.init_dead_ms)
+
+    def configured(self, host: Host, before: Config) -> None:
+        """Note that a host has received a new configuration."""
+        self.disturbed()
+        intervals = operator.attrgetter("keepalive_ms", "dead_ms", "init_dead_ms", "quorum")
+        if intervals(before) != intervals(host.config):
+            self.former_configs.append((self.now + before.init_dead_ms + 3 * before.dead_ms, before))
+        old, new = (
+            {(g.name, unit) for g in c.groups if c.me in g.members for unit in g.units} for c in (before, host.config)
+        )
+        for each in host.config.groups:
+            if not set(each.addresses).issubset(before.addresses_of(each.name)):  # [SKEW-1], [SKEW-2]
+                self.waits("new address", host, host.config.init_dead_ms, each.name, blocks=True)
+        self.unit_edited_ms |= {unit: self.now for _, unit in old ^ new}
+        self.recalculate()
+
+    def asks_lan(self, host: Host, addresses: Iterable[Address]) -> None:
+        self.history.facts["asked the LAN"] += 1
+        for name in {host.group_of(address) for address in addresses}:
+            self.waits("check before first use", host, ASK_MS, name, blocks=True)
+
+    def hook_ended(self, host: Host, hook: str, group_name: str) -> None:
+        if hook == "before-acquire":
+            self._wait_ended("hook", host, group_name)
 
     def lost_votes(self, host: Host | None = None) -> None:
         """Note that a group may lose its quorum: a member goes down or starts, or (None) the witness has a fault.
@@ -147,13 +223,14 @@ class World:
             well &= self.quiet.whole_ms <= self.now - others[0].config.dead_ms
         else:
             well &= all(map(self.witness.reaches, self.hosts))
-        if self.voting and not well:
+        if self.may_vote and not well:
             self.quiet.may_move(None)
 
     def went_down(self, host: Host) -> None:
         """Note that a running daemon was killed or frozen."""
         self.lost_votes(host)
         self.disturbed()
+        self._loses_owner(host)
         self.history.went_down(host)
         self.recalculate()
 
@@ -164,18 +241,23 @@ class World:
     def stepped(self, host: Host, event: Event, at_ms: int) -> None:
         if isinstance(event, Served):
             self.history.served(host, event)
+        elif isinstance(event, Sent) and event.accepted:
+            self.history.sent(host)
         if host.node is not None:
             self.history.keeps(host.name, host.node.relocated)
         if isinstance(event, Configured):
             self.history.reconfigured(host)
+            if self.invariants is not None and len({h.seen_generation for h in self.hosts.values()}) == 1:
+                self.invariants.liveness.end_waits("new address")
+            self.recalculate()
         if self.invariants is not None:
             self.invariants.stepped(host, at_ms)
 
-    def sent(self, host: Host, datagrams: Mapping[LinkName, tuple[bytes, ...]], *, accepted: bool) -> None:
-        if accepted:
-            self.history.sent(host)
+    def sends(self, host: Host, frame: Send) -> None:
+        if not frame.proof:  # in addition to the frames by which a lease is reckoned: [SKEW-8]
+            self.network.begin_frame(host.name)
         if self.invariants is not None:
-            self.invariants.spoke(host, datagrams)
+            self.invariants.spoke(host, frame.datagrams)
 
     def announce(self, host: Host, addresses: Iterable[Address]) -> None:
         addresses = tuple(addresses)
@@ -189,6 +271,10 @@ class World:
         """Note that a host asks for the vote of the witness."""
         if self.invariants is not None:
             self.invariants.asked(host)
+            # Until the grant of another member has ended, and the question is repeated ([QUORUM-9], [QUORUM-10])
+            grant_ms = max(bounds.GRANT_MS, bounds.of(self).dead_ms + 1_000)
+            refused_ms = host.kube_sync.seen_ms + grant_ms - host.now if self.witness.lease.holder != host.name else 0
+            self.waits("witness", host, max(0, refused_ms) + grant_ms // 3, blocks=True)
 
     def decided(self, host: Host, d: Decided) -> None:
         peer = f" {d.peer}" if d.peer else ""
@@ -199,14 +285,26 @@ class World:
         if self.invariants is not None:
             self.invariants.decided(host, d)
         self.history.decided(host, d)
+        self._note_waits(host, d)
         self.changed()
 
-    def services_changed(self, host: Host, group_name: str | None) -> None:
+    def _note_waits(self, host: Host, d: Decided) -> None:
+        if d.before is State.LISTENING:
+            self._wait_ended("listening", host, d.group)
+        if d.after in OWNING and d.before not in OWNING and "before-acquire" in host.hooks_ms:
+            self.waits("hook", host, bounds.HOOK_MS, d.group, blocks=True)
+        if d.after is State.YIELDING and d.group in self.groups and self.invariants is not None:
+            if not expected.is_fit(host, self.groups[d.group]):
+                self.invariants.liveness.restart(d.group)
+            if self.history.backs_off(host.name, d.group, 0):  # [ELECT-10]
+                self.waits("back-off", host, BACKOFF_MS, d.group)
+
+    def services_changed(self, host: Host) -> None:
         self.changed()
 
-    def look(self, host: Host) -> None:
+    def update_holders(self, host: Host) -> None:
         """Update the holders of addresses. Hosts call this when their kernel's addresses may have changed."""
-        held = frozenset() if host.clock.paused else host.kernel.holds(host.now)
+        held = frozenset() if host.clock.paused else host.kernel.answers()
         before = self.held[host.name]
         if held == before:
             return
@@ -258,25 +356,33 @@ class World:
         """Return the hosts that answer ARP requests for the address."""
         return {name for name, addresses in self.held.items() if address in addresses}
 
-    def taken(self, asker: Host, addresses: frozenset[Address]) -> frozenset[Address]:
-        """Return which of the addresses another host has, as the machine `asker` finds out on the LAN.
-
-        A member that it hears does not count.
-        """
-        peers = asker.node.report().peers if asker.node is not None else ()
-        away = {p.name for p in peers if p.state in AWAY}
+    def taken(self, asker: Host, addresses: Iterable[Address], living: Collection[str]) -> frozenset[Address]:
+        """Return which of the addresses another host has, as `asker` finds out. The `living` members do not count."""
         found = frozenset(
             address
             for address in addresses
             if address in self.strangers
-            or any(self.network.carries(name, asker.name, address.interface) for name in self.holders(address) & away)
+            or any(
+                self.network.carries(name, asker.name, address.interface)
+                for name in self.holders(address).difference(living, [asker.name])
+            )
         )
         self.refused_ms |= dict.fromkeys(found, self.now)
         return found
 
+    def is_withheld(self, address: Address) -> bool:
+        """Return whether an owner may lack an address, because another host has it or had it a moment ago."""
+        if address in self.strangers or address not in self.refused_ms:
+            return address in self.strangers
+        return self.now - self.refused_ms[address] < ASK_AGAIN_MAX_MS + ASK_MS + bounds.of(self).contact_ms
+
+    def running(self, unit: str) -> set[str]:
+        """Return the hosts on which a unit runs."""
+        return {h.name for h in self.hosts.values() if unit in h.systemd.running and not h.clock.paused}
+
     def serving(self, name: str = "g") -> set[str]:
         """Return the hosts on which a unit of the group runs."""
-        return {h.name for h in self.hosts.values() if h.systemd.runs(name)}
+        return {host for unit in self.groups[name].units for host in self.running(unit)}
 
     def overlap_ms(self, since: int, address: Address = SHARED) -> int:
         """Return how long two or more hosts held the address."""
@@ -288,8 +394,25 @@ class World:
 
     @property
     def voting(self) -> bool:
-        """Whether the members vote."""
-        return all(host.config.quorum is not Quorum.NONE for host in self.hosts.values())
+        """Whether all members vote, and have done so for long enough."""
+        return Quorum.NONE not in self._quorum_rules()
+
+    @property
+    def may_vote(self) -> bool:
+        """Whether any member votes, or did a short time ago."""
+        return self._quorum_rules() != {Quorum.NONE}
+
+    def _quorum_rules(self) -> set[Quorum]:
+        former = (config.quorum for until, config in self.former_configs if until > self.now)
+        return {*(host.config.quorum for host in self.hosts.values()), *former}
+
+    @property
+    def replay_delay_ms(self) -> int:
+        """By how much replayed frames may delay a decision: one dead interval in total ([BELIEF-11])."""
+        if self.quiet.replayed_ms < 0:
+            return 0
+        limits = bounds.of(self)
+        return limits.dead_ms if self.now - self.quiet.replayed_ms < 2 * limits.placed_ms else 0
 
     @property
     def arp(self) -> dict[Address, str]:
@@ -330,6 +453,12 @@ class World:
     def heal(self) -> None:
         self.network.heal()
         self.recalculate()
+
+    def close(self) -> None:
+        """End all agents, so that their suspended threads are freed."""
+        self.invariants = None
+        for host in self.hosts.values():
+            host.shut_down()
 
     def add_twin(self, of: str, name: str) -> Host:
         """Start another machine with the configuration of an existing member, by mistake."""

@@ -18,10 +18,12 @@ from edge.support import hosts, values
 from edge.support.hosts import Host
 from edge.support.observing import calling_threads, instances
 from edge.support.waiting import until
-from vyos_agent.core.effects import Decided
+from vyos_agent.core.effects import Decided, Offer, Prepare
+from vyos_agent.edge.followers.follower import Conflict
+from vyos_agent.edge.followers.hooks import HookFollower
 from vyos_agent.edge.host import hooks as module
 from vyos_agent.edge.host.child_process import ChildProcesses
-from vyos_agent.edge.host.hooks import Call, GroupHooks, HookEvent, Hooks
+from vyos_agent.edge.host.hooks import Call, HookEvent, Hooks
 from vyos_agent.edge.host.services import HostServices
 from vyos_api.node_config import Address
 from vyos_api.states_and_reasons import Reason, State
@@ -258,20 +260,18 @@ def decided(before: State, after: State, reason: Reason = Reason.PEER_DEAD) -> D
 
 
 class Cluster:
-    def __init__(self, hooks: Hooks) -> None:
-        self.core = values.desired().core
-        self.again: list[frozenset[Address]] = []
-        self.moves = GroupHooks(hooks, "edge", self._again)
+    """What the follower needs of its cluster."""
 
-    def _again(self, addresses: frozenset[Address]) -> None:
-        self.again.append(addresses)
+    def __init__(self, hooks: Hooks) -> None:
+        self.desired = values.desired()
+        self.moves = HookFollower(self, hooks)  # type: ignore[arg-type]
+        self.preparation_changed()
+
+    def preparation_changed(self) -> None:
+        self.live = "cluster" not in self.moves.unprepared()
 
     def decided(self, *args: object, **changes: object) -> None:
-        self.moves.decided(decided(*args, **changes), self.core)  # type: ignore[arg-type]
-
-    @property
-    def live(self) -> bool:
-        return SHARED in self.moves.ready({SHARED: 1000})
+        self.moves.observe(decided(*args, **changes))  # type: ignore[arg-type]
 
 
 async def test_addresses_wait_for_the_before_acquire_hook(desk: Desk, hooks: Hooks) -> None:
@@ -279,11 +279,10 @@ async def test_addresses_wait_for_the_before_acquire_hook(desk: Desk, hooks: Hoo
     desk.write(HookEvent.ACQUIRE)
     await hooks.scan()
     cluster = Cluster(hooks)
-    assert cluster.live
     cluster.decided(State.STANDBY, State.OWNER)
     assert not cluster.live
-    await until(lambda: cluster.again)
-    assert cluster.live
+    await until(lambda: cluster.live)
+    assert desk.events()[0] == "before-acquire"
     await until(lambda: desk.events() == ["before-acquire", "acquire"])
     _, environment = desk.calls()[0]
     assert environment["VYOS_CLUSTER_ADDRESSES"] == "192.168.0.123/24/eth0"
@@ -315,20 +314,25 @@ async def test_addresses_do_not_wait_longer_for_a_queued_hook(
     cluster.decided(State.STANDBY, State.OWNER)
     await until(lambda: cluster.live)
     assert desk.events() == [], "the hook of the claim must still wait"
-    assert cluster.again == [frozenset({SHARED})]
     end.touch()
 
 
-async def test_lost_group_does_not_wait_for_its_hook(desk: Desk, hooks: Hooks) -> None:
-    desk.write(HookEvent.BEFORE_ACQUIRE, "#!/bin/sh\nsleep 0.2\n")
-    desk.write(HookEvent.RELEASE)
+@pytest.mark.parametrize("claimed", [True, False], ids=["claimed", "cancelled"])
+async def test_before_acquire_of_a_planned_move_is_followed_by_acquire_or_release(
+    desk: Desk, hooks: Hooks, claimed: bool
+) -> None:
+    for event in HookEvent:
+        desk.write(event)
     await hooks.scan()
     cluster = Cluster(hooks)
-    cluster.decided(State.STANDBY, State.OWNER)
-    cluster.decided(State.OWNER, State.YIELDING, reason=Reason.SETTLED)
-    assert cluster.live, "a group that was released again must not wait for the hook of its claim"
-    await until(lambda: desk.events() == ["release"])
-    assert cluster.again == []
+    cluster.moves.perform(Prepare({"cluster": Offer(7, Reason.FAILBACK, "r2")}), 0)
+    await until(lambda: cluster.live)
+    if claimed:
+        cluster.decided(State.STANDBY, State.OWNER, reason=Reason.FAILBACK)
+    cluster.moves.perform(Prepare({}), 0)
+    assert cluster.live is claimed, "the next move must run the hook again"
+    await until(lambda: desk.events() == ["before-acquire", "acquire" if claimed else "release"])
+    assert desk.calls()[1][1]["VYOS_CLUSTER_REASON"] == ("Failback" if claimed else "Cancelled")
 
 
 async def test_addresses_do_not_wait_without_a_before_acquire_hook(desk: Desk, hooks: Hooks) -> None:
@@ -344,7 +348,7 @@ async def test_adopted_addresses_do_not_wait_for_a_hook(desk: Desk, hooks: Hooks
     await hooks.scan()
     cluster = Cluster(hooks)
     cluster.decided(State.LISTENING, State.OWNER, reason=Reason.ADOPTED)
-    assert cluster.live
+    assert not cluster.moves.unprepared()
     await until(lambda: desk.events() == ["acquire"])
 
 
@@ -358,7 +362,7 @@ async def test_change_between_owning_states_runs_no_hook(desk: Desk, hooks: Hook
         (State.LISTENING, State.STANDBY),
     ):
         cluster.decided(before, after)
-    cluster.moves.conflict(cluster.core, SHARED, bytes.fromhex("0200000000ff"))
+    cluster.moves.observe(Conflict(SHARED, bytes.fromhex("0200000000ff")))
     await until(lambda: desk.events() == ["conflict"])
     assert desk.calls()[0][1]["VYOS_CLUSTER_MAC"] == "02:00:00:00:00:ff"
 

@@ -186,7 +186,7 @@ async def test_unit_that_does_not_stop_is_killed(desk: Desk, host: Host) -> None
 @pytest.mark.parametrize("desk", [["sleeper.service"]], indirect=True)
 async def test_failure_of_a_running_unit_is_noticed(desk: Desk, host: Host, monkeypatch: pytest.MonkeyPatch) -> None:
     """A unit that fails is noticed by systemd's signal, without the regular check."""
-    monkeypatch.setattr(module, "LOOK_S", 1000.0)
+    monkeypatch.setattr(module, "CHECK_S", 1000.0)
     await desk.run("sleeper.service")
     host.ctl("kill", "-s", "SEGV", "sleeper")
     text = await desk.until(Serving.FAILED)
@@ -255,7 +255,7 @@ async def test_unit_removed_from_the_configuration_is_stopped(desk: Desk, host: 
 async def test_unit_removed_from_the_configuration_of_a_standby_is_not_changed(
     desk: Desk, host: Host, left: tuple[str, ...], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(module, "LOOK_S", 0.2)
+    monkeypatch.setattr(module, "CHECK_S", 0.2)
     desk.serve()
     await desk.until(Serving.STOPPED)
     desk.slot.configure(config(*left))
@@ -268,7 +268,7 @@ async def test_unit_removed_from_the_configuration_of_a_standby_is_not_changed(
 async def test_unit_removed_from_the_configuration_is_stopped_only_once(
     desk: Desk, host: Host, fresh_log: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(module, "LOOK_S", 0.2)
+    monkeypatch.setattr(module, "CHECK_S", 0.2)
     await desk.run("a.service", "b.service")
     desk.slot.configure(config("b.service"))
     desk.serve("b.service")

@@ -110,11 +110,11 @@ async def test_hanging_systemd_counts_as_disconnected(desk: Desk, monkeypatch: p
     with monkeypatch.context() as patch:  # only for this call, because others are answered later on a busy machine
         patch.setattr(systemd, "CALL_S", 0.2)
         with pytest.raises(SystemdUnreachable, match=r"no answer to ListUnitsByNames in 0\.2 s"):
-            await desk.systemd.look("a.service")
+            await desk.systemd.state("a.service")
     await until(lambda: len(desk.links) >= 3)
     assert desk.links[-1] is None, "the client must connect again"
     desk.fake.hangs.clear()
-    assert (await desk.systemd.look("a.service")).active == "active"
+    assert (await desk.systemd.state("a.service")).active == "active"
 
 
 async def test_refusal_has_the_dbus_error_name(desk: Desk) -> None:
@@ -128,7 +128,7 @@ async def test_subscription_is_renewed_after_a_systemd_restart(desk: Desk) -> No
     desk.fake.stop()
     await asyncio.sleep(0.1)
     with pytest.raises((SystemdUnreachable, SystemdRefused)):
-        await desk.systemd.look("a.service")
+        await desk.systemd.state("a.service")
     await desk.fake.start()
     await until(lambda: desk.fake.calls.count("Subscribe") >= 2)
     await until(lambda: desk.links[-1] is None)
@@ -137,7 +137,7 @@ async def test_subscription_is_renewed_after_a_systemd_restart(desk: Desk) -> No
 async def test_pending_call_is_not_refused_by_a_systemd_restart(desk: Desk) -> None:
     """A refusal counts as a failure of the host services, and moves the group."""
     desk.fake.hangs.add("ListUnitsByNames")
-    call = asyncio.create_task(desk.systemd.look("a.service"))
+    call = asyncio.create_task(desk.systemd.state("a.service"))
     await until(lambda: "ListUnitsByNames" in desk.fake.calls)
     desk.fake.stop()
     with pytest.raises(SystemdUnreachable):
@@ -154,7 +154,7 @@ def buses(monkeypatch: pytest.MonkeyPatch) -> list[MessageBus]:
 
 async def test_pending_call_ends_with_the_connection(buses: list[MessageBus], desk: Desk) -> None:
     desk.fake.hangs.add("ListUnitsByNames")
-    call = asyncio.create_task(desk.systemd.look("a.service"))
+    call = asyncio.create_task(desk.systemd.state("a.service"))
     await until(lambda: "ListUnitsByNames" in desk.fake.calls)
     _, client = buses
     client.disconnect()
@@ -178,7 +178,7 @@ async def test_missing_bus(tmp_path: Path) -> None:
     await until(lambda: desk.links)
     assert desk.links[0] == "there is no system bus (is /run/dbus of the host mounted?)"
     with pytest.raises(SystemdUnreachable, match="no system bus"):
-        await desk.systemd.look("a.service")
+        await desk.systemd.state("a.service")
     await desk.systemd.close()
 
 

@@ -134,7 +134,7 @@ async def test_subnets_of_the_node(log: Log) -> None:
     kernel.put([Put(Entry(socket.if_nametoindex("eth0"), "10.2.0.1", 24), 60, new=True)])
     kernel.close()
     addresses = NodeAddresses(log.table)
-    await addresses.look()
+    await addresses.read()
     found = {(s.interface, s.entry.address, s.entry.prefix) for s in addresses.subnets() if s.entry.ip.version == 4}
     assert found == {("lo", "127.0.0.1", 8), ("eth0", "10.0.0.1", 24), ("peer0", "10.1.0.1", 16)}
 
@@ -144,7 +144,7 @@ async def test_permanent_link_local_address_counts_on_its_interface_only(log: Lo
     ip("addr", "add", "fe80::1/64", "dev", "peer0", "nodad")
     ip("addr", "add", "fd00::1/64", "dev", "peer0", "nodad")
     addresses = NodeAddresses(log.table)
-    await addresses.look()
+    await addresses.read()
     assert addresses.for_good(Address("fe80::1", 64, "eth0")) is None
     assert addresses.for_good(Address("fe80::1", 64, "peer0")) == "peer0"
     assert addresses.for_good(Address("fd00::1", 64, "eth0")) == "peer0"

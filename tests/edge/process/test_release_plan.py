@@ -56,7 +56,7 @@ def test_oversized_plan_cancels_the_release(caplog: pytest.LogCaptureFixture) ->
     plans = ReleasePlans()
     release = PreparedRelease(plans, "edge")
     release.prepare([FRAME], ())
-    release.ran(5_000)
+    release.end_turn(5_000)
     assert plans.run_by_ms[0] == 5_000
     release.prepare([(*FRAME[:4], bytes(release_plan.COPY_BYTES))], ())
     assert plans.run_by_ms[0] == 0
@@ -68,7 +68,7 @@ def test_too_many_clusters_for_the_shared_memory(caplog: pytest.LogCaptureFixtur
     releases = [PreparedRelease(plans, f"c{i}") for i in range(release_plan.PLANS_MAX + 1)]
     assert "c256" in caplog.text
     releases[-1].prepare([FRAME], ())
-    releases[-1].ran(1)
+    releases[-1].end_turn(1)
     assert not any(plans.run_by_ms)
     releases[3].close()
     assert plans.open() == 3
@@ -107,14 +107,14 @@ def test_link_local_address_is_kept_on_one_interface_only() -> None:
 def test_release_is_noticed_at_the_end_of_a_turn() -> None:
     plans = ReleasePlans()
     release = PreparedRelease(plans, "edge")
-    assert not release.look()
+    assert not release.begin_turn()
     plans.releases[0] += 1
-    assert release.look()
+    assert release.begin_turn()
     plans.releases[0] += 1  # another one during the turn
-    release.ran(1)
+    release.end_turn(1)
     assert release.done
-    assert release.look()
-    release.ran(1)
+    assert release.begin_turn()
+    release.end_turn(1)
     assert not release.done
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import os
+import re
 import signal
 import socket
 import subprocess
@@ -19,6 +20,7 @@ from edge.support import hosts, values, wire
 from edge.support.hosts import Host
 from edge.support.lan import Lan, lan
 from edge.support.waiting import wait
+from testbed.instruments.probe import Probe
 from vyos_agent.edge.followers import fence
 from vyos_agent.edge.health.icmp import ECHO_REPLY
 from vyos_agent.edge.host import service_lease
@@ -91,6 +93,31 @@ def test_force_moves_the_group_without_interruption(routers: Lan) -> None:
         routers.held_by(other)
         assert reason(routers, other) == "HandoverRequested"
     assert routers.watcher.without_holder_s(SHARED, at) == 0
+
+
+def test_planned_moves_wait_for_a_slow_hook_without_losing_a_ping(routers: Lan, tmp_path: Path) -> None:
+    """The hook takes twice as long as an answer may take at this keepalive interval."""
+    hooks = tmp_path / "hooks"
+    hooks.mkdir(mode=0o755)
+    (hooks / "before-acquire").write_text("#!/bin/sh\nsleep 1.5\n")
+    (hooks / "before-acquire").chmod(0o755)
+    for router in routers.routers.values():
+        router.start("--hooks", str(hooks))
+        router.logged("hook before-acquire found")
+        router.configure(values.entry(config(router.name, keepalive_ms=200)))
+    routers.held_by("r1")
+    routers.all_hear_all()
+    with Probe(SHARED, place=routers.place) as probe:
+        for name, to, other in (("r1", "Standby", "r2"), ("r1", "Active", "r1")):
+            routers[name].ask("force", to=to, group="cluster")
+            routers.held_by(other)
+            wait(lambda: {routers[name].state() for name in routers.routers} == {"Owner", "Standby"}, "the move's end")
+        assert routers["r1"].end() == 0
+        routers.held_by("r2")
+    assert probe.answered > 0
+    assert probe.lost == 0, probe
+    assert not re.search("AddFailed|Cancelled|TakenBack", routers["r1"].log + routers["r2"].log)
+    assert routers["r2"].log.count("hook before-acquire: done") == 2
 
 
 # -- unicast

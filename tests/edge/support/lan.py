@@ -236,25 +236,25 @@ class Lan:
     def __init__(self, routers: Mapping[str, Router], place: str, watcher: Watcher) -> None:
         self.routers = routers
         self.watcher = watcher
-        self._place = place
+        self.place = place
 
     def __getitem__(self, name: str) -> Router:
         return self.routers[name]
 
     def cable(self, name: str, *, plugged: bool, link: int = 0) -> None:
-        netns.ip("link", "set", _port(name, link), "up" if plugged else "down", netns=self._place)
+        netns.ip("link", "set", _port(name, link), "up" if plugged else "down", netns=self.place)
 
     def bridge(self, *args: str) -> str:
         """Run `ip` in the bridge's namespace."""
-        return netns.ip(*args, netns=self._place)
+        return netns.ip(*args, netns=self.place)
 
     def inside(self, *command: str) -> list[str]:
         """Return a command line that runs the command in the bridge's namespace."""
-        return ["ip", "netns", "exec", self._place, *command]
+        return ["ip", "netns", "exec", self.place, *command]
 
     def bridge_port(self, name: str, *args: str) -> None:
         """Configure the bridge port of a router."""
-        netns.run("ip", "netns", "exec", self._place, "bridge", "link", "set", "dev", f"p-{name}", *args)
+        netns.run("ip", "netns", "exec", self.place, "bridge", "link", "set", "dev", f"p-{name}", *args)
 
     def isolate(self, name: str, *, cut: bool) -> None:
         """Block or restore a router's traffic by the state of its bridge port (0 or 3). Its carrier stays up."""

@@ -19,6 +19,12 @@ REMOVE_MS = 20
 GIVEN_LIFE_MS = 1_000
 """Lifetime of addresses during a handover (docs/protocol.md [HAND-5])."""
 RESEND_MS = 50
+HOOK_MS = 2_000
+"""How long addresses wait for the hook before-acquire (docs/hooks.md)."""
+SERVICE_STALL_MS = 600
+"""The lease of host services lasts at least this much longer than a keepalive interval."""
+GRANT_MS = 10_000
+"""The shortest time for which the witness grants its vote (docs/protocol.md [QUORUM-9])."""
 TOP_UP_MS = 400
 """An address is renewed when less than this is left (docs/protocol.md [LEASE-4])."""
 
@@ -29,11 +35,13 @@ class Bounds:
 
     keepalive_ms: int
     dead_ms: int
+    init_dead_ms: int
     members: int
     delay_ms: int
     netlink_ms: int
     job_ms: int
     failback_ms: int
+    hook_ms: int
 
     @property
     def validity_ms(self) -> int:
@@ -60,30 +68,38 @@ class Bounds:
         return self.delay_ms + LOOP_MS + REMOVE_MS + 2 * self.netlink_ms + LOOP_MS
 
     @property
+    def takeover_ms(self) -> int:
+        """The dead interval and the stagger of the last member, with the time for frames, votes and netlink calls."""
+        stagger_ms = (self.members - 1) * (self.keepalive_ms + 50)
+        return self.dead_ms + stagger_ms + 2 * self.exchange_ms + self.drift(self.dead_ms + stagger_ms)
+
+    @property
     def settled_ms(self) -> int:
         """Time until each group has an owner after all members hear each other, with all waiting times and moves."""
         turns_ms = self.members * (self.keepalive_ms + TOP_UP_MS)
-        moves_ms = 4 * self.validity_ms + 8 * self.job_ms
+        moves_ms = 4 * self.validity_ms + 8 * self.job_ms + 2 * self.hook_ms
         return 2 * self.dead_ms + turns_ms + moves_ms + 2 * self.keepalive_ms + 2 * self.contact_ms + 3_000
 
     @property
     def placed_ms(self) -> int:
         """The same with failbacks and moves because of monitors."""
-        moves_ms = self.failback_ms + 4 * self.keepalive_ms + 2 * self.validity_ms + 8 * self.job_ms
+        moves_ms = self.failback_ms + 4 * self.keepalive_ms + 2 * self.validity_ms + 8 * self.job_ms + self.hook_ms
         return self.settled_ms + 2 * moves_ms + self.dead_ms
 
 
 def of(world: World) -> Bounds:
-    """Return the limits for the current configuration of the hosts."""
-    configs = [h.config for h in world.hosts.values()]
+    """Return the limits for the hosts' configurations, including those that were replaced a short time ago."""
+    configs = [h.config for h in world.hosts.values()] + [c for until, c in world.former_configs if until > world.now]
     return Bounds(
         keepalive_ms=max(c.keepalive_ms for c in configs),
         dead_ms=max(c.dead_ms for c in configs),
-        members=len(configs),
+        init_dead_ms=max(c.init_dead_ms for c in configs),
+        members=len(world.hosts),
         delay_ms=max(world.network.delay_ms[1], world.network.slow_ms) + world.network.weather.late_ms,
         netlink_ms=max([world.netlink_ms[1]] + [ms for h in world.hosts.values() for ms in h.netlink_bounds_ms]),
         job_ms=max(h.systemd.job_ms[1] for h in world.hosts.values()),
         failback_ms=max((g.failback_delay_ms for c in configs for g in c.groups), default=0),
+        hook_ms=HOOK_MS * any("before-acquire" in h.hooks_ms for h in world.hosts.values()),
     )
 
 

@@ -1,28 +1,249 @@
-"""Until when two hosts may hold the same address or run the same services, and why.
+"""Until when two hosts may hold the same address, claim the same group or run the same unit, and why.
 
-These are the exceptions that the invariants allow. docs/protocol.md [LEASE-7] states the guarantee, and [LEASE-8]
-limits every other overlap.
+These are the exceptions that the invariants allow. Each function returns an excuse only if the run met its cause, and
+the excuse ends a fixed time after that cause. In particular, a partition excuses only hosts that run: one that is down
+must lose its addresses with their lifetimes.
 """
 
 from __future__ import annotations
 
 import typing
+from collections.abc import Iterable
 
 from sim.checks import bounds
+from sim.checks.bounds import Bounds
+from sim.checks.history import Down
 from sim.checks.quiet_times import NEVER
-from sim.checks.quorum_checks import handed_ms
 from sim.machine.kernel import LATE_MS
-from sim.machine.services import RETRY_MS
-from sim.network import NEVER_MS
 from vyos_agent.core.ownership.relocation import UNNUMBERED_MS
 from vyos_api.node_config import Address
-from vyos_api.states_and_reasons import OWNING, State
+from vyos_api.states_and_reasons import OWNING, Reason, State
 
 if typing.TYPE_CHECKING:
     from sim.machine.host import Host
     from sim.world import World
 
-Excuse = tuple[int, str]
+GIVEN_MS = 2_000
+"""How long an owner that has given the group away may still count its votes (docs/protocol.md [QUORUM-8])."""
+VOTES_MS = 1_000
+"""How long a claim may wait for its quorum (docs/protocol.md [QUORUM-5])."""
+
+
+class Excuse(typing.NamedTuple):
+    until_ms: int
+    cause: str
+
+
+def for_holders(world: World, address: Address, x: Host, y: Host, since: int) -> Excuse:
+    """Return until when both hosts may hold the address, which they have done `since` then."""
+    limits = bounds.of(world)
+    # One of the two may have a configuration in which the address belongs to another group.
+    names = {name for name in (world.was_of(address), x.group_of(address), y.group_of(address)) if name is not None}
+    found = [_handover(world, name, x, y, since, limits) for name in names]
+    found += [_relocated(world, address, x, y, since, limits), *(_late_write(world, h, since, limits) for h in (x, y))]
+    if world.voting:
+        found += [_counts_old_votes(host, limits) for host in (x, y)]
+        return _longest(found, since)
+    after_ms = limits.contact_ms + bounds.REMOVE_MS
+    found += [_down(world, host, other, names, since, limits) for host, other in ((x, y), (y, x))]
+    if x.runs and y.runs:
+        found += [_apart(world, x, y, after_ms), *(_back(world, host, since, after_ms) for host in (x, y))]
+        found += [_simultaneous(world, name, x, y, limits) for name in names]
+        found += [_settlement(world, name, host, limits) for name in names for host in (x, y)]
+    return _longest(found, since)
+
+
+def for_owners(world: World, group: str, x: Host, y: Host, since: int) -> Excuse:
+    """Return until when both hosts, which run, may claim the group."""
+    limits = bounds.of(world)
+    found: list[Excuse | None] = [_simultaneous(world, group, x, y, limits)]
+    found += [_back(world, host, since, limits.contact_ms) for host in (x, y)]
+    if (apart := _apart(world, x, y, limits.contact_ms)) is not None:
+        # Members that have a common neighbor learn of each other's claims from it.
+        relayed_ms = max(since, world.quiet.joined_ms + limits.settled_ms + world.replay_delay_ms) + limits.exchange_ms
+        found.append(Excuse(min(apart.until_ms, relayed_ms), apart.cause))
+    if (giving := world.history.handed(group, x.name, y.name, since)) is not None:
+        until = since + limits.handover_ms + 2 * bounds.RESEND_MS
+        if world.network.lost_ms(x.name, y.name) >= giving.at_ms:
+            until += 2 * limits.validity_ms  # the old owner waits until the target must have given up
+        found.append(Excuse(until, "handover"))
+    longest = _longest(found, since)
+    if world.may_vote and longest.until_ms >= since:
+        return Excuse(longest.until_ms + VOTES_MS, longest.cause)  # a claim without addresses beats none ([QUORUM-13])
+    return longest
+
+
+def for_services(world: World, unit: str, x: Host, y: Host, since: int) -> Excuse:
+    """Return until when both hosts may run the unit."""
+    limits = bounds.of(world)
+    stop_ms = limits.contact_ms + 6 * limits.job_ms
+    found = [_service_lease(world, host, limits) for host in (x, y)]
+    found += [_back(world, host, since, limits.dead_ms + stop_ms) for host in (x, y)]
+    found.append(_unit_edited(world, unit, since, stop_ms))
+    if x.runs and y.runs:
+        found.append(_apart(world, x, y, stop_ms))
+    for host in (x, y):
+        # A stuck unit prolongs an overlap, but only a unit that should have stopped is stuck.
+        systemd = host.systemd
+        if unit in systemd.jobs and unit in systemd.stuck and since < world.now:
+            found.append(Excuse(NEVER, "does not stop"))
+        elif systemd.unstuck_ms > since:
+            found.append(Excuse(systemd.unstuck_ms + stop_ms, "does not stop"))
+    return _longest(found, since)
+
+
+def _longest(found: Iterable[Excuse | None], since: int) -> Excuse:
+    return max(
+        (each for each in found if each is not None and each.until_ms >= since), default=Excuse(since - 1, "none")
+    )
+
+
+# -- one function for each cause
+
+
+def _handover(world: World, group: str, x: Host, y: Host, since: int, limits: Bounds) -> Excuse | None:
+    """Both may hold it for a frame's delay, a turn and 20 ms. Each lost frame costs a resend."""
+    giving = world.history.handed(group, x.name, y.name, since)
+    if giving is None:
+        return None
+    until = max(since, world.network.lost_ms(x.name, y.name) + bounds.RESEND_MS) + limits.handover_ms
+    edited = [address for address, at_ms in world.edited_ms.items() if since - at_ms < limits.settled_ms]
+    if any(host.group_of(address) == group for host in (x, y) for address in edited):
+        until += bounds.RESEND_MS  # the target adds a new address with its next frame, and is ready only then
+    cause = "handover"
+    for host in (x, y):
+        down = world.history.downs.get(host.name)
+        if down is not None and down.at_ms >= giving.at_ms:
+            until = max(until, _expiry_ms(host, down, bounds.GIVEN_LIFE_MS, limits), host.up_ms + limits.contact_ms)
+            cause = "down during a handover"
+    if world.voting:
+        until = min(until, since + GIVEN_MS + bounds.GIVEN_LIFE_MS + LATE_MS + 200)
+    return Excuse(until, cause)
+
+
+def _relocated(world: World, address: Address, x: Host, y: Host, since: int, limits: Bounds) -> Excuse | None:
+    """An address that moves to another group stays on the old owner until the new one reports that it holds it."""
+    history = world.history
+    keeper = next((h for h in (x, y) if (history.kept_ms(address, h.name) or 0) >= since), None)
+    if keeper is None:
+        return None
+    until = max(since + UNNUMBERED_MS, world.network.lost_ms(x.name, y.name) + limits.keepalive_ms) + limits.handover_ms
+    if (down := history.downs.get(keeper.name)) is not None:
+        until = max(until, _expiry_ms(keeper, down, bounds.GIVEN_LIFE_MS, limits))
+    owner = y if keeper is x else x
+    if owner.config.generation < keeper.config.generation:
+        # A keeper that learned of several changes at once cannot know which of them moved the address, and waits
+        # until the owner has the last one.
+        until = max(until, max(since, history.configured_ms[keeper.name]) + limits.init_dead_ms + limits.dead_ms)
+    else:
+        until = max(until, history.configured_ms.get(owner.name, 0) + limits.keepalive_ms + limits.handover_ms)
+    return Excuse(until, "address moves to another group")
+
+
+def _simultaneous(world: World, group: str, x: Host, y: Host, limits: Bounds) -> Excuse | None:
+    """Two members that both think that they are the best candidate claim at once ([ELECT-7])."""
+    first_ms, last_ms = sorted(world.history.claimed_ms.get((group, host.name), 0) for host in (x, y))
+    if last_ms - first_ms > limits.exchange_ms:
+        return None
+    if world.quiet.same_ms > first_ms - limits.contact_ms:
+        return Excuse(last_ms + limits.exchange_ms + limits.netlink_ms, "ranked by different configurations")
+    if world.quiet.whole_ms > first_ms - limits.settled_ms:
+        return Excuse(last_ms + limits.exchange_ms + limits.netlink_ms, "ranked by different views")
+    return None
+
+
+def _settlement(world: World, group: str, host: Host, limits: Bounds) -> Excuse | None:
+    """The winner of a settlement does not wait until the loser's kernel has removed the addresses."""
+    at_ms, last = next(((at_ms, d) for at_ms, d in reversed(host.decisions) if d.group == group), (0, None))
+    if last is None or (last.after, last.reason) != (State.YIELDING, Reason.SETTLED):
+        return None
+    return Excuse(at_ms + 2 * limits.netlink_ms + limits.drift(0), "settlement")
+
+
+def _apart(world: World, x: Host, y: Host, after_ms: int) -> Excuse | None:
+    """Members between which frames were lost, in one or both directions, have two keepalives after contact."""
+    network = world.network
+    if not (network.hears(x.name, y.name) and network.hears(y.name, x.name)):
+        return Excuse(NEVER, "partition")
+    pairs = network.pairs[x.name, y.name], network.pairs[y.name, x.name]
+    cut_ms, lost_ms = max(pair.was_cut_ms for pair in pairs), max(pair.lost_ms for pair in pairs)
+    return Excuse(max(cut_ms, lost_ms) + after_ms, "partition" if cut_ms >= lost_ms else "lost frames")
+
+
+def _back(world: World, host: Host, since: int, after_ms: int) -> Excuse | None:
+    """A host that was down or paused while the other one took over, or decided to, learns of that from its frames."""
+    if not host.runs:
+        return None
+    if host.resumed_ms == host.up_ms:  # its clocks show no gap, so its next frame may be a keepalive interval away
+        return Excuse(host.up_ms + after_ms, "machine was paused")
+    if since > host.up_ms + bounds.of(world).exchange_ms:
+        return None
+    return Excuse(host.up_ms + after_ms, "daemon is back")
+
+
+def _late_write(world: World, host: Host, since: int, limits: Bounds) -> Excuse | None:
+    """A daemon that was frozen between its check and the kernel's call undoes the call after it ([LEASE-6])."""
+    down = world.history.downs.get(host.name)
+    if down is None or not down.writing or since < host.up_ms:
+        return None
+    return Excuse(host.up_ms + 2 * limits.netlink_ms + limits.drift(0), "frozen during a netlink call")
+
+
+def _counts_old_votes(host: Host, limits: Bounds) -> Excuse | None:
+    """A machine that was paused completely counts the votes that it had then, by clocks that stood still."""
+    if not host.resumed_ms:
+        return None
+    return Excuse(host.resumed_ms + limits.dead_ms + limits.drift(limits.dead_ms), "machine was paused")
+
+
+def _down(world: World, host: Host, other: Host, names: set[str], since: int, limits: Bounds) -> Excuse | None:
+    """The addresses of a killed or frozen daemon expire, and usually before another member takes over ([LEASE-7])."""
+    down = world.history.downs.get(host.name)
+    if down is None:
+        return None
+    life_ms = bounds.lifetime_ms(down.dead_ms, down.keepalive_ms)
+    until = _expiry_ms(host, down, life_ms, limits)
+    if since <= max(down.at_ms, host.resumed_ms):
+        return Excuse(until, "down during an overlap")
+    if not names.isdisjoint(down.guarded) and host.resumed_ms < down.at_ms:
+        return None  # the guardian removes the addresses before any member can take over ([GUARD-1], [GUARD-5])
+    if any(down.states.get(name) in (State.ASKING, State.GIVING, State.YIELDING) for name in names):
+        return Excuse(until, "down while releasing")
+    tolerated = bounds.allowance(down.dead_ms, down.keepalive_ms)
+    if tolerated < 0:
+        return Excuse(until, "dead interval shorter than the lifetime")
+    if down.frames - world.network.pairs[host.name, other.name].delivered > tolerated:
+        return Excuse(until, "down after lost frames")
+    if host.resumed_ms > down.at_ms - limits.dead_ms:
+        return Excuse(until, "machine was paused")
+    return Excuse(min(until, since + down.netlink_ms + limits.drift(limits.dead_ms)), "slow kernel or clock")
+
+
+def _expiry_ms(host: Host, down: Down, life_ms: int, limits: Bounds) -> int:
+    """Return when the addresses of a daemon that went down no longer answer. A paused kernel counts no time."""
+    begin_ms = max(down.at_ms, host.resumed_ms) + limits.drift(limits.dead_ms)
+    return begin_ms + min(life_ms + LATE_MS, down.fence_ms)
+
+
+def _service_lease(world: World, host: Host, limits: Bounds) -> Excuse | None:
+    """systemd stops the units of a killed or frozen daemon when their lease ends."""
+    down = world.history.downs.get(host.name)
+    if down is None:
+        return None
+    life_ms = max(limits.dead_ms - 2 * down.keepalive_ms, limits.keepalive_ms + bounds.SERVICE_STALL_MS)
+    until = max(down.at_ms, host.resumed_ms) + life_ms + 2 * limits.job_ms + limits.drift(life_ms)
+    return Excuse(until, "lease of a daemon that is down")
+
+
+def _unit_edited(world: World, unit: str, since: int, stop_ms: int) -> Excuse | None:
+    """A member whose configuration does not have a unit yet, or no longer has it, does not stop it."""
+    named = [any(unit in g.units and h.name in g.members for g in h.config.groups) for h in world.hosts.values()]
+    if world.unit_edited_ms.get(unit, -NEVER) > since - bounds.of(world).placed_ms:
+        return Excuse(world.quiet.same_ms + stop_ms if any(named) else NEVER, "unit was edited")
+    return None
+
+
+# -- facts for other invariants
 
 
 def gives_up(world: World, host: Host, address: Address) -> bool:
@@ -49,9 +270,9 @@ def never_heard_former_owner(world: World, host: Host, group: str) -> bool:
     return started_later or host.node.last_heard_ms(former) is None
 
 
-def missed_move(world: World, address: Address, x: str, y: str) -> bool:
+def missed_move(world: World, address: Address, x: Host, y: Host) -> bool:
     """Return whether one host lacks a move of the address to another group, and one was down since (section 24)."""
-    old, new = sorted((world.hosts[x], world.hosts[y]), key=lambda host: host.config.generation)
+    old, new = sorted((x, y), key=lambda host: host.config.generation)
     groups = old.group_of(address), new.group_of(address)
     was_down = max(old.up_ms, new.up_ms) > world.edited_ms.get(address, NEVER)
     states = [world.history.states.get(host.group_of(address) or "", {}).get(host.name) for host in (old, new)]
@@ -63,180 +284,8 @@ def _is_recent(world: World, host: Host, kept_ms: int | None) -> bool:
     if kept_ms is None:
         return False
     limits = bounds.of(world)
-    moment_ms = limits.netlink_ms + limits.drift(0)
+    moment_ms = 2 * limits.netlink_ms + limits.drift(0)  # a renewal may be in progress
     down = world.history.downs.get(host.name)
     if down is not None and kept_ms <= down.at_ms <= kept_ms + moment_ms:
         kept_ms = max(kept_ms, host.up_ms)  # the daemon was frozen before it could ask the kernel
     return world.now <= kept_ms + moment_ms
-
-
-class Excuses:
-    """Computes the allowed overlaps from the state of the world, without a state of its own."""
-
-    def __init__(self, world: World) -> None:
-        self._world = world
-
-    def holders(self, address: Address, x: str, y: str, since: int) -> Excuse:
-        """Return until when both hosts may hold the address."""
-        limits = bounds.of(self._world)
-        # One of the two may have a configuration in which the address belongs to another group.
-        names = {self._world.was_of(address), *(self._world.hosts[h].group_of(address) for h in (x, y))}
-        return max(self._holders(address, name, x, y, since, limits) for name in names)
-
-    def _holders(self, address: Address, name: str | None, x: str, y: str, since: int, limits: bounds.Bounds) -> Excuse:
-        if self._world.voting:
-            until, why = self._handed(name, x, y, since, limits)
-            return max(
-                (since - 1, "the members vote"),
-                (min(until, handed_ms(since)), why),
-                self._relocated(address, x, y, since, limits),
-                self._resumed(x, limits),
-                self._resumed(y, limits),
-            )
-        found = [
-            (since + limits.drift(limits.dead_ms), "the rounding of two clocks"),
-            self._handed(name, x, y, since, limits),
-            self._relocated(address, x, y, since, limits),
-            self._ranked_differently(x, y, since, limits),
-            self._apart(x, y, since, limits.contact_ms + bounds.REMOVE_MS),
-            self.paused(x, limits),
-            self.paused(y, limits),
-            self._killed(x, y, name, since, limits),
-            self._killed(y, x, name, since, limits),
-        ]
-        return max(found)
-
-    def services(self, name: str, x: str, y: str, since: int) -> Excuse:
-        """Return until when both hosts may run units of the group."""
-        limits = bounds.of(self._world)
-        stop_ms = 6 * limits.job_ms
-        back_ms = limits.dead_ms + limits.contact_ms + stop_ms
-        found = [
-            (since - 1, "none"),
-            self._apart(x, y, since, limits.contact_ms + stop_ms),
-            self._was_down(x, back_ms),
-            self._was_down(y, back_ms),
-        ]
-        until, why = max(found)
-        for host in (self._world.hosts[x], self._world.hosts[y]):
-            if until >= since and not host.systemd.stuck.isdisjoint(self._world.groups[name].units):
-                return NEVER, f"those of {host.name} do not stop"
-            if until >= since and host.systemd.unstuck_ms + RETRY_MS >= since:
-                until = max(until, host.systemd.unstuck_ms + RETRY_MS + stop_ms)
-        return until, why
-
-    # -- the exceptions
-
-    def _handed(self, name: str | None, x: str, y: str, since: int, limits: bounds.Bounds) -> Excuse:
-        """(ii) In a handover both may hold it for a frame's delay, a turn and 20 ms. Each lost frame costs a resend."""
-        giving = self._world.history.handed(name, x, y)
-        if giving is None or giving.at_ms > since:
-            return NEVER_MS, "no handover"
-        lost_ms = max(since, self._world.network.lost_ms(x, y) + bounds.RESEND_MS)
-        end_ms = lost_ms + limits.handover_ms
-        hosts = self._world.hosts[x], self._world.hosts[y]
-        edited = [address for address, at_ms in self._world.edited_ms.items() if since - at_ms < limits.settled_ms]
-        if any(host.group_of(address) == name for host in hosts for address in edited):
-            end_ms += bounds.RESEND_MS  # the target adds a new address with its next frame, and is ready only then
-        for host in hosts:
-            down = self._world.history.downs.get(host.name)
-            if down is not None and down.at_ms >= giving.at_ms:
-                given_ms = down.at_ms + bounds.GIVEN_LIFE_MS + LATE_MS
-                end_ms = max(end_ms, given_ms + limits.drift(3_000), host.up_ms + limits.contact_ms)
-        return end_ms, "handover"
-
-    def _relocated(self, address: Address, x: str, y: str, since: int, limits: bounds.Bounds) -> Excuse:
-        """An address that moves to another group stays on the old owner until the new one reports that it holds it."""
-        history = self._world.history
-        keeper = next((h for h in (x, y) if (kept := history.kept_ms(address, h)) is not None and kept >= since), None)
-        if keeper is None:
-            return NEVER_MS, "not moved between groups"
-        end_ms = (
-            max(since + UNNUMBERED_MS, self._world.network.lost_ms(x, y) + limits.keepalive_ms) + limits.handover_ms
-        )
-        down = history.downs.get(keeper)
-        if down is not None:
-            end_ms = max(end_ms, down.at_ms + bounds.GIVEN_LIFE_MS + LATE_MS + limits.drift(3_000))
-        owner = self._world.hosts[y if keeper == x else x]
-        if owner.config.generation < self._world.hosts[keeper].config.generation:
-            # A keeper that learned of several changes at once cannot know which of them moved the address, and waits
-            # until the owner has the last one.
-            end_ms = max(end_ms, since + owner.config.init_dead_ms + limits.dead_ms)
-        else:
-            end_ms = max(end_ms, history.configured_ms.get(owner.name, 0) + limits.keepalive_ms + limits.handover_ms)
-        return end_ms, f"{keeper} keeps the address for another group"
-
-    def _ranked_differently(self, x: str, y: str, since: int, limits: bounds.Bounds) -> Excuse:
-        """Members with different configurations may both be the best candidate. Both then claim at once ([ELECT-7])."""
-        if self._world.hosts[x].config.generation == self._world.hosts[y].config.generation:
-            return NEVER_MS, "one configuration"
-        return since + limits.exchange_ms, "both claimed, with different configurations"
-
-    def _apart(self, x: str, y: str, since: int, after_ms: int) -> Excuse:
-        """(iii) Members that did not hear each other, in one or both directions, have 2 keepalives after contact."""
-        network, limits = self._world.network, bounds.of(self._world)
-        if not (network.hears(x, y) and network.hears(y, x)):
-            return NEVER, "cut"
-        pairs = network.pairs[x, y], network.pairs[y, x]
-        cut_ms = max(p.was_cut_ms for p in pairs)
-        for host in (self._world.hosts[x], self._world.hosts[y]):
-            down = self._world.history.downs.get(host.name)
-            if down is not None and down.at_ms <= cut_ms < host.up_ms:  # a frozen host has no contact
-                cut_ms = host.up_ms
-        # A series of randomly lost frames also counts as a partition, but not for a killed host, whose lost frames
-        # [LEASE-7] limits.
-        run = self._world.hosts[x].runs and self._world.hosts[y].runs
-        silent = run and any(p.lost_ms >= since - limits.dead_ms for p in pairs)
-        if cut_ms < since - 3 * limits.dead_ms - limits.settled_ms and not silent:
-            return NEVER_MS, "never cut"
-        return max(cut_ms, *(p.lost_ms for p in pairs)) + after_ms, "contact"
-
-    def paused(self, x: str, limits: bounds.Bounds) -> Excuse:
-        """The guarantee does not cover a machine that was paused completely (VM suspend), until it receives a claim."""
-        host, down = self._world.hosts[x], self._world.history.downs.get(x)
-        resumed_ms = host.resumed_ms
-        if not resumed_ms:
-            return NEVER_MS, f"{x} was never paused"
-        until = resumed_ms + limits.contact_ms + bounds.REMOVE_MS
-        if down is not None and down.at_ms <= resumed_ms and (not host.runs or host.up_ms > resumed_ms):
-            life_ms = bounds.lifetime_ms(down.dead_ms, down.keepalive_ms)  # it receives nothing; its kernel continues
-            until = max(until, resumed_ms + life_ms + LATE_MS + limits.drift(limits.dead_ms))
-        return until, f"{x} was paused"
-
-    def _resumed(self, x: str, limits: bounds.Bounds) -> Excuse:
-        """A machine that was paused completely counts the votes that it had then, by clocks that stood still."""
-        resumed_ms = self._world.hosts[x].resumed_ms
-        if not resumed_ms:
-            return NEVER_MS, f"{x} was never paused"
-        return resumed_ms + limits.dead_ms + limits.drift(limits.dead_ms), f"{x} was paused"
-
-    def _killed(self, x: str, y: str, name: str | None, since: int, limits: bounds.Bounds) -> Excuse:
-        """(i) x was killed or frozen, and y did not receive more of its last frames than the guarantee allows."""
-        down = self._world.history.downs.get(x)
-        if down is None or down.at_ms > self._world.now:
-            return NEVER_MS, f"{x} was never killed"
-        drift_ms = limits.drift(limits.dead_ms)
-        life_ms = bounds.lifetime_ms(down.dead_ms, down.keepalive_ms)
-        match down.states.get(name or ""):
-            case State.GIVING:
-                return down.at_ms + bounds.GIVEN_LIFE_MS + LATE_MS + drift_ms, f"{x} was killed in a handover"
-            case State.YIELDING | State.ASKING:  # a member that yields to a rival still uses the lifetimes of an owner
-                return down.at_ms + life_ms + LATE_MS + drift_ms, f"{x} was killed while releasing"
-            case _ if since <= down.at_ms:  # both already held it when this one was stopped
-                return down.at_ms + life_ms + LATE_MS + drift_ms, f"{x} was killed while {y} also held it"
-            case _:
-                pass
-        n = bounds.allowance(down.dead_ms, down.keepalive_ms)
-        lost = down.frames - self._world.network.pairs[x, y].delivered
-        if n >= 0 and lost <= n:
-            return NEVER_MS, f"{x} went down with {lost} of {n} frames lost"
-        return down.at_ms + life_ms + LATE_MS + drift_ms, f"{x} went down with {lost} frames lost"
-
-    def _was_down(self, x: str, after_ms: int) -> Excuse:
-        """Services survive a kill or freeze of the agent, until it runs again and cleans up or receives a claim."""
-        host = self._world.hosts[x]
-        if not host.runs:
-            return NEVER, f"{x} is down"
-        if x not in self._world.history.downs and not host.resumed_ms:
-            return NEVER_MS, f"{x} was never down"
-        return host.up_ms + after_ms, f"{x} was down"

@@ -22,29 +22,30 @@ class Fitness(enum.Enum):
     """It failed, and may still back off."""
 
 
-def fitness(world: World, host: Host, group: Group) -> Fitness:
-    """Return whether the host can own the group, from the facts that the simulator knows."""
-    units = set(group.units)
+def is_fit(host: Host, group: Group) -> bool:
+    """Return whether the host can hold the group's addresses now, from the facts that the simulator knows."""
     if host.name not in group.members or host.name in group.maintenance or not host.runs:
-        return Fitness.UNFIT
-    if not all(host.links.get(v.interface or "", True) for v in group.addresses):
-        return Fitness.UNFIT
-    if (
-        occupies(host, group)
-        or host.kernel.refuses & set(group.addresses)
-        or units & (host.systemd.fails | host.systemd.absent)
-    ):
-        return Fitness.UNFIT
+        return False
+    if not all(host.kernel.carrier.get(address.interface or "", True) for address in group.addresses):
+        return False
     if any(check.on_failure == "Release" and (group.name, check.name) in host.failing for check in group.checks):
+        return False
+    refused = occupies(host, group) or not host.kernel.refuses.isdisjoint(group.addresses)
+    return not refused and host.systemd.absent.isdisjoint(group.units)
+
+
+def fitness(world: World, host: Host, group: Group) -> Fitness:
+    """Return whether the host can own the group for good, with its host services."""
+    if not is_fit(host, group) or not host.systemd.fails.isdisjoint(group.units):
         return Fitness.UNFIT
-    if world.history.backs_off(host.name, group.name, bounds.of(world).placed_ms) or units & host.systemd.stuck:
+    if world.history.backs_off(host.name, group.name, bounds.of(world).placed_ms):
         return Fitness.UNSURE
-    return Fitness.FIT
+    return Fitness.FIT if host.systemd.stuck.isdisjoint(group.units) else Fitness.UNSURE
 
 
 def occupies(host: Host, group: Group) -> bool:
     """Return whether the machine has one of the group's addresses configured permanently."""
-    return any(v.ip in host.around.occupied for v in group.addresses)
+    return any(v.ip in host.kernel.occupied for v in group.addresses)
 
 
 def reached(host: Host, group: Group) -> tuple[int, int]:

@@ -51,28 +51,32 @@ class FrameChecks:
         self._epochs: dict[tuple[str, int], tuple[int, int]] = {}
         """The host's incarnation and the highest epoch that it has sent, by (host, group)."""
 
-    def check_beat(self, world: World, host: Host, beat: Frame) -> None:
+    def check_frame(self, world: World, host: Host, frame: Frame) -> None:
         """Check one part of a frame."""
-        for entry in beat.groups:
-            self._epoch(host, beat, entry)
+        for entry in frame.groups:
+            if entry.candidate and entry.state is State.STANDBY and not frame.leaving:
+                world.history.candidates.setdefault((entry.group, host.name), world.now)
+            else:
+                world.history.candidates.pop((entry.group, host.name), None)
+            self._epoch(host, frame, entry)
             if entry.state in OWNING:
                 self._claim(world, host, entry)
             elif entry.state is State.STANDBY:
                 self._standby(world, host, entry)
             if entry.handover is Handover.GO:
-                self._offer(host, beat, entry)
+                self._offer(host, frame, entry)
 
     def forget(self, name: str) -> None:
         """Forget the host's earlier statements."""
         self._epochs = {key: known for key, known in self._epochs.items() if key[0] != name}
 
-    def _epoch(self, host: Host, beat: Frame, entry: GroupEntry) -> None:
+    def _epoch(self, host: Host, frame: Frame, entry: GroupEntry) -> None:
         life, epoch = self._epochs.get((host.name, entry.group), (0, 0))
-        if life == beat.incarnation and entry.epoch < epoch:
+        if life == frame.incarnation and entry.epoch < epoch:
             self._fail("epochs go up", "an epoch never decreases", f"{host.name} sent {epoch}, then {entry.epoch}")
-        if life == beat.incarnation and entry.epoch == epoch:
+        if life == frame.incarnation and entry.epoch == epoch:
             return
-        self._epochs[host.name, entry.group] = (beat.incarnation, entry.epoch)
+        self._epochs[host.name, entry.group] = (frame.incarnation, entry.epoch)
 
     def _claim(self, world: World, host: Host, entry: GroupEntry) -> None:
         claims = self._claims[entry.group]
@@ -113,8 +117,8 @@ class FrameChecks:
                     f"{host.name} reports Standby for {name} and holds its address",
                 )
 
-    def _offer(self, host: Host, beat: Frame, entry: GroupEntry) -> None:
-        key = (beat.incarnation, entry.group, entry.epoch + 1)
+    def _offer(self, host: Host, frame: Frame, entry: GroupEntry) -> None:
+        key = (frame.incarnation, entry.group, entry.epoch + 1)
         target = self._offers.setdefault(key, entry.target)
         if len(self._offers) > CLAIMS_MAX:
             self._offers.popitem(last=False)

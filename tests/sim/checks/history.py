@@ -11,9 +11,12 @@ import itertools
 import typing
 from collections.abc import Callable
 
+from sim.checks import bounds
+from sim.checks.quiet_times import NEVER
 from vyos_agent.core.effects import Decided
 from vyos_agent.core.events import Served
-from vyos_api.node_config import Address
+from vyos_agent.core.model import group_id
+from vyos_api.node_config import Address, Group
 from vyos_api.states_and_reasons import OWNING, Reason, Serving, State
 
 if typing.TYPE_CHECKING:
@@ -31,13 +34,15 @@ BACKOFF_MS, BACKOFF_MAX_MS = 30_000, 3_600_000
 """30 s x 2^n, at most an hour (docs/protocol.md [MOVE-5])."""
 
 
-@dataclasses.dataclass(frozen=True, slots=True)
+@dataclasses.dataclass(slots=True)
 class Giving:
-    """The latest time that a group was given away."""
+    """One time that a group was given away."""
 
     giver: str
     target: str | None
     at_ms: int
+    ended_ms: int = NEVER
+    """When the giver stood by, or owned the group again."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -51,6 +56,14 @@ class Down:
     dead_ms: int
     """The smallest dead interval in its last three frames."""
     keepalive_ms: int
+    netlink_ms: int
+    """How long its netlink calls could take."""
+    writing: bool
+    """Whether one of them was about to add or renew addresses."""
+    fence_ms: int
+    """For how long its fence lets packets pass; NEVER: it has none."""
+    guarded: frozenset[str]
+    """The groups that its guardian must release, because the guardian lives and a candidate was heard."""
 
 
 class History:
@@ -78,6 +91,14 @@ class History:
         self.started_ms: dict[str, int] = {}
         """When each host's daemon last started."""
         self._kept: dict[str, frozenset[Address]] = {}
+        self.claimed_ms: dict[tuple[str, str], int] = {}
+        """When the host last began to own the group, by (group, host)."""
+        self.candidates: dict[tuple[int, str], int] = {}
+        """Since when the host's frames state that it is a candidate, by (identity of the group, host)."""
+        self.excuses: collections.Counter[tuple[str, str]] = collections.Counter()
+        """How often an excuse was needed, by invariant and cause."""
+        self.armed: collections.Counter[str] = collections.Counter()
+        """At how many claims each invariant was armed; "claims" counts all of them."""
         self.downs: dict[str, Down] = {}
         self.failed_ms: dict[tuple[str, str], list[int]] = collections.defaultdict(list)
         """When the host failed to bring up or move the group, by (host, group)."""
@@ -109,12 +130,35 @@ class History:
 
     def went_down(self, host: Host) -> None:
         """Note that a daemon was killed or frozen."""
+        assert host.node is not None
+        assert host.agent is not None
+        tables, limits = host.kernel.tables, bounds.of(self._world)
+        fenced = all(address.ip in tables.fenced for address in self._world.held[host.name])
         self.downs[host.name] = Down(
             at_ms=self._world.now,
             states={g: s[host.name] for g, s in self.states.items() if host.name in s},
             frames=self._world.network.frames[host.name],
             dead_ms=min(self._dead_ms[host.name], default=host.config.dead_ms),
-            keepalive_ms=host.config.keepalive_ms,
+            keepalive_ms=host.node.config.keepalive_ms,
+            netlink_ms=limits.netlink_ms,
+            writing=host.agent.netlink.writing,
+            fence_ms=tables.fence_life_ms if fenced and host.config.fenced else NEVER,
+            guarded=frozenset(g.name for g in host.node.config.groups if self._is_guarded(host, g, limits)),
+        )
+
+    def _is_guarded(self, host: Host, group: Group, limits: bounds.Bounds) -> bool:
+        """Return whether the host has a guardian, and had heard a candidate for the group before its last frame."""
+        world, guardian = self._world, host.guardian
+        if guardian is None or not guardian.process.alive or guardian.steps_left is not None:
+            return False
+        before_ms = world.now - limits.contact_ms - limits.keepalive_ms
+        return max(host.up_ms, self.configured_ms.get(host.name, 0)) < before_ms and any(
+            max(self.candidates.get((group_id(group), other.name), NEVER), other.up_ms) < before_ms
+            and world.network.lost_ms(host.name, other.name) < before_ms - limits.dead_ms
+            and other.runs
+            and other.name in group.members
+            for other in world.hosts.values()
+            if other is not host
         )
 
     def ended(self, host: Host) -> None:
@@ -122,7 +166,8 @@ class History:
             states.pop(host.name, None)
 
     def sent(self, host: Host) -> None:
-        self._dead_ms[host.name].append(host.config.dead_ms)
+        assert host.node is not None
+        self._dead_ms[host.name].append(host.node.config.dead_ms)
 
     def decided(self, host: Host, d: Decided) -> None:
         now = self._world.now
@@ -131,6 +176,11 @@ class History:
         self.transitions[d.before, d.after, d.reason] += 1
         if d.after is State.GIVING:
             self.givings[d.group].append(Giving(host.name, d.peer, now))
+        elif d.after in (State.OWNER, State.STANDBY, State.NONE) and d.before is not d.after:
+            for giving in self.givings[d.group]:
+                giving.ended_ms = min(giving.ended_ms, now if giving.giver == host.name else NEVER)
+        if d.after is State.OWNER and d.before not in (State.OWNER, State.ASKING):
+            self.claimed_ms[d.group, host.name] = now
         if d.reason in FAILURES | DAMPING:
             self._failed(host, d.group)
 
@@ -139,7 +189,7 @@ class History:
         key = (host.name, result.group)
         if result.state is Serving.RUNNING:
             self._failing.discard(key)
-        elif result.state in (Serving.FAILED, Serving.ABSENT) and host.services.wanted.get(result.group):
+        elif result.state in (Serving.FAILED, Serving.ABSENT) and host.served.running.get(result.group):
             if key not in self._failing:
                 self._failed(host, result.group)
             self._failing.add(key)
@@ -188,9 +238,10 @@ class History:
         """Return the hosts whose state is a claim of the group."""
         return [h for h, state in self.states.get(group, {}).items() if state in OWNING]
 
-    def handed(self, group: str | None, x: str, y: str) -> Giving | None:
-        """Return the latest handover of the group between these two hosts."""
-        return next((g for g in reversed(self.givings[group or ""]) if {g.giver, g.target} == {x, y}), None)
+    def handed(self, group: str, x: str, y: str, at_ms: int) -> Giving | None:
+        """Return the handover of the group between these two hosts that was in progress at this time."""
+        found = (g for g in reversed(self.givings[group]) if {g.giver, g.target} == {x, y})
+        return next((giving for giving in found if giving.at_ms <= at_ms <= giving.ended_ms), None)
 
     def backs_off(self, host: str, group: str, within_ms: int) -> bool:
         """Return whether the host may back off now, or did within this time."""

@@ -7,19 +7,18 @@ with the rule's text.
 from __future__ import annotations
 
 import collections
+import itertools
 import typing
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 
-from sim.checks import bounds, expected
-from sim.checks.excuses import Excuses, gives_up, missed_move, never_heard_former_owner, was_unnamed
+from sim.checks import bounds, excuses, expected
+from sim.checks.excuses import Excuse, gives_up, missed_move, never_heard_former_owner, was_unnamed
 from sim.checks.frame_checks import Broken, FrameChecks
 from sim.checks.history import BACKOFF_MS
+from sim.checks.liveness import Liveness
 from sim.checks.quiet_times import NEVER
-from sim.checks.quorum_checks import QuorumChecks
 from sim.checks.tables import TableBounds
-from sim.machine.host import ASK_MS
 from vyos_agent.core import wire
-from vyos_agent.core.addresses.first_use import ASK_AGAIN_MAX_MS
 from vyos_agent.core.effects import Decided
 from vyos_agent.core.model import LinkName
 from vyos_api.node_config import Address
@@ -28,6 +27,8 @@ from vyos_api.states_and_reasons import OWNING, Reason, State
 if typing.TYPE_CHECKING:
     from sim.machine.host import Host
     from sim.world import World
+
+T = typing.TypeVar("T")
 
 ANNOUNCED_MS = 500
 """Time limit for an announcement. It is due at once, but netlink calls may be slow."""
@@ -38,6 +39,12 @@ RETRIES = 5
 """How often a member whose kernel refuses an address claims the group before it waits for 30 s ([ELECT-10])."""
 SOFT = frozenset({Reason.HANDOVER_REQUESTED, Reason.MONITORS_LOST, Reason.FAILBACK, Reason.CORDONED})
 """Reasons of voluntary moves."""
+EXCLUSIVE = {
+    "one holder": "an address has one holder, except in a handover, in a partition, and as LEASE-7 and LEASE-8 allow",
+    "one owner": "members that hear each other, directly or through a neighbor, agree on one owner",
+    "services once": "a host service runs on two nodes only in a partition, or until the lease of a dead daemon ends",
+}
+"""The invariants that forbid two hosts to have the same thing."""
 
 
 class Invariants:
@@ -45,11 +52,10 @@ class Invariants:
 
     def __init__(self, world: World) -> None:
         self._world = world
-        self._excuses = Excuses(world)
+        self.liveness = Liveness(world, self._fail)
         self._frame_checks = FrameChecks(self._fail)
         self._restored_ms: dict[str, int] = {}
         self._tables = TableBounds(self._fail)
-        self._quorum_checks = QuorumChecks(world, self._fail)
         self.off: set[str] = set()
         self._claims: dict[str, collections.deque[int]] = {}
         """When a host became owner, by group."""
@@ -58,8 +64,8 @@ class Invariants:
         """The last holders of each address."""
         self._to_announce: dict[Address, tuple[str, int]] = {}
         """The only holder of each address, and until when it must have announced it."""
-        self._together: dict[tuple[str, str, str], int] = {}
-        """Since when two hosts both have something, by (what, host, host)."""
+        self._overlaps: dict[tuple[str, object, str, str], tuple[int, str]] = {}
+        """Since when two hosts have the same thing, and the latest excuse, by (invariant, thing, host, host)."""
 
     def _fail(self, name: str, quote: str, detail: str) -> None:
         if name not in self.off:
@@ -70,79 +76,47 @@ class Invariants:
     def check(self) -> None:
         """Check everything that follows from the current state."""
         world = self._world
-        together = {}
+        before, self._overlaps = self._overlaps, {}
         for address in world.history.crowded:
-            for x, y in _pairs(world.holders(address)):
-                together[f"address {address.ip}", x, y] = self._one_holder(address, x, y)
-        for name in world.groups:
-            for x, y in _pairs(world.history.claiming_hosts(name)):
-                together[f"claim {name}", x, y] = self._one_owner(name, x, y)
-            for x, y in _pairs(world.serving(name)):
-                together[f"services {name}", x, y] = self._services_once(name, x, y)
-        self._together = together
-        self._quorum_checks.check()
+            for x, y in self._pairs(world.holders(address)):
+                if not missed_move(world, address, x, y):  # its time limit begins when the configuration arrives
+                    self._overlap(before, "one holder", address, x, y, excuses.for_holders)
+        for name, group in world.groups.items():
+            for x, y in self._pairs(h for h in world.history.claiming_hosts(name) if world.hosts[h].runs):
+                self._overlap(before, "one owner", name, x, y, excuses.for_owners)
+            for unit in group.units:
+                for x, y in self._pairs(world.running(unit)):
+                    self._overlap(before, "services once", unit, x, y, excuses.for_services)
+        self.liveness.check()
         self._clients()
         for address in [v for v, (_, until) in self._to_announce.items() if world.now >= until]:
             self._is_announced(address, *self._to_announce.pop(address))
-        if world.now - world.quiet.whole_ms >= bounds.of(world).settled_ms + self._delayed_ms():
+        if world.now - world.quiet.whole_ms >= bounds.of(world).settled_ms + world.replay_delay_ms:
             self._settled()
 
-    def _since(self, what: str, x: str, y: str) -> int:
-        return min(self._world.now, self._together.get((what, x, y), NEVER))
+    def _pairs(self, names: Iterable[str]) -> Iterator[tuple[Host, Host]]:
+        return itertools.combinations([self._world.hosts[name] for name in sorted(names)], 2)
 
-    def _one_holder(self, address: Address, x: str, y: str) -> int:
-        """An address has one holder, except as [LEASE-7], a handover or a partition allow."""
-        if missed_move(self._world, address, x, y):
-            return NEVER  # the time limit begins when the configuration arrives
-        since = self._since(f"address {address.ip}", x, y)
-        until, why = self._excuses.holders(address, x, y, since)
-        if self._world.now > until:
-            self._fail(
-                "one holder",
-                "an address has one holder, except (i) for the time that LEASE-7 and LEASE-8 allow after a kill, "
-                "(ii) in a handover, and (iii) in a partition, until two keepalives after contact",
-                f"{x} and {y} hold {address.ip} since {since}, allowed until {until} ({why})",
-            )
-        self._world.look_again(until + 1)
-        return since
-
-    def _one_owner(self, name: str, x: str, y: str) -> int:
-        """If every two members hear each other directly or through a neighbour, a group has one owner."""
-        world = self._world
-        since = self._since(f"claim {name}", x, y)
-        limits = bounds.of(world)
-        giving = world.history.handed(name, x, y)
-        if giving is not None and world.network.lost_ms(x, y) >= giving.at_ms:
-            # Without a direct connection, the old owner waits until the target must have given up.
-            limit_ms = 2 * limits.validity_ms + limits.handover_ms
-        elif giving is not None:
-            limit_ms = limits.handover_ms + 2 * bounds.RESEND_MS
-        else:
-            limit_ms = limits.exchange_ms
-        until = max(since, world.quiet.joined_ms + limits.settled_ms + self._delayed_ms()) + limit_ms
-        until = max(until, self._excuses.paused(x, limits)[0], self._excuses.paused(y, limits)[0])
+    def _overlap(
+        self,
+        before: Mapping[tuple[str, object, str, str], tuple[int, str]],
+        invariant: str,
+        thing: T,
+        x: Host,
+        y: Host,
+        excuse: Callable[[World, T, Host, Host, int], Excuse],
+    ) -> None:
+        """Check that two hosts may have the same thing now."""
+        world, key = self._world, (invariant, thing, x.name, y.name)
+        since, former = before.get(key, (world.now, ""))
+        until, cause = excuse(world, thing, x, y, since)
         if world.now > until:
-            self._fail(
-                "one owner",
-                "if all nodes run, and every two members hear each other directly or through a neighbour, "
-                "a group has one owner after a frame's delay and a turn of the loop",
-                f"{x} and {y} own {name} since {since}, joined since {world.quiet.joined_ms}, allowed until {until}",
-            )
+            what = thing.ip if isinstance(thing, Address) else thing
+            detail = f"{x.name} and {y.name} have {what} since {since}, allowed until {until} ({cause})"
+            self._fail(invariant, EXCLUSIVE[invariant], detail)
+        world.history.excuses[invariant, cause] += cause != former
+        self._overlaps[key] = since, cause
         world.look_again(until + 1)
-        return since
-
-    def _services_once(self, name: str, x: str, y: str) -> int:
-        """Host services of a group run on two nodes only after a kill or during a partition."""
-        since = self._since(f"services {name}", x, y)
-        until, why = self._excuses.services(name, x, y, since)
-        if self._world.now > until:
-            self._fail(
-                "services once",
-                "host services of a group run on two nodes only after a kill or during a partition",
-                f"those of {name} run on {x} and {y} since {since}, allowed until {until} ({why})",
-            )
-        self._world.look_again(until + 1)
-        return since
 
     def _is_announced(self, address: Address, name: str, until: int) -> None:
         """A new only holder of an address has announced it."""
@@ -196,7 +170,7 @@ class Invariants:
     def settled(self) -> None:
         """Check that every group is where it should be, at the end of a quiet period."""
         world = self._world
-        placed_ms = bounds.of(world).placed_ms + self._delayed_ms()
+        placed_ms = bounds.of(world).placed_ms + world.replay_delay_ms
         if world.now - world.quiet.whole_ms < placed_ms:
             return
         self._settled()
@@ -207,7 +181,7 @@ class Invariants:
             owner = next(iter(world.history.claiming_hosts(name)), "nobody")
             if owner not in expected_owners:
                 self._fail(
-                    "the expected_owners owner",
+                    "the expected owner",
                     "within the time limit each group is owned by the member that the election rules prefer",
                     f"{name} is owned by {owner}, and should be by one of {sorted(expected_owners)}",
                 )
@@ -217,7 +191,7 @@ class Invariants:
         world, group = self._world, self._world.groups[name]
         quote = "addresses, services, ARP caches and the reports of all members agree on the owner in time"
         for address in group.addresses:
-            if world.holders(address) != {owner} and not self._is_withheld(address):
+            if world.holders(address) != {owner} and not world.is_withheld(address):
                 self._fail("holder is owner", quote, f"{owner} owns {name}; {world.holders(address)} hold {address.ip}")
             for client in world.clients.all:
                 if client.cache.get(address, owner) != owner:
@@ -231,12 +205,6 @@ class Invariants:
             for report in host.node.report().groups:
                 if report.name == name and report.owner != owner:
                     self._fail("views agree", quote, f"{host.name} reports {report.owner} as the owner of {name}")
-
-    def _is_withheld(self, address: Address) -> bool:
-        """Return whether the owner may lack an address, because another host has it or had it a moment ago."""
-        world = self._world
-        again_ms = ASK_AGAIN_MAX_MS + ASK_MS + bounds.of(world).contact_ms
-        return address in world.strangers or world.now - world.refused_ms.get(address, -again_ms) < again_ms
 
     # -- actions of hosts
 
@@ -252,8 +220,30 @@ class Invariants:
             )
         if d.after in OWNING and d.before not in OWNING:
             self._ends_in_time(host, d)
+            self._count_armed(host, d)
         if d.after is State.OWNER and d.reason is Reason.PEER_DEAD and d.peer is not None:
             self._is_really_silent(host, d)
+
+    def _count_armed(self, host: Host, d: Decided) -> None:
+        """Count the invariants that have a time limit for this claim, and so could find a fault in it."""
+        world, group = self._world, self._world.groups.get(d.group)
+        others = [h for h in world.hosts.values() if h is not host and h.runs]
+        apart = {
+            h.name
+            for h in others
+            if not (world.network.hears(h.name, host.name) and world.network.hears(host.name, h.name))
+        }
+        rivals = apart.intersection(world.history.claiming_hosts(d.group))
+        former, down = world.hosts.get(d.peer or ""), world.history.downs.get(d.peer or "")
+        armed = {
+            "claims": True,
+            "one holder": world.voting or not rivals,
+            "one owner": not rivals or world.quiet.joined_ms < NEVER,
+            "services once": not rivals,
+            "has a holder": group is not None and self.liveness.expects(host, group),
+            "no overlap with a guardian": bool(former and down and not former.runs and d.group in down.guarded),
+        }
+        world.history.armed.update(name for name, is_armed in armed.items() if is_armed)
 
     def _ends_in_time(self, host: Host, d: Decided) -> None:
         world = self._world
@@ -397,13 +387,20 @@ class Invariants:
         assert host.node is not None
         config = host.node.config
         for data in next(iter(datagrams.values()), ()):
-            beat = wire.unseal(data, config.cluster_id, config.keyring)
-            if isinstance(beat, wire.Frame):
-                self._frame_checks.check_beat(self._world, host, beat)
+            frame = wire.unseal(data, config.cluster_id, config.keyring)
+            if isinstance(frame, wire.Frame):
+                self._frame_checks.check_frame(self._world, host, frame)
 
     def asked(self, host: Host) -> None:
         """Check a question to the witness."""
-        self._quorum_checks.asked(host)
+        world, limits = self._world, bounds.of(self._world)
+        quiet_ms = min(world.now - t for t in (world.quiet.whole_ms, *world.quiet.disturbed_ms.values()))
+        if quiet_ms > limits.settled_ms + limits.dead_ms and not world.network.weather.late_ms:
+            self._fail(
+                "a quiet cluster must not ask the witness",
+                "while all members hear each other, nothing is written to the API server",
+                f"{host.name} asks the witness; nothing has happened for {quiet_ms} ms",
+            )
 
     def restored(self, host: Host) -> None:
         """Forget the statements of a machine that was restored to an earlier state."""
@@ -418,23 +415,12 @@ class Invariants:
             self._fail(
                 "deadline ahead", "`deadline > now` after every step", f"{host.name}: {node.deadline} <= {at_ms}"
             )
-        self._tables.look(node)
+        self._tables.count_step(node)
 
     # -- helper functions
 
     def _quiet(self, group: str, bound_ms: int) -> bool:
         world = self._world
-        if world.history.damped(group, bound_ms + self._delayed_ms()):
+        if world.history.damped(group, bound_ms + world.replay_delay_ms):
             return False  # a member that backed off may get its group back
-        return world.now - world.quiet.quiet_since(group) > bound_ms + self._delayed_ms()
-
-    def _delayed_ms(self) -> int:
-        """Return by how much replayed frames may delay a decision: one dead interval in total."""
-        limits = bounds.of(self._world)
-        recently = self._world.now - self._world.quiet.replayed_ms < 2 * limits.placed_ms
-        return limits.dead_ms if recently else 0
-
-
-def _pairs(names: Iterable[str]) -> list[tuple[str, str]]:
-    who = sorted(names)
-    return [(x, y) for i, x in enumerate(who) for y in who[i + 1 :]]
+        return world.now - world.quiet.quiet_since(group) > bound_ms + world.replay_delay_ms

@@ -41,7 +41,7 @@ class QuietTimes:
         self.calm = not network.weather.loss
         running = [h.name for h in world.hosts.values() if h.runs]
         self.reach = self.calm and network.joined(running)
-        lacked, self._lacks_votes = self._lacks_votes, world.voting and not all(map(self._has_quorum, running))
+        lacked, self._lacks_votes = self._lacks_votes, world.may_vote and not all(map(self._has_quorum, running))
         if not self.reach or lacked or self._lacks_votes:
             self.may_move(None)
         joined = self.reach and len(running) == len(world.hosts)

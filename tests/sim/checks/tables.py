@@ -26,7 +26,7 @@ class TableBounds:
         self._fail = fail
         self._steps = 0
 
-    def look(self, node: Node) -> None:
+    def count_step(self, node: Node) -> None:
         """Count a step of this node, and check it if it is time."""
         self._steps += 1
         if self._steps % EVERY_STEPS == 0:

@@ -9,11 +9,13 @@ import collections
 import dataclasses
 from collections.abc import Callable, Iterable, Mapping
 
+from msgspec import structs
+
 from sim.build import config
 from sim.checks import bounds
 from sim.faults.kinds import Fault, inflict
 from sim.machine.host import Host
-from sim.machine.transport import PORT
+from sim.machine.sockets import PORT
 from sim.world import World
 from vyos_agent.core.model import Config, Keyring
 from vyos_agent.edge.transport.staged_heartbeats import FORMER_MAX
@@ -24,8 +26,9 @@ HEAL_LIMIT_MS = 3_600_000
 """Time limit for the end of all faults, far above the longest one."""
 FOLLOWED_MS = 500
 """How often it is looked whether all members have followed a change of where frames go."""
-LATE_MS = (0, 400)
-"""Time until a published configuration reaches a member without faults."""
+LATE_MS = 400
+"""A published configuration reaches a member without faults within this time, or one keepalive interval."""
+RENAMED = "-renamed"
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -45,6 +48,11 @@ class Spec:
     standby: frozenset[str] = frozenset()
     quorum: Quorum = Quorum.NONE
     asks_first: bool = False
+    fenced: bool = False
+    announcements: tuple[int, int, int] = (5, 200, 60_000)
+    """Count, interval and refresh interval."""
+    renamed: frozenset[str] = frozenset()
+    """Groups whose names end with RENAMED now. Faults use the original names."""
 
     @property
     def present(self) -> tuple[Group, ...]:
@@ -55,7 +63,7 @@ class Spec:
         """Return the NodeConfig of one member."""
         return config(
             me,
-            self.present,
+            [structs.replace(g, name=g.name + RENAMED) if g.name in self.renamed else g for g in self.present],
             keepalive_ms=self.keepalive_ms,
             dead_ms=self.dead_ms,
             init_dead_ms=self.init_dead_ms,
@@ -65,6 +73,8 @@ class Spec:
             standby=me in self.standby,
             quorum=self.quorum,
             asks_first=self.asks_first,
+            fenced=self.fenced,
+            announcements=self.announcements,
         )
 
 
@@ -80,8 +90,10 @@ class Driver:
         self.done: collections.Counter[str] = collections.Counter()
         self.deprived: set[str] = set()
         """Members that currently receive no configurations."""
-        self.changing = self.rotating = False
-        """Whether a change of intervals or of keys is in progress."""
+        self.rotating = False
+        """Whether a change of keys is in progress."""
+        self.edited: set[tuple[str, str]] = set()
+        """The fields that are changed for a while, by group ("-": the cluster) and name."""
         self.edits = 0
         """Changes of where frames go, or of their secret, since every member had the same."""
         self.added_addresses = 0
@@ -120,7 +132,8 @@ class Driver:
 
     def may_move(self, groups: Iterable[str] | None = None) -> None:
         """Note that a fault may move these groups; None: all."""
-        self.world.quiet.may_move(groups)
+        names = None if groups is None else [name.removesuffix(RENAMED) for name in groups]
+        self.world.quiet.may_move(names and [*names, *(name + RENAMED for name in names)])
 
     def may_move_groups_of(self, name: str) -> None:
         """Note that the loss of this member may move the groups that it owns, and those that are moving."""
@@ -144,11 +157,16 @@ class Driver:
 
     # -- the operator's role
 
+    @property
+    def latest_ms(self) -> int:
+        """How long a configuration may take. At least a keepalive interval, so that it arrives at any moment of it."""
+        return max(LATE_MS, *(host.config.keepalive_ms for host in self.world.hosts.values()))
+
     def publish(self, change: Callable[[Spec], Spec], *, late: Mapping[str, int] | None = None) -> None:
         """Publish a new generation. Members receive it after a delay, or read it at their next start."""
         self.spec = dataclasses.replace(change(self.spec), generation=self.spec.generation + 1)
         for host in self.world.hosts.values():
-            wait_ms = (late or {}).get(host.name, self.world.rng.randint(*LATE_MS))
+            wait_ms = (late or {}).get(host.name, self.world.rng.randint(0, self.latest_ms))
             if host.name not in self.deprived:
                 self.world.at(self.world.now + wait_ms, lambda h=host: self.reach(h))  # type: ignore[misc]
 
@@ -172,7 +190,7 @@ class Driver:
     def _is_followed(self) -> None:
         """Look whether all members have followed."""
         hosts = self.world.hosts.values()
-        if any(h.seen_generation != self.spec.generation or h.transport.changing for h in hosts):
+        if any(h.seen_generation != self.spec.generation or h.changing for h in hosts):
             self.end_later(FOLLOWED_MS, self._is_followed)
             return
         self.edits = 0

@@ -6,9 +6,9 @@ import random
 
 from sim.faults.driver import Driver
 from sim.faults.kinds import Args, Shape, for_host, host, kind, two
-from vyos_agent.core.events import Stopping
+from sim.machine.sockets import QUEUE_MAX
 
-BOUNDARIES = ("Send", "Hold", "Serve", "Announce", "Persist", "Decided")
+BOUNDARIES = ("Send", "Hold", "Serve", "Prepare", "Announce", "Persist", "Decided")
 """Effects before which a freeze may happen."""
 
 
@@ -126,7 +126,7 @@ def overflow(driver: Driver, name: str, for_ms: str) -> bool:
     driver.may_move()  # It loses the frames of all others, possibly for too short a time to count as late.
     machine.freeze()
     driver.world.quiet.replayed_ms = driver.world.now
-    driver.world.network.replay(300, 0, [name])
+    driver.world.network.replay(3 * QUEUE_MAX, 0, [name])
     _thaw_later(driver, name, int(for_ms))
     return True
 
@@ -183,7 +183,7 @@ def sigterm(driver: Driver, name: str, back_ms: str) -> bool:
         return False
     driver.may_move_groups_of(name)
     life = machine.life
-    machine.feed(Stopping())
+    machine.terminate()
 
     def gone() -> None:
         if machine.clock.paused:
@@ -204,7 +204,7 @@ def clock_rate(driver: Driver, name: str, ppm: str) -> bool:
     machine = driver.host(name)
     if machine.clock.paused:
         return False
-    machine.clock.run_at(driver.world.now, int(ppm))
+    machine.clock.run_at(int(ppm))
     return True
 
 

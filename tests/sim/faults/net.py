@@ -77,14 +77,14 @@ def _carrier(driver: Driver, names: list[str], interface: str, for_ms: str) -> b
     driver.may_move()
     for name in new:
         network.deaf.add((name, interface))
-        driver.host(name).set_link(interface, up=False)
+        driver.host(name).kernel.set_carrier(interface, up=False)
 
     def up() -> None:
         driver.may_move()
         network.note_cuts()
         for name in new:
             network.deaf.discard((name, interface))
-            driver.host(name).set_link(interface, up=True)
+            driver.host(name).kernel.set_carrier(interface, up=True)
 
     driver.end_later(int(for_ms), up)
     return bool(new)
@@ -98,13 +98,13 @@ def unnumbered(driver: Driver, name: str, interface: str, for_ms: str) -> bool:
         return False
     driver.may_move()
     network.mute.add((name, interface))
-    driver.host(name).around.set_mute(interface, mute=True)
+    driver.host(name).kernel.set_mute(interface, mute=True)
 
     def over() -> None:
         driver.may_move()
         network.note_cuts()
         network.mute.discard((name, interface))
-        driver.host(name).around.set_mute(interface, mute=False)
+        driver.host(name).kernel.set_mute(interface, mute=False)
 
     driver.end_later(int(for_ms), over)
     return True

@@ -3,16 +3,22 @@
 from __future__ import annotations
 
 import dataclasses
+import functools
 import random
+from collections.abc import Callable, Iterable
+from typing import Any
 
 from msgspec import structs
 
+from sim.build import check
 from sim.faults.driver import Driver, Spec
 from sim.faults.kinds import Args, Shape, for_host, host, kind
 from vyos_agent.core.model import Keyring
 from vyos_api.lease_timing import min_quorum_dead_ms
 from vyos_api.node_config import Address, Group
 from vyos_api.states_and_reasons import Quorum
+
+Change = Callable[[Spec], Spec]
 
 
 @kind("no-config", lambda rng, shape: (host(rng, shape), str(4 * shape.span(rng))), weight=5)
@@ -133,31 +139,89 @@ def remove_member(driver: Driver, group: str, name: str, for_ms: str) -> bool:
     return True
 
 
-@kind("intervals", lambda rng, shape: (str(rng.choice((50, 80, 120, 200))), str(4 * shape.span(rng))), weight=5)
-def intervals(driver: Driver, percent: str, for_ms: str) -> bool:
-    """Change the intervals to between half and twice their values. This must not move any group."""
-    spec = driver.spec
-    keepalive_ms = max(20, spec.keepalive_ms * int(percent) // 100)
-    dead_ms = max(2 * keepalive_ms + 1, spec.dead_ms * int(percent) // 100, 100)
+CLUSTER_EDITS: dict[str, Callable[[Spec, random.Random], dict[str, Any]]] = {
+    "intervals": lambda spec, rng: _intervals(spec, rng.choice((20, 25, 50, 80, 120, 200))),
+    "dead-interval": lambda spec, rng: {"dead_ms": min(29_000, int(spec.keepalive_ms * rng.choice((2.1, 3, 4, 6))))},
+    "keepalive-interval": lambda spec, rng: {"keepalive_ms": max(10, int(spec.dead_ms / rng.choice((2.1, 3, 4, 6))))},
+    "init-dead-interval": lambda spec, rng: {"init_dead_ms": rng.choice((29_000, 40_000))},
+    "announcements": lambda spec, rng: {"announcements": (rng.randint(1, 8), rng.choice((50, 400)), 10_000)},
+    "fence": lambda spec, rng: {"fenced": not spec.fenced},
+    "conflict-policy": lambda spec, rng: {"asks_first": not spec.asks_first},
+    "quorum": lambda spec, rng: {"quorum": Quorum.WITNESS if spec.quorum is Quorum.NONE else Quorum.NONE},
+}
+"""Edits that must not move any group, except for the quorum rule. Other kinds of faults edit the remaining fields."""
+GROUP_EDITS: dict[str, Callable[[Group, random.Random], dict[str, Any]]] = {
+    "failback-delay": lambda group, rng: {"failback_delay_ms": rng.choice((0, 500, 3_000))},
+    "monitors": lambda group, rng: {"monitors": group.monitors[1:] if group.monitors else ("192.0.2.1",)},
+    "checks": lambda group, rng: {"checks": () if group.checks else (check(releases=rng.random() < 0.5),)},
+    "units": lambda group, rng: {"units": (*group.units[rng.randrange(2) :], f"{group.name}-added.service")},
+}
 
-    def change(s: Spec) -> Spec:
-        return dataclasses.replace(s, keepalive_ms=keepalive_ms, dead_ms=min(dead_ms, 29_000))
 
-    def back(s: Spec) -> Spec:
-        return dataclasses.replace(s, keepalive_ms=spec.keepalive_ms, dead_ms=spec.dead_ms)
+def _intervals(spec: Spec, percent: int) -> dict[str, Any]:
+    keepalive_ms = max(min(20, spec.keepalive_ms), spec.keepalive_ms * percent // 100)
+    return {"keepalive_ms": keepalive_ms, "dead_ms": min(29_000, spec.dead_ms * keepalive_ms // spec.keepalive_ms)}
 
-    if driver.changing:
+
+def _is_valid(spec: Spec) -> bool:
+    """Return whether the API accepts the intervals, and a simulated netlink call is short enough for them."""
+    lowest_ms = 2 * spec.keepalive_ms + 1 if spec.quorum is Quorum.NONE else min_quorum_dead_ms(spec.keepalive_ms)
+    return max(lowest_ms, 30) <= spec.dead_ms <= spec.init_dead_ms
+
+
+def _edit(rng: random.Random, shape: Shape, fields: Iterable[str]) -> Args:
+    return rng.choice(list(fields)), str(rng.getrandbits(16)), str(4 * shape.span(rng))
+
+
+@kind("edit", lambda rng, shape: _edit(rng, shape, CLUSTER_EDITS), weight=20)
+def edit(driver: Driver, field: str, seed: str, for_ms: str) -> bool:
+    """Change a field of the cluster for a while. Each member receives that at a random moment between two frames."""
+    changes = CLUSTER_EDITS[field](driver.spec, random.Random(int(seed)))
+    before = {name: getattr(driver.spec, name) for name in changes}
+    key = "-", "intervals" if "interval" in field or field == "quorum" else field  # these are valid only together
+    if not _is_valid(dataclasses.replace(driver.spec, **changes)):
         return False
-    if spec.quorum is not Quorum.NONE and dead_ms < min_quorum_dead_ms(keepalive_ms):
+    groups: list[str] | None = None if field == "quorum" else []
+    return _for_a_while(driver, key, int(for_ms), groups, *(_with(each) for each in (changes, before)))
+
+
+@kind("edit-group", lambda rng, shape: (rng.choice(shape.groups), *_edit(rng, shape, GROUP_EDITS)), weight=10)
+def edit_group(driver: Driver, group: str, field: str, seed: str, for_ms: str) -> bool:
+    """Change a field of one group for a while. This must not affect other groups."""
+    found = next(g for g in driver.spec.groups if g.name == group)
+    changes = GROUP_EDITS[field](found, random.Random(int(seed)))
+    before = {name: getattr(found, name) for name in changes}
+    edits = (driver.with_group(group, functools.partial(structs.replace, **each)) for each in (changes, before))
+    return _for_a_while(driver, (group, field), int(for_ms), [group], *edits)
+
+
+@kind("rename-group", lambda rng, shape: (rng.choice(shape.groups), str(4 * shape.span(rng))), weight=6)
+def rename_group(driver: Driver, group: str, for_ms: str) -> bool:
+    """Give a group another name, and later its former one. Its addresses and units stay the same."""
+
+    def rename(spec: Spec) -> Spec:
+        return dataclasses.replace(spec, renamed=spec.renamed ^ {group})
+
+    return _for_a_while(driver, (group, "name"), int(for_ms), [group], rename, rename)
+
+
+def _with(changes: dict[str, Any]) -> Change:
+    return lambda spec: dataclasses.replace(spec, **changes)
+
+
+def _for_a_while(
+    driver: Driver, field: tuple[str, str], for_ms: int, groups: list[str] | None, change: Change, undo: Change
+) -> bool:
+    if field in driver.edited:
         return False
-    driver.changing = True
-    _publish(driver, change, None)
 
     def over() -> None:
-        driver.changing = False
-        _publish(driver, back, None)
+        driver.edited.discard(field)
+        _publish(driver, undo, groups)
 
-    driver.end_later(int(for_ms), over)
+    driver.edited.add(field)
+    _publish(driver, change, groups)
+    driver.end_later(for_ms, over)
     return True
 
 
@@ -306,9 +370,8 @@ def new_secret(driver: Driver, seed: str, name: str, late_ms: str) -> bool:
     return driver.move_frames(lambda s: dataclasses.replace(s, keyring=keyring), {name: int(late_ms)})
 
 
-def _publish(driver: Driver, change: object, groups: list[str] | None) -> None:
-    assert callable(change)
+def _publish(driver: Driver, change: Change, groups: list[str] | None) -> None:
     driver.may_move(groups)
     driver.publish(change)
     # It reaches the last member a little later.
-    driver.end_later(500, lambda: driver.may_move(groups))
+    driver.end_later(driver.latest_ms + 100, lambda: driver.may_move(groups))

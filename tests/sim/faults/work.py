@@ -37,14 +37,14 @@ def refuse(driver: Driver, name: str, group: str, for_ms: str) -> bool:
 def occupy(driver: Driver, name: str, group: str, for_ms: str) -> bool:
     """Configure an address of the group permanently on the machine."""
     found, machine = driver.world.groups.get(group), driver.host(name)
-    if found is None or machine.around.occupied:
+    if found is None or machine.kernel.occupied:
         return False
     driver.may_move([group])
-    machine.around.occupy(*(v.ip for v in found.addresses))
+    machine.kernel.occupy(*(v.ip for v in found.addresses))
 
     def over() -> None:
         driver.may_move(None)
-        machine.around.occupy()
+        machine.kernel.occupy()
 
     driver.end_later(int(for_ms), over)
     return True
@@ -58,10 +58,7 @@ def steal(driver: Driver, name: str, group: str) -> bool:
         return False
     driver.may_move([group])
     machine.robbed_ms = driver.world.now
-    for address in found.addresses:
-        machine.kernel.remove(address)
-    machine.look()
-    machine.keeper.wake()
+    machine.kernel.remove(found.addresses)
     return True
 
 
@@ -108,7 +105,9 @@ def _break_unit(driver: Driver, name: str, unit: str, for_ms: str, what: str) ->
 
     def over() -> None:
         broken.discard(unit)
-        systemd.unstuck_ms = driver.world.now
+        if what == "stuck":
+            systemd.unstuck_ms = driver.world.now
+        systemd.on_unit(unit)
         driver.may_move(groups)
 
     driver.end_later(int(for_ms), over)
@@ -136,11 +135,12 @@ def unit_absent(driver: Driver, name: str, unit: str, for_ms: str) -> bool:
 @kind("unit-crash", lambda rng, shape: _on_group(rng, shape)[:2], weight=6)
 def unit_crash(driver: Driver, name: str, group: str) -> bool:
     """Let a running service end by itself."""
-    machine = driver.host(name)
-    if not machine.systemd.runs(group) or not machine.runs:
+    machine, found = driver.host(name), driver.world.groups.get(group)
+    running = [unit for unit in machine.systemd.running if found is not None and unit in found.units]
+    if not running or not machine.runs:
         return False
     driver.may_move([group])
-    machine.services.crash(group)
+    machine.systemd.crash(running[-1])
     return True
 
 
@@ -173,8 +173,24 @@ def _monitors(driver: Driver, names: list[str], lost: str, for_ms: str) -> bool:
 def _set_monitors(driver: Driver, names: list[str], addresses: list[str], *, reachable: bool) -> None:
     driver.may_move([g.name for g in driver.world.groups.values() if set(g.monitors) & set(addresses)])
     for name in names:
-        driver.host(name).monitors.update(dict.fromkeys(addresses, reachable))
-        driver.host(name).tell_monitors()
+        driver.host(name).reaches(dict.fromkeys(addresses, reachable))
+
+
+@kind("check-fails", _on_group, weight=6)
+def check_fails(driver: Driver, name: str, group: str, for_ms: str) -> bool:
+    """Let the health check of a group fail on one member."""
+    found, machine = driver.world.groups.get(group), driver.host(name)
+    if found is None or not found.checks or (group, found.checks[0].name) in machine.failing:
+        return False
+    check = found.checks[0].name
+
+    def set_result(*, passes: bool) -> None:
+        driver.may_move([group])
+        machine.check(group, check, passes=passes)
+
+    set_result(passes=False)
+    driver.end_later(int(for_ms), lambda: set_result(passes=True))
+    return True
 
 
 def _command(rng: random.Random, shape: Shape) -> Args:

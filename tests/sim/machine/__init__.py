@@ -1,1 +1,1 @@
-"""One simulated machine and its daemon."""
+"""The models on which the product's daemon and guardian run: clocks, processes, the kernel, systemd and the LAN."""

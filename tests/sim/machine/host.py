@@ -1,31 +1,24 @@
-"""One simulated machine: the production core, and a replacement for the daemon's I/O with virtual time.
-
-The machine has its own kernel, systemd, disk and clocks. Pending effects of the daemon are a queue, so that a freeze
-can happen between any decision and its effect.
-"""
+"""One simulated machine: its clocks, kernel, systemd and disk, and the product's agent that runs on them."""
 
 from __future__ import annotations
 
-import collections
 import copy
 import dataclasses
 import random
 import typing
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
 
+from sim.machine.agent import Agent, Guardian
 from sim.machine.clock import Clock
-from sim.machine.guardian import Guardian
-from sim.machine.keeper import Keeper
-from sim.machine.kernel import Kernel
-from sim.machine.services import Services, Systemd
-from sim.machine.sockets import Sockets
-from sim.machine.surroundings import Surroundings
-from sim.machine.transport import PORT, Transport
+from sim.machine.kernel import Kernel, Tables
+from sim.machine.sockets import PORT, Socket
+from sim.machine.systemd import Systemd
 from sim.witness import KubeSync
 from vyos_agent.core import effects, events
 from vyos_agent.core.model import Config, Ending
 from vyos_agent.core.node import Node
 from vyos_agent.edge.kernel.address_diff import SLIP_MS
+from vyos_agent.edge.transport.endpoints import Endpoints
 from vyos_api.node_config import Address
 from vyos_api.states_and_reasons import Reason
 
@@ -33,22 +26,37 @@ if typing.TYPE_CHECKING:
     from sim.world import World
 
 
-ASK_MS = 300
-"""How long the LAN is asked whether another host has an address."""
-
-
 @dataclasses.dataclass(frozen=True, slots=True)
 class Snapshot:
-    """A complete machine at one time of its own clock."""
+    """A machine at one time of its own clock."""
 
     config: Config
     at_ms: int
     node: Node
-    kernel: Kernel
-    systemd: Systemd
-    transport: Transport
-    wanted: Mapping[str, tuple[str, ...]]
-    occupied: bool
+    tables: Tables
+    running: tuple[str, ...]
+    endpoints: tuple[Endpoints, ...]
+    served: effects.Serve
+
+
+class _WatchedNode:
+    """A core whose events and effects the world sees, and that can be frozen between two effects."""
+
+    def __init__(self, host: Host, node: Node, first: tuple[effects.Effect, ...]) -> None:
+        self._host, self._node, self._first = host, node, first
+
+    def __getattr__(self, name: str) -> object:
+        return getattr(self._node, name)
+
+    def step(self, event: events.Event, now: int) -> Iterator[effects.Effect]:
+        host, first, self._first = self._host, self._first, ()
+        out = self._node.step(event, now)
+        host.world.stepped(host, event, now)
+        for effect in (*first, *out):
+            if host.trap == type(effect).__name__:
+                host.spring_trap()
+            host.performs(effect)
+            yield effect
 
 
 class Host:
@@ -56,70 +64,84 @@ class Host:
 
     def __init__(self, world: World, config: Config, seed: int | str, name: str | None = None) -> None:
         self.world, self.config = world, config
+        self.port = PORT
+        """Of the newest configuration that has come."""
         self.name = name or config.me
         """Name of the machine. By mistake, two machines may have the same member name."""
         self.rng = random.Random(f"host {self.name} {seed}")
-        self.clock = Clock(world.now, local_ms=world.now)
-        self.kernel = Kernel(self.rng)
-        self.systemd = Systemd(self.rng)
-        self.node: Node | None = None
-        self.keeper, self.services = Keeper(self), Services(self)
+        self.clock = Clock(world)
+        self.kernel, self.systemd = Kernel(self), Systemd(self)
         self.kube_sync = KubeSync(self)
+        self.sockets: list[Socket] = []
+        self.disk: dict[str, int] = {}
+        """The epochs in the state directory."""
+        self.endpoints: tuple[Endpoints, ...] = ()
+        """The endpoints in the state directory: the configured ones, and former ones during a change."""
+        self.agent: Agent | None = None
+        self.node: Node | None = None
+        """The core of the daemon, while it serves the cluster."""
+
+        # Settings and faults
         self.phase_ms: int | None = None
         """The phase of its frames, as on a node with several clusters."""
         self.guarded = False
         """Whether a guardian is started with the daemon."""
         self.guardian_steps: int | None = None
-        """How many steps each guardian makes before it dies; None: it does not die by itself."""
-        self.guardian: Guardian | None = None
-        self.frozen = False
+        """How many system calls each guardian makes before it dies; None: it does not die by itself."""
+        self.hooks_ms: dict[str, int] = {}
+        """The hooks, and how long each takes. A daemon that starts without any has no directory for them."""
         self.trap: str | None = None
         """Freeze the daemon before the next effect of this kind."""
         self.on_trap: Callable[[], None] | None = None
-        self.disk: dict[str, int] = {}
-        self.port = PORT
-        """Of the newest configuration that has come."""
-        self.transport = Transport(config)
-        self.around = Surroundings(self.feed, self.transport)
-        self.links = self.around.links
         self.monitors: dict[str, bool] = {}
         self.monitored_after_ms = 0
-        """Time from the daemon's start to its first monitor results."""
+        """Time from a configuration to the results of its monitors and checks."""
         self.failing: set[tuple[str, str]] = set()
         """Health checks that fail here, by group and name."""
-        self.twin = False
-        """Whether it stopped because another node uses its name. It must not restart automatically."""
         self.netlink_ms: tuple[int, int] | None = None
         """Duration of netlink calls on this machine; None: the default of the world."""
         self.netlink_bounds_ms: list[int] = []
         """Maximum durations of netlink calls that may still be running, one for each slow period."""
+
+        # Facts for the invariants, in the simulator's time
         self.decisions: list[tuple[int, effects.Decided]] = []
-        self.down_ms: int | None = None
-        """Simulator time since when no daemon runs here, or since when it is stopped."""
-        self.up_ms = 0
-        """Simulator time at which the daemon last started, thawed or resumed."""
-        self.resumed_ms = 0
-        """Simulator time at which the whole machine last resumed after a pause."""
-        self.robbed_ms = 0
-        """Simulator time at which somebody else last removed an address."""
         self.last_reason: dict[str, Reason] = {}
         """Reason of the last state change, by group."""
+        self.served = effects.Serve({})
+        """The core's latest request for host services."""
+        self.twin = False
+        """Whether it stopped because another node uses its name."""
         self.life = 0
-        self._power = 0
-        self._sockets = Sockets()
-        self._pending: list[events.Event] = []
-        self._work: collections.deque[tuple[events.Event | effects.Effect, int]] = collections.deque()
-        self._suspended_ms: int | None = None
-        self._slept_ms = 0
-        """How much CLOCK_BOOTTIME advanced more than the monotonic clock since the last turn."""
-        self._armed_ms: int | None = None
-        self._expiry_ms: int | None = None
+        """Counts the cores that it has had."""
+        self.up_ms = 0
+        """When the daemon last started, thawed or resumed."""
+        self.resumed_ms = 0
+        """When the whole machine last resumed after a pause, or was restored."""
+        self.robbed_ms = 0
+        """When another program last removed an address."""
+
+        self._incarnation: int | None = None
+        self._restoring: Snapshot | None = None
+        self._suspended = False
         self._parked: list[Callable[[], None]] = []
 
     @property
     def now(self) -> int:
         """The monotonic clock of this machine."""
-        return self.clock.local(self.world.now)
+        return self.clock.now
+
+    @property
+    def guardian(self) -> Guardian | None:
+        return self.agent.guardian if self.agent is not None else None
+
+    @property
+    def frozen(self) -> bool:
+        return self.agent is not None and self.agent.process.alive and self.agent.process.frozen
+
+    @property
+    def runs(self) -> bool:
+        """Whether the daemon serves the cluster, and is not frozen or paused."""
+        return self.node is not None and not self.frozen and not self.clock.paused
 
     @property
     def seen_generation(self) -> int:
@@ -127,9 +149,9 @@ class Host:
         return self.node.config.generation if self.node is not None else 0
 
     @property
-    def runs(self) -> bool:
-        """Whether the daemon runs and is not frozen or paused."""
-        return self.node is not None and not self.frozen and not self.clock.paused
+    def changing(self) -> bool:
+        """Whether former endpoints are in use."""
+        return len(self.endpoints) > 1
 
     @property
     def writes_late(self) -> bool:
@@ -144,141 +166,109 @@ class Host:
     # -- start and stop
 
     def start(self, incarnation: int | None = None) -> None:
-        """Power on the machine, or start the daemon again."""
-        self._end()
-        incarnation = incarnation or self.rng.getrandbits(64) or 1
-        self.frozen, self.down_ms, self.up_ms = False, None, self.world.now
-        self.transport.apply(self.config, self.port)
-        self.node = Node(self.transport.core, incarnation=incarnation, epochs=dict(self.disk), now=self.now)
-        self.keeper, self.services = Keeper(self), Services(self)
-        self.services.configure(self.config)
-        self.end_guardian()
-        self.guardian = Guardian(self, self.guardian_steps) if self.guarded else None
-        self.world.started(self)
-        hints = [events.Hinted(dict(self.world.status))] if self.world.status else []
-        self.turn(*hints, *self.around.initial_events())
-        if self.phase_ms is not None:
-            self.turn(events.Aligned(self.phase_ms))
-        if self.config.monitors:
-            self.later(self.monitored_after_ms, self.tell_monitors)
-        self.later(self.monitored_after_ms, self.tell_checks)
+        """Power on the machine, or start the agent again."""
+        self.shut_down()
+        self._incarnation = incarnation
+        self.agent = Agent(self)
+        self.agent.configure()
 
-    def _end(self) -> None:
-        self.life += 1
-        self.last_reason.clear()
-        self.node = None
-        self._sockets = Sockets()
-        self._pending.clear()
-        self._work.clear()
-        self._armed_ms, self.trap = None, None
-
-    def end_guardian(self) -> None:
-        """Kill the guardian, if there is one. It stops before its next step."""
+    def shut_down(self) -> None:
+        """End the daemon and its guardian at once."""
         if self.guardian is not None:
-            self.guardian.die()
-            self.guardian = None
+            self.guardian.process.kill()
+        self.kill()
 
     def kill(self) -> None:
         """Kill the daemon. Without a guardian, the kernel keeps the addresses until they expire."""
-        if self.down_ms is None:
-            self.down_ms = self.world.now
-            self.world.went_down(self)
-        self._end()
-        self.frozen = False
-        self.world.ended(self)
-        if self.guardian is not None:
-            self.guardian.daemon_ended()
+        self._end_node()
+        if self.agent is not None and self.agent.process.alive:
+            self.agent.process.kill()
+            self.sockets.clear()
+            self.trap = None
+            if self.guardian is not None:
+                self.guardian.daemon_ended()
 
     def power_off(self) -> None:
         """Power off the machine. Only the disk keeps its content."""
-        self.end_guardian()
-        self.kill()
-        self._power += 1
-        self.kernel, self.systemd = Kernel(self.rng), Systemd(self.rng)
-        self._expiry_ms = None
-        self.look()
-        self.world.services_changed(self, None)
+        self.shut_down()
+        self.kernel.restore(Tables())
+        self.systemd.restore(())
 
     def freeze(self) -> None:
-        """Stop the process like SIGSTOP or a blocked loop. The kernel continues."""
-        if self.node is not None and not self.frozen:
-            self.frozen, self.trap = True, None
-            self.down_ms = self.world.now
-            self.keeper.froze()
+        """Stop the process like SIGSTOP. The kernel continues."""
+        if self.agent is not None and self.node is not None and not self.frozen:
+            self.agent.process.frozen, self.trap = True, None
             self.world.went_down(self)
 
+    def spring_trap(self) -> None:
+        """Freeze the daemon here, in the middle of its turn. Returns after the thaw."""
+        assert self.agent is not None
+        if self.on_trap is not None:
+            self.on_trap()
+        self.freeze()
+        self.agent.process.sleep(0)
+
     def thaw(self) -> None:
-        if self.frozen:
-            self.world.disturbed()
-            self.frozen, self.down_ms, self.up_ms = False, None, self.world.now
-            self.world.recalculate()
-            self.keeper.thawed()
-            if self.guardian is not None and self.guardian.released:
-                self.keeper.wake()  # RTM_DELADDR
-            self.services.thawed()
-            self._go_on()
-            if self.node is not None and not self.frozen:
-                self.turn()
+        if self.agent is not None and self.frozen:
+            self.agent.process.frozen, self.up_ms = False, self.world.now
+            self.world.came_back(self)
+            self.agent.process.go_on()
 
     def pause(self, *, suspend: bool = False) -> None:
         """Pause the whole machine with its kernel and clocks. With `suspend`, CLOCK_BOOTTIME continues."""
         if not self.clock.paused:
-            self._suspended_ms = self.world.now if suspend else None
-            self.world.disturbed()
-            self.clock.pause(self.world.now)
-            self.look()
-            self.world.recalculate()
+            self._suspended = suspend
+            self.clock.pause()
+            self.world.paused(self)
 
     def resume(self) -> None:
         if self.clock.paused:
-            self.world.disturbed()
-            self.clock.resume(self.world.now)
-            if self._suspended_ms is not None:
-                self._slept_ms += self.world.now - self._suspended_ms
+            self.clock.resume(suspended=self._suspended)
             self.up_ms = self.resumed_ms = self.world.now
-            self.look()
-            self.world.recalculate()
+            self.world.came_back(self)
             parked, self._parked = self._parked, []
             for action in parked:
                 action()
+            if self.agent is not None:
+                self.agent.process.go_on()
 
     def snapshot(self) -> Snapshot | None:
         """Return a snapshot of the machine, as a hypervisor takes it. None: no daemon runs."""
         if self.node is None:
             return None
-        shared = {id(self.config): self.config, id(self.rng): self.rng}
-        parts = copy.deepcopy((self.node, self.kernel, self.systemd, self.transport), shared)
-        return Snapshot(self.config, self.now, *parts, self.services.wanted, bool(self.around.occupied))
+        node, tables = copy.deepcopy((self.node, self.kernel.tables))
+        return Snapshot(self.config, self.now, node, tables, tuple(self.systemd.running), self.endpoints, self.served)
 
     def roll_back(self, saved: Snapshot) -> None:
-        """Restore the machine and its clocks from a snapshot. The incarnation is the same."""
-        self.end_guardian()
-        self._end()
-        self._power += 1  # cancels the pending operations of the kernel and systemd
-        self.frozen, self.down_ms, self.up_ms = False, None, self.world.now
-        self.resumed_ms = self.world.now
-        self.clock.set_back(self.world.now, saved.at_ms)
-        # External faults remain as they are now.
-        saved.kernel.refuses = self.kernel.refuses
-        saved.systemd.take_faults(self.systemd)
-        self.node, self.kernel, self.systemd = saved.node, saved.kernel, saved.systemd
-        self.transport = self.around.transport = saved.transport
-        self._expiry_ms = None
-        self.look()
-        self.keeper, self.services = Keeper(self), Services(self)
-        self.services.configure(saved.config)
-        self.services.serve(saved.wanted)
-        self.world.restored(self)
-        # A hypervisor reports the current link states to a restored machine.
-        self.turn(*self.around.initial_events())
-        if saved.occupied and not self.around.occupied:
-            self.around.occupy()  # the restored daemon learns that the permanent address was removed
-        self.tell_monitors()
-        self.tell_checks()
+        """Restore the machine and its clocks from a snapshot. Of the daemon, only the core can be copied."""
+        self.shut_down()
+        self.clock.set(saved.at_ms)
+        self.resumed_ms, self.endpoints, self._restoring = self.world.now, saved.endpoints, saved
+        self.kernel.restore(saved.tables)
+        self.systemd.restore(saved.running)
+        self.start()
+
+    def make_node(self, config: Config, *, incarnation: int, epochs: Mapping[str, int], now: int) -> _WatchedNode:
+        """Create the core for the daemon, with an incarnation that follows from the seed."""
+        saved, self._restoring = self._restoring, None
+        incarnation, self._incarnation = self._incarnation or self.rng.getrandbits(64) or 1, None
+        self.node = saved.node if saved else Node(config, incarnation=incarnation, epochs=epochs, now=now)
+        self.up_ms, self.twin = self.world.now, False
+        (self.world.restored if saved else self.world.started)(self)
+        return _WatchedNode(self, self.node, (saved.served,) if saved else ())
+
+    def _end_node(self) -> None:
+        if self.node is not None:
+            if not self.frozen:
+                self.world.went_down(self)
+            self.node, self.served = None, effects.Serve({})
+            self.life += 1
+            self.last_reason.clear()
+            self.world.ended(self)
 
     # -- time
 
-    def at_local(self, when: int, action: Callable[[], None]) -> None:
+    def at_local(self, when: int, action: Callable[[], object]) -> None:
         """Run the action when this machine's clock shows `when`. Nothing runs while the machine is paused."""
 
         def fire() -> None:
@@ -289,183 +279,73 @@ class Host:
             else:
                 action()
 
-        self.world.at(self.clock.world(when), fire)
-
-    def later(self, wait_ms: int, action: Callable[[], None], *, outlives: bool = False) -> None:
-        """Run the action after this time, unless the daemon (with `outlives`: the machine) has restarted."""
-        life, power = self.life, self._power
-
-        def fire() -> None:
-            if self._power == power and (outlives or self.life == life):
-                action()
-
-        self.at_local(self.now + wait_ms, fire)
+        self.world.at(self.clock.world_ms(when), fire)
 
     def netlink_delay_ms(self) -> int:
         return self.rng.randint(*(self.netlink_ms or self.world.netlink_ms))
 
     # -- input
 
+    def listens(self, interface: str, port: int) -> bool:
+        """Return whether the configured or former endpoints include this place, even if no daemon runs."""
+        return not self.endpoints or any(e.port == port and interface in e.interfaces for e in self.endpoints)
+
     def receive(self, data: bytes, interface: str, port: int = PORT) -> bool:
-        """Receive a datagram, and return whether the socket had room."""
+        """Receive a datagram, and return whether a socket had room."""
         if self.node is None or self.clock.paused:
             return False
-        room = self._sockets.receive(data, interface, port, self.now + self.clock.wall_offset_ms)
-        if room and not self.frozen:
+        room = [sock.receive(data) for sock in self.sockets if sock.place == (interface, port)]
+        if any(room):
             self.readable()
-        return room
+        return any(room)
 
     def readable(self) -> None:
-        """React to a datagram in a socket, unless it can wait for the next turn."""
-        if self.node is None or not self.node.frames_can_wait(self.now):
-            self.turn()
+        """Wake the daemon for a datagram."""
+        if self.agent is not None and not self.frozen:
+            self.agent.process.loop.run()
 
     def feed(self, event: events.Event) -> None:
-        """Give the daemon an event. A frozen daemon processes it when it wakes."""
-        if self.node is None:
-            return
-        if not isinstance(event, (events.Held, events.Served, events.WitnessAnswered)):
+        """Give the daemon a command or a claim from the status. A frozen daemon processes it when it wakes."""
+        if self.agent is not None and self.node is not None:
             self.world.disturbed()
-        self._pending.append(event)
-        if self.runs:
-            self.turn()
+            self.agent.feed(event)
 
-    def set_link(self, interface: str, up: bool) -> None:
-        self.around.set_link(interface, up)
+    def terminate(self) -> None:
+        """Send SIGTERM to the daemon."""
+        if self.agent is not None:
+            self.world.disturbed()
+            self.agent.stop()
 
-    def tell_monitors(self) -> None:
-        """Report the results of all monitors to the daemon."""
-        if self.config.monitors:
-            self.feed(events.Monitored({m: self.monitors.get(m, True) for m in self.config.monitors}))
+    def configure(self, config: Config, port: int | None = None) -> None:
+        """Deliver a new NodeConfig. A stopped daemon reads it at its start."""
+        before, self.config, self.port = self.config, config, self.port if port is None else port
+        self.world.configured(self, before)
+        if self.agent is not None:
+            self.agent.configure()
 
-    def tell_checks(self) -> None:
-        """Report the results of all health checks to the daemon."""
-        found = {g.name: {c.name: (g.name, c.name) not in self.failing for c in g.checks} for g in self.config.groups}
-        if any(found.values()):
-            self.feed(events.Checked(found))
+    def reaches(self, monitors: Mapping[str, bool]) -> None:
+        """Change which monitors answer."""
+        self.monitors.update(monitors)
+        if self.agent is not None:
+            self.world.disturbed()
+            self.agent.call(self.agent.monitors.report)
 
     def check(self, group: str, name: str, *, passes: bool) -> None:
         """Change the result of a health check."""
         (self.failing.discard if passes else self.failing.add)((group, name))
         self.world.quiet.may_move([group])
-        self.tell_checks()
+        if self.agent is not None:
+            self.agent.call(self.agent.checks.report)
 
-    def configure(self, config: Config, port: int | None = None) -> None:
-        """Deliver a new NodeConfig. A stopped daemon reads it at its start."""
-        self.config, self.port = config, self.port if port is None else port
-        self.feed(events.Configured(config))
-        self.world.recalculate()
-        if config.monitors:
-            self.later(self.monitored_after_ms, self.tell_monitors)
-        self.tell_checks()
+    # -- output
 
-    # -- one turn of the event loop
-
-    def turn(self, *more: events.Event) -> None:
-        """Process the received frames, then all other events, as the daemon's event loop does."""
-        if self._work:
-            self._pending.extend(more)
-            return
-        now = self.now
-        slept_ms, self._slept_ms = self._slept_ms, 0
-        frames = self.transport.taken(self._sockets.drain(now, self.clock))
-        released = self.guardian is not None and self.guardian.released
-        self._work.append((events.Woke(frames, slept_ms, released), now))
-        pending, self._pending = self._pending, []
-        self._work.extend((event, now) for event in (*pending, *more))
-        self._go_on()
-
-    def _go_on(self) -> None:
-        while self._work and self.node is not None and not self.frozen:
-            what, at_ms = self._work.popleft()
-            if isinstance(what, effects.Effect):
-                if self.trap == type(what).__name__:
-                    self._work.appendleft((what, at_ms))
-                    if self.on_trap is not None:
-                        self.on_trap()
-                    self.freeze()
-                    return
-                self._perform(what, at_ms)
-            elif isinstance(what, events.Configured) and what.config is not self.transport.core:
-                self.transport.apply(self.config, self.port)  # sockets first, then the core sends by them
-                self.services.configure(self.config)
-                first = (*self.around.former_links(), events.Configured(self.transport.core))
-                self._work.extendleft((event, at_ms) for event in reversed(first))
-            else:
-                out = self.node.step(what, at_ms)
-                if self.guardian is not None and isinstance(what, events.Woke) and what.released:
-                    self.guardian.noticed = self.guardian.count
-                self.world.stepped(self, what, at_ms)
-                self._work.extendleft((effect, at_ms) for effect in reversed(out))
-        if self.node is not None and not self.frozen:
-            self._arm(self.node.deadline)
-            if self.guardian is not None:
-                self.guardian.ran(self.node.run_by_ms)
-            if self.transport.changing and self.node.staging.over:
-                self.later(0, self._forget_former)
-            if self._pending or self._sockets.waiting:
-                self.later(0, self.turn_if_running)
-
-    def _forget_former(self) -> None:
-        """Every member has the new configuration."""
-        if self.runs and self.node is not None and self.transport.changing and self.node.staging.over:
-            self.transport.forget()
-            self.turn(events.Configured(self.transport.core))
-
-    def turn_if_running(self) -> None:
-        if self.runs:
-            self.turn()
-
-    def _arm(self, deadline: int) -> None:
-        if self._armed_ms is not None and self._armed_ms <= deadline:
-            return  # the timer that is already set checks the deadline
-        self._armed_ms = deadline
-        life = self.life
-
-        def ring() -> None:
-            if life != self.life or self._armed_ms != deadline:
-                return
-            self._armed_ms = None
-            node = self.node
-            if node is None or self.frozen:
-                return  # checked again after the thaw
-            if self.now >= node.deadline:
-                self.turn()
-            else:
-                self._arm(node.deadline)
-
-        self.at_local(deadline, ring)
-
-    def _perform(self, effect: effects.Effect, at_ms: int) -> None:
+    def performs(self, effect: effects.Effect) -> None:
+        """Report an effect to the world, just before the daemon carries it out."""
         match effect:
-            case effects.Send(datagrams):
-                network = self.world.network
-                proving = self.node is not None and self.node.staging.proving
-                if self.guardian is not None and self.node is not None and not proving:
-                    self.guardian.prepare(self.node.leave(effect))
-                if not proving:  # in addition to the frames by which a lease is reckoned: [SKEW-8]
-                    network.begin_frame(self.name)
-                # An interface counts if it accepted every part, as in edge/transport/multicast.py.
-                sent = [
-                    all([network.send(self.name, interface, data, port) for data in parts])
-                    for interface, port, parts in self.transport.out(datagrams)
-                ]
-                self.world.sent(self, datagrams, accepted=any(sent) and not proving)
-                self._work.appendleft((events.Sent(any(sent)), at_ms))
-            case effects.Hold(lifetimes):
-                self.keeper.hold(lifetimes, at_ms)
-            case effects.RenewFence():
-                raise AssertionError("the simulator has no fence")
-            case effects.Serve(running):
-                self.services.serve(running)
-            case effects.Announce(addresses):
-                released = self.guardian is not None and self.guardian.released
-                if self.node is not None and self.node.may_hold(self.now) and not released:
-                    self.world.announce(self, addresses)
-            case effects.AskLan(addresses):
-                self.later(ASK_MS, lambda: self._lan_answers(frozenset(addresses)))
-            case effects.Persist(epochs):
-                self.disk = dict(epochs)
+            case effects.Send():
+                self.world.sends(self, effect)
+            case effects.Serve():
+                self.served = effect
             case effects.Decided():
                 self.decisions.append((self.world.now, effect))
                 self.last_reason[effect.group] = effect.reason
@@ -475,42 +355,8 @@ class Host:
                     self.world.asked(self)
                 self.kube_sync.ask(effect)
             case effects.Stopped(ending):
-                self._stopped(ending)
+                self.world.history.facts[ending.value] += 1
+                self.twin = ending is Ending.TWIN
+                self._end_node()
             case _:
-                typing.assert_never(effect)
-
-    def _lan_answers(self, addresses: frozenset[Address]) -> None:
-        self.world.history.facts["asked the LAN"] += 1
-        self.feed(events.LanAnswered(addresses, self.world.taken(self, addresses)))
-
-    def _stopped(self, ending: Ending) -> None:
-        self.world.history.facts[ending.value] += 1
-        self.end_guardian()
-        self.kill()
-        if ending is Ending.ROLLED_BACK:
-            self.later(1, self.start)
-        self.twin = ending is Ending.TWIN
-
-    # -- output
-
-    def look(self) -> None:
-        """Check whether the kernel's addresses changed, and check again when the next one expires."""
-        self.world.look(self)
-        gone_ms = self.kernel.next_gone_ms(self.now)
-        if gone_ms is None or (self._expiry_ms is not None and self._expiry_ms <= gone_ms):
-            return  # nothing expires, or the timer is already set
-        self._expiry_ms = gone_ms
-        kernel = self.kernel
-
-        def expire() -> None:
-            if self.kernel is kernel and self._expiry_ms == gone_ms:
-                self._expiry_ms = None
-                before = self.world.held[self.name]
-                self.look()
-                if self.node is not None and before != self.world.held[self.name]:
-                    self.keeper.wake()  # RTM_DELADDR
-
-        self.at_local(gone_ms, expire)
-
-    def services_changed(self, group: str) -> None:
-        self.world.services_changed(self, group)
+                pass

@@ -1,54 +1,283 @@
-"""The addresses of a kernel, with lifetimes in whole seconds and late removal."""
+"""The network stack of one machine: interfaces, addresses with lifetimes and late removal, and the fence's table."""
 
 from __future__ import annotations
 
-import random
-from collections.abc import Mapping
+import dataclasses
+import errno
+import re
+import socket
+import typing
+from collections.abc import Callable, Collection, Iterable, Sequence
+from typing import Any
 
+from vyos_agent.edge.kernel.rtnetlink import ARPHRD_ETHER, Entry, Link, Put, Route, removal
 from vyos_api.node_config import Address
+
+if typing.TYPE_CHECKING:
+    from sim.machine.host import Host
+    from sim.machine.process import Process
 
 LATE_MS = 1_100
 """How late a kernel may remove an expired address: docs/protocol.md [LEASE-1]. The core has its own constant."""
+INTERFACES = ("lo", "eth0", "eth1", "eth2")
+"""The names by index."""
+PERMANENT_S = 2**32 - 2
+
+
+@dataclasses.dataclass(frozen=True, slots=True)
+class Lease:
+    """An address that the daemon has added."""
+
+    address: Address
+    broadcast: str | None
+    ends_ms: int
+    gone_ms: int
+    """When the kernel removes it: up to LATE_MS after its end."""
+
+
+@dataclasses.dataclass(slots=True)
+class Tables:
+    """What the daemon has put into the kernel, by the machine's clock. It survives the daemon, but not a power loss."""
+
+    leases: dict[Entry, Lease] = dataclasses.field(default_factory=dict)
+    fenced: dict[str, int] = dataclasses.field(default_factory=dict)
+    """Until when the fence lets packets for each address pass."""
+    fence_life_ms: int = 0
 
 
 class Kernel:
-    """The addresses of one machine, by its own clock. They survive the daemon, but not a power loss."""
+    """The kernel of one machine, with its faults."""
 
-    def __init__(self, rng: random.Random) -> None:
-        self._rng = rng
-        self._ends_ms: dict[Address, int] = {}
-        """When each address expires. The kernel may remove it up to 1.1 s later."""
-        self._gone_ms: dict[Address, int] = {}
+    def __init__(self, host: Host) -> None:
+        self._host = host
+        self.tables = Tables()
+        self.carrier: dict[str, bool] = {}
+        self.mute: set[str] = set()
+        """Interfaces without an address of their own, which cannot send heartbeats."""
+        self.occupied: set[str] = set()
+        """Shared addresses that the administrator has configured permanently."""
         self.refuses: set[Address] = set()
         self.late_ms = (0, LATE_MS)
+        self.monitor: LinkMonitor | None = None
+        self._check_ms: int | None = None
 
-    def apply(self, lifetimes_ms: Mapping[Address, int], now: int) -> dict[Address, str]:
-        """Add or renew addresses (0: leave unchanged), and remove all others. Return refused ones with the reason."""
-        for address in self._gone_ms.keys() - lifetimes_ms.keys():
-            del self._gone_ms[address], self._ends_ms[address]
-        failed = {}
-        late_ms = self._rng.randint(*self.late_ms)
-        for address, life_ms in lifetimes_ms.items():
-            if life_ms and address in self.refuses:
-                failed[address] = "refused"
-            elif life_ms:
-                self._ends_ms[address] = now + life_ms
-                self._gone_ms[address] = now + life_ms + late_ms
-        return failed
+    # -- faults
 
-    def remove(self, address: Address) -> None:
-        """Remove an address, as another program could."""
-        self._gone_ms.pop(address, None)
-        self._ends_ms.pop(address, None)
+    def set_carrier(self, interface: str, up: bool) -> None:
+        self.carrier[interface] = up
+        if up:
+            self._host.world.link_recovered(self._host)
+        self._host.world.disturbed()
+        if self.monitor is not None:
+            self.monitor.link_changed(interface)
 
-    def holds(self, now: int) -> frozenset[Address]:
+    def set_mute(self, interface: str, mute: bool) -> None:
+        (self.mute.add if mute else self.mute.discard)(interface)
+        if not mute:
+            self._host.world.link_recovered(self._host)
+        self._host.world.disturbed()
+        self._addresses_changed()
+
+    def occupy(self, *ips: str) -> None:
+        self.occupied = set(ips)
+        self._host.world.disturbed()
+        self._addresses_changed()
+
+    def remove(self, addresses: Collection[Address]) -> None:
+        """Remove addresses, as another program does."""
+        self._remove([entry for entry, lease in self.tables.leases.items() if lease.address in addresses])
+
+    def restore(self, tables: Tables) -> None:
+        """Replace the contents, after a power loss or from a snapshot."""
+        self.tables, self._check_ms = tables, None
+        self.update()
+
+    # -- requests
+
+    def link(self, name: str | None) -> Link | None:
+        if name not in INTERFACES:
+            return None
+        return Link(INTERFACES.index(name), name, bytes(6), ARPHRD_ETHER, self.carrier.get(name, True), promotes=True)
+
+    def entries(self) -> list[Entry]:
+        """Return all addresses as netlink reports them, with whole seconds of their lifetimes."""
+        now = self._host.now
+        own = [(i, f"100.64.{i}.1") for i, name in enumerate(INTERFACES) if name not in self.mute]
+        own += [(0, ip) for ip in sorted(self.occupied)]
+        return [Entry(index, ip, 32, marked=False, left_s=PERMANENT_S) for index, ip in own] + [
+            dataclasses.replace(entry, left_s=max(0, -((now - lease.ends_ms) // 1000)), broadcast=lease.broadcast)
+            for entry, lease in self.tables.leases.items()
+        ]
+
+    def put(self, puts: Sequence[Put]) -> list[OSError | None]:
+        now, late_ms, leases = self._host.now, self._host.rng.randint(*self.late_ms), self.tables.leases
+        refusals: list[OSError | None] = []
+        for put in puts:
+            entry, known = put.entry, leases.get(put.entry)
+            address = known.address if known else _configured(put)
+            if self.refuses and address in self.refuses:
+                refusals.append(OSError(errno.EPERM, "refused"))
+            elif put.new and known:
+                refusals.append(OSError(errno.EEXIST, "File exists"))
+            else:
+                ends_ms = now + 1000 * put.life_s
+                leases[entry] = Lease(address, put.broadcast, ends_ms, ends_ms + late_ms)
+                refusals.append(None)
+        self.update()
+        return refusals
+
+    def delete(self, entries: Sequence[Entry]) -> list[OSError | None]:
+        """Remove addresses for the daemon, which gets no event for its own changes."""
+        found = [self.tables.leases.pop(entry, None) for entry in entries]
+        self.update()
+        return [None if lease else OSError(errno.EADDRNOTAVAIL, "no such address") for lease in found]
+
+    def request(self, requests: Collection[bytes]) -> None:
+        """Carry out encoded removals, as the guardian sends them."""
+        self._remove([entry for entry in self.tables.leases if removal(entry) in requests])
+
+    def load_fence(self, ruleset: str) -> None:
+        """Replace the fence's table by the sets of this transaction for nft."""
+        sets = dict(re.findall(r"set (\w+)4 \{(.*?); ?\}", ruleset))
+        self.tables.fenced = dict.fromkeys(re.findall(r"\d+\.[\d.]+", sets.get("fenced", "")), 0)
+        for ip, left_ms in re.findall(r"([\d.]*) timeout (\d+)ms", sets.get("live", "")):
+            if ip:
+                self.tables.fenced[ip] = self._host.now + int(left_ms)
+            else:
+                self.tables.fence_life_ms = int(left_ms)
+        self.update()
+
+    def renew_fence(self, ip: str) -> bool:
+        """Pass the daemon's marked packet through the fence. Returns whether a rule has dropped it."""
+        if ip not in self.tables.fenced:
+            return False
+        self.tables.fenced[ip] = self._host.now + self.tables.fence_life_ms
+        self.update()
+        return True
+
+    # -- what the LAN sees
+
+    def answers(self) -> frozenset[Address]:
         """Return the addresses that answer ARP now."""
-        return frozenset(v for v, t in self._gone_ms.items() if t > now)
+        now, fenced = self._host.now, self.tables.fenced
+        addresses = [lease.address for lease in self.tables.leases.values()]
+        return frozenset([a for a in addresses if fenced.get(a.ip, now + 1) > now] if fenced else addresses)
 
-    def left_ms(self, now: int) -> dict[Address, int]:
-        """Return the remaining lifetimes, from whole seconds and a start time in hundredths (ifa_cacheinfo)."""
-        return {v: max(0, self._ends_ms[v] - now) // 10 * 10 for v in self.holds(now)}
+    def update(self) -> None:
+        """Report the holders to the world, and check again when an address or its pass through the fence ends."""
+        host, tables = self._host, self.tables
+        host.world.update_holders(host)
+        ends_ms = [lease.gone_ms for lease in tables.leases.values()]
+        ends_ms += [ms for ms in tables.fenced.values() if ms > host.now]
+        if ends_ms and (self._check_ms is None or min(ends_ms) < self._check_ms):
+            self._check_ms = check_ms = min(ends_ms)
+            host.at_local(check_ms, lambda: self._expire(check_ms))
 
-    def next_gone_ms(self, now: int) -> int | None:
-        """Return when the next address disappears without a renewal."""
-        return min((t for t in self._gone_ms.values() if t > now), default=None)
+    def _expire(self, check_ms: int) -> None:
+        if check_ms == self._check_ms:
+            self._check_ms = None
+            self._remove([entry for entry, lease in self.tables.leases.items() if lease.gone_ms <= self._host.now])
+
+    def _remove(self, entries: Sequence[Entry]) -> None:
+        self.delete(entries)
+        for index in sorted({entry.index for entry in entries}):
+            self._addresses_changed(index)
+
+    def _addresses_changed(self, removed_from: int | None = None) -> None:
+        if self.monitor is not None:
+            self.monitor.address_changed(removed_from)
+
+
+def _configured(put: Put) -> Address:
+    """Return the address as a configuration names it."""
+    entry = put.entry
+    broadcast = None if put.broadcast == str(entry.network.broadcast_address) else put.broadcast
+    return Address(entry.address, entry.prefix, INTERFACES[entry.index], broadcast)
+
+
+class Netlink:
+    """The daemon's access to the kernel, in place of `rtnetlink.Kernel`. Changes take time."""
+
+    port = 1
+
+    def __init__(self, process: Process) -> None:
+        self._process, self._kernel = process, process.host.kernel
+        self.link = self._kernel.link
+        self.writing = False
+        """Whether the daemon has permitted an addition that the kernel has not carried out yet."""
+
+    def addresses(self, index: int = 0) -> list[Entry]:
+        return [entry for entry in self._kernel.entries() if index in (0, entry.index)]
+
+    def route(self, ip: str) -> Route | None:
+        return Route(local=True, index=0) if ip in self._kernel.occupied else None
+
+    def put(self, puts: Sequence[Put]) -> list[OSError | None]:
+        self.writing = True
+        self._process.sleep(self._process.host.netlink_delay_ms())
+        self.writing = False
+        return self._kernel.put(puts)
+
+    def remove(self, entries: Sequence[Entry]) -> list[OSError | None]:
+        if entries:
+            self._process.sleep(self._process.host.netlink_delay_ms())
+        return self._kernel.delete(entries)
+
+    def close(self) -> None:
+        pass
+
+
+class FenceSocket:
+    """The packet socket through which the daemon renews the fence."""
+
+    def __init__(self, kernel: Kernel) -> None:
+        self._kernel = kernel
+
+    def sendto(self, frame: bytes, target: object) -> None:
+        if self._kernel.renew_fence(socket.inet_ntoa(frame[-4:])):
+            raise OSError(errno.ENOBUFS, "dropped by a rule")
+
+    def close(self) -> None:
+        pass
+
+
+class LinkMonitor:
+    """The kernel's events for one daemon, in place of `link_monitor.Links`."""
+
+    def __init__(
+        self,
+        process: Process,
+        on_link: Callable[[str, Link | None], None],
+        on_address: Callable[[int | None, int, bool], None],
+    ) -> None:
+        self._loop, self._kernel = process.loop, process.host.kernel
+        self._on_link, self._on_address = on_link, on_address
+        self._table: dict[str | None, Link | None] = {}
+        self.get = self._table.get
+
+    def start(self) -> None:
+        self._kernel.monitor = self
+
+    async def want(self, names: Iterable[str]) -> None:
+        self._table.update({name: self._kernel.link(name) for name in names if name not in self._table})
+
+    async def run(self, work: Callable[[], Any]) -> Any:
+        return work()
+
+    def soon(self, work: Callable[[], None]) -> None:
+        work()
+
+    async def close(self) -> None:
+        pass
+
+    def link_changed(self, name: str) -> None:
+        self._loop.call_soon(self._read_link, name)
+
+    def address_changed(self, removed_from: int | None) -> None:
+        self._loop.call_soon(self._on_address, removed_from, 0, removed_from is not None)
+
+    def _read_link(self, name: str) -> None:
+        link = self._kernel.link(name)
+        if self._table.get(name, link) != link:
+            self._table[name] = link
+            self._on_link(name, link)

@@ -1,45 +1,74 @@
-"""The receive buffer of a daemon. It has a limited size, and stamps frames with the wall-clock time."""
+"""The UDP sockets of a daemon. Their receive buffers have a limited size, and stamp datagrams with the wall clock."""
 
 from __future__ import annotations
 
-from sim.machine.clock import Clock
-from vyos_agent.core.events import Datagram
+import collections
+import errno
+import select
+import socket
+import typing
+
+from vyos_agent.edge.transport.datagrams import STAMP
+
+if typing.TYPE_CHECKING:
+    from sim.machine.host import Host
 
 QUEUE_MAX = 256
-"""Size of the receive buffer in frames. If it is full, the newest frame is lost, as with a real socket."""
-TURN_FRAMES_MAX = 256
-"""Maximum number of frames that the daemon reads in one turn."""
+"""Size of a receive buffer in datagrams. If it is full, the newest one is lost."""
+PORT = 694
+"""It stands for the multicast group, too: a datagram reaches the sockets that have the same of both."""
 
 
-class Sockets:
-    """The receive buffer of one incarnation of the daemon."""
+class Socket:
+    """A multicast socket on one interface. It is its own file descriptor."""
 
-    def __init__(self) -> None:
-        self._queue: list[tuple[bytes, str, int, int]] = []
-        self._drained_ms: int | None = None
+    family = socket.AF_INET
 
-    @property
-    def waiting(self) -> bool:
-        """Whether frames are queued."""
-        return bool(self._queue)
+    def __init__(self, host: Host, interface: str, port: int) -> None:
+        self._host = host
+        self.place = interface, port
+        self.queue: collections.deque[tuple[bytes, int]] = collections.deque()
+        host.sockets.append(self)
 
-    def receive(self, data: bytes, interface: str, port: int, stamp_ms: int) -> bool:
-        """Queue a frame, and return whether there was room."""
-        if len(self._queue) >= QUEUE_MAX:
+    def receive(self, data: bytes) -> bool:
+        """Queue a datagram, and return whether there was room."""
+        if len(self.queue) >= QUEUE_MAX:
             return False
-        self._queue.append((data, interface, port, stamp_ms))
+        self.queue.append((data, self._host.clock.time_ns()))
         return True
 
-    def drain(self, now: int, clock: Clock) -> tuple[tuple[Datagram, int], ...]:
-        """Return the queued frames, dated by the kernel's time stamps as in edge/transport/multicast.py."""
-        stepped, clock.stepped = clock.stepped, False
-        floor = now if stepped or self._drained_ms is None else self._drained_ms
-        self._drained_ms = now
-        if not self._queue:
-            return ()
-        wall_ms = now + clock.wall_offset_ms
-        taken, self._queue = self._queue[:TURN_FRAMES_MAX], self._queue[TURN_FRAMES_MAX:]
-        frames = [
-            (Datagram(data, i, min(now, max(floor, now - (wall_ms - stamp)))), port) for data, i, port, stamp in taken
-        ]
-        return tuple(sorted(frames, key=lambda f: f[0].at_ms))
+    def recvmsg(self, size: int, space: int) -> tuple[bytes, list[tuple[int, int, bytes]], int, tuple[str, int]]:
+        data, stamp_ns = self.queue.popleft()
+        return data[:size], [(0, 0, STAMP.pack(*divmod(stamp_ns, 10**9)))], 0, ("192.0.2.1", PORT)
+
+    def sendto(self, data: bytes, target: tuple[str, int]) -> None:
+        if not self._host.world.network.send(self._host.name, self.place[0], data, target[1]):
+            raise OSError(errno.ENETUNREACH, "Network is unreachable")
+
+    def setsockopt(self, *option: int) -> None:
+        """The TTL does not matter on one LAN."""
+
+    def fileno(self) -> Socket:
+        return self
+
+    def __ge__(self, other: int) -> bool:
+        return True  # a valid descriptor
+
+    def close(self) -> None:
+        self._host.sockets.remove(self)
+
+
+class Poll:
+    """`select.poll` for these sockets."""
+
+    def __init__(self) -> None:
+        self._sockets: list[Socket] = []
+
+    def register(self, sock: Socket, events: int) -> None:
+        self._sockets.append(sock)
+
+    def unregister(self, sock: Socket) -> None:
+        self._sockets.remove(sock)
+
+    def poll(self, timeout_ms: int) -> list[tuple[Socket, int]]:
+        return [(sock, select.POLLIN) for sock in self._sockets if sock.queue]

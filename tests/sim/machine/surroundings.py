@@ -1,59 +1,159 @@
-"""The links of a machine, and the addresses that its administrator configured."""
+"""What the daemon reaches besides kernel and systemd: the disk, programs, monitors, checks and the LAN's answers."""
 
 from __future__ import annotations
 
-from collections.abc import Callable
+import asyncio
+import typing
+from collections.abc import Callable, Collection, Iterable, Mapping
 
-from sim.machine.transport import Transport
-from vyos_agent.core import events
-from vyos_agent.core.model import LinkName
+from vyos_agent.core.events import Results
+from vyos_agent.edge.followers.fence import NFT
+from vyos_agent.edge.host.hooks import HookEvent
+from vyos_agent.edge.state_store import StateStore
+from vyos_agent.edge.transport.endpoints import Endpoints
+from vyos_api.node_config import Address, NodeConfig
+
+if typing.TYPE_CHECKING:
+    from sim.machine.host import Host
+
+ASK_MS = 300
+"""How long the LAN is asked whether another host has an address."""
+NFT_MS = (5, 40)
 
 
-class Surroundings:
-    """The environment of one machine. It does not change when the daemon restarts."""
+class Disk(StateStore):
+    """The state directory, whose contents the host keeps."""
 
-    def __init__(self, feed: Callable[[events.Event], None], transport: Transport) -> None:
-        self._feed = feed
-        self.transport = transport
-        self.links: dict[str, bool] = {}
-        """Whether the interface has a carrier, by interface."""
-        self.mute: set[str] = set()
-        """Interfaces that are up but cannot send heartbeats."""
-        self.occupied: set[str] = set()
-        """Shared addresses of the cluster that are configured permanently on this machine."""
+    def __init__(self, host: Host) -> None:
+        super().__init__(None)
+        self._host = host
 
-    def set_link(self, interface: str, up: bool) -> None:
-        """Set or remove the carrier of an interface."""
-        self.links[interface] = up
-        self._tell(interface)
+    def epochs(self, cluster_id: bytes) -> dict[str, int]:
+        return dict(self._host.disk)
 
-    def set_mute(self, interface: str, mute: bool) -> None:
-        """Remove or restore the interface's address of the multicast group's family."""
-        (self.mute.add if mute else self.mute.discard)(interface)
-        self._tell(interface)
+    def save_epochs(self, cluster_id: bytes, cluster: str, epochs: Mapping[str, int]) -> None:
+        self._host.disk = dict(epochs)
 
-    def occupy(self, *addresses: str) -> None:
-        """Set which shared addresses of the cluster are configured permanently here."""
-        self.occupied = set(addresses)
-        self._feed(events.Occupied(frozenset(addresses)))
+    def endpoints(self, cluster_id: bytes) -> tuple[Endpoints, ...]:
+        return self._host.endpoints
 
-    def initial_events(self) -> list[events.Event]:
-        """Return the events that the daemon gets at its start."""
-        found: list[events.Event] = [self._link(name) for name in dict.fromkeys((*self.links, *sorted(self.mute)))]
-        found += self.former_links()
-        return [*found, events.Occupied(frozenset(self.occupied))] if self.occupied else found
+    def save_endpoints(self, cluster_id: bytes, endpoints: tuple[Endpoints, ...]) -> None:
+        self._host.endpoints = endpoints
 
-    def former_links(self) -> list[events.Event]:
-        """Return the state of each former link."""
-        return [self._link(interface, label) for label, interface in self.transport.labels.items()]
 
-    def _tell(self, interface: str) -> None:
-        self._feed(self._link(interface))
-        for label, link in self.transport.labels.items():
-            if link == interface:
-                self._feed(self._link(interface, label))
+class Programs:
+    """Runs hooks and nft, which take time."""
 
-    def _link(self, interface: str, label: LinkName | None = None) -> events.LinkChanged:
-        """`label`: the core's name of a former link."""
-        carries = False if interface in self.mute else None
-        return events.LinkChanged(label or interface, self.links.get(interface, True), carries)
+    def __init__(self, host: Host) -> None:
+        self._host = host
+
+    def find(self, path: typing.Any) -> None:
+        """Raise OSError unless this is the directory of the hooks or one of them."""
+        if path.name in set(HookEvent) and path.name not in self._host.hooks_ms:
+            raise FileNotFoundError
+
+    async def run(self, argv: list[str], environment: dict[str, str], limit_s: float) -> str:
+        host = self._host
+        if argv[0] == NFT:
+            await asyncio.sleep(host.rng.randint(*NFT_MS) / 1000)
+            host.kernel.load_fence(argv[1])
+            return ""
+        _, event, _, group = argv
+        host.world.note(host.name, f"runs the hook {event} of {group}")
+        await asyncio.sleep(min(host.hooks_ms.get(event, 0) / 1000, limit_s))
+        host.world.hook_ended(host, event, group)
+        return ""
+
+
+class Monitors:
+    """Reports which monitors the host reaches, in place of pings."""
+
+    def __init__(self, host: Host) -> None:
+        self._host = host
+        self._answer: Callable[[Mapping[str, bool]], None] | None = None
+        self._targets: tuple[str, ...] = ()
+
+    def open(self, cluster: str, answer: Callable[[Mapping[str, bool]], None]) -> Monitors:
+        self._answer = answer
+        return self
+
+    def set(self, addresses: Iterable[str], **intervals: object) -> None:
+        self._targets = tuple(addresses)
+        asyncio.get_running_loop().call_later(self._host.monitored_after_ms / 1000, self.report)
+
+    def report(self) -> None:
+        if self._answer is not None and self._targets:
+            self._answer({target: self._host.monitors.get(target, True) for target in self._targets})
+
+    def close(self) -> None:
+        self._answer = None
+
+
+class Checks:
+    """Reports which health checks pass on the host, in place of running them."""
+
+    def __init__(self, host: Host) -> None:
+        self._host = host
+        self._answer: Callable[[Results, Mapping[str, Mapping[str, str]]], None] | None = None
+        self._names: dict[str, list[str]] = {}
+
+    def open(self, cluster: str, answer: Callable[[Results, Mapping[str, Mapping[str, str]]], None]) -> typing.Any:
+        self._answer = answer
+        return _OpenChecks(self)
+
+    def set(self, config: NodeConfig) -> None:
+        self._names = {group.name: [check.name for check in group.checks] for group in config.groups}
+        asyncio.get_running_loop().call_later(self._host.monitored_after_ms / 1000, self.report)
+
+    def report(self) -> None:
+        failing = self._host.failing
+        if self._answer is not None:
+            self._answer(
+                {g: {name: (g, name) not in failing for name in names} for g, names in self._names.items()}, {}
+            )
+
+    async def close(self) -> None:
+        pass
+
+
+class _OpenChecks:
+    def __init__(self, checks: Checks) -> None:
+        self._checks = checks
+
+    def set(self, config: NodeConfig, owned: object) -> None:
+        self._checks.set(config)
+
+    def own(self, group: str, *, owns: bool) -> None:
+        """The simulated checks run on every member."""
+
+    def close(self) -> None:
+        pass
+
+
+class Lan:
+    """ARP, in place of the announcer and the prober. The periodic checks of the owners are not simulated."""
+
+    def __init__(self, host: Host) -> None:
+        self._host = host
+        self.answers: dict[str, str] = {}
+
+    def announce(self, addresses: Iterable[Address]) -> int:
+        self._host.world.announce(self._host, addresses)
+        return 1
+
+    async def strangers(
+        self, probes: object, addresses: Collection[Address], living: Collection[str]
+    ) -> dict[Address, bytes]:
+        world = self._host.world
+        world.asks_lan(self._host, addresses)
+        await asyncio.sleep(ASK_MS / 1000)
+        return dict.fromkeys(world.taken(self._host, addresses, living), bytes(6))
+
+    def set(self, roles: object) -> None:
+        pass
+
+    def report(self, probes: object, strangers: object) -> None:
+        pass
+
+    def close(self) -> None:
+        pass

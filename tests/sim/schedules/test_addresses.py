@@ -239,7 +239,7 @@ def test_former_owner_that_loses_its_link_releases_a_moved_address() -> None:
     assert world.holders(SECOND) == {"a"}, "c does not know the configuration yet"
     world.network.deaf.add(("a", "eth0"))
     world.quiet.may_move(None)
-    world.hosts["a"].set_link("eth0", up=False)
+    world.hosts["a"].kernel.set_carrier("eth0", up=False)
     world.run(2 * D)
     assert "a" not in world.holders(SECOND), transcript(world)
 
@@ -305,7 +305,7 @@ def test_address_moves_while_its_holder_does_not_hear_the_new_owner(second: str,
     host = world.hosts["a"]
     world.network.deaf.add(("a", "eth0"))
     world.quiet.may_move(None)
-    host.set_link("eth0", up=False)
+    host.kernel.set_carrier("eth0", up=False)
     host.trap, host.on_trap = trap, lambda: world.at(world.now + 300, host.thaw)
     reconfigure(world, "a", groups=groups((SHARED, THIRD), (SECOND,)))
     world.run(K)
@@ -320,7 +320,7 @@ def test_address_moves_after_a_handover_while_a_switch_is_down() -> None:
     assert (world.owners("g"), world.owners("h")) == ({"a"}, {"b"}), transcript(world)
     for name, host in world.hosts.items():
         world.network.deaf.add((name, "eth0"))
-        host.set_link("eth0", up=False)
+        host.kernel.set_carrier("eth0", up=False)
     reconfigure(world, "a", groups=groups((SHARED, THIRD), (SECOND,), second="abc"))
     world.run(K)
     assert world.holders(SECOND) == set(), transcript(world)

@@ -139,7 +139,7 @@ def test_copied_frame_can_make_another_link_look_healthy() -> None:
     carried = 0
     for step in range(80):
         if step == 70:
-            world.hosts["a"].set_link("eth0", up=False)  # the link of the shared address
+            world.hosts["a"].kernel.set_carrier("eth0", up=False)  # the link of the shared address
         world.run(K // 10)
         newest = [r for r in list(world.network.tape)[-12:] if r.source == "b" and r.at_ms > carried]
         carried = world.now

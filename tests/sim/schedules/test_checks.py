@@ -70,8 +70,7 @@ def test_health_check_takes_precedence_over_monitors() -> None:
     """docs/protocol.md [CHECK-1]."""
     world = cluster("ab", checks=[WEB], monitors=("192.0.2.1", "192.0.2.2"))
     for address in ("192.0.2.1", "192.0.2.2"):
-        world.hosts["b"].monitors[address] = False
-    world.hosts["b"].tell_monitors()
+        world.hosts["b"].reaches({address: False})
     world.hosts["a"].check("g", "web", passes=False)
     world.run(D)
     assert world.holders() == {"b"}, transcript(world)
@@ -81,8 +80,7 @@ def test_health_check_takes_precedence_over_monitors() -> None:
 def test_monitors_decide_between_members_that_pass_the_same_checks() -> None:
     world = cluster("ab", checks=[WEB], monitors=("192.0.2.1",))
     world.quiet.may_move(None)
-    world.hosts["a"].monitors["192.0.2.1"] = False
-    world.hosts["a"].tell_monitors()
+    world.hosts["a"].reaches({"192.0.2.1": False})
     world.run(D)
     assert world.holders() == {"b"}, transcript(world)
     assert reasons(world, "b")[-1] is Reason.MONITORS_LOST

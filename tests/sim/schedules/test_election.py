@@ -110,11 +110,9 @@ def test_tie_moves_no_group(lost: str) -> None:
     world = cluster("ab", monitors=("192.0.2.1",))
     since = world.now
     for name in lost:
-        world.hosts[name].monitors["192.0.2.1"] = False
-        world.hosts[name].tell_monitors()
+        world.hosts[name].reaches({"192.0.2.1": False})
     if lost == "a":
-        world.hosts["b"].monitors["192.0.2.1"] = False
-        world.hosts["b"].tell_monitors()
+        world.hosts["b"].reaches({"192.0.2.1": False})
     world.run(10 * D)
     assert moves(world, since) == [], transcript(world)
     assert world.holders() == {"a"}
@@ -129,8 +127,7 @@ def test_different_monitor_lists_move_no_group() -> None:
     world.run(2 * D)
     assert world.owners() == {"a"}, "the ranks decide"
     since = world.now
-    world.hosts["a"].monitors["192.0.2.1"] = False
-    world.hosts["a"].tell_monitors()
+    world.hosts["a"].reaches({"192.0.2.1": False})
     world.run(10 * D)
     assert moves(world, since) == [], transcript(world)
 
@@ -143,8 +140,7 @@ def test_failback_with_different_monitor_lists_does_not_repeat() -> None:
     world.start()
     world.run(2 * D)
     since = world.now
-    world.hosts["b"].monitors["192.0.2.1"] = False
-    world.hosts["b"].tell_monitors()
+    world.hosts["b"].reaches({"192.0.2.1": False})
     world.run(10 * D)
     assert [who for _, who, _ in moves(world, since)] == ["a", "c"], transcript(world)
 
@@ -154,8 +150,7 @@ def test_flapping_monitor_moves_no_group() -> None:
     world = cluster("ab", monitors=("192.0.2.1",))
     since = world.now
     for i in range(40):
-        world.hosts["a"].monitors["192.0.2.1"] = bool(i % 2)
-        world.hosts["a"].tell_monitors()
+        world.hosts["a"].reaches({"192.0.2.1": bool(i % 2)})
         world.run(K)
     world.run(4 * D)
     assert moves(world, since) == [], transcript(world)
@@ -183,11 +178,11 @@ def test_switch_reboot_moves_no_group(seed: int) -> None:
     since = world.now
     for name in "abc":
         world.network.deaf.add((name, "eth0"))
-        world.hosts[name].set_link("eth0", up=False)
+        world.hosts[name].kernel.set_carrier("eth0", up=False)
     world.run(2 * D + seed * 100)
     for name in "cba":
         world.network.deaf.discard((name, "eth0"))
-        world.hosts[name].set_link("eth0", up=True)
+        world.hosts[name].kernel.set_carrier("eth0", up=True)
         world.run(50)
     world.run(3 * D)
     assert len(world.owners()) == 1

@@ -6,7 +6,6 @@ import pytest
 
 from sim.build import SHARED
 from sim.cluster import UNITS, D, K, cluster, moves, reconfigure, transcript
-from vyos_agent.core.events import Stopping
 from vyos_api.states_and_reasons import State
 
 
@@ -17,8 +16,7 @@ def test_services_that_fail_on_all_members_do_not_move_the_group_repeatedly() ->
     world.quiet.may_move(None)
     for host in world.hosts.values():
         host.systemd.fails.add(UNITS[0])
-    world.hosts["a"].services.crash("g")
-    world.hosts["a"].systemd.running["g"].clear()
+    world.hosts["a"].systemd.crash(UNITS[-1])
     world.run(29_000)
     assert [who for _, who, _ in moves(world, since)] == ["b"], transcript(world)
     assert world.holders() == world.owners() == {"b"}
@@ -39,9 +37,9 @@ def test_former_owner_does_not_compete_with_a_claiming_member(back_ms: int) -> N
     world = cluster("abc", delay_ms=(5, 5), interfaces=("eth0", "eth1"))
     since = world.now
     world.quiet.may_move(None)
-    world.hosts["a"].set_link("eth0", up=False)
+    world.hosts["a"].kernel.set_carrier("eth0", up=False)
     world.run(back_ms)
-    world.hosts["a"].set_link("eth0", up=True)
+    world.hosts["a"].kernel.set_carrier("eth0", up=True)
     world.run(2 * D)
     assert len(world.owners()) == 1
     claims = [
@@ -58,9 +56,9 @@ def test_handover_target_that_loses_its_link_returns_the_group(after_ms: int) ->
     world = cluster("abc", interfaces=("eth0", "eth1"))
     since = world.now
     world.quiet.may_move(None)
-    world.hosts["a"].feed(Stopping())
+    world.hosts["a"].terminate()
     world.run(after_ms)
-    world.hosts["b"].set_link("eth0", up=False)
+    world.hosts["b"].kernel.set_carrier("eth0", up=False)
     world.run(2 * D)
     assert world.holders() == world.owners() == {"c"}, transcript(world)
     # After 30 ms the old owner has released the group, so that a lost link interrupts the service.

@@ -10,7 +10,7 @@ import pytest
 from sim.build import SHARED, group
 from sim.cluster import D, K, cluster, hand_over, moves, transcript
 from sim.world import World
-from vyos_agent.core.events import Forced, Stopping
+from vyos_agent.core.events import Forced
 from vyos_api.node_config import Address
 from vyos_api.states_and_reasons import Force, State
 
@@ -24,12 +24,12 @@ def test_no_first_claim_without_a_working_heartbeat_link(seed: int) -> None:
     world = cluster("abc", interfaces=("eth1",), settle=False, seed=seed)
     for name in "abc":
         world.network.deaf.add((name, "eth1"))
-        world.hosts[name].set_link("eth1", up=False)
+        world.hosts[name].kernel.set_carrier("eth1", up=False)
     world.run(20 * D)
     assert world.holders() == set(), transcript(world)
     for name in "cba":
         world.network.deaf.discard((name, "eth1"))
-        world.hosts[name].set_link("eth1", up=True)
+        world.hosts[name].kernel.set_carrier("eth1", up=True)
         world.run(50)
     world.run(2 * D)
     assert world.holders() == {"a"}, transcript(world)
@@ -43,15 +43,15 @@ def test_member_listens_first_on_a_link_that_comes_up_later(late: str) -> None:
     other = "b" if late == "a" else "a"
     for name in "ab":
         world.network.mute.add((name, "eth1"))
-        world.hosts[name].around.set_mute("eth1", mute=True)
+        world.hosts[name].kernel.set_mute("eth1", mute=True)
     world.run(10 * D)
     assert world.holders() == set(), transcript(world)
     world.network.mute.discard((other, "eth1"))
-    world.hosts[other].around.set_mute("eth1", mute=False)
+    world.hosts[other].kernel.set_mute("eth1", mute=False)
     world.run(10 * D)
     assert world.holders() == {other}, "it listened for initDeadInterval, and heard no member"
     world.network.mute.discard((late, "eth1"))
-    world.hosts[late].around.set_mute("eth1", mute=False)
+    world.hosts[late].kernel.set_mute("eth1", mute=False)
     world.run(2 * D)
     assert world.holders() == {other}, transcript(world)
     assert len(moves(world)) == 1, transcript(world)
@@ -63,7 +63,7 @@ def test_existing_owner_continues_when_all_links_fail() -> None:
     world = cluster("ab", interfaces=("eth1",))
     for name in "ab":
         world.network.mute.add((name, "eth1"))
-        world.hosts[name].around.set_mute("eth1", mute=True)
+        world.hosts[name].kernel.set_mute("eth1", mute=True)
     world.run(2 * D)
     assert world.holders() == {"a", "b"}, "the members are partitioned, as before"
 
@@ -72,10 +72,10 @@ def test_existing_owner_continues_when_all_links_fail() -> None:
 def test_no_first_claim_of_an_address_that_a_member_has_permanently(member: str) -> None:
     """A member has a shared address configured permanently: docs/protocol.md [ELECT-15] [ELECT-16]."""
     world = cluster("abc", settle=False)
-    world.hosts[member].around.occupy(SHARED.ip)
+    world.hosts[member].kernel.occupy(SHARED.ip)
     world.run(10 * D)
     assert world.holders() == set(), transcript(world)
-    world.hosts[member].around.occupy()
+    world.hosts[member].kernel.occupy()
     world.run(3 * K)
     assert world.holders() == {"a"}, transcript(world)
     assert len(moves(world)) == 1, transcript(world)
@@ -84,9 +84,10 @@ def test_no_first_claim_of_an_address_that_a_member_has_permanently(member: str)
 def test_member_with_a_permanent_address_is_not_a_handover_target() -> None:
     """Another member takes the group over: docs/protocol.md [ELECT-15]."""
     world = cluster("abc")
-    world.hosts["b"].around.occupy(SHARED.ip)
+    world.hosts["b"].kernel.occupy(SHARED.ip)
+    world.run(100)  # the daemon reads the node's addresses 50 ms after a change
     since = world.now
-    world.hosts["a"].feed(Stopping())
+    world.hosts["a"].terminate()
     world.run(D)
     assert [who for _, who, _ in moves(world, since)] == ["c"], transcript(world)
     assert world.without_holder_ms(since) == 0

@@ -9,7 +9,7 @@ from sim.build import SHARED, group
 from sim.cluster import MOTIVES, UNITS, D, K, cluster, hand_over, moves, reasons, reconfigure, transcript
 from sim.golden import SECOND
 from sim.machine.kernel import LATE_MS
-from vyos_agent.core.events import Forced, Stopping
+from vyos_agent.core.events import Forced
 from vyos_api.states_and_reasons import Force, Reason, State
 
 VALIDITY_MS = max(4 * K, 500)
@@ -89,11 +89,11 @@ def test_outdated_go_is_ignored() -> None:
     world.run(22)
     # The target loses its link before GO arrives, so that it cannot hold the addresses, and receives nothing
     # afterwards.
-    world.hosts["b"].set_link("eth0", up=False)
+    world.hosts["b"].kernel.set_carrier("eth0", up=False)
     world.run(4)
     world.cut = {("a", "b"), ("b", "a")}
     world.run(VALIDITY_MS + 200)
-    world.hosts["b"].set_link("eth0", up=True)
+    world.hosts["b"].kernel.set_carrier("eth0", up=True)
     world.run(5_000)
     assert "b" not in world.owners(), transcript(world)
     assert world.holders() == {"a"}
@@ -177,7 +177,7 @@ def test_failed_stop_of_services_on_shutdown_hands_over_only_addresses() -> None
 def test_owner_keeps_the_group_if_no_member_accepts_a_soft_move(reason: str) -> None:
     """With a soft motive, the owner keeps a group that no member takes: docs/protocol.md [MOVE-4]."""
     world = cluster("ab")
-    world.hosts["b"].set_link("eth0", up=False)
+    world.hosts["b"].kernel.set_carrier("eth0", up=False)
     world.run(K + 20)
     since = world.now
     hand_over(world, reason)
@@ -289,9 +289,9 @@ def test_handover_to_a_removed_member_is_cancelled(after_ms: int) -> None:
 def test_members_that_all_leave_release_immediately(gap_ms: int) -> None:
     """A cluster is deleted. The second member has just taken the group from the first one when it learns of it."""
     world = cluster("ab", asks_first=True)
-    world.hosts["a"].feed(Stopping())
+    world.hosts["a"].terminate()
     world.quiet.may_move(None)
     world.run(gap_ms)
-    world.hosts["b"].feed(Stopping())
+    world.hosts["b"].terminate()
     world.run(100)
     assert world.holders() == set(), transcript(world)

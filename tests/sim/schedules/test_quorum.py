@@ -9,11 +9,11 @@ from typing import Any
 
 import pytest
 
-from sim.build import group
+from sim.build import CLUSTER_ID, KEYRING, group
 from sim.cluster import cluster, hand_over, moves, reasons, reconfigure, transcript
 from sim.golden import SECOND
 from sim.world import World
-from vyos_agent.core.events import Stopping
+from vyos_agent.core import wire
 from vyos_api.states_and_reasons import Quorum, Reason, State
 
 D, K = 5_000, 500
@@ -256,7 +256,7 @@ def test_rolling_restart_hands_the_group_over() -> None:
     world = voting()
     since = world.now
     for name in "ba":
-        world.hosts[name].feed(Stopping())
+        world.hosts[name].terminate()
         world.run(1_000)
         world.hosts[name].start()
         world.run(1_000)
@@ -309,7 +309,7 @@ def test_added_member_does_not_create_a_second_quorum(fresh: bool) -> None:
 def test_member_that_returns_with_the_former_list_does_not_create_a_second_quorum(members: str) -> None:
     """The list changes while b is stopped. It returns on the side of c, which has the former list, too."""
     world = voting("abcde", Quorum.MAJORITY, groups=[group(members="abc")])
-    world.hosts["b"].feed(Stopping())
+    world.hosts["b"].terminate()
     world.run(K)
     since = cut(world, "ade", "bc")
     for name in "ade":
@@ -345,7 +345,7 @@ def test_removed_members_can_stop() -> None:
         reconfigure(world, name, groups=(group(members="a"),))
     world.run(2 * D)
     for name in "bc":
-        world.hosts[name].feed(Stopping())
+        world.hosts[name].terminate()
     world.run(SETTLED)
     assert world.holders() == {"a"}, transcript(world)
     assert world.without_holder_ms(since) == 0
@@ -408,13 +408,11 @@ def test_quorum_can_be_disabled_at_runtime() -> None:
 
 
 def test_frames_have_no_votes_without_a_quorum_rule() -> None:
-    """The spare byte of a peer entry stays 0, so that the frames of other clusters are what they were."""
     world = cluster("ab")
     world.tape = []
     world.run(2 * K)
-    spare = {data[64 + 19] for _, _, data in world.tape if data[10]}
-    assert world.tape
-    assert spare == {0}
+    frames = [wire.unseal(data, CLUSTER_ID, KEYRING) for _, _, data in world.tape]
+    assert {peer.votes for frame in frames for peer in frame.peers} == {0}  # type: ignore[union-attr]
 
 
 @pytest.mark.rule("QUORUM-14")
@@ -428,7 +426,7 @@ def test_next_owner_gets_the_vote_of_a_leaving_holder() -> None:
     while world.history.states["g"].get("b") is not State.STANDBY:
         world.run(10)
     since = world.now
-    world.hosts["a"].feed(Stopping())
+    world.hosts["a"].terminate()
     world.run(SETTLED)
     assert world.holders() == {"b"}, transcript(world)
     assert world.without_holder_ms(since) == 0, transcript(world)

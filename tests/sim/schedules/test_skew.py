@@ -6,7 +6,7 @@ import pytest
 
 from sim.build import group
 from sim.cluster import D, K, cluster, moves, reasons, reconfigure, transcript
-from vyos_agent.core.events import Hint, Hinted, Stopping
+from vyos_agent.core.events import Hint, Hinted
 from vyos_api.states_and_reasons import Reason, State
 
 LATE_MS = D - 2 * K
@@ -156,7 +156,7 @@ def test_leaving_owner_hands_over_to_the_best_member_of_any_generation(knows: st
     since = world.now
     reconfigure(world, knows, groups=(group(members="bc"),))
     world.run(K)
-    world.hosts["a"].feed(Stopping())
+    world.hosts["a"].terminate()
     world.quiet.may_move(None)
     world.run(3 * K)
     assert [who for _, who, _ in moves(world, since)] == ["b"], transcript(world)

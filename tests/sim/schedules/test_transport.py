@@ -8,7 +8,7 @@ import pytest
 
 from sim.build import KEY, group
 from sim.cluster import D, K, cluster, moves, reconfigure, transcript
-from sim.machine.transport import PORT
+from sim.machine.sockets import PORT
 from vyos_agent.core.model import Keyring
 
 BOTH = ("eth0", "eth1")
@@ -44,7 +44,7 @@ def test_late_change_of_endpoints_on_one_member_moves_no_group(
     assert moves(world, since) == [], transcript(world)
     assert world.holders() == {"a"}
     assert world.without_holder_ms(since) == world.overlap_ms(since) == 0
-    assert not any(host.transport.changing for host in world.hosts.values())
+    assert not any(host.changing for host in world.hosts.values())
 
 
 @pytest.mark.parametrize("news_ms", range(50, K, 100))
@@ -61,7 +61,7 @@ def test_members_with_synchronized_frames_can_prove_new_endpoints(news_ms: int, 
     world.run(late_ms)
     reconfigure(world, "a", port=PORT + 1, groups=(group(maintenance="b"),))
     world.run(3 * D)
-    assert not any(host.transport.changing for host in world.hosts.values()), transcript(world)
+    assert not any(host.changing for host in world.hosts.values()), transcript(world)
 
 
 @pytest.mark.parametrize("change", [{"port": PORT + 1}, {"interfaces": ("eth1",)}])
@@ -76,4 +76,4 @@ def test_endpoints_can_change_during_a_rotation_of_the_key(first: str, change: d
         reconfigure(world, name, keyring=Keyring(2, keys), generation=3, **change)
         world.run(3 * D)
     assert moves(world, since) == [], transcript(world)
-    assert not any(host.transport.changing for host in world.hosts.values())
+    assert not any(host.changing for host in world.hosts.values())

@@ -49,8 +49,8 @@ class AddressPlan:
         """Record the kernel's answer."""
         if held.addresses != self.held:
             self.lease.outdate()
+        self._possible = (self.held or frozenset()).intersection(held.failed)  # a refused renewal removes nothing
         self.held, self.failed = held.addresses, held.failed
-        self._possible = frozenset()
 
     @property
     def maybe_held(self) -> frozenset[Address] | None:

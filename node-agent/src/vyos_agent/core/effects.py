@@ -1,6 +1,6 @@
 """The effects that a node requests from the daemon, which carries them out in order.
 
-`Hold` and `Serve` describe the complete wanted state, so it is harmless to repeat them.
+`Hold`, `Serve` and `Prepare` describe the complete wanted state, so it is harmless to repeat them.
 """
 
 from __future__ import annotations
@@ -16,9 +16,11 @@ from vyos_api.states_and_reasons import Reason, State
 
 
 class Send(msgspec.Struct, frozen=True):
-    """Multicast a frame now: the datagrams of each heartbeat interface. Answered by `Sent` at once."""
+    """Multicast a frame now: the datagrams of each heartbeat interface. Answered by `Sent` in the same turn."""
 
     datagrams: Mapping[LinkName, tuple[bytes, ...]]
+    proof: bool = False
+    """Whether it is an additional frame on the new links only, which some members may not receive ([SKEW-8])."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -47,6 +49,25 @@ class Serve:
     """
 
     running: Mapping[str, tuple[str, ...]]
+
+
+@dataclasses.dataclass(frozen=True, slots=True)
+class Offer:
+    """A planned move to this member that has not happened yet: its epoch, its reason, and the present owner."""
+
+    epoch: int
+    reason: Reason
+    peer: str | None
+
+
+@dataclasses.dataclass(frozen=True, slots=True)
+class Prepare:
+    """The groups that are offered to this member, and for which it was `Unprepared`. Answered by `Unprepared`.
+
+    A group that is no longer named has been claimed, or its move was cancelled.
+    """
+
+    offers: Mapping[str, Offer]
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -105,4 +126,4 @@ class AskWitness:
     """This member's generation. If there is a newer one, the vote must not be granted ([QUORUM-12])."""
 
 
-Effect = Send | Hold | RenewFence | Serve | Announce | AskLan | Persist | Decided | Stopped | AskWitness
+Effect = Send | Hold | RenewFence | Serve | Prepare | Announce | AskLan | Persist | Decided | Stopped | AskWitness

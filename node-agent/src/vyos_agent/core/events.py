@@ -97,6 +97,16 @@ class Checked:
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
+class Unprepared:
+    """The groups for which this node needs time before it can hold their addresses, for example to run a hook.
+
+    Initially there are none. `Prepare`, or the claim of a group, is the signal to begin.
+    """
+
+    groups: frozenset[str]
+
+
+@dataclasses.dataclass(frozen=True, slots=True)
 class Served:
     """The later answer to `Serve`: the state of one group's host services, reported again whenever it changes.
 
@@ -168,6 +178,7 @@ Notification = (
     | LanAnswered
     | Monitored
     | Checked
+    | Unprepared
     | Served
     | Forced
     | Configured

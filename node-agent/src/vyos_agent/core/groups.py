@@ -6,7 +6,7 @@ import dataclasses
 from collections.abc import Mapping, ValuesView
 
 from vyos_agent.core import frame_builder, wire
-from vyos_agent.core.effects import Decided
+from vyos_agent.core.effects import Decided, Offer
 from vyos_agent.core.election.ranking import strongest
 from vyos_agent.core.election.snapshot import GroupSnapshot, LocalHealth, NodeSnapshot, view
 from vyos_agent.core.events import Hint
@@ -145,12 +145,15 @@ class Groups:
                 mine=self._health.standing(node.me, max(0, machine.rank), machine.group),
                 judged=self._health.judged(machine.group),
                 healthy=self._health.checks.healthy(machine.group),
+                prepared=name not in self._health.unprepared,
                 check_lag_ms=self._health.checks.lag_ms(machine.group),
                 linked=self._health.linked(machine.group),
                 occupied=self._health.occupies(machine.group),
             )
             self._await_former_owners(machine, node)
+            preparing = machine.preparing
             guards.decide(machine, snap)
+            news |= preparing and not machine.preparing  # addresses are added only after a frame
             old, new = self.entries.get(name), frame_builder.entry(machine, snap)
             self.entries[name] = new
             news |= frame_builder.is_news(old, new)
@@ -210,6 +213,10 @@ class Groups:
     def epochs(self) -> dict[str, int]:
         """Return the highest known epoch of each group. Groups at epoch 0 are left out."""
         return {name: m.epoch for name, m in self._machines.items() if m.epoch}
+
+    def offers(self) -> dict[str, Offer]:
+        """Return the planned moves for which this member must prepare, by group."""
+        return {name: m.offer for name, m in self._machines.items() if m.offer is not None}
 
     def serving(self) -> dict[str, tuple[str, ...]]:
         """Return the host services that must run, by group. Groups without any are left out once theirs have stopped.

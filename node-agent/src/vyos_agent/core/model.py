@@ -12,7 +12,7 @@ import functools
 import hashlib
 from typing import NewType
 
-from vyos_api.node_config import Group
+from vyos_api.node_config import Address, Group
 from vyos_api.states_and_reasons import Quorum
 
 Millis = NewType("Millis", int)
@@ -119,6 +119,10 @@ class Config:
         """Every address that this member must ping."""
         mine = (g for g in self.groups if self.me in g.members)
         return tuple(dict.fromkeys(address for g in mine for address in g.monitors))
+
+    def addresses_of(self, group: str) -> tuple[Address, ...]:
+        """Return the addresses of a group, or none if this configuration does not have the group."""
+        return next((g.addresses for g in self.groups if g.name == group), ())
 
     @property
     def members(self) -> tuple[str, ...]:

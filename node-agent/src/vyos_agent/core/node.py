@@ -15,7 +15,7 @@ from typing import assert_never
 from vyos_agent.core import frame_builder, guardian_plan, wire
 from vyos_agent.core import report as reports
 from vyos_agent.core.address_plan import AddressPlan
-from vyos_agent.core.effects import Announce, AskLan, Effect, Hold, Persist, Send, Serve, Stopped
+from vyos_agent.core.effects import Announce, AskLan, Effect, Hold, Offer, Persist, Prepare, Send, Serve, Stopped
 from vyos_agent.core.election.reachability import Contact
 from vyos_agent.core.election.snapshot import LocalHealth, NodeSnapshot
 from vyos_agent.core.events import (
@@ -35,6 +35,7 @@ from vyos_agent.core.events import (
     Sent,
     Served,
     Stopping,
+    Unprepared,
     WitnessAnswered,
     Woke,
 )
@@ -79,12 +80,13 @@ class Node:
         self._contact = Contact(now)
         self._graceful_leave = GracefulLeave()
         self._quorum = QuorumRule(self._me, incarnation, now)
-        self.staging = Staging()
+        self._staging = Staging()
         self._ending: Ending | None = None
         self._started_ms = now
         self._listened = False
         self._health = LocalHealth()
         self._serving: dict[str, tuple[str, ...]] = {}
+        self._offers: dict[str, Offer] = {}
         self._epochs = dict(epochs)
         self._next_frame_ms = self._last_frame_ms = now
         self._phase_ms: int | None = None
@@ -115,7 +117,7 @@ class Node:
             return self._rest(now, end_ms)
         changed |= self._judge(now) or late
         confirmed = (changed or self._quorum.votes) and self._count_votes(event, now)
-        self.staging.update(self._peers, now)
+        self._staging.update(self._peers, now)
         out: list[Effect] = [self._address_plan.first(self.config)] if self._first else []
         changed |= self._first or not self._stall_guard.awake or self._peers.changed
         self._first = False
@@ -151,6 +153,11 @@ class Node:
     def frames_can_wait(self, now: int) -> bool:
         """Whether frames that arrive before `deadline` need no step of their own ([SEND-7])."""
         return self._may_defer and now < self._rest_until_ms
+
+    @property
+    def former_links_unused(self) -> bool:
+        """Whether no member needs the former links any longer, so that they can be closed ([SKEW-9])."""
+        return self._staging.over
 
     @property
     def alone(self) -> bool:
@@ -221,6 +228,8 @@ class Node:
                 self._health.monitors = dict(reachable)
             case Checked(results):
                 self._health.checks.report(results)
+            case Unprepared(groups):
+                self._health.unprepared = groups
             case Served(group, state, message):
                 machine = self._groups.get(group)
                 if machine is not None:
@@ -310,7 +319,7 @@ class Node:
         self.revision += 1
         self._stall_limit_ms = guardian_plan.stall_limit_ms(config.dead_ms)
         self._address_plan.lease.outdate()
-        self.staging.configure(config, now)
+        self._staging.configure(config, now)
         self._names = {MemberId(wire_id(m)): m for m in config.members}
         self._peers.configure(frozenset(self._names), now, frozenset(group_id(g) for g in config.groups))
         self._quorum.configure(config, self._peers, self._groups.all, now, first=self._first)
@@ -318,7 +327,9 @@ class Node:
         self._groups.configure(config, self._epochs, now, running=self._listened, numbered=numbered)
         if self._graceful_leave.begun:
             self._groups.stop(now, at_once=False)
-        self._next_frame_ms = min(self._next_frame_ms, now + config.keepalive_ms)
+        # The guardian and the fence count from the last frame. With new limits, it may be too old already ([SKEW-13]).
+        if (config.keepalive_ms, config.dead_ms, config.fenced) != (before.keepalive_ms, before.dead_ms, before.fenced):
+            self._next_frame_ms = now
 
     # -- judgement of this node and its peers
 
@@ -453,21 +464,21 @@ class Node:
 
     def _send_if_due(self, now: int, out: list[Effect], *, news: bool) -> None:
         answer = self._answers.take(now)
-        self.staging.proving = False
+        self._staging.proving = False
         if not (news or answer or now >= self._next_frame_ms):
-            if now < self.staging.due_ms or self._graceful_leave.begun:
+            if now < self._staging.due_ms or self._graceful_leave.begun:
                 return
-            self.staging.proving = True
+            self._staging.proving = True
         # An answer does not request another one. Otherwise, two nodes would answer each other endlessly. A frame that
         # only the new links carry requests one, because it would not be acknowledged after the next frame.
-        waits = self.staging.proving or not self._stall_guard.awake or self._groups.summary.wants_answer
+        waits = self._staging.proving or not self._stall_guard.awake or self._groups.summary.wants_answer
         wants_answer = (waits and not answer) or self._quorum.wants_answer(
             self._groups.all, self._peers, self.config, now
         )
         leaving, votes = self._graceful_leave.begun, self._quorum.promise(now)
         first = self._peers.sent.newest + 1
         out.append(self._frame(now, leaving=leaving, answer_please=wants_answer, votes=votes))
-        self.staging.sent(first, self._peers.sent.newest, now, proof=self.staging.proving)
+        self._staging.sent(first, self._peers.sent.newest, now, proof=self._staging.proving)
 
     def _frame(self, now: int, *, leaving: bool = False, answer_please: bool = False, votes: int = 0) -> Send:
         """Return the next frame, and schedule the one after it."""
@@ -478,14 +489,14 @@ class Node:
             now,
             leaving=leaving,
             answer_please=answer_please,
-            former=self.staging.speaks and not self.staging.proving,
+            former=self._staging.speaks and not self._staging.proving,
             votes=votes,
         )
         if newest > SEQUENCE_MAX:
             self._ending = Ending.ROLLED_BACK
         self._peers.sent.sent(newest, now, self.config.dead_ms)
-        if self.staging.proving:
-            return send
+        if self._staging.proving:
+            return Send(send.datagrams, proof=True)
         self._last_frame_ms = now
         gap_ms = self.config.keepalive_ms
         if self._groups.summary.fast_frames:
@@ -497,8 +508,8 @@ class Node:
 
     def _sent(self, accepted: bool, now: int) -> tuple[Effect, ...]:
         """Renew the addresses after a frame. If no interface accepted it, this requires that no peer is living."""
-        if self.staging.proving:  # members on the former links do not receive it, so it renews nothing
-            self.staging.proving = False
+        if self._staging.proving:  # members on the former links do not receive it, so it renews nothing
+            self._staging.proving = False
             return ()
         if accepted != self._contact.accepted:
             self._contact.accepted, self._decide_ms, self._rest_until_ms = accepted, now + 1, now
@@ -536,6 +547,10 @@ class Node:
         if serving != self._serving:
             self._serving = serving
             out.append(Serve(serving))
+        offers = self._groups.offers() if decided else self._offers
+        if offers != self._offers:
+            self._offers = offers
+            out.append(Prepare(offers))
         if self._graceful_leave.begun:
             self._leave(now, out)
 
@@ -570,7 +585,7 @@ class Node:
 
     def _timeouts_ms(self) -> list[int]:
         """Return the deadlines that do not move at rest. Some may have passed."""
-        due = [self._decide_ms, self.staging.due_ms, *self._groups.summary.announce_ms]
+        due = [self._decide_ms, self._staging.due_ms, *self._groups.summary.announce_ms]
         due += self._stall_guard.due_ms(self.config.dead_ms)
         due += self._graceful_leave.due_ms()
         due += self._quorum.due_ms(self.config)

@@ -80,6 +80,7 @@ class Handover(enum.IntEnum):
     REFUSE = 3
     GO = 4
     WANT = 5
+    PREPARING = 6
     UNKNOWN = 255
     """Stands for every number that this release does not know. It is refused, and never sent ([VERSION-5])."""
 

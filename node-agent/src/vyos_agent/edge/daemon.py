@@ -246,7 +246,7 @@ class Daemon:
     async def _located(self, wanted: Sequence[DesiredCluster]) -> list[DesiredCluster]:
         if not any(desired.sought for desired in wanted):
             return list(wanted)
-        await self._shared.addresses.look()
+        await self._shared.addresses.read()
         subnets = self._shared.addresses.subnets()
         return [self._finder.locate(desired, subnets) for desired in wanted]
 

@@ -90,14 +90,14 @@ class Guardian:
         while True:
             number = next(events)
             if number is None:
-                self._look()
+                self.release_overdue()
             elif number == signal.SIGIO:
-                self.release(self._due(sys.maxsize))
+                self.release_all()
             elif number != signal.SIGCHLD:
                 self._stopping |= number != signal.SIGHUP
                 os.kill(self._daemon, number)
             elif (status := self._reap()) is not None:
-                self.release(self._due(sys.maxsize))
+                self.release_all()
                 return self._follow(os.waitstatus_to_exitcode(status))
 
     def _follow(self, code: int) -> int:
@@ -114,18 +114,21 @@ class Guardian:
             if pid in (0, self._daemon):
                 return status if pid else None
 
-    # -- a daemon that hangs
+    # -- the release
 
-    def _due(self, at_ms: int) -> list[int]:
-        """Return the plans that are due at this time and have not been carried out yet."""
-        return [n for n, by_ms in enumerate(self._plans.run_by_ms) if 0 < by_ms <= at_ms and self._done.get(n) != by_ms]
+    def release_all(self) -> None:
+        """Carry out all plans, because the daemon has ended."""
+        self.release(self._due(sys.maxsize))
 
-    def _look(self) -> None:
+    def release_overdue(self) -> None:
+        """Carry out the plans of the clusters for which the daemon has not run in time."""
         if self._due(_now_ms()):
             time.sleep(DOUBT_S)
             self.release(self._due(_now_ms()))
 
-    # -- the release
+    def _due(self, at_ms: int) -> list[int]:
+        """Return the plans that are due at this time and have not been carried out yet."""
+        return [n for n, by_ms in enumerate(self._plans.run_by_ms) if 0 < by_ms <= at_ms and self._done.get(n) != by_ms]
 
     def release(self, numbers: list[int]) -> None:
         """Carry out these plans."""

@@ -29,6 +29,8 @@ class LocalHealth:
         """The interfaces that cannot send a heartbeat."""
         self.occupied: frozenset[str] = frozenset()
         """Addresses of the cluster that are permanently configured on this machine."""
+        self.unprepared: frozenset[str] = frozenset()
+        """Groups whose addresses this node cannot hold yet."""
         self.monitors: Mapping[str, bool] = {}
         self.checks = CheckResults()
 
@@ -136,6 +138,8 @@ class GroupSnapshot:
     """Every monitor and every check of the group has a verdict."""
     healthy: bool | None
     """This node passes every check that an owner must pass ([CHECK-3]). None: a result is missing."""
+    prepared: bool
+    """This node needs no more time before it can hold the addresses ([HAND-19])."""
     check_lag_ms: int
     """How much later than this member others may notice the same failures of checks."""
     linked: bool

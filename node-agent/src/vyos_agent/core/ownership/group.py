@@ -25,7 +25,7 @@ from vyos_agent.core.addresses import lease
 from vyos_agent.core.addresses.address_defence import AddressDefence
 from vyos_agent.core.addresses.announcement_timer import AnnouncementTimer
 from vyos_agent.core.addresses.first_use import FirstUse
-from vyos_agent.core.effects import Decided
+from vyos_agent.core.effects import Decided, Offer
 from vyos_agent.core.election.ranking import Claim, strongest, wait_ms
 from vyos_agent.core.election.snapshot import GroupSnapshot, Standing
 from vyos_agent.core.model import NEVER_MS, MemberId, group_id
@@ -114,6 +114,8 @@ class GroupMachine:
         """Suspended: this owner sent GO before the stall, so the target may have claimed the next epoch."""
         self.taken: AcceptedHandover | None = None
         """Owning: the handover by which this member got the group, until its giver has released it."""
+        self._prepare_by_ms: int | None = None
+        """Owning: until when the addresses wait, because this member took the group over before it was prepared."""
         self.move_policy = MovePolicy()
         """Owning: the reasons to move the group."""
         self.status_claims = StatusClaims()
@@ -135,6 +137,8 @@ class GroupMachine:
         """Until when this member asks the owner for the group, after `force active`."""
         self.signal = handover.SILENT
         """What this member's frame says about a handover."""
+        self.offer: Offer | None = None
+        """The planned move to this member for which it prepares, or has prepared."""
         self.pending_config = PendingConfig(fresh_since_ms)
         self.relocated: dict[Address, Relocated] = {}
         """Addresses that belong to another group now. They are held until the owner of that group has them."""
@@ -155,7 +159,18 @@ class GroupMachine:
         """The addresses that this node must hold now."""
         if self.adoption is not None:
             return tuple(v for v in self.group.addresses if v in self.adoption.addresses)
-        return (*self._configured, *self.relocated) if self.state in OWNING else tuple(self.relocated)
+        serves = self.state in OWNING and not self.preparing
+        return (*self._configured, *self.relocated) if serves else tuple(self.relocated)
+
+    @property
+    def preparing(self) -> bool:
+        """Whether this owner adds no addresses yet, because it is not prepared for the group."""
+        return self._prepare_by_ms is not None
+
+    @property
+    def _waits(self) -> bool:
+        """Whether this owner waits before it adds addresses: for its preparation, or for the LAN's first answer."""
+        return self.preparing or self.first_use.awaited
 
     @property
     def _configured(self) -> tuple[Address, ...]:
@@ -175,11 +190,11 @@ class GroupMachine:
     def unserved(self) -> bool:
         """Whether this member has claimed the group for the first time, and is about to add its addresses."""
         first = self.first_use
-        return self.state in OWNING and (first.awaited or (first.unserved and bool(self.wanted)))
+        return self.state in OWNING and (first.awaited or (first.unserved and (self.preparing or bool(self.wanted))))
 
     def addresses_answered(self, answered: frozenset[Address]) -> None:
         """Record for which addresses the kernel has answered, whether it has added or refused them."""
-        if not self.first_use.awaited and answered.issuperset(self.wanted):
+        if not self._waits and answered.issuperset(self.wanted):
             self.first_use.unserved = False
 
     @property
@@ -251,14 +266,14 @@ class GroupMachine:
 
     def here(self, snap: GroupSnapshot) -> bool:
         """Whether this owner's kernel holds all of its addresses."""
-        return self.state in OWNING and not self.first_use.awaited and snap.node.held.issuperset(self.wanted)
+        return self.state in OWNING and not self._waits and snap.node.held.issuperset(self.wanted)
 
     def deadline_ms(self, snap: GroupSnapshot) -> int:
         """When the next decision is due if no event comes before."""
         due = [*self.pending_config.due_ms(snap.node.config.init_dead_ms), self.backoff.until_ms]
         due += self.backoff.retry_ms, self.backoff.reclaim_ms
         optional = (snap.view.releasing_until_ms, snap.view.unknown_until_ms, self.force_active_until_ms)
-        due += [ms for ms in optional if ms is not None]
+        due += [ms for ms in (*optional, self._prepare_by_ms) if ms is not None]
         if self.unowned_ms is not None:
             place = self.owner_tracker.place(snap, since=self.candidate_since)
             due.append(self.unowned_ms + wait_ms(place, snap.node.config.keepalive_ms))
@@ -304,6 +319,7 @@ class GroupMachine:
         self.first_use.begin(snap.now, first=last is None)
         peer = snap.name(last.owner) if last is not None else None
         self._enter(State.OWNER, self.owner_tracker.reason(snap), snap.now, peer)
+        self._prepare_by_ms = None if snap.prepared else snap.now + handover.PREPARE_LIMIT_MS
 
     def take(self, snap: GroupSnapshot, giver: Standing) -> None:
         """Claim the group, which its owner gives to this member."""
@@ -398,7 +414,7 @@ class GroupMachine:
             self.move_policy.restart()
             self.status_claims.restart()
             self.defence.restart()
-            self.taken = None
+            self.taken = self._prepare_by_ms = None
         if state not in OWNING:
             self.authority.end()
         self.state = state
@@ -456,6 +472,18 @@ class GroupMachine:
             self.link_loss = None
         elif self.link_loss is None:
             self.link_loss = LinkLoss(snap.now, snap.node.sent.newest)
+
+    def end_preparation(self, snap: GroupSnapshot) -> None:
+        """Let the addresses be added if this owner is prepared now, or has had enough time ([HAND-21])."""
+        if self._prepare_by_ms is not None and (snap.prepared or snap.now >= self._prepare_by_ms):
+            self._prepare_by_ms = None
+
+    def set_offer(self, snap: GroupSnapshot, asker: Standing | None) -> None:
+        """Record the owner whose request this standby accepts, if there is one and it requires a preparation."""
+        if asker is None:
+            self.offer = None
+        elif not snap.prepared:
+            self.offer = Offer(asker.entry.epoch + 1, handover.taker_reason(asker), snap.name(asker.peer.id))
 
     def learn_holders(self, snap: GroupSnapshot) -> None:
         """Learn from another owner's frames which addresses no member has held ([ELECT-18]).

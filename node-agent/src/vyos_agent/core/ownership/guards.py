@@ -26,6 +26,7 @@ def decide(m: GroupMachine, snap: GroupSnapshot) -> None:
     m.pending_config.ripen(snap.now, node.config.init_dead_ms, same_generation=node.same_generation)
     m.learn_added(snap)
     m.track_links(snap)
+    m.end_preparation(snap)
     _forget_giver(m, snap)
     steps = 0
     while steps < STEPS_MAX and _has_moved(m, snap):
@@ -37,6 +38,8 @@ def decide(m: GroupMachine, snap: GroupSnapshot) -> None:
     m.owner_tracker.update(snap, m.claim(node.me) if m.state in OWNING else None)
     _vote(m, snap)
     m.set_signal(_signal(m, snap))
+    accepts = m.state is State.STANDBY and m.signal.kind in (Handover.PREPARING, Handover.READY)
+    m.set_offer(snap, handover.asker(snap) if accepts else None)
     _serve(m, snap)
 
 
@@ -149,7 +152,9 @@ def _asking(m: GroupMachine, snap: GroupSnapshot) -> None:
         return
     target = snap.view.direct(move.target)
     answer = move.answer(target, snap.node.me)
-    late = snap.now >= move.asked_ms + move.answer_ms
+    if answer is Handover.PREPARING and target is not None:
+        answer = move.await_preparation(target, snap.now)
+    late = snap.now >= move.answer_by_ms
     over = late or not m.move_policy.still(move, m.group, m.me, snap)
     # Nothing has changed before READY, so cancelling costs nothing.
     if over or answer is Handover.REFUSE or _must_not_give(m, target, snap):
@@ -377,7 +382,7 @@ def _signal(m: GroupMachine, snap: GroupSnapshot) -> handover.HandoverSignal:
             return handover.HandoverSignal(Handover.REFUSE, asker.peer.id, Cause.NOT_STANDBY)
         if not _is_willing(m, asker, snap):
             return handover.HandoverSignal(Handover.REFUSE, asker.peer.id, Cause.NOT_ABLE)
-        return handover.HandoverSignal(Handover.READY, asker.peer.id)
+        return handover.HandoverSignal(Handover.READY if snap.prepared else Handover.PREPARING, asker.peer.id)
     owner = m.owner_tracker.owner
     if m.force_active_until_ms is not None and snap.now >= m.force_active_until_ms:
         m.end_force_active()

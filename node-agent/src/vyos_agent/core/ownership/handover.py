@@ -1,7 +1,7 @@
 """A planned move of a group: make before break, in steps that every frame repeats (docs/protocol.md, section 12).
 
     owner                              target
-    ASK  ->                            READY or REFUSE
+    ASK  ->                            READY or REFUSE; until it is ready, PREPARING
     stops services, shortens lifetimes to 1 s
     GO   ->                            claims the next epoch, adds the addresses, reports them, announces them
     removes the addresses 20 ms after that report
@@ -33,6 +33,9 @@ OVERLAP_MS = 20
 LEAVING_ANSWER_MS = 2_000
 """How long a leaving member waits for an answer before it asks the next target. Its time is short, and the unanswered
 request has changed nothing."""
+PREPARE_LIMIT_MS = 5_000
+"""How long a group waits for a member to prepare ([HAND-20], [HAND-21]). It leaves 3 s of a leaving member's time
+(`lifecycle.STOP_LIMIT_MS`) for the rest of the handover."""
 GO_DELAY_MS = 20
 """The time between the order to shorten the lifetimes and GO. The kernel must have carried it out by then."""
 
@@ -98,6 +101,8 @@ class PlannedMove:
     ack_floor: int
     """The newest sequence sent before ASK, and later before GO. Only a frame that acknowledges a later one is an answer
     ([HAND-4])."""
+    preparing_ms: int | None = None
+    """When the target last answered PREPARING."""
     given_ms: int | None = None
     """When the target answered READY. Since then this member stops its services and shortens the lifetimes."""
     go_ms: int | None = None
@@ -116,7 +121,7 @@ class PlannedMove:
         return HandoverSignal(kind, self.target, CAUSES[self.reason], self.hard)
 
     def answer(self, target: Standing | None, me: MemberId) -> Handover:
-        """Return READY or REFUSE if the target's frame answers the latest question, else NONE.
+        """Return PREPARING, READY or REFUSE if the target's frame answers the latest question, else NONE.
 
         A frame that does not acknowledge the question may answer an earlier move.
         """
@@ -126,7 +131,22 @@ class PlannedMove:
         # After GO, a refusal lets this member take the group back. An unknown signal does not prove that this is safe.
         if kind is Handover.UNKNOWN and self.go_ms is None:
             return Handover.REFUSE
-        return kind if kind in (Handover.READY, Handover.REFUSE) else Handover.NONE
+        return kind if kind in (Handover.PREPARING, Handover.READY, Handover.REFUSE) else Handover.NONE
+
+    @property
+    def answer_by_ms(self) -> int:
+        """When the move is cancelled unless the target answers. Each PREPARING starts the time again."""
+        return (self.preparing_ms or self.asked_ms) + self.answer_ms
+
+    def await_preparation(self, target: Standing, now: int) -> Handover:
+        """Record the answer PREPARING, and return what it counts as ([HAND-20]).
+
+        After the limit, an unprepared owner is better than none, but worse than one that may keep the group.
+        """
+        self.preparing_ms = max(self.asked_ms, target.peer.last_ms)
+        if now < self.asked_ms + PREPARE_LIMIT_MS:
+            return Handover.PREPARING
+        return Handover.READY if self.hard else Handover.REFUSE
 
     def go(self, snap: GroupSnapshot) -> None:
         """Give the group to the target, from the next frame on."""
@@ -173,7 +193,7 @@ class PlannedMove:
             return (self.go_ms + self.patience_ms,)
         if self.given_ms is not None:
             return (self.given_ms + GO_DELAY_MS,)
-        return (self.asked_ms + self.answer_ms,)
+        return self.answer_by_ms, self.asked_ms + PREPARE_LIMIT_MS
 
 
 def begin(snap: GroupSnapshot, reason: Reason, target: MemberId) -> PlannedMove:

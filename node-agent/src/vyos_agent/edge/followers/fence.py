@@ -23,14 +23,18 @@ import socket
 import struct
 from collections.abc import Callable, Iterable, Mapping, Sequence
 
+from vyos_agent.core.effects import Effect, Hold, RenewFence
 from vyos_agent.core.model import Config
+from vyos_agent.edge.followers.follower import Change, Follower, Member, Notice
 from vyos_agent.edge.host import hooks
 from vyos_agent.edge.host.hooks import Executor
 from vyos_agent.edge.kernel.rtnetlink import Link
 from vyos_agent.edge.lan import announcer
 from vyos_agent.edge.process.clock import now
+from vyos_api.control_protocol import Deviation
 from vyos_api.node_config import Address, is_link_local
 from vyos_api.runtime.log_format import About
+from vyos_api.states_and_reasons import DeviationKind
 
 logger = logging.getLogger(__name__)
 
@@ -67,6 +71,36 @@ class Wanted:
     life_ms: int
 
 
+class FenceFollower(Follower):
+    """Keeps the fence in step with the configuration, and opens it for the addresses that the core holds."""
+
+    def __init__(self, member: Member, executor: Executor, find_link: Callable[[str | None], Link | None]) -> None:
+        self._member = member
+        desired = member.desired
+        self._fence = Fence(desired.uid, desired.config.cluster, executor, find_link, member.deviations_changed)
+
+    def configure(self) -> tuple[()]:
+        self._fence.configure(self._member.desired.core)
+        return ()
+
+    def perform(self, effect: Effect, at_ms: int) -> None:
+        if isinstance(effect, Hold):
+            self._fence.renew(filter(effect.lifetimes_ms.get, effect.lifetimes_ms))
+        elif isinstance(effect, RenewFence):
+            self._fence.renew(effect.addresses)
+
+    def observe(self, notice: Notice) -> None:
+        if notice is Change.INTERFACES:
+            self.configure()
+
+    def deviations(self) -> list[Deviation]:
+        problem = self._fence.problem
+        return [Deviation(DeviationKind.FENCE, "", "Failed", message=problem)] if problem else []
+
+    async def close(self, *, keep: bool) -> None:
+        await self._fence.close(keep=keep)
+
+
 class Fence:
     """The fence of one cluster. Call `configure` when the configuration or an interface changes, and `renew` with each
     Hold and RenewFence."""
@@ -76,7 +110,7 @@ class Fence:
         uid: str,
         name: str,
         executor: Executor,
-        look: Callable[[str | None], Link | None],
+        find_link: Callable[[str | None], Link | None],
         on_change: Callable[[], None],
         clock: Callable[[], int] = now,
     ) -> None:
@@ -85,7 +119,7 @@ class Fence:
         self._name = name
         self._table = f"vyos-cluster-{hashlib.sha256(uid.encode()).hexdigest()[:12]}"
         self._executor = executor
-        self._look = look
+        self._find_link = find_link
         self._on_change = on_change
         self._clock = clock
         self._wanted: Wanted | None = None
@@ -102,7 +136,7 @@ class Fence:
         mine = [v for g in core.groups if core.me in g.members for v in g.addresses if v.interface is not None]
         self._keepalive_ms = core.keepalive_ms
         life = life_ms(dead_ms=core.dead_ms, keepalive_ms=core.keepalive_ms)
-        links = frozenset(link for address in mine if (link := self._look(address.interface)) is not None)
+        links = frozenset(link for address in mine if (link := self._find_link(address.interface)) is not None)
         found = frozenset((link.index, link.name) for link in links)
         self._wanted = Wanted(frozenset(mine), found, life) if core.fenced and mine else None
         if self._wanted != self._loaded or self._task is not None:
@@ -151,7 +185,7 @@ class Fence:
                 for address in [address for address, at_ms in self._renewed_ms.items() if at_ms >= since_ms]:
                     self._send(address)
                 About(logger, self._name).info("fence %s", "is up" if wanted else "is removed")
-            self._tell(f"nft: {text}" if text and wanted is not None else "")
+            self._set_problem(f"nft: {text}" if text and wanted is not None else "")
             if text and wanted is None:
                 break  # the host is shutting down or has no nft: nothing can be removed
             if text:
@@ -166,14 +200,12 @@ class Fence:
         """Replace the table. Returns what went wrong, or "" for success."""
         try:
             if self._sock is None:  # without it, no address in the table could be renewed
-                kind = socket.SOCK_RAW | socket.SOCK_NONBLOCK | socket.SOCK_CLOEXEC
-                self._sock = socket.socket(socket.AF_PACKET, kind, 0)
-                self._sock.setsockopt(socket.SOL_SOCKET, SO_MARK, MARK)
+                self._sock = open_socket()
             return await self._executor.run([NFT, self._text(wanted)], {"PATH": hooks.PATH}, NFT_S)
         except OSError as error:
             return error.strerror or str(error)
 
-    def _tell(self, problem: str) -> None:
+    def _set_problem(self, problem: str) -> None:
         if problem != self.problem:
             if problem:
                 About(logger, self._name).error("no fence: %s; trying again", problem)
@@ -181,7 +213,7 @@ class Fence:
             self._on_change()
 
     def _send(self, address: Address) -> None:
-        link = self._look(address.interface)
+        link = self._find_link(address.interface)
         loaded = self._loaded
         if (
             link is None
@@ -222,9 +254,16 @@ class Fence:
     def _zone(self, address: Address) -> str:
         """Return the suffix of the sets that contain an address: each interface has its own for link-local ones."""
         if is_link_local(address.ip):
-            link = self._look(address.interface)
+            link = self._find_link(address.interface)
             return f"6_{link.index if link is not None else 0}"
         return "6" if ":" in address.ip else "4"
+
+
+def open_socket() -> socket.socket:
+    """Open the socket whose packets renew the fence. Raises OSError."""
+    sock = socket.socket(socket.AF_PACKET, socket.SOCK_RAW | socket.SOCK_NONBLOCK | socket.SOCK_CLOEXEC, 0)
+    sock.setsockopt(socket.SOL_SOCKET, SO_MARK, MARK)
+    return sock
 
 
 def _unquotable(wanted: Wanted | None) -> str:

@@ -4,7 +4,7 @@ They are in one directory and have the following names. All are optional.
 
     before-acquire   runs before the group's addresses are added, which wait for it at most BEFORE_S
     acquire          runs when the group has been acquired
-    release          runs when the group has been released
+    release          runs when the group has been released, or a planned move is cancelled after before-acquire
     conflict         runs when another host on the LAN answers for one of the group's addresses
 
 Each is run as `PATH EVENT CLUSTER GROUP`, without a shell, with a minimal environment and the details in VYOS_CLUSTER_*
@@ -27,17 +27,13 @@ from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Protocol
 
-from vyos_agent.core.effects import Decided
-from vyos_agent.core.model import Config
 from vyos_agent.edge.process import realtime
-from vyos_api.node_config import Address
 from vyos_api.runtime.log_format import About
-from vyos_api.states_and_reasons import OWNING, Reason
 
 logger = logging.getLogger(__name__)
 
 BEFORE_S = 2.0
-"""The longest time that addresses wait for a hook. They may be unreachable until then."""
+"""The longest time that addresses wait for a hook. In a takeover, they are unreachable until then."""
 HOOK_S = 10.0
 SCAN_S = 5.0
 """How often the directory is checked for a new or removed before-acquire hook."""
@@ -100,6 +96,8 @@ class Hooks:
         self._scanning: asyncio.Task[None] | None = None
         self.delays_addresses = False
         """Whether the latest scan found a before-acquire hook."""
+        self.listeners: list[Callable[[], None]] = []
+        """Called when `delays_addresses` has changed."""
 
     def start(self) -> None:
         """Check every SCAN_S whether there is a before-acquire hook."""
@@ -112,7 +110,9 @@ class Hooks:
         if found != self.delays_addresses:
             state = "found: new addresses wait for it" if found else "removed: new addresses wait for no hook"
             logger.info("hook %s %s", HookEvent.BEFORE_ACQUIRE, state)
-        self.delays_addresses = found
+            self.delays_addresses = found
+            for listener in tuple(self.listeners):
+                listener()
 
     def call(self, call: Call) -> asyncio.Future[None]:
         """Run a hook after the earlier ones of its group. The future completes when it has ended or does not exist."""
@@ -221,69 +221,3 @@ def _unsafe(path: Path) -> str | None:
 def _end(waiter: asyncio.Future[None]) -> None:
     if not waiter.done():
         waiter.set_result(None)
-
-
-class GroupHooks:
-    """Calls the hooks of one cluster, and delays new addresses while its before-acquire hook runs.
-
-    Addresses wait no longer than the hook's time limit. Addresses that the kernel already has (adopted after a restart)
-    do not wait.
-    """
-
-    def __init__(self, hooks: Hooks, cluster: str, hold_again: Callable[[frozenset[Address]], None]) -> None:
-        """`hold_again(addresses)` is called when addresses that waited can be added."""
-        self._hooks = hooks
-        self._cluster = cluster
-        self._hold_again = hold_again
-        self._waiting: dict[str, tuple[frozenset[Address], asyncio.Future[None]]] = {}
-
-    def decided(self, decision: Decided, core: Config) -> None:
-        """Handle a group's change of state. Must be called before its addresses are added."""
-        before, after = decision.before in OWNING, decision.after in OWNING
-        if before == after:
-            return
-        self._waiting.pop(decision.group, None)
-        facts = {
-            "NODE": core.me,
-            "EPOCH": str(decision.epoch),
-            "REASON": str(decision.reason),
-            "PEER": decision.peer or "",
-            "ADDRESSES": " ".join(address.text for address in _addresses(core, decision.group)),
-        }
-        if not after:
-            self._call(HookEvent.RELEASE, decision.group, facts)
-            return
-        if decision.reason is not Reason.ADOPTED and self._hooks.delays_addresses:
-            done = self._call(HookEvent.BEFORE_ACQUIRE, decision.group, facts)
-            self._waiting[decision.group] = (frozenset(_addresses(core, decision.group)), done)
-            done.add_done_callback(lambda _: self._over(decision.group, done))
-            # Even if the hook is still queued, or slow to be killed
-            asyncio.get_running_loop().call_later(BEFORE_S, self._over, decision.group, done)
-        self._call(HookEvent.ACQUIRE, decision.group, facts)
-
-    def conflict(self, core: Config, address: Address, mac: bytes) -> None:
-        """Handle an answer from another host for one of this node's addresses."""
-        for group in core.groups:
-            if address in group.addresses:
-                facts = {"NODE": core.me, "ADDRESS": address.text, "MAC": mac.hex(":")}
-                self._call(HookEvent.CONFLICT, group.name, facts)
-
-    def ready(self, lifetimes_ms: Mapping[Address, int]) -> Mapping[Address, int]:
-        """Return the addresses that do not wait for a hook."""
-        if not self._waiting:
-            return lifetimes_ms
-        wait = frozenset(address for addresses, _ in self._waiting.values() for address in addresses)
-        return {address: life_ms for address, life_ms in lifetimes_ms.items() if address not in wait}
-
-    def _call(self, event: HookEvent, group: str, facts: Mapping[str, str]) -> asyncio.Future[None]:
-        return self._hooks.call(Call(event, self._cluster, group, facts))
-
-    def _over(self, group: str, done: asyncio.Future[None]) -> None:
-        found = self._waiting.get(group)
-        if found is not None and found[1] is done:
-            del self._waiting[group]
-            self._hold_again(found[0])
-
-
-def _addresses(core: Config, name: str) -> tuple[Address, ...]:
-    return next((group.addresses for group in core.groups if group.name == name), ())

@@ -60,7 +60,7 @@ async def _run(systemd: Systemd, purpose: str, argv: list[str], properties: Prop
 
 async def _end(systemd: Systemd, unit: str, limit_s: float) -> str:
     wait_s = LOOK_S
-    while not (row := await systemd.look(unit, watch=False)).at_rest:
+    while not (row := await systemd.state(unit, watch=False)).at_rest:
         await asyncio.sleep(wait_s)
         wait_s = min(LOOK_MAX_S, 1.5 * wait_s)
     if row.active != "failed":

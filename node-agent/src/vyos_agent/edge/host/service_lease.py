@@ -58,7 +58,7 @@ class ServiceLease:
         self._armed: str | None = None
         self._armed_ms = 0
         self._renewal: asyncio.Task[None] | None = None
-        self._told = False
+        self._logged = False
 
     async def arm(self, units: tuple[str, ...], life: int, at_ms: int) -> None:
         """Stop these units unless `renew` is called regularly. Raises SystemdUnreachable; a refusal is logged
@@ -71,10 +71,10 @@ class ServiceLease:
             lease = f"vyos-cluster-lease-{self._name}-{_digest(*units, str(life))}.service"
             await self.sweep(but=lease)
             await self._make(lease, units, life)
-            self._armed, self._armed_ms, self._told = lease, at_ms, False
+            self._armed, self._armed_ms, self._logged = lease, at_ms, False
         except SystemdRefused as error:
-            if not self._told:
-                self._told = True
+            if not self._logged:
+                self._logged = True
                 text = "its host services will not be stopped if this process dies: systemd says: %s"
                 About(logger, self._group).error(text, error)
 

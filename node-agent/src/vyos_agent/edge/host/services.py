@@ -64,7 +64,8 @@ class ClusterServices:
         self._keepalive_ms = config.keepalive_ms
         # A lease must not last longer than the new keepalive interval allows.
         for name, group in list(self._groups.items()):
-            group.adjust(self._units.get(name, ()), self._life_ms)
+            own = self._units.get(name, ())
+            group.adjust(own, self._life_ms, {unit for units in self._units.values() for unit in units} - {*own})
             self._forget_removed(name)
         # If this member joins a group, the core repeats no request: it wants none of the services before and after.
         joined = self._running.keys() & self._units.keys() - self._groups.keys()
@@ -81,7 +82,7 @@ class ClusterServices:
     def _serve(self, name: str, wanted: tuple[str, ...]) -> None:
         if name not in self._groups:
             if not (wanted or self._units.get(name)):  # this member has no host services of the group
-                asyncio.get_running_loop().call_soon(self.tell, name, Serving.STOPPED, "")
+                asyncio.get_running_loop().call_soon(self.report, name, Serving.STOPPED, "")
                 return
             self._groups[name] = self._services.start_group(self, name)
         self._groups[name].serve(wanted, self._units.get(name, ()), self._life_ms)
@@ -103,7 +104,7 @@ class ClusterServices:
         for group in self._groups.values():
             group.hint()
 
-    def tell(self, name: str, state: Serving, message: str) -> None:
+    def report(self, name: str, state: Serving, message: str) -> None:
         """Report a group's state to the core."""
         if not self.closed:
             self._answer(Served(name, state, message))
@@ -164,7 +165,7 @@ class HostServices:
         self._address = address
         self._times = times
         self._systemd: Systemd | None = None
-        self._slots: list[ClusterServices] = []
+        self._clusters: list[ClusterServices] = []
         self._lost: str | None = None
 
     def open(
@@ -176,13 +177,13 @@ class HostServices:
         on_change: Callable[[], None] = lambda: None,
     ) -> ClusterServices:
         """Add a cluster. `on_change` is called when the refused units change."""
-        slot = ClusterServices(self, name, uid, answer, on_crash, on_change)
-        self._slots.append(slot)
-        return slot
+        cluster = ClusterServices(self, name, uid, answer, on_crash, on_change)
+        self._clusters.append(cluster)
+        return cluster
 
-    def forget(self, slot: ClusterServices) -> None:
+    def forget(self, cluster: ClusterServices) -> None:
         """Remove a cluster."""
-        self._slots.remove(slot)
+        self._clusters.remove(cluster)
 
     def prepared_kills(self, units: tuple[str, ...]) -> Calls:
         """Return how another process kills these units."""
@@ -203,19 +204,19 @@ class HostServices:
         """Run an executable on the host without output (`hooks.Executor`)."""
         return await host_command.run_quietly(self.connection(), argv, environment, limit_s)
 
-    def start_group(self, slot: ClusterServices, group: str) -> UnitGroup:
+    def start_group(self, cluster: ClusterServices, group: str) -> UnitGroup:
         """Start the task of a group."""
         connection = self._unconnected() if self._allowed.none else self.connection()
         started = UnitGroup(
-            f"{slot.name}/{group}",
+            f"{cluster.name}/{group}",
             connection,
-            service_lease.ServiceLease(connection, slot.name, slot.uid, group),
-            functools.partial(slot.tell, group),
+            service_lease.ServiceLease(connection, cluster.name, cluster.uid, group),
+            functools.partial(cluster.report, group),
             self._times or Times(),
             self._allowed,
-            functools.partial(slot.refuse, group),
+            functools.partial(cluster.refuse, group),
         )
-        started.task.add_done_callback(functools.partial(_ended, slot))
+        started.task.add_done_callback(functools.partial(_ended, cluster))
         return started
 
     def connection(self) -> Systemd:
@@ -226,11 +227,11 @@ class HostServices:
         return self._systemd
 
     def _unconnected(self) -> Systemd:
-        return systemd.Systemd(self._address or systemd.address(), self._hint, self._link)
+        return Systemd(self._address or systemd.address(), self._hint, self._link)
 
     def _hint(self, unit: str) -> None:
-        for slot in self._slots:
-            slot.hint()
+        for cluster in self._clusters:
+            cluster.hint()
 
     def _link(self, lost: str | None) -> None:
         if lost is None:
@@ -241,7 +242,7 @@ class HostServices:
         self._lost = lost
 
 
-def _ended(slot: ClusterServices, task: asyncio.Task[None]) -> None:
+def _ended(cluster: ClusterServices, task: asyncio.Task[None]) -> None:
     error = None if task.cancelled() else task.exception()
-    if isinstance(error, Exception) and not slot.closed:
-        slot.on_crash(error)
+    if isinstance(error, Exception) and not cluster.closed:
+        cluster.on_crash(error)

@@ -154,7 +154,7 @@ class Systemd:
 
     # -- requests
 
-    async def look(self, unit: str, *, watch: bool = True) -> Row:
+    async def state(self, unit: str, *, watch: bool = True) -> Row:
         """Return the unit's state. With `watch`, its signals are received from now on."""
         (rows,) = await self._call("ListUnitsByNames", "as", [[unit]])
         if not rows:
@@ -166,7 +166,7 @@ class Systemd:
 
     async def affected(self, unit: str) -> AffectedUnits:
         """Return the unit's names, and what stops with it."""
-        row = await self.look(unit, watch=False)
+        row = await self.state(unit, watch=False)
         if row.load == NOWHERE.load:
             return AffectedUnits(frozenset({unit, row.id} - {""}))
         first = await self._properties(row.path)
@@ -174,7 +174,7 @@ class Systemd:
         while waiting - stopped and len(stopped) < AFFECTED_MAX:
             other = min(waiting - stopped)
             stopped.add(other)
-            path = (await self.look(other, watch=False)).path
+            path = (await self.state(other, watch=False)).path
             if path:
                 found = await self._properties(path)
                 stopped |= {*_listed(found, "Names")} - waiting
@@ -216,7 +216,7 @@ class Systemd:
 
     async def is_oneshot(self, unit: str) -> bool:
         """Return whether the unit is a service that runs once and ends."""
-        row = await self.look(unit)
+        row = await self.state(unit)
         try:
             return str(await self._property(row.path, "Service", "Type")) == "oneshot"
         except SystemdRefused:
@@ -224,7 +224,7 @@ class Systemd:
 
     async def result(self, unit: str) -> tuple[str, int]:
         """Return how a service ended: systemd's result and the exit status of the main process."""
-        row = await self.look(unit, watch=False)
+        row = await self.state(unit, watch=False)
         both = [await self._property(row.path, "Service", name) for name in ("Result", "ExecMainStatus")]
         return str(both[0]), int(both[1])
 

@@ -14,7 +14,7 @@ import asyncio
 import dataclasses
 import logging
 import signal
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Collection, Mapping
 
 from vyos_agent.edge.host.service_lease import ServiceLease
 from vyos_agent.edge.host.systemd import AFFECTED_MAX, AffectedUnits, Row, Systemd, SystemdRefused, SystemdUnreachable
@@ -26,9 +26,9 @@ from vyos_api.states_and_reasons import Serving
 
 logger = logging.getLogger(__name__)
 
-LOOK_S = 10.0
+CHECK_S = 10.0
 """How often all units are checked without a signal, since signals can be lost while the bus restarts."""
-SETTLE_LOOK_S = 1.0
+SETTLE_CHECK_S = 1.0
 """How often a unit is checked while it starts or stops."""
 BUSY = frozenset({"activating", "deactivating"})
 UP = frozenset({"active", "reloading"})
@@ -75,7 +75,7 @@ class UnitGroup:
         name: str,
         systemd: Systemd,
         lease: ServiceLease,
-        tell: Callable[[Serving, str], None],
+        on_state: Callable[[Serving, str], None],
         times: Times,
         allowed: HostUnits,
         on_refused: Callable[[Mapping[str, str]], None],
@@ -89,10 +89,11 @@ class UnitGroup:
         self.times = times
         self._systemd = systemd
         self.lease = lease
-        self._tell_on = tell
+        self._on_state = on_state
         self._units: tuple[str, ...] = ()
         """The group's units, and former ones that must still be stopped."""
         self._configured: tuple[str, ...] = ()
+        self._elsewhere: Collection[str] = ()
         self._wanted: tuple[str, ...] | None = None
         self._life_ms = 0
         self._level = self._round_level = 0
@@ -101,7 +102,7 @@ class UnitGroup:
         self._hints = 0
         self.rested = asyncio.Event()
         """Set while no unit is wanted or running."""
-        self._told: tuple[Serving, str] | None = None
+        self._reported: tuple[Serving, str] | None = None
         self._ran: set[str] = set()
         """Units that ran since they became wanted."""
         self._over: set[str] = set()
@@ -120,7 +121,7 @@ class UnitGroup:
             return
         if wanted != self._wanted:
             self._level += 1
-            self._told = None
+            self._reported = None
             self.rested.clear()
             self._backoff.worked()
             self._ran.intersection_update(wanted)
@@ -129,8 +130,12 @@ class UnitGroup:
         self._moved.set()
         self.hint()
 
-    def adjust(self, units: tuple[str, ...], life_ms: int) -> None:
-        """Change the group's units, or how long they may run without a renewal."""
+    def adjust(self, units: tuple[str, ...], life_ms: int, elsewhere: Collection[str]) -> None:
+        """Change the group's units, or how long they may run without a renewal.
+
+        `elsewhere` are the units of other groups. Only those groups may stop them, even if they were this one's.
+        """
+        self._elsewhere = elsewhere
         if self._wanted is not None:
             self.serve(self._wanted, units, life_ms)
 
@@ -166,30 +171,30 @@ class UnitGroup:
         """Make one pass, and wait for a reason to make another."""
         assert self._wanted is not None
         seen, self._acted = self._hints, False
-        self._tell(*await self._pass(self._wanted))
+        self._report(*await self._pass(self._wanted))
         self._backoff.worked()
         if self._acted:
             await self._wait(self._moved, self.times.pause_s)
         if self._hints == seen:
             self._hinted.clear()
-            await self._wait(self._hinted, LOOK_S)
+            await self._wait(self._hinted, CHECK_S)
 
     async def _failed(self, state: Serving, text: str) -> None:
         """Report a failure, and wait before the next attempt unless the wanted units change."""
-        if self._told is None or self._told != (state, text):
+        if self._reported is None or self._reported != (state, text):
             About(logger, self.name).warning("%s", text)
-        self._tell(state, text)
+        self._report(state, text)
         self._ran.clear()
         self._over.clear()
         wait_s = self._backoff.failed() / 1000
-        await self._wait(self._moved, LOOK_S if state is Serving.ABSENT else wait_s)
+        await self._wait(self._moved, CHECK_S if state is Serving.ABSENT else wait_s)
 
     async def _unreachable(self, text: str) -> None:
         """Treat a lost connection to the bus as a failure if it lasts."""
         self._hinted.clear()
         await self._wait(self._hinted, self.times.link_s)
         if not self._hinted.is_set():
-            self._tell(Serving.FAILED, f"cannot communicate with systemd: {text}")
+            self._report(Serving.FAILED, f"cannot communicate with systemd: {text}")
             await self._hinted.wait()
 
     async def _wait(self, event: asyncio.Event, timeout_s: float) -> None:
@@ -199,12 +204,12 @@ class UnitGroup:
         except TimeoutError:
             pass
 
-    def _tell(self, state: Serving, text: str = "") -> None:
-        if self._round_level == self._level and self._told != (state, text):
-            self._told = (state, text)
+    def _report(self, state: Serving, text: str = "") -> None:
+        if self._round_level == self._level and self._reported != (state, text):
+            self._reported = (state, text)
             if not self._wanted and state in (Serving.STOPPED, Serving.ABSENT):
                 self.rested.set()
-            self._tell_on(state, text)
+            self._on_state(state, text)
 
     # -- one pass
 
@@ -215,7 +220,7 @@ class UnitGroup:
         await self._sort_out()
         wanted = tuple(unit for unit in wanted if unit not in self._refused)
         for unit in reversed(self._units):
-            if unit not in wanted and unit not in self._refused:
+            if unit not in wanted and unit not in self._refused and unit not in self._elsewhere:
                 await self._stop(unit, problems, missing)
         if problems:
             raise Problem(Serving.FAILED, "; ".join(problems))
@@ -225,7 +230,7 @@ class UnitGroup:
             if owned:
                 return Serving.RUNNING, ""  # none of the units is allowed here; the addresses are served nevertheless
             return (Serving.ABSENT, "; ".join(missing)) if missing else (Serving.STOPPED, "")
-        missing = [text for unit in wanted if (text := _unusable(unit, await self._look(unit)))]
+        missing = [text for unit in wanted if (text := _unusable(unit, await self._state(unit)))]
         if missing:
             for unit in reversed(wanted):
                 await self._stop(unit, problems, [])
@@ -258,9 +263,9 @@ class UnitGroup:
             await self.lease.sweep()
             self._swept = True
 
-    async def _look(self, unit: str) -> Row:
+    async def _state(self, unit: str) -> Row:
         level = self._level
-        row = await self._systemd.look(unit)
+        row = await self._systemd.state(unit)
         if level != self._level:
             raise Superseded
         return row
@@ -270,22 +275,22 @@ class UnitGroup:
         end = self._clock() + timeout_s
         while True:
             self._hinted.clear()
-            row = await self._look(unit)
+            row = await self._state(unit)
             left_s = end - self._clock()
             if settled(row) or left_s <= 0:
                 return row
-            await self._wait(self._hinted, min(SETTLE_LOOK_S, left_s))
+            await self._wait(self._hinted, min(SETTLE_CHECK_S, left_s))
             if self._moved.is_set():
                 raise Superseded
 
     async def _stop(self, unit: str, problems: list[str], missing: list[str]) -> None:
-        row = await self._look(unit)
+        row = await self._state(unit)
         unusable = _unusable(unit, row)
         if unusable is not None:
             missing.append(unusable)
         if row.at_rest:
             return
-        self._tell(Serving.STOPPING)
+        self._report(Serving.STOPPING)
         self._acted = True
         await self._systemd.stop_unit(unit)
         row = await self._settle(unit, lambda r: r.at_rest, self.times.stop_s)
@@ -299,15 +304,16 @@ class UnitGroup:
             problems.append(f"{unit} does not stop, even after SIGKILL")
 
     async def _start(self, unit: str) -> None:
-        row = await self._look(unit)
+        row = await self._state(unit)
         if unit in self._over:
             return
         if row.at_rest and unit in self._ran:
             row = await self._settle(unit, lambda r: not r.at_rest, self.times.ended_s)
             if row.at_rest:
                 raise Problem(Serving.FAILED, await self._how_it_ended(unit, row))
-        if row.at_rest:
-            self._tell(Serving.STARTING)
+        # A stop may still be in progress, if the group was given up a moment ago. The start then follows it.
+        if row.at_rest or (unit not in self._ran and (row.job or row.active == "deactivating")):
+            self._report(Serving.STARTING)
             self._acted = True
             if row.active == "failed":
                 await self._systemd.reset_failed(unit)

@@ -1,7 +1,6 @@
 """Compute remaining lifetimes, and the difference between wanted and existing addresses.
 
-All functions are pure. The simulator (tests/sim/machine/keeper.py) computes lifetimes with them, as
-`address_worker` does.
+All functions are pure.
 """
 
 from __future__ import annotations
@@ -47,28 +46,6 @@ def granted(old: Grant | None, life_ms: int, at_ms: int) -> Grant:
     if life_ms == 0 and old is not None:
         return old
     return Grant(life_ms, at_ms, due=life_ms > 0)
-
-
-class Grants:
-    """The addresses of the latest Hold, with the lifetime granted to each. A repeated Hold changes only the time."""
-
-    def __init__(self) -> None:
-        self._before: Mapping[Address, Grant] = {}
-        self._lifetimes_ms: Mapping[Address, int] = {}
-        self._at_ms = 0
-
-    def hold(self, lifetimes_ms: Mapping[Address, int], at_ms: int) -> bool:
-        """Record a Hold. Returns whether it removes an address of the previous one."""
-        removes = False
-        if lifetimes_ms is not self._lifetimes_ms:
-            self._before = self.by_address()
-            removes = not self._before.keys() <= lifetimes_ms.keys()
-        self._lifetimes_ms, self._at_ms = lifetimes_ms, at_ms
-        return removes
-
-    def by_address(self) -> dict[Address, Grant]:
-        """Return the grants."""
-        return {v: granted(self._before.get(v), life_ms, self._at_ms) for v, life_ms in self._lifetimes_ms.items()}
 
 
 # Two rules limit every change. First, only addresses with our mark, or added by this run of the daemon, are changed.

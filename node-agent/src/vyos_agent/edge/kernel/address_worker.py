@@ -37,6 +37,9 @@ logger = logging.getLogger(__name__)
 
 STOP_S = 2.0
 """How long `stop` waits for the thread, which the kernel may block."""
+LAST_SECOND_MS = 500
+"""What is assumed to remain of a lifetime in its last second, which the kernel does not resolve. Otherwise, addresses
+with a lifetime of 1 s could never be adopted. The core decides 0.4 s before the end ([ADOPT-3]), so after 0.1 s."""
 GATHER_S = 0.015
 """How long a renewal at rest waits for those of other clusters: a batch of the timer wheel, and far below SLIP_MS."""
 
@@ -47,7 +50,7 @@ class AddressScope:
     def __init__(
         self,
         name: str,
-        scope: frozenset[Address],
+        named: frozenset[Address],
         gate: Callable[[int], bool],
         answer: Callable[[Held], None],
         release: PreparedRelease,
@@ -58,7 +61,7 @@ class AddressScope:
         self.release = release
         """Always contains all addresses that the kernel may have."""
         # Protected by the keeper's lock:
-        self.scope = scope
+        self.named = named
         self.wanted: Mapping[Address, Grant] | None = None
         self.level = 0
         """Increases when the set of wanted addresses changes. Answers for an older level are not delivered."""
@@ -104,7 +107,7 @@ class AddressKeeper(threading.Thread):
         self._clock = clock
         self._lock = threading.RLock()
         self._wakeups: queue.SimpleQueue[None] = queue.SimpleQueue()
-        self._slots: list[AddressScope] = []
+        self._scopes: list[AddressScope] = []
         self._dirty: dict[AddressScope, None] = {}
         self._repeated: dict[AddressScope, None] = {}
         """Clusters at rest whose `renewals` are due."""
@@ -114,89 +117,91 @@ class AddressKeeper(threading.Thread):
 
     # -- called by the event loop
 
-    def open(self, slot: AddressScope) -> None:
+    def open(self, scope: AddressScope) -> None:
         """Register a cluster. Its first `hold` removes unwanted addresses that a previous run of the daemon left."""
         with self._lock:
-            self._slots.append(slot)
+            self._scopes.append(scope)
 
-    def rescope(self, slot: AddressScope, scope: frozenset[Address]) -> None:
+    def rescope(self, scope: AddressScope, named: frozenset[Address]) -> None:
         """Set the addresses that the cluster's configuration names."""
         with self._lock:
-            self._end_rest(slot)
-            slot.scope, slot.verify = scope, True
+            self._end_rest(scope)
+            scope.named, scope.verify = named, True
 
-    def hold(
-        self, slot: AddressScope, lifetimes_ms: Mapping[Address, int], at_ms: int, *, confirm: bool = False
-    ) -> None:
-        """Carry out a Hold. The slot's `answer` is called in the event loop if the result has changed, or `confirm`."""
+    def hold(self, scope: AddressScope, lifetimes_ms: Mapping[Address, int], at_ms: int) -> None:
+        """Carry out a Hold. The cluster's `answer` is called in the event loop if the result has changed."""
         with self._lock:
-            if slot.renewals and lifetimes_ms == slot.lifetimes_ms and not confirm:
-                self._queue_renewal(slot, at_ms)
+            if scope.renewals and lifetimes_ms == scope.lifetimes_ms:
+                self._queue_renewal(scope, at_ms)
                 return
-            self._end_rest(slot)
-            slot.lifetimes_ms, slot.hold_ms = lifetimes_ms, at_ms
-            old = slot.wanted or {}
+            self._end_rest(scope)
+            scope.lifetimes_ms, scope.hold_ms = lifetimes_ms, at_ms
+            old = scope.wanted or {}
             same = old.keys() == lifetimes_ms.keys()
             forms = {} if same else {address.scoped: grant for address, grant in old.items()}
             wanted = {
                 address: granted(old.get(address) or forms.get(address.scoped), life_ms, at_ms)
                 for address, life_ms in lifetimes_ms.items()
             }
-            if slot.wanted is None or not same or confirm:
-                slot.level += 1
-                slot.reported = None
-            slot.wanted = wanted
-            self._wake(slot)
+            if scope.wanted is None or not same:
+                scope.level += 1
+                scope.reported = None
+            scope.wanted = wanted
+            self._wake(scope)
 
     def check(self, index: int | None) -> None:
         """Restore missing addresses, after one was removed from this interface (None: from any)."""
         with self._lock:
-            for slot in self._slots:
+            for scope in self._scopes:
                 # An address that could not be removed is not wanted, but the core waits for its end.
-                if (slot.wanted or slot.indexes) and (index is None or index in slot.indexes):
-                    self._end_rest(slot)
-                    slot.verify = True
-                    self._wake(slot)
+                if (scope.wanted or scope.indexes) and (index is None or index in scope.indexes):
+                    self._end_rest(scope)
+                    scope.verify = True
+                    self._wake(scope)
 
-    def close(self, slot: AddressScope, *, keep: bool = False) -> None:
+    def close(self, scope: AddressScope, *, keep: bool = False) -> None:
         """Remove the cluster, and all its addresses unless `keep`. `answer` is no longer called."""
         with self._lock:
-            self._slots.remove(slot)
-            self._end_rest(slot)
-            slot.closed = slot.verify = True
-            slot.wanted = None if keep else {}
-            self._wake(slot)
+            self._scopes.remove(scope)
+            self._end_rest(scope)
+            scope.closed = scope.verify = True
+            scope.wanted = None if keep else {}
+            self._wake(scope)
 
     def stop(self) -> None:
         """End the thread after its pending work, and wait at most STOP_S for that."""
         with self._lock:
             self._stopping = True
-        self._wakeups.put(None)
+        self.wake_thread()
         self.join(STOP_S)
 
-    def _wake(self, slot: AddressScope) -> None:
+    def wake_thread(self) -> None:
+        """Let the thread call `work`."""
+        self._wakeups.put(None)
+
+    def _wake(self, scope: AddressScope) -> None:
         if not self._dirty:
-            self._wakeups.put(None)
-        self._dirty[slot] = None
+            self.wake_thread()
+        self._dirty[scope] = None
 
-    def _queue_renewal(self, slot: AddressScope, at_ms: int) -> None:
+    def _queue_renewal(self, scope: AddressScope, at_ms: int) -> None:
         first = not self._repeated
-        slot.hold_ms, self._repeated[slot] = at_ms, None
+        scope.hold_ms, self._repeated[scope] = at_ms, None
         if first:
-            self._wakeups.put(None)
-        if len(self._slots) > 1 and not slot.gate(at_ms + SLIP_MS):
-            self._wakeups.put(None)  # the gate closes soon, so the worker must not wait for other clusters
+            self.wake_thread()
+        if len(self._scopes) > 1 and not scope.gate(at_ms + SLIP_MS):
+            self.wake_thread()  # the gate closes soon, so the worker must not wait for other clusters
 
-    def _end_rest(self, slot: AddressScope) -> None:
+    def _end_rest(self, scope: AddressScope) -> None:
         """Update `wanted` to the last repeated Hold. The caller has the lock."""
-        if not slot.renewals:
+        if not scope.renewals:
             return
-        due = slot.renewing or slot in self._repeated
-        self._repeated.pop(slot, None)
-        slot.renewals = ()
-        slot.wanted = {address: Grant(life_ms, slot.hold_ms, due) for address, life_ms in slot.lifetimes_ms.items()}
+        due = scope.renewing or scope in self._repeated
+        self._repeated.pop(scope, None)
+        scope.renewals = ()
+        scope.wanted = {address: Grant(life_ms, scope.hold_ms, due) for address, life_ms in scope.lifetimes_ms.items()}
         if due:
-            self._wake(slot)
+            self._wake(scope)
 
     # -- in the worker thread
 
@@ -207,21 +212,25 @@ class AddressKeeper(threading.Thread):
             kernel = self._make()
             self.port = kernel.port
             with contextlib.closing(kernel):
-                while self._dirty or not self._stopping:
-                    changed = bool(self._dirty)
-                    if not (changed or self._repeated):
-                        self._wait()
-                    self._repeat(kernel)
-                    if changed:
-                        self._serve(kernel)
+                while not self._stopping:
+                    self._wait()
+                    self.work(kernel)
+                self.work(kernel)
         except Exception as error:
             # Without this thread no address is renewed or removed, while the event loop would continue to claim groups.
             self._call_in_loop(self._on_crash, error)
 
+    def work(self, kernel: Kernel) -> None:
+        """Carry out all pending changes and renewals. Blocks."""
+        while self._dirty or self._repeated:
+            self._repeat(kernel)
+            if self._dirty:
+                self._serve(kernel)
+
     def _wait(self) -> None:
         """Wait for work. After a renewal at rest, wait for those of other clusters, too, unless woken again."""
         self._wakeups.get()
-        if len(self._slots) > 1 and self._repeated and not self._dirty:
+        if len(self._scopes) > 1 and self._repeated and not self._dirty:
             with contextlib.suppress(queue.Empty):
                 self._wakeups.get(timeout=GATHER_S)
 
@@ -231,99 +240,103 @@ class AddressKeeper(threading.Thread):
         requests: list[Put] = []
         with self._lock:
             at_ms = self._clock()
-            for slot in list(self._repeated):
-                if requests and len(requests) + len(slot.renewals) > BATCH_MAX:
+            for scope in list(self._repeated):
+                if requests and len(requests) + len(scope.renewals) > BATCH_MAX:
                     break  # the gates are checked again before the next datagram
-                releases = slot.release.count
-                if at_ms - slot.hold_ms <= SLIP_MS and slot.gate(at_ms):
-                    del self._repeated[slot]
-                    slot.renewing = True
-                    batch.append((slot, slot.renewals, releases))
-                    requests += slot.renewals
+                releases = scope.release.count
+                if at_ms - scope.hold_ms <= SLIP_MS and scope.gate(at_ms):
+                    del self._repeated[scope]
+                    scope.renewing = True
+                    batch.append((scope, scope.renewals, releases))
+                    requests += scope.renewals
                 else:
-                    self._end_rest(slot)
+                    self._end_rest(scope)
         if not batch:
             return
         try:
             refused = any(kernel.put(requests))
         except OSError:
             refused = True
-        for slot, puts, releases in batch:
+        for scope, puts, releases in batch:
             try:
-                undone = self._undo_if_late(kernel, slot, puts, at_ms, releases)
+                undone = self._undo_if_late(kernel, scope, puts, at_ms, releases)
             except OSError:
                 undone = True
             with self._lock:
                 if undone or refused:
-                    self._end_rest(slot)
-                    slot.verify = True
-                    self._wake(slot)
-                slot.renewing = False
+                    self._end_rest(scope)
+                    scope.verify = True
+                    self._wake(scope)
+                scope.renewing = False
 
-    def _undo_if_late(self, kernel: Kernel, slot: AddressScope, puts: Iterable[Put], at_ms: int, releases: int) -> bool:
+    def _undo_if_late(
+        self, kernel: Kernel, scope: AddressScope, puts: Iterable[Put], at_ms: int, releases: int
+    ) -> bool:
         """Remove the addresses of a call if the gate has closed during it. Returns whether it has."""
         after_ms = self._clock()
-        late = after_ms - at_ms > SLIP_MS or slot.release.count != releases
-        if not late or slot.gate(after_ms):
+        late = after_ms - at_ms > SLIP_MS or scope.release.count != releases
+        if not late or scope.gate(after_ms):
             return False
         text = "netlink took %d ms, and this node may no longer hold the addresses"
-        About(logger, slot.name).warning(text, after_ms - at_ms)
+        About(logger, scope.name).warning(text, after_ms - at_ms)
         kernel.remove([put.entry for put in puts])
         return True
 
     def _serve(self, kernel: Kernel) -> None:
         with self._lock:
-            slot = next(iter(self._dirty))
-            del self._dirty[slot]
-            wanted, scope, level, verify = slot.wanted, slot.scope, slot.level, slot.verify
-            slot.verify = False
+            scope = next(iter(self._dirty))
+            del self._dirty[scope]
+            wanted, named, level, verify = scope.wanted, scope.named, scope.level, scope.verify
+            scope.verify = False
         if wanted is None:
             return
-        renews = slot.answered == level and not verify
+        renews = scope.answered == level and not verify
         try:
-            failed = self._write(kernel, slot, wanted, {}, {}) if renews else self._apply(kernel, slot, wanted, scope)
+            failed = self._write(kernel, scope, wanted, {}, {}) if renews else self._apply(kernel, scope, wanted, named)
         except OSError as error:
-            About(logger, slot.name).error("cannot read addresses from the kernel: %s", error.strerror)
+            About(logger, scope.name).error("cannot read addresses from the kernel: %s", error.strerror)
             failed = dict.fromkeys(wanted, error.strerror or str(error))
-            self._doubt(slot)
-        complete = not failed and len(slot.placed) == len(wanted)
-        slot.answered = level if complete else None
+            self._doubt(scope)
+        complete = not failed and len(scope.placed) == len(wanted)
+        scope.answered = level if complete else None
         if renews and complete:
             return  # the last answer is still true
         failed = {
             address: text for address, text in failed.items() if wanted[address].life_ms
         }  # the others were only looked up
-        slot.own = {dataclasses.replace(e, marked=True) for e in (*slot.placed.values(), *slot.waiting)}
-        slot.release.cover(slot.own)
+        scope.own = {dataclasses.replace(e, marked=True) for e in (*scope.placed.values(), *scope.waiting)}
+        scope.release.cover(scope.own)
         with self._lock:
-            slot.indexes = frozenset(e.index for e in slot.placed.values())
+            scope.indexes = frozenset(e.index for e in scope.placed.values())
         left_ms = {
-            address: entry.left_s * 1000 for address, entry in slot.placed.items() if entry.marked and entry.left_s
+            address: max(LAST_SECOND_MS, (entry.left_s - 1) * 1000)
+            for address, entry in scope.placed.items()
+            if entry.marked and entry.left_s
         }
-        self._call_in_loop(self._deliver, slot, level, Held(frozenset(slot.placed), failed, left_ms))
+        self._call_in_loop(self._deliver, scope, level, Held(frozenset(scope.placed), failed, left_ms))
 
     def _apply(
-        self, kernel: Kernel, slot: AddressScope, wanted: Mapping[Address, Grant], scope: frozenset[Address]
+        self, kernel: Kernel, scope: AddressScope, wanted: Mapping[Address, Grant], named: frozenset[Address]
     ) -> dict[Address, str]:
         """Make the kernel's addresses match the wanted ones. Returns the errors by address."""
-        found = self._compare(kernel, slot, wanted, scope)
+        found = self._compare(kernel, scope, wanted, named)
         for index in found.promote:
-            self._promote(kernel, slot, found, index)
+            self._promote(kernel, scope, found, index)
         replaced = {address: olds for address, olds in found.replaced.items() if wanted[address].life_ms}
         swept = [old for address, olds in found.replaced.items() if address not in replaced for old in olds]
-        self._remove(kernel, slot, [*found.surplus, *swept])
-        slot.placed = dict(found.there)
-        slot.waiting = {old for olds in replaced.values() for old in olds}
-        return found.failed | self._write(kernel, slot, wanted, found.absent, replaced)
+        self._remove(kernel, scope, [*found.surplus, *swept])
+        scope.placed = dict(found.there)
+        scope.waiting = {old for olds in replaced.values() for old in olds}
+        return found.failed | self._write(kernel, scope, wanted, found.absent, replaced)
 
     def _compare(
-        self, kernel: Kernel, slot: AddressScope, wanted: Mapping[Address, Grant], scope: frozenset[Address]
+        self, kernel: Kernel, scope: AddressScope, wanted: Mapping[Address, Grant], named: frozenset[Address]
     ) -> Placing:
-        names = {v.interface for v in (*wanted, *scope, *slot.placed) if v.interface is not None}
+        names = {v.interface for v in (*wanted, *named, *scope.placed) if v.interface is not None}
         links = {name: kernel.link(name) for name in names}
-        indexes = {link.index for link in links.values() if link is not None} | {e.index for e in slot.own}
+        indexes = {link.index for link in links.values() if link is not None} | {e.index for e in scope.own}
         entries_of = functools.cache(kernel.addresses)
-        found = address_diff.place(wanted, scope, slot.own, Seen(links, {i: entries_of(i) for i in indexes}))
+        found = address_diff.place(wanted, named, scope.own, Seen(links, {i: entries_of(i) for i in indexes}))
         routes = {v: route for v in found.absent if v.scoped == v.ip and (route := kernel.route(v.ip))}
         existing = without_harmless_copies(kernel.addresses()) if any(r.local for r in routes.values()) else []
         for address, route in routes.items():
@@ -334,72 +347,74 @@ class AddressKeeper(threading.Thread):
                 others = [e for e in existing if e not in ours]
             elif route.index != new.index and new != address_diff.alone(new):
                 others = entries_of(route.index)
-            if problem := address_diff.conflict(new, others, slot.own, in_vrf=link is not None and link.in_vrf):
+            if problem := address_diff.conflict(new, others, scope.own, in_vrf=link is not None and link.in_vrf):
                 found.failed[address] = problem
                 del found.absent[address]
         return found
 
-    def _promote(self, kernel: Kernel, slot: AddressScope, found: Placing, index: int) -> None:
+    def _promote(self, kernel: Kernel, scope: AddressScope, found: Placing, index: int) -> None:
         try:
             kernel.promote(index)
         except OSError as error:
             text = "cannot set promote_secondaries (%s): adding addresses without their subnet"
-            About(logger, slot.name).warning(text, error.strerror)
+            About(logger, scope.name).warning(text, error.strerror)
             alone = {v: address_diff.alone(e) for v, e in found.absent.items() if e.index == index}
             found.absent.update(alone)
 
-    def _remove(self, kernel: Kernel, slot: AddressScope, entries: Sequence[Entry]) -> None:
+    def _remove(self, kernel: Kernel, scope: AddressScope, entries: Sequence[Entry]) -> None:
         for entry, refusal in zip(entries, kernel.remove(entries), strict=True):
             if refusal is None:
-                About(logger, slot.name).info("removed %s/%d", entry.address, entry.prefix)
+                About(logger, scope.name).info("removed %s/%d", entry.address, entry.prefix)
             elif refusal.errno not in GONE:
-                About(logger, slot.name).error("cannot remove %s/%d: %s", entry.address, entry.prefix, refusal.strerror)
+                About(logger, scope.name).error(
+                    "cannot remove %s/%d: %s", entry.address, entry.prefix, refusal.strerror
+                )
 
     def _write(
         self,
         kernel: Kernel,
-        slot: AddressScope,
+        scope: AddressScope,
         wanted: Mapping[Address, Grant],
         absent: Mapping[Address, Entry],
         replaced: Mapping[Address, Sequence[Entry]],
     ) -> dict[Address, str]:
         """Add absent addresses and renew due ones, if the gate permits. Then remove the former forms in `replaced`."""
-        at_ms, releases = self._clock(), slot.release.count
+        at_ms, releases = self._clock(), scope.release.count
         todo: dict[Address, Put] = {}
         for address, grant in wanted.items():
             new = address in absent
-            entry, life_s = absent[address] if new else slot.placed.get(address), grant.seconds(at_ms)
+            entry, life_s = absent[address] if new else scope.placed.get(address), grant.seconds(at_ms)
             if entry is not None and life_s and (grant.due or new):
                 todo[address] = address_diff.put(address, entry, life_s, new=new)
-        if not todo or not slot.gate(at_ms):
+        if not todo or not scope.gate(at_ms):
             return {}
-        slot.release.cover({put.entry for put in todo.values()}, more=True)
+        scope.release.cover({put.entry for put in todo.values()}, more=True)
         failed: dict[Address, str] = {}
         successors = {old: todo[address].entry for address, olds in replaced.items() if address in todo for old in olds}
         former = set(successors)
         blocking = {old for old, entry in successors.items() if address_diff.blocks(old, entry)}
-        stand_ins = self._make_room(kernel, slot, todo, blocking) if blocking else []
+        stand_ins = self._make_room(kernel, scope, todo, blocking) if blocking else []
         for (address, put), refusal in zip(todo.items(), kernel.put(list(todo.values())), strict=True):
             if refusal is not None:
-                slot.placed.pop(address, None)
+                scope.placed.pop(address, None)
                 failed[address] = refusal.strerror or str(refusal)
                 continue
             if put.new:
-                slot.placed[address] = put.entry
+                scope.placed[address] = put.entry
                 text = "added %s/%d to %s for %d s"
-                About(logger, slot.name).info(text, address.ip, put.entry.prefix, address.interface, put.life_s)
+                About(logger, scope.name).info(text, address.ip, put.entry.prefix, address.interface, put.life_s)
         if former:
-            self._remove(kernel, slot, [*(former - blocking), *stand_ins])
-            slot.waiting -= former
-        if self._undo_if_late(kernel, slot, todo.values(), at_ms, releases):
-            slot.placed = {v: e for v, e in slot.placed.items() if v not in todo}
-        if failed or len(slot.placed) < len(wanted):
-            self._doubt(slot)
-        self._written(slot, wanted, todo)
+            self._remove(kernel, scope, [*(former - blocking), *stand_ins])
+            scope.waiting -= former
+        if self._undo_if_late(kernel, scope, todo.values(), at_ms, releases):
+            scope.placed = {v: e for v, e in scope.placed.items() if v not in todo}
+        if failed or len(scope.placed) < len(wanted):
+            self._doubt(scope)
+        self._written(scope, wanted, todo)
         return failed
 
     def _make_room(
-        self, kernel: Kernel, slot: AddressScope, todo: Mapping[Address, Put], blocking: Collection[Entry]
+        self, kernel: Kernel, scope: AddressScope, todo: Mapping[Address, Put], blocking: Collection[Entry]
     ) -> list[Entry]:
         """Remove former forms that prevent the addition of new ones. Returns the temporary addresses that replace them.
 
@@ -410,40 +425,45 @@ class AddressKeeper(threading.Thread):
         blocked = {old.address for old in blocking if old.ip.version == 4 and old != address_diff.alone(old)}
         stand_ins = [Put(address_diff.alone(p.entry), p.life_s, new=True) for v, p in todo.items() if v.ip in blocked]
         if stand_ins:
-            slot.release.cover({put.entry for put in stand_ins}, more=True)
+            scope.release.cover({put.entry for put in stand_ins}, more=True)
             kernel.put(stand_ins)
-        self._remove(kernel, slot, list(blocking))
+        self._remove(kernel, scope, list(blocking))
         return [put.entry for put in stand_ins]
 
-    def _doubt(self, slot: AddressScope) -> None:
+    def _doubt(self, scope: AddressScope) -> None:
         """Let the next change begin by reading the kernel's addresses."""
         with self._lock:
-            slot.verify = True
+            scope.verify = True
 
-    def _written(self, slot: AddressScope, wanted: Mapping[Address, Grant], todo: Mapping[Address, Put]) -> None:
+    def _written(self, scope: AddressScope, wanted: Mapping[Address, Grant], todo: Mapping[Address, Put]) -> None:
         with self._lock:
-            renewals = [p for v, p in todo.items() if p.life_s * 1000 == slot.lifetimes_ms.get(v)]
-            if slot.wanted is wanted and len(renewals) == len(wanted) and not slot.verify and slot not in self._dirty:
-                slot.renewals = [dataclasses.replace(put, new=False) for put in renewals]
-            if slot.wanted is not None:
-                slot.wanted = {
-                    v: g.written() if v in todo and g is wanted.get(v) else g for v, g in slot.wanted.items()
+            renewals = [p for v, p in todo.items() if p.life_s * 1000 == scope.lifetimes_ms.get(v)]
+            if (
+                scope.wanted is wanted
+                and len(renewals) == len(wanted)
+                and not scope.verify
+                and scope not in self._dirty
+            ):
+                scope.renewals = [dataclasses.replace(put, new=False) for put in renewals]
+            if scope.wanted is not None:
+                scope.wanted = {
+                    v: g.written() if v in todo and g is wanted.get(v) else g for v, g in scope.wanted.items()
                 }
 
     def _call_in_loop(self, what: Callable[..., None], *args: object) -> None:
         with contextlib.suppress(RuntimeError):  # the event loop is closed
             self._loop.call_soon_threadsafe(what, *args)
 
-    def _deliver(self, slot: AddressScope, level: int, held: Held) -> None:
-        if slot.closed or level != slot.level:
+    def _deliver(self, scope: AddressScope, level: int, held: Held) -> None:
+        if scope.closed or level != scope.level:
             return
-        if not slot.first:  # lifetimes left by a previous run matter in the first answer only
+        if not scope.first:  # lifetimes left by a previous run matter in the first answer only
             held = dataclasses.replace(held, left_ms={})
-            if held == slot.reported:
+            if held == scope.reported:
                 return
-        slot.first = False
+        scope.first = False
         for address, text in held.failed.items():
-            if slot.reported is None or slot.reported.failed.get(address) != text:
-                About(logger, slot.name).warning("cannot hold %s: %s", address.text, text)
-        slot.reported = held
-        slot.answer(held)
+            if scope.reported is None or scope.reported.failed.get(address) != text:
+                About(logger, scope.name).warning("cannot hold %s: %s", address.text, text)
+        scope.reported = held
+        scope.answer(held)

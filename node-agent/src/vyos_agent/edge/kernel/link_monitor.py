@@ -76,7 +76,7 @@ class Links:
         self._kernel: Kernel | None = None
         self._sock: socket.socket | None = None
         self._reopen: asyncio.TimerHandle | None = None
-        self._look: asyncio.TimerHandle | None = None
+        self._refresh_timer: asyncio.TimerHandle | None = None
         self._task: asyncio.Task[None] | None = None
         self._stale = False
 
@@ -95,8 +95,8 @@ class Links:
             self._sock.close()
         if self._reopen is not None:
             self._reopen.cancel()
-        if self._look is not None:
-            self._look.cancel()
+        if self._refresh_timer is not None:
+            self._refresh_timer.cancel()
         if self._task is not None:
             await asyncio.wait([self._task])
         if self._kernel is not None:
@@ -116,7 +116,7 @@ class Links:
             except OSError as error:
                 logger.error("cannot read links from the kernel: %s", error)
                 self._table |= dict.fromkeys(new)
-                self._look_soon()
+                self._refresh_soon()
 
     def ignore(self, port: int) -> None:
         """Let the kernel drop the events that the socket with this port ID causes, so that they cost no CPU time."""
@@ -151,7 +151,7 @@ class Links:
                     self._lose(error)
                     return
                 self._on_address(None, 0, True)  # events were lost: check everything
-                self._look_soon()
+                self._refresh_soon()
                 continue
             for message in split(data):
                 self._event(message)
@@ -174,7 +174,7 @@ class Links:
             logger.error("cannot listen for link events: %s; retrying in %g s", error, RETRY_S)
             self._reopen = asyncio.get_running_loop().call_later(RETRY_S, self._listen_again)
         self._on_address(None, 0, True)  # events in the meantime were missed
-        self._look_soon()
+        self._refresh_soon()
 
     def _event(self, message: NetlinkMessage) -> None:
         if message.kind in (RTM_NEWADDR, RTM_DELADDR):
@@ -187,15 +187,15 @@ class Links:
                 up = message.kind == RTM_NEWLINK and flags & READY == READY
                 self._set(name, dataclasses.replace(link, up=up))
             if known or None in self._table.values():
-                self._look_soon()
+                self._refresh_soon()
 
-    def _look_soon(self) -> None:
+    def _refresh_soon(self) -> None:
         self._stale = True
-        if self._look is None and self._task is None:
-            self._look = asyncio.get_running_loop().call_later(SETTLE_S, self._begin)
+        if self._refresh_timer is None and self._task is None:
+            self._refresh_timer = asyncio.get_running_loop().call_later(SETTLE_S, self._begin)
 
     def _begin(self) -> None:
-        self._look = None
+        self._refresh_timer = None
         self._task = asyncio.create_task(self._refresh(), name="links")
         self._task.add_done_callback(self._ended)
 
@@ -204,9 +204,9 @@ class Links:
         error = task.exception()
         if error is not None:
             logger.error("cannot read links from the kernel: %s", error)
-            self._look = asyncio.get_running_loop().call_later(RETRY_S, self._begin)
+            self._refresh_timer = asyncio.get_running_loop().call_later(RETRY_S, self._begin)
         elif self._stale and self._sock is not None and self._sock.fileno() >= 0:
-            self._look_soon()
+            self._refresh_soon()
 
     async def _refresh(self) -> None:
         """Request the state of every tracked interface. Events that arrive in the meantime cause another request."""

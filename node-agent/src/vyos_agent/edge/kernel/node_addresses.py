@@ -21,7 +21,7 @@ from vyos_api.node_config import Address
 logger = logging.getLogger(__name__)
 
 FOR_GOOD_S = 60
-"""An unmarked address with at least this lifetime was not added by this daemon: the lifetimes that it sets are shorter
+"""An unmarked address with a longer lifetime was not added by this daemon: the lifetimes that it sets are shorter
 than the dead interval, which is at most 60 s."""
 SETTLE_S = 0.05
 RETRY_S = 1.0
@@ -41,7 +41,7 @@ class NodeAddresses:
         self._stale = False
         self._closed = False
 
-    async def look(self) -> None:
+    async def read(self) -> None:
         """Read the addresses now, so that a new cluster knows them before it can claim a group."""
         self._stale = False
         try:
@@ -72,7 +72,7 @@ class NodeAddresses:
     def for_good(self, address: Address) -> str | None:
         """Return the interface on which the administrator has set this address permanently, or None."""
         wanted = place(address, self._links.get(address.interface))
-        entries = [e for e in self._entries or () if e.place == wanted and e.left_s >= FOR_GOOD_S]
+        entries = [e for e in self._entries or () if e.place == wanted and e.left_s > FOR_GOOD_S]
         return next((name for entry in entries if (name := _interface(entry)) is not None), None)
 
     def subnets(self) -> list[Subnet]:
@@ -90,7 +90,7 @@ class NodeAddresses:
 
     def _begin(self) -> None:
         self._timer = None
-        self._task = asyncio.get_running_loop().create_task(self.look(), name="addresses of the node")
+        self._task = asyncio.get_running_loop().create_task(self.read(), name="addresses of the node")
         self._task.add_done_callback(self._ended)
 
     def _ended(self, task: asyncio.Task[None]) -> None:
@@ -113,4 +113,4 @@ def _interface(entry: Entry) -> str | None:
 
 def _comparable(entries: frozenset[Entry] | None) -> object:
     """Return what callers can query, including the lifetimes that a comparison of entries ignores."""
-    return None if entries is None else frozenset((e, e.left_s >= FOR_GOOD_S) for e in entries)
+    return None if entries is None else frozenset((e, e.left_s > FOR_GOOD_S) for e in entries)

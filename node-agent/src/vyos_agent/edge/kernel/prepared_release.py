@@ -26,7 +26,7 @@ class PreparedRelease:
         self._number = plans.open()
         if self._number is None:
             self._warn("this node serves too many clusters")
-        self._looked = self._noticed = self.count
+        self._at_begin = self._noticed = self.count
         self._lock = threading.Lock()
         # Protected by the lock:
         self._entries: frozenset[Entry] = frozenset()
@@ -47,14 +47,14 @@ class PreparedRelease:
         """Whether the guardian has released the addresses and the core has not processed this yet."""
         return self.count != self._noticed
 
-    def look(self) -> bool:
+    def begin_turn(self) -> bool:
         """Return `done` at the beginning of a turn. At the end of the turn, the core has processed it."""
-        self._looked = self.count
-        return self._looked != self._noticed
+        self._at_begin = self.count
+        return self._at_begin != self._noticed
 
-    def ran(self, run_by_ms: int) -> None:
+    def end_turn(self, run_by_ms: int) -> None:
         """Record the end of a turn. The guardian acts if there is no other turn before `run_by_ms`."""
-        self._noticed = self._looked
+        self._noticed = self._at_begin
         if self._number is not None and self._datagrams:
             self._plans.schedule(self._number, run_by_ms)
 

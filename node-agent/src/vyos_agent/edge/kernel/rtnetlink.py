@@ -63,7 +63,7 @@ class Entry:
     prefix: int
     marked: bool = True
     left_s: int = dataclasses.field(default=0, compare=False)
-    """Lower bound of the remaining lifetime, in whole seconds, when the kernel was asked."""
+    """The remaining lifetime when the kernel was asked, rounded up (inet_fill_ifaddr); 0: it has expired."""
     broadcast: str | None = dataclasses.field(default=None, compare=False)
     """IPv4 only. Not compared, because the kernel identifies an address without it."""
 
@@ -292,6 +292,6 @@ def _entry(answer: bytes) -> Entry | None:
             address=address.get_attr("IFA_LOCAL") or address.get_attr("IFA_ADDRESS"),
             prefix=address["prefixlen"],
             marked=address.get_attr("IFA_PROTO") == MARK,
-            left_s=max(0, lifetime["ifa_valid"] - 1),  # the kernel rounds up (inet_fill_ifaddr, inet6_fill_ifaddr)
+            left_s=lifetime["ifa_valid"],
             broadcast=address.get_attr("IFA_BROADCAST") if address["family"] == socket.AF_INET else None,
         )

@@ -7,6 +7,9 @@ import time
 from vyos_agent.core.model import Millis
 
 NS_PER_MS = 1_000_000
+SUSPEND_MIN_MS = 100
+"""Shorter suspensions are added up. A difference of this size can also come from a delay between reading two clocks,
+and the votes of a quorum have a margin of 150 ms for it ([QUORUM-2])."""
 
 
 def now() -> Millis:
@@ -17,6 +20,26 @@ def now() -> Millis:
 def wall_ms() -> int:
     """Return wall-clock milliseconds since 1970, for display only."""
     return time.time_ns() // NS_PER_MS
+
+
+class SuspendWatch:
+    """Detects that the machine was suspended: CLOCK_BOOTTIME then continues, while monotonic time stands still."""
+
+    def __init__(self) -> None:
+        self._known_ms = self._suspended_ms()
+
+    def slept_ms(self) -> int:
+        """Return for how long the machine was suspended since the last call."""
+        slept_ms = self._suspended_ms() - self._known_ms
+        if slept_ms < SUSPEND_MIN_MS:
+            return 0
+        self._known_ms += slept_ms
+        return slept_ms
+
+    @staticmethod
+    def _suspended_ms() -> int:
+        # In this order, a delay between the two calls makes the result too small, and never too large.
+        return (time.clock_gettime_ns(time.CLOCK_BOOTTIME) - time.monotonic_ns()) // NS_PER_MS
 
 
 class Calendar:

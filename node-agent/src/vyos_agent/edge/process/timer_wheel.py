@@ -9,7 +9,6 @@ from __future__ import annotations
 import asyncio
 import collections
 import random
-import time
 from collections.abc import Callable, Sequence
 
 SLICE_S = 0.002
@@ -47,7 +46,7 @@ class TimerWheel:
         if not callbacks:
             timer.cancel()
             del self._slots[at_ms]
-            self._on_lag(max(0.0, time.monotonic() * 1000 - at_ms))  # after a stall, a frame may overtake the timer
+            self._on_lag(max(0.0, self._loop.time() * 1000 - at_ms))  # after a stall, a frame may overtake the timer
 
     def phases(self, keepalives_ms: Sequence[int]) -> list[int | None]:
         """Return the phase for each cluster with these keepalive intervals. None: it shares its batch with no other."""
@@ -65,9 +64,9 @@ class TimerWheel:
         return found
 
     def _run(self, at_ms: int) -> None:
-        begun_s = now_s = time.monotonic()
+        begun_s = now_s = self._loop.time()
         while at_ms in self._slots:
-            callbacks, now_s = self._slots[at_ms][1], time.monotonic()
+            callbacks, now_s = self._slots[at_ms][1], self._loop.time()
             if now_s - begun_s > SLICE_S:
                 self._slots[at_ms] = self._loop.call_at(now_s, self._run, at_ms), callbacks
                 return

@@ -1,0 +1,76 @@
+"""Pass the core's addresses to the address worker, and report those that this node cannot hold."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from vyos_agent.core.effects import Effect, Hold
+from vyos_agent.core.events import Held, Occupied
+from vyos_agent.edge.followers.follower import Change, Follower, Member, Notice
+from vyos_agent.edge.kernel import kube_proxy
+from vyos_agent.edge.kernel.address_worker import AddressKeeper, AddressScope
+from vyos_agent.edge.kernel.node_addresses import NodeAddresses
+from vyos_agent.edge.kernel.prepared_release import PreparedRelease
+from vyos_api.control_protocol import Deviation
+from vyos_api.node_config import Address
+from vyos_api.states_and_reasons import DeviationKind
+
+
+class AddressFollower(Follower):
+    """The shared addresses of one cluster in the kernel."""
+
+    def __init__(
+        self, member: Member, keeper: AddressKeeper, node_addresses: NodeAddresses, release: PreparedRelease
+    ) -> None:
+        self._member = member
+        self._keeper = keeper
+        self._node_addresses = node_addresses
+        self._failed: frozenset[Address] = frozenset()
+        self._occupied: dict[Address, str] = {}
+        """Shared addresses that the administrator has set permanently on this node, and the interface of each."""
+        self._scope = AddressScope(member.desired.config.cluster, self._named(), member.may_hold, self._held, release)
+        keeper.open(self._scope)
+
+    def configure(self) -> list[Occupied]:
+        self._failed = frozenset()
+        self._keeper.rescope(self._scope, self._named())
+        return [self._find_occupied()]
+
+    def perform(self, effect: Effect, at_ms: int) -> None:
+        if isinstance(effect, Hold):
+            self._keeper.hold(self._scope, effect.lifetimes_ms, at_ms)
+
+    def observe(self, notice: Notice) -> None:
+        if notice is Change.NODE_ADDRESSES:
+            before, event = self._occupied, self._find_occupied()
+            if before != self._occupied:
+                self._member.turn(event)
+
+    def deviations(self) -> Iterator[Deviation]:
+        for address in self._failed:
+            yield Deviation(DeviationKind.ADDRESS, address.text, "Failed")
+        core = self._member.desired.core
+        for address in (a for g in core.groups if core.me in g.members for a in g.addresses if a.interface is None):
+            yield Deviation(DeviationKind.ADDRESS, f"{address.ip}/{address.prefix}", "NoInterface")
+        for address, interface in self._occupied.items():
+            cure = "remove it there, or take it out of the cluster"
+            if interface == kube_proxy.INTERFACE:
+                cure = "set strictARP in kube-proxy, then restart this agent"
+            message = f"{interface} has it permanently: {cure}"
+            yield Deviation(DeviationKind.ADDRESS, address.text, "Occupied", message=message, cause=interface)
+
+    async def close(self, *, keep: bool) -> None:
+        self._keeper.close(self._scope, keep=keep)
+
+    def _named(self) -> frozenset[Address]:
+        return frozenset(address for group in self._member.desired.core.groups for address in group.addresses)
+
+    def _find_occupied(self) -> Occupied:
+        self._occupied = {a: name for a in sorted(self._named()) if (name := self._node_addresses.for_good(a))}
+        return Occupied(frozenset(address.scoped for address in self._occupied))
+
+    def _held(self, held: Held) -> None:
+        # A refused address is no longer asked for, so it counts as failed until it is held or the spec changes.
+        self._failed = self._failed.union(held.failed) - held.addresses
+        self._member.notify(held)
+        self._member.turn(held)

@@ -1,0 +1,85 @@
+"""Run the administrator's hooks when a group moves. While before-acquire runs, this member is not prepared for it."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Mapping
+
+from vyos_agent.core.effects import Decided, Effect, Offer, Prepare
+from vyos_agent.edge.followers.follower import Conflict, Follower, Member, Notice
+from vyos_agent.edge.host import hooks
+from vyos_agent.edge.host.hooks import Call, HookEvent, Hooks
+from vyos_api.states_and_reasons import OWNING, Reason
+
+
+class HookFollower(Follower):
+    """The hooks of one cluster."""
+
+    def __init__(self, member: Member, programs: Hooks) -> None:
+        self._member = member
+        self._programs = programs
+        self._offers: Mapping[str, Offer] = {}
+        self._owned: set[str] = set()
+        self._preparations: dict[str, asyncio.Future[None]] = {}
+        """For each group that is offered or owned: completed when its addresses no longer wait for before-acquire."""
+        programs.listeners.append(member.preparation_changed)
+
+    def perform(self, effect: Effect, at_ms: int) -> None:
+        if not isinstance(effect, Prepare):
+            return
+        before, self._offers = self._offers, effect.offers
+        for group, offer in before.items():
+            if group not in self._offers and group not in self._owned and group in self._preparations:
+                self._release(group, Offer(offer.epoch, Reason.CANCELLED, offer.peer))
+        for group, offer in self._offers.items():
+            self._prepare(group, offer)
+
+    def observe(self, notice: Notice) -> None:
+        match notice:
+            case Decided(group, before, after, reason=reason) if before not in OWNING and after in OWNING:
+                self._owned.add(group)
+                if reason is not Reason.ADOPTED:  # adopted addresses exist already
+                    self._prepare(group, notice)
+                self._call(HookEvent.ACQUIRE, group, notice)
+            case Decided(group, before, after) if before in OWNING and after not in OWNING:
+                self._owned.discard(group)
+                self._release(group, notice)
+            case Conflict(address, mac):
+                config = self._member.desired.config
+                facts = {"NODE": config.node, "ADDRESS": address.text, "MAC": mac.hex(":")}
+                for each in self._member.desired.core.groups:
+                    if address in each.addresses:
+                        self._programs.call(Call(HookEvent.CONFLICT, config.cluster, each.name, facts))
+
+    def unprepared(self) -> list[str]:
+        running = [name for name, preparation in self._preparations.items() if not preparation.done()]
+        groups = self._member.desired.core.groups if self._programs.delays_addresses else ()
+        return running + [g.name for g in groups if g.name not in self._preparations and g.name not in self._owned]
+
+    async def close(self, *, keep: bool) -> None:
+        self._programs.listeners.remove(self._member.preparation_changed)
+
+    def _prepare(self, group: str, move: Offer | Decided) -> None:
+        if group in self._preparations or not self._programs.delays_addresses:
+            return
+        done = self._call(HookEvent.BEFORE_ACQUIRE, group, move)
+        # The limit also holds if the hook is still queued, or slow to be killed.
+        asyncio.get_running_loop().call_later(hooks.BEFORE_S, done.cancel)
+        done.add_done_callback(lambda _: self._member.preparation_changed())
+        self._preparations[group] = done
+
+    def _release(self, group: str, move: Offer | Decided) -> None:
+        self._preparations.pop(group, None)
+        self._call(HookEvent.RELEASE, group, move)
+        self._member.preparation_changed()
+
+    def _call(self, event: HookEvent, group: str, move: Offer | Decided) -> asyncio.Future[None]:
+        desired = self._member.desired
+        facts = {
+            "NODE": desired.config.node,
+            "EPOCH": str(move.epoch),
+            "REASON": str(move.reason),
+            "PEER": move.peer or "",
+            "ADDRESSES": " ".join(address.text for address in desired.core.addresses_of(group)),
+        }
+        return self._programs.call(Call(event, desired.config.cluster, group, facts))

@@ -1,0 +1,78 @@
+"""Announce the addresses on the LAN, and find out whether other hosts answer for them."""
+
+from __future__ import annotations
+
+import functools
+import logging
+from collections.abc import Callable, Iterator, Mapping
+
+from vyos_agent.core.effects import Announce, AskLan, Decided, Effect
+from vyos_agent.core.events import LanAnswered
+from vyos_agent.edge.followers.follower import Announced, Change, Conflict, Follower, Member, Notice, Verified
+from vyos_agent.edge.lan.announcer import Announcer
+from vyos_agent.edge.lan.prober import Prober
+from vyos_agent.edge.lan.verifier import Verifier
+from vyos_agent.edge.process.clock import now
+from vyos_api.control_protocol import Deviation
+from vyos_api.node_config import Address
+from vyos_api.runtime.log_format import About
+from vyos_api.states_and_reasons import DeviationKind, Reason
+
+logger = logging.getLogger(__name__)
+
+
+class LanFollower(Follower):
+    """ARP and neighbor discovery for one cluster."""
+
+    def __init__(
+        self, member: Member, prober: Prober, announcer: Announcer, source: Callable[[str, str], str | None]
+    ) -> None:
+        """`source(member, interface)` returns the address that a member's frames come from."""
+        self._member = member
+        self._announcer = announcer
+        self._in_use: dict[Address, bytes] = {}
+        """Shared addresses that other hosts had at the latest check of the LAN, and the first MAC found for each."""
+        self._verifier = Verifier(
+            prober,
+            announcer,
+            member.desired.config.cluster,
+            beacon=source,
+            on_change=member.deviations_changed,
+            on_conflict=lambda address, mac: member.notify(Conflict(address, mac)),
+            on_verified=lambda address, owner: member.notify(Verified(address, owner)),
+        )
+
+    def perform(self, effect: Effect, at_ms: int) -> None:
+        # The clock is read again, because the process may have been stopped since the turn began ([LEASE-5]).
+        if isinstance(effect, Announce) and self._member.may_hold(now()):
+            self._member.notify(Announced([a for a in effect.addresses if self._announcer.announce((a,))]))
+        elif isinstance(effect, AskLan):
+            self._verifier.ask(effect.addresses, functools.partial(self._answered, effect.addresses))
+
+    def observe(self, notice: Notice) -> None:
+        core = self._member.desired.core
+        if notice is Change.REPORT:
+            self._verifier.update(core, self._member.node)
+        elif isinstance(notice, Decided) and notice.reason is Reason.FIRST_CLAIM and not core.asks_first:
+            self._verifier.first_claim(core.addresses_of(notice.group))
+
+    def deviations(self) -> Iterator[Deviation]:
+        for address, mac in self._in_use.items():
+            message = f"{mac.hex(':')} has it: remove it there, or take it out of the cluster"
+            yield Deviation(DeviationKind.ADDRESS, address.text, "InUse", message=message, cause=mac.hex(":"))
+        for text, state in self._verifier.answers.items():
+            yield Deviation(DeviationKind.ANSWER, text, state)
+
+    async def close(self, *, keep: bool) -> None:
+        self._verifier.close()
+
+    def _answered(self, asked: tuple[Address, ...], strangers: Mapping[Address, bytes]) -> None:
+        known = self._in_use
+        self._in_use = {address: mac for address, mac in known.items() if address not in asked}
+        for address, mac in strangers.items():
+            self._in_use[address] = known.get(address, mac)
+            if address not in known:
+                about = About(logger, self._member.desired.config.cluster)
+                about.warning("%s has %s, so it is not added here", mac.hex(":"), address.ip)
+                self._member.notify(Conflict(address, mac))
+        self._member.turn(LanAnswered(frozenset(asked), frozenset(strangers)))

@@ -1,0 +1,155 @@
+"""The systemd of one machine: units whose jobs take time and may fail, and the transient units of a lease.
+
+It survives the daemon, and its jobs continue while the daemon is killed or frozen.
+"""
+
+from __future__ import annotations
+
+import dataclasses
+import fnmatch
+import typing
+from collections.abc import Callable, Sequence
+
+from vyos_agent.edge.host.systemd import NO_SUCH_UNIT, UNIT_EXISTS, AffectedUnits, Properties, Row, SystemdRefused
+from vyos_agent.edge.host.units import Times
+
+if typing.TYPE_CHECKING:
+    from sim.machine.host import Host
+    from sim.machine.process import Process
+
+TIMES = Times(stop_s=4, kill_s=0.5, again_s=5, again_max_s=5)
+"""The daemon's limits for units, shortened to the length of the simulated faults."""
+STUCK_MS = round(1000 * (TIMES.stop_s + TIMES.kill_s))
+"""After this time, the daemon reports that a unit does not stop."""
+AGAIN_MS = round(1000 * TIMES.again_max_s)
+
+
+@dataclasses.dataclass(frozen=True, slots=True)
+class Lease:
+    """A transient unit that stops other units when it ends."""
+
+    units: tuple[str, ...]
+    life_ms: int
+    ends_ms: int
+
+
+class Systemd:
+    """The units of one machine, with their faults."""
+
+    def __init__(self, host: Host) -> None:
+        self._host = host
+        self.running: list[str] = []
+        """Running units in the order of their start. A unit that is being stopped still counts."""
+        self.fails: set[str] = set()
+        """Units that fail to start."""
+        self.stuck: set[str] = set()
+        """Units that do not stop, even after SIGKILL."""
+        self.unstuck_ms = 0
+        """Simulator time at which a unit was last able to stop again."""
+        self.absent: set[str] = set()
+        """Units that do not exist on this machine."""
+        self.job_ms = (1, 60)
+        self.failed: set[str] = set()
+        self.jobs: dict[str, Callable[[], None]] = {}
+        self.leases: dict[str, Lease] = {}
+        self.on_unit: Callable[[str], object] = lambda unit: None
+
+    def restore(self, running: Sequence[str]) -> None:
+        """Replace the state, after a power loss or from a snapshot."""
+        self.running, self.failed, self.jobs, self.leases = list(running), set(), {}, {}
+        self._host.world.services_changed(self._host)
+
+    def crash(self, unit: str) -> None:
+        """Let a running unit end by itself."""
+        self.failed.add(unit)
+        self._set(unit, runs=False)
+
+    def queue(self, unit: str, *, start: bool) -> None:
+        """Queue a job, which replaces the unit's previous one."""
+
+        def finish() -> None:
+            if self.jobs.get(unit) is not finish:
+                return
+            if not start and unit in self.stuck and unit in self.running:
+                self._host.at_local(self._host.now + max(self.job_ms), finish)
+                return
+            del self.jobs[unit]
+            if start and unit in self.fails:
+                self.failed.add(unit)
+            self._set(unit, runs=start and unit not in self.fails)
+
+        self.jobs[unit] = finish
+        self._host.at_local(self._host.now + self._host.rng.randint(*self.job_ms), finish)
+
+    def start_lease(self, name: str, units: tuple[str, ...], life_ms: int) -> None:
+        lease = self.leases[name] = Lease(units, life_ms, self._host.now + life_ms)
+        self._host.at_local(lease.ends_ms, lambda: self.kill_lease(name) if self.leases.get(name) is lease else None)
+
+    def kill_lease(self, name: str) -> None:
+        """End a lease as failed, which stops its units."""
+        for unit in self.leases.pop(name).units:
+            self.queue(unit, start=False)
+
+    def _set(self, unit: str, *, runs: bool) -> None:
+        if runs != (unit in self.running):
+            (self.running.append if runs else self.running.remove)(unit)
+            self._host.world.services_changed(self._host)
+        self.on_unit(unit)
+
+
+class Connection:
+    """The daemon's connection to systemd, in place of `systemd.Systemd`."""
+
+    def __init__(self, process: Process, address: str, on_unit: Callable[[str], None], on_link: object) -> None:
+        self._systemd = process.host.systemd
+        self._systemd.on_unit = lambda unit: process.loop.call_soon(on_unit, unit)
+
+    def start(self) -> None:
+        pass
+
+    async def close(self) -> None:
+        pass
+
+    async def state(self, unit: str, *, watch: bool = True) -> Row:
+        systemd = self._systemd
+        active = "active" if unit in systemd.running else "failed" if unit in systemd.failed else "inactive"
+        return Row(unit, "not-found" if unit in systemd.absent else "loaded", active, "", unit in systemd.jobs)
+
+    async def affected(self, unit: str) -> AffectedUnits:
+        return AffectedUnits(frozenset({unit}))
+
+    async def start_unit(self, unit: str) -> None:
+        self._systemd.queue(unit, start=True)
+
+    async def stop_unit(self, unit: str) -> None:
+        if not unit.startswith("vyos-cluster-lease-"):
+            self._systemd.queue(unit, start=False)
+        elif self._systemd.leases.pop(unit, None) is None:
+            raise SystemdRefused(NO_SUCH_UNIT, unit)
+
+    async def kill_unit(self, unit: str, number: int) -> None:
+        """A unit that is stuck does not react."""
+
+    async def reset_failed(self, unit: str) -> None:
+        self._systemd.failed.discard(unit)
+
+    async def start_transient(self, unit: str, properties: Properties, aux: Sequence[tuple[str, Properties]]) -> None:
+        if unit in self._systemd.leases:
+            raise SystemdRefused(UNIT_EXISTS, unit)
+        stopped = dict(aux)[properties["OnFailure"].value[0]]["Conflicts"].value
+        self._systemd.start_lease(unit, tuple(stopped), properties["RuntimeMaxUSec"].value // 1000)
+
+    async def restart_unit(self, unit: str) -> None:
+        lease = self._systemd.leases.get(unit)
+        if lease is None:
+            raise SystemdRefused(NO_SUCH_UNIT, unit)
+        self._systemd.start_lease(unit, lease.units, lease.life_ms)
+
+    async def names(self, pattern: str) -> list[str]:
+        return fnmatch.filter(self._systemd.leases, pattern)
+
+    async def is_oneshot(self, unit: str) -> bool:
+        return False
+
+    async def result(self, unit: str) -> tuple[str, int]:
+        return "exit-code", 1
