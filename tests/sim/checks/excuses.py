@@ -260,14 +260,18 @@ def was_unnamed(world: World, host: Host, address: Address) -> bool:
 
 
 def never_heard_former_owner(world: World, host: Host, group: str) -> bool:
-    """Return whether the host took over from an owner that it knew only through other members (section 24)."""
+    """Return whether the host took over from an owner whose frames it could not read (section 24).
+
+    It knew that owner only through other members, or with another configuration.
+    """
     claims = [d for _, d in host.decisions if d.group == group and d.before not in OWNING and d.after in OWNING]
     former = claims[-1].peer if claims else None
     if former is None or former == host.name or host.node is None:
         return False
     down = world.history.downs.get(former)
     started_later = down is not None and down.at_ms <= world.history.started_ms[host.name] <= world.hosts[former].up_ms
-    return started_later or host.node.last_heard_ms(former) is None
+    other_configuration = world.hosts[former].config.generation != host.config.generation
+    return started_later or other_configuration or host.node.last_heard_ms(former) is None
 
 
 def missed_move(world: World, address: Address, x: Host, y: Host) -> bool:
