@@ -54,8 +54,6 @@ class Pair:
 
     delivered: int = 0
     """Number of the sender's newest frame that reached the receiver's socket."""
-    delivered_ms: int = NEVER_MS
-    """When a frame last reached the receiver."""
     lost_ms: int = NEVER_MS
     """When a frame was last lost, for any reason."""
     was_cut_ms: int = NEVER_MS
@@ -134,7 +132,6 @@ class Network:
             pair.lost_ms = pair.was_cut_ms = self._world.now
             return
         pair.delivered = max(pair.delivered, number)
-        pair.delivered_ms = self._world.now
 
     def deliver(self, target: str, interface: str, data: bytes, delay_ms: int = 0, port: int = PORT) -> None:
         """Deliver a frame that no host sends now: a duplicate, a recording or a forgery."""

@@ -19,9 +19,6 @@ if typing.TYPE_CHECKING:
 
 TIMES = Times(stop_s=4, kill_s=0.5, again_s=5, again_max_s=5)
 """The daemon's limits for units, shortened to the length of the simulated faults."""
-STUCK_MS = round(1000 * (TIMES.stop_s + TIMES.kill_s))
-"""After this time, the daemon reports that a unit does not stop."""
-AGAIN_MS = round(1000 * TIMES.again_max_s)
 
 
 @dataclasses.dataclass(frozen=True, slots=True)

@@ -441,3 +441,15 @@ def test_majority_gets_an_owner_if_one_of_its_members_still_hears_the_former_own
     cut(world, "a", members[2:])
     world.run(SETTLED)
     assert world.holders() == {"b"}, transcript(world)
+
+
+@pytest.mark.rule("HAND-16")
+def test_target_without_a_quorum_does_not_act_on_the_same_go_again() -> None:
+    """Seed 1/53/quorum/fast: it claimed again in the step of its release, so the giver never learned of the failure."""
+    world = cluster("abcde", quorum=Quorum.MAJORITY, dead_ms=5_000)
+    since = world.now
+    hand_over(world, "force standby")
+    world.cut = {(voter, "b") for voter in "cde"}
+    world.run(1_500)
+    assert [who for _, who, _ in moves(world, since)] == ["b"], transcript(world)
+    assert world.owners() == world.holders() == {"a"}, transcript(world)

@@ -185,10 +185,11 @@ class Cluster:
         if self._runner is not None:
             self._runner.end()
             self._runner = None
+        self._release.close()
         self._shared.witness.forget(self.desired.uid)
         self._link_states.close()
         followers, self._followers = self._followers, []
-        with contextlib.closing(self._lock), contextlib.closing(self._release):
+        with contextlib.closing(self._lock):
             # Together, so that neither an error nor a slow host service keeps the addresses in the kernel.
             closing = [*(follower.close(keep=keep) for follower in followers), self._heartbeats.close()]
             for error in await asyncio.gather(*closing, return_exceptions=True):

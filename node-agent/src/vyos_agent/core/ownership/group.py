@@ -357,6 +357,8 @@ class GroupMachine:
 
     def release(self, reason: Reason, now: int, peer: str | None = None) -> None:
         """Release the group. This member reports Standby only when the kernel holds none of the addresses."""
+        if self.taken is not None and reason in (Reason.ADD_FAILED, Reason.NO_QUORUM):
+            self.declined = self.taken.giver  # its frames still say GO, and another attempt would fail too ([HAND-16])
         self._enter(State.YIELDING, reason, now, peer)
         self.announcements.cancel()
         if reason is not Reason.REMOVED:
@@ -576,7 +578,6 @@ class GroupMachine:
         """Release the group because the kernel refused an address, and back off for a growing time."""
         if self.renewed:
             self.backoff.fail(now, addresses=True)
-            self.declined = self.taken.giver if self.taken is not None else None
             self.release(Reason.ADD_FAILED, now)
 
     def served(self, reported: Serving, message: str, now: int) -> None:
