@@ -134,7 +134,8 @@ def _relocated(world: World, address: Address, x: Host, y: Host, since: int, lim
     if owner.config.generation < keeper.config.generation:
         # A keeper that learned of several changes at once cannot know which of them moved the address, and waits
         # until the owner has the last one.
-        until = max(until, max(since, history.configured_ms[keeper.name]) + limits.init_dead_ms + limits.dead_ms)
+        kept_ms = max(since, history.configured_ms[keeper.name]) + limits.init_dead_ms + limits.dead_ms
+        until = max(until, kept_ms + limits.handover_ms)
     else:
         until = max(until, history.configured_ms.get(owner.name, 0) + limits.keepalive_ms + limits.handover_ms)
     return Excuse(until, "address moves to another group")
@@ -275,12 +276,15 @@ def never_heard_former_owner(world: World, host: Host, group: str) -> bool:
 
 
 def missed_move(world: World, address: Address, x: Host, y: Host) -> bool:
-    """Return whether one host lacks a move of the address to another group, and one was down since (section 24)."""
+    """Return whether one host lacks a move of the address to another group, and they were out of contact since.
+
+    Frames name no addresses, so that host cannot learn of the move from them (docs/protocol.md, section 24).
+    """
     old, new = sorted((x, y), key=lambda host: host.config.generation)
     groups = old.group_of(address), new.group_of(address)
-    was_down = max(old.up_ms, new.up_ms) > world.edited_ms.get(address, NEVER)
+    apart = max(old.up_ms, new.up_ms, world.network.lost_ms(x.name, y.name)) > world.edited_ms.get(address, NEVER)
     states = [world.history.states.get(host.group_of(address) or "", {}).get(host.name) for host in (old, new)]
-    return None not in groups and groups[0] != groups[1] and was_down and State.STANDBY not in states
+    return None not in groups and groups[0] != groups[1] and apart and State.STANDBY not in states
 
 
 def _is_recent(world: World, host: Host, kept_ms: int | None) -> bool:

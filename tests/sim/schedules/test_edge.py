@@ -106,3 +106,16 @@ def test_renamed_group_does_not_stop_the_units_of_its_successor(seed: int) -> No
     world.run(2 * D)
     assert Reason.SERVICE_FAILED not in reasons(world, "a"), transcript(world)
     assert world.hosts["a"].systemd.running == list(UNITS)
+
+
+def test_fence_of_a_killed_daemon_is_removed_if_it_was_turned_off_meanwhile() -> None:
+    """Seed 1/59/fast: the table stayed, and dropped all packets when its member became the owner."""
+    world = cluster(fenced=True)
+    world.hosts["b"].kill()
+    for name in "ab":
+        reconfigure(world, name, fenced=False)
+    world.hosts["b"].start()
+    world.run(D)
+    world.hosts["a"].power_off()
+    world.run(2 * D)
+    assert world.holders() == {"b"}, transcript(world)

@@ -122,7 +122,8 @@ class Cluster:
         self._services = ServiceFollower(self, shared.services)
         self._journal = Journal(self)
         self._followers: list[Follower] = [
-            FenceFollower(self, shared.executor, shared.links.get),  # first, so that a new address answers at once
+            # The fence is first, so that a new address answers at once.
+            FenceFollower(self, shared.executor, shared.links.get, shared.state),
             AddressFollower(self, shared.keeper, shared.addresses, self._release),
             LanFollower(self, shared.prober, shared.announcer, self._heartbeats.source),
             HealthFollower(self, shared.monitors, shared.checks, self._link_states.scope),

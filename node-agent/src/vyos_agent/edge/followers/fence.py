@@ -31,6 +31,7 @@ from vyos_agent.edge.host.hooks import Executor
 from vyos_agent.edge.kernel.rtnetlink import Link
 from vyos_agent.edge.lan import announcer
 from vyos_agent.edge.process.clock import now
+from vyos_agent.edge.state_store import StateStore
 from vyos_api.control_protocol import Deviation
 from vyos_api.node_config import Address, is_link_local
 from vyos_api.runtime.log_format import About
@@ -74,13 +75,20 @@ class Wanted:
 class FenceFollower(Follower):
     """Keeps the fence in step with the configuration, and opens it for the addresses that the core holds."""
 
-    def __init__(self, member: Member, executor: Executor, find_link: Callable[[str | None], Link | None]) -> None:
+    def __init__(
+        self, member: Member, executor: Executor, find_link: Callable[[str | None], Link | None], state: StateStore
+    ) -> None:
         self._member = member
-        desired = member.desired
-        self._fence = Fence(desired.uid, desired.config.cluster, executor, find_link, member.deviations_changed)
+        self._state = state
+        self._id = member.desired.core.cluster_id
+        self._fence = Fence(member.desired.uid, member.desired.config.cluster, executor, find_link, self._changed)
+        # A table of a killed daemon would drop the packets for good if the fence has been turned off since.
+        if state.fenced(self._id):
+            self._fence.assume_loaded()
 
     def configure(self) -> tuple[()]:
         self._fence.configure(self._member.desired.core)
+        self._state.save_fenced(self._id, self._fence.may_exist)
         return ()
 
     def perform(self, effect: Effect, at_ms: int) -> None:
@@ -99,6 +107,10 @@ class FenceFollower(Follower):
 
     async def close(self, *, keep: bool) -> None:
         await self._fence.close(keep=keep)
+
+    def _changed(self) -> None:
+        self._state.save_fenced(self._id, self._fence.may_exist)
+        self._member.deviations_changed()
 
 
 class Fence:
@@ -130,6 +142,15 @@ class Fence:
         self._sock: socket.socket | None = None
         self._task: asyncio.Task[None] | None = None
         self._moved = asyncio.Event()
+
+    @property
+    def may_exist(self) -> bool:
+        """Whether the kernel has the table, or will soon have it."""
+        return self._wanted is not None or self._loaded is not None
+
+    def assume_loaded(self) -> None:
+        """Assume that an earlier run has left a table, which `configure` then replaces or removes."""
+        self._loaded = Wanted(frozenset(), frozenset(), 0)
 
     def configure(self, core: Config) -> None:
         """Fence the addresses of this member's groups, or remove the fence unless `core.fenced`."""
@@ -185,6 +206,7 @@ class Fence:
                 for address in [address for address, at_ms in self._renewed_ms.items() if at_ms >= since_ms]:
                     self._send(address)
                 About(logger, self._name).info("fence %s", "is up" if wanted else "is removed")
+                self._on_change()
             self._set_problem(f"nft: {text}" if text and wanted is not None else "")
             if text and wanted is None:
                 break  # the host is shutting down or has no nft: nothing can be removed
