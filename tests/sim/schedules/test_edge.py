@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from sim.build import group
+from sim.build import SHARED, group
 from sim.cluster import MOTIVES, UNITS, D, K, cluster, hand_over, moves, reasons, reconfigure, transcript
 from sim.world import World
 from vyos_api.states_and_reasons import Quorum, Reason
@@ -119,3 +119,14 @@ def test_fence_of_a_killed_daemon_is_removed_if_it_was_turned_off_meanwhile() ->
     world.hosts["a"].power_off()
     world.run(2 * D)
     assert world.holders() == {"b"}, transcript(world)
+
+
+@pytest.mark.rule("GUARD-1")
+def test_guardian_removes_an_address_whose_renewal_the_kernel_has_refused() -> None:
+    """Seed 1/86/fast: the address was no longer in the guardian's plan, although the kernel still had it."""
+    world = cluster(guarded=True, dead_ms=8_000)
+    world.hosts["a"].kernel.refuses.add(SHARED)
+    world.hosts["a"].trap = "Decided"
+    world.run(8_000)
+    assert world.holders() == {"b"}
+    assert world.overlap_ms(0) == 0, transcript(world)

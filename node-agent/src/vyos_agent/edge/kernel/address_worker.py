@@ -84,7 +84,8 @@ class AddressScope:
         self.placed: dict[Address, Entry] = {}
         self.own: set[Entry] = set()
         self.waiting: set[Entry] = set()
-        """Addresses with their former prefix, broadcast or interface, kept until the new form is added."""
+        """Addresses that the kernel still has, and that the guardian must remove: those whose renewal was refused, and
+        former forms (prefix, broadcast or interface), which are kept until the new form is added."""
         self.answered: int | None = None
         """The level of the last answer, if the kernel had exactly the wanted addresses."""
 
@@ -396,7 +397,8 @@ class AddressKeeper(threading.Thread):
         stand_ins = self._make_room(kernel, scope, todo, blocking) if blocking else []
         for (address, put), refusal in zip(todo.items(), kernel.put(list(todo.values())), strict=True):
             if refusal is not None:
-                scope.placed.pop(address, None)
+                if scope.placed.pop(address, None) is not None:
+                    scope.waiting.add(put.entry)
                 failed[address] = refusal.strerror or str(refusal)
                 continue
             if put.new:
