@@ -130,3 +130,17 @@ def test_guardian_removes_an_address_whose_renewal_the_kernel_has_refused() -> N
     world.run(8_000)
     assert world.holders() == {"b"}
     assert world.overlap_ms(0) == 0, transcript(world)
+
+
+@pytest.mark.rule("HAND-21")
+def test_address_that_waits_for_a_hook_is_not_added_when_its_group_is_renamed() -> None:
+    """Seed 1/142/fast: the member kept an address for the new group that it had never held."""
+    world = hooked(1_500)
+    world.hosts["a"].power_off()
+    while world.owners() != {"b"}:
+        world.run(100)
+    reconfigure(world, "b", groups=(group("renamed"),))
+    world.run(1_000)
+    assert world.holders() == set(), transcript(world)
+    world.run(D)
+    assert world.holders() == {"b"}, transcript(world)

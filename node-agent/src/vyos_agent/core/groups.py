@@ -79,7 +79,7 @@ class Groups:
             held = [
                 v
                 for v in machine.group.addresses
-                if v not in machine.pending_config.addresses and v.scoped not in withheld
+                if v not in machine.pending_config.addresses and v.scoped not in withheld and not machine.preparing
             ]
             moved = relocated((*held, *machine.relocated), machine.group.name, config)
             own = {v.scoped for group in config.groups if group.name == machine.group.name for v in group.addresses}
