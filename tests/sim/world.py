@@ -205,7 +205,7 @@ class World:
 
     def asks_lan(self, host: Host, addresses: Iterable[Address]) -> None:
         self.history.facts["asked the LAN"] += 1
-        for name in {host.group_of(address) for address in addresses}:
+        for name in {host.group_of(address) for address in addresses if host.node and host.node.config.asks_first}:
             self.waits("check before first use", host, ASK_MS, name, blocks=True)
 
     def hook_ended(self, host: Host, hook: str, group_name: str) -> None:

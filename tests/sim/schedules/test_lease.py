@@ -139,9 +139,12 @@ def test_restarted_member_reports_standby_only_after_the_cleanup() -> None:
     """
     world = cluster(keepalive_ms=1_000, dead_ms=5_000)
     world.netlink_ms = (150, 150)
+    world.hosts["a"].kernel.late_ms = (1_100, 1_100)
+    world.run(1_000)
     since = world.now
     world.hosts["a"].kill()
-    world.run(600)
+    world.run(1_100)
+    assert world.holders() == {"a"}, "the address has expired, so it cannot be adopted, but it is not removed yet"
     world.hosts["a"].start()  # an invariant checks in every frame that a standby holds no address
     world.run(140)
     assert world.history.claiming_hosts("g") == []

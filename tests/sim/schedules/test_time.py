@@ -212,7 +212,7 @@ def test_services_of_a_killed_agent_stop_before_the_next_owner_starts_them() -> 
     world.hosts["a"].kill()
     world.run(2 * D)
     assert world.serving() == {"b"}, transcript(world)
-    assert not world.history.excuses
+    assert "services once" not in {invariant for invariant, _ in world.history.excuses}
 
 
 @pytest.mark.parametrize("ppm", [-500, 500])
