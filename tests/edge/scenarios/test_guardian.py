@@ -88,6 +88,6 @@ def test_guardian_sleeps_while_the_daemon_runs(two: Lan) -> None:
 
 def test_daemon_has_a_raised_limit_of_open_files() -> None:
     shown = "print(*resource.getrlimit(resource.RLIMIT_NOFILE))"
-    program = f"import resource; from vyos_agent import guardian; guardian.start(); {shown}"
+    program = f"import resource; from vyos_agent.guardian import process; process.start(); {shown}"
     command = ["prlimit", "--nofile=1024:4096", sys.executable, "-c", program]
     assert subprocess.check_output(command, text=True).split() == ["4096", "4096"]

@@ -16,6 +16,7 @@ import msgspec
 import pytest
 
 from edge.scenarios.test_lan import SERVICES, SHARED, D, K
+from edge.scenarios.test_lan_reload import MANIFEST
 from edge.support import hosts, values, wire
 from edge.support.hosts import Host
 from edge.support.lan import Lan, lan
@@ -96,15 +97,20 @@ def test_force_moves_the_group_without_interruption(routers: Lan) -> None:
 
 
 def test_planned_moves_wait_for_a_slow_hook_without_losing_a_ping(routers: Lan, tmp_path: Path) -> None:
-    """The hook takes twice as long as an answer may take at this keepalive interval."""
+    """The hook takes longer than the 0.8 s that an answer may take at this keepalive interval."""
     hooks = tmp_path / "hooks"
     hooks.mkdir(mode=0o755)
     (hooks / "before-acquire").write_text("#!/bin/sh\nsleep 1.5\n")
     (hooks / "before-acquire").chmod(0o755)
+    manifest = tmp_path / "edge.yaml"  # a daemon that reads a manifest runs hooks without systemd
+    manifest.write_text(
+        MANIFEST.replace(f"keepaliveInterval: {K}", "keepaliveInterval: 200ms").replace(
+            f"initDeadInterval: {D}", "initDeadInterval: 60s"
+        )
+    )
     for router in routers.routers.values():
-        router.start("--hooks", str(hooks))
+        router.start("--config", str(manifest), "--hooks", str(hooks))
         router.logged("hook before-acquire found")
-        router.configure(values.entry(config(router.name, keepalive_ms=200)))
     routers.held_by("r1")
     routers.all_hear_all()
     with Probe(SHARED, place=routers.place) as probe:
@@ -117,7 +123,7 @@ def test_planned_moves_wait_for_a_slow_hook_without_losing_a_ping(routers: Lan, 
     assert probe.answered > 0
     assert probe.lost == 0, probe
     assert not re.search("AddFailed|Cancelled|TakenBack", routers["r1"].log + routers["r2"].log)
-    assert routers["r2"].log.count("hook before-acquire: done") == 2
+    routers["r2"].logged("hook before-acquire: done", 2)
 
 
 # -- unicast

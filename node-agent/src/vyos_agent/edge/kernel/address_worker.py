@@ -181,9 +181,9 @@ class AddressKeeper(threading.Thread):
         self._wakeups.put(None)
 
     def _wake(self, scope: AddressScope) -> None:
-        if not self._dirty:
+        first, self._dirty[scope] = not self._dirty, None
+        if first:  # afterwards, because the thread checks for work without the lock
             self.wake_thread()
-        self._dirty[scope] = None
 
     def _queue_renewal(self, scope: AddressScope, at_ms: int) -> None:
         first = not self._repeated
