@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import dataclasses
+import socket
 import threading
 import time
 from collections.abc import AsyncIterator, Iterator
 from contextlib import closing, contextmanager
+from unittest import mock
 
 import pytest
 
@@ -15,7 +17,7 @@ from edge.support.fakes import FakeKernel
 from testbed.instruments.sockets import be_prompt
 from testbed.netns import ip
 from vyos_agent.core.events import Held
-from vyos_agent.edge.kernel.rtnetlink import Entry, Kernel
+from vyos_agent.edge.kernel.rtnetlink import Entry, Kernel, Route
 from vyos_agent.edge.process.clock import now
 from vyos_api.node_config import Address
 
@@ -164,3 +166,12 @@ class TestInMemory:
         held = await desk.held({dataclasses.replace(V4, prefix=16): LIFE_MS})
         assert held is not None
         assert set(held.failed.values()) == {"refused here"}
+
+
+async def test_ipv6_address_can_change_its_interface_before_it_has_a_local_route(desk: Desk) -> None:
+    """The kernel adds that route in the background. Until then, the address has the route of its subnet."""
+    ip("link", "add", "eth1", "type", "veth", "peer", "name", "peer1")
+    edited = dataclasses.replace(V6, interface="eth1")
+    assert await desk.held({V6: LIFE_MS}) == Held(frozenset({V6}), {})
+    with mock.patch.object(Kernel, "route", return_value=Route(local=False, index=socket.if_nametoindex("eth0"))):
+        assert await desk.held({edited: LIFE_MS}) == Held(frozenset({edited}), {})

@@ -344,10 +344,11 @@ class AddressKeeper(threading.Thread):
             new, link = found.absent[address], links[address.interface or ""]
             others: Collection[Entry] = ()
             if route.local:
-                ours = {*found.surplus, *found.replaced.get(address, ())}
-                others = [e for e in existing if e not in ours]
+                others = existing
             elif route.index != new.index and new != address_diff.alone(new):
                 others = entries_of(route.index)
+            ours = {*found.surplus, *found.replaced.get(address, ())}
+            others = [e for e in others if e not in ours]
             if problem := address_diff.conflict(new, others, scope.own, in_vrf=link is not None and link.in_vrf):
                 found.failed[address] = problem
                 del found.absent[address]
