@@ -77,6 +77,6 @@ FIRST_USE = (
         "GroupMachine.adopt",
         "v not in snap.node.held",
         "False",
-        "sim/test_random.py::test_invariants_hold_in_scenarios_that_failed_before",
+        "sim/schedules/test_first_claim.py::test_restarted_owner_does_not_add",
     ),
 )

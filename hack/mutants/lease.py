@@ -46,7 +46,7 @@ LEASE = (
         "AddressPlan.may_hold",
         "return ...",
         "return True",
-        _T + "test_expired_address_does_not_return_when_a_frozen_daemon_continues",
+        _T + "test_expired_address_does_not_stay_when_a_frozen_daemon_continues",
     ),
     Mutant(
         "never-late",

@@ -8,6 +8,22 @@ _H = "sim/schedules/test_handover.py::"
 
 MOVES = (
     Mutant(
+        "ready-while-unprepared",
+        "a target answers READY only when it is prepared",
+        "_signal",
+        "snap.prepared",
+        "True",
+        "protocol/test_preparation.py::test_target_answers_ready_only_when_it_is_prepared",
+    ),
+    Mutant(
+        "prepares-for-good",
+        "a target that never becomes ready does not keep a leaving owner from handing over",
+        "PlannedMove.await_preparation",
+        "now < self.asked_ms + PREPARE_LIMIT_MS",
+        "True",
+        "protocol/test_preparation.py::test_owner_serves_while_the_target_prepares_until_the_limit",
+    ),
+    Mutant(
         "does-not-take-a-released-group-back",
         "the old owner takes the group back from a target that releases it immediately",
         "_giving",

@@ -8,11 +8,11 @@ import msgspec
 import pytest
 
 from sim.build import SHARED, group
-from sim.cluster import D, K, cluster, hand_over, moves, transcript
+from sim.cluster import D, K, cluster, hand_over, moves, reasons, transcript
 from sim.world import World
 from vyos_agent.core.events import Forced
 from vyos_api.node_config import Address
-from vyos_api.states_and_reasons import Force, State
+from vyos_api.states_and_reasons import Force, Reason, State
 
 INIT = 6_000
 OTHER = Address("192.168.0.124", 24, "eth0")
@@ -197,3 +197,16 @@ def test_owner_stays_reported_when_its_only_address_becomes_free() -> None:
         assert node.report().groups[0].owner == "a", transcript(world)
         world.run(1)
     assert world.holders() == {"a"}
+
+
+def test_restarted_owner_does_not_add_the_address_of_another_host() -> None:
+    """It adopts the other address of the group, which does not show that this one was ever held ([ELECT-18])."""
+    both = msgspec.structs.replace(group(), addresses=(SHARED, OTHER))
+    world = cluster(groups=[both], asks_first=True, dead_ms=8_000, settle=False)
+    world.strangers.add(OTHER)
+    world.run(D)
+    world.hosts["a"].kill()
+    world.hosts["a"].start()
+    world.run(D)
+    assert reasons(world, "a")[-1] is Reason.ADOPTED, transcript(world)
+    assert (world.holders(SHARED), world.holders(OTHER)) == ({"a"}, set())
