@@ -55,7 +55,7 @@ ROWS = (
     _row("Owner -> Standby: believed claim that wins", OWN, Y, R.SETTLED),
     _row("Owner -> Owner: claim that loses, or hint >= mine: the epoch rises with no move", OWN, OWN, R.EPOCH_RAISED),
     _row("Owner -> Asking: soft or hard reason and a target directly heard", OWN, ASK),
-    _row("Owner -> Standby: SHARED link lost and a candidate heard", OWN, Y, R.LINK_LOST),
+    _row("Owner -> Standby: address link lost and a candidate heard", OWN, Y, R.LINK_LOST),
     Row("Owner -> Standby: other hard reason, no target", frozenset({OWN, ASK}), frozenset({Y}),
         frozenset({R.MAINTENANCE, R.CHECK_FAILED, R.LEAVING, R.SERVICE_FAILED, R.REMOVED})),
     _row("Owner -> Standby: add failed", OWN, Y, R.ADD_FAILED),

@@ -153,7 +153,7 @@ def test_service_answers_on_the_shared_address_before_and_after_failover(
         begin(product, tmp_path / "start")
         assert testbed.holders(SHARED) == {"node1"}
         wait_answers(testbed)
-        assert ingress(testbed) == [{"ip": SHARED, "ipMode": "SHARED"}]
+        assert ingress(testbed) == [{"ip": SHARED, "ipMode": "VIP"}]
         testbed.fault.power_off("node1")
         assert testbed.wait_holder(SHARED, 15, other_than="node1") == "node2"
         wait_answers(testbed)

@@ -56,7 +56,7 @@ def service(
             "ports": [{"port": port, "protocol": protocol} for port, protocol in ports],
         }
         | spec,
-        "status": {"loadBalancer": {"ingress": [{"ip": ip, "ipMode": "SHARED"} for ip in ingress]} if ingress else {}},
+        "status": {"loadBalancer": {"ingress": [{"ip": ip, "ipMode": "VIP"} for ip in ingress]} if ingress else {}},
     }
 
 
@@ -175,7 +175,7 @@ def test_only_differences_are_written_and_removals_come_first() -> None:
     done = plan(gains, loses, service("same", address=V4, ingress=(V4,)), service("never", "edge/x"))
     assert [(a.service.name, list(a.ingress)) for a in done.writes] == [
         ("loses", []),
-        ("gains", [{"ip": V4B, "ipMode": "SHARED"}]),
+        ("gains", [{"ip": V4B, "ipMode": "VIP"}]),
     ]
 
 

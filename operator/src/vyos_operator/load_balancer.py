@@ -88,7 +88,7 @@ class Assignment:
     @property
     def ingress(self) -> tuple[Mapping[str, Any], ...]:
         """The wanted status."""
-        return tuple({"ip": address, "ipMode": "SHARED"} for address in self.addresses)
+        return tuple({"ip": address, "ipMode": "VIP"} for address in self.addresses)
 
 
 @dataclasses.dataclass(frozen=True, slots=True)

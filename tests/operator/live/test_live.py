@@ -111,7 +111,7 @@ def test_edit_reaches_all_members_and_removes_one(api: Api, running: Operator, m
     api.says("edge", "Programmed", "True", "Programmed")
     make("edge", spec(nodes=("node1", "node2"), address="192.168.0.124/24/eth0"))
     until(lambda: api.config_map("edge", "node3") is None, "the ConfigMap of node3 to go")
-    assert api.config("edge", "node1")["groups"][0]["addresses"][0]["address"] == "192.168.0.124"
+    assert api.config("edge", "node1")["groups"][0]["addresses"][0]["ip"] == "192.168.0.124"
     assert api.config("edge", "node2")["generation"] == 2
     until(
         lambda: [n["name"] for n in api.cluster("edge")["status"]["nodes"]] == ["node1", "node2"],

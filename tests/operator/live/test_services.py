@@ -85,7 +85,7 @@ def ingress(api: Api, name: str) -> list[Json]:
 
 def has(api: Api, name: str, *addresses: str) -> None:
     """Wait until a Service has these addresses, and no others."""
-    wanted = [{"ip": address, "ipMode": "SHARED"} for address in addresses]
+    wanted = [{"ip": address, "ipMode": "VIP"} for address in addresses]
     until(lambda: ingress(api, name) == wanted, f"{name} to have {addresses}")
 
 
