@@ -265,6 +265,7 @@ class Cluster:
     def __init__(self, hooks: Hooks) -> None:
         self.desired = values.desired()
         self.moves = HookFollower(self, hooks)  # type: ignore[arg-type]
+        self.moves.configure()
         self.preparation_changed()
 
     def preparation_changed(self) -> None:
@@ -459,3 +460,14 @@ async def test_unreachable_systemd_is_reported(desk: Desk, tmp_path: Path, caplo
     await made.call(call())
     assert "systemd cannot be reached" in caplog.text
     await services.close()
+
+
+async def test_release_of_a_removed_group_names_its_former_addresses(desk: Desk, hooks: Hooks) -> None:
+    desk.write(HookEvent.RELEASE)
+    cluster = Cluster(hooks)
+    cluster.decided(State.STANDBY, State.OWNER)
+    cluster.desired = values.desired("r1", values.group("renamed"))
+    cluster.moves.configure()
+    cluster.decided(State.OWNER, State.YIELDING, reason=Reason.REMOVED)
+    await until(lambda: desk.events() == ["release"])
+    assert desk.calls()[0][1]["VYOS_CLUSTER_ADDRESSES"] == SHARED.text

@@ -9,6 +9,7 @@ from vyos_agent.core.effects import Decided, Effect, Offer, Prepare
 from vyos_agent.edge.followers.follower import Conflict, Follower, Member, Notice
 from vyos_agent.edge.host import hooks
 from vyos_agent.edge.host.hooks import Call, HookEvent, Hooks
+from vyos_api.node_config import Address
 from vyos_api.states_and_reasons import OWNING, Reason
 
 
@@ -22,7 +23,14 @@ class HookFollower(Follower):
         self._owned: set[str] = set()
         self._preparations: dict[str, asyncio.Future[None]] = {}
         """For each group that is offered or owned: completed when its addresses no longer wait for before-acquire."""
+        self._addresses: dict[str, tuple[Address, ...]] = {}
+        """By group, also for a removed one whose release is still to come."""
         programs.listeners.append(member.preparation_changed)
+
+    def configure(self) -> tuple[()]:
+        former = {name: found for name, found in self._addresses.items() if name in {*self._owned, *self._offers}}
+        self._addresses = former | {group.name: group.addresses for group in self._member.desired.core.groups}
+        return ()
 
     def perform(self, effect: Effect, at_ms: int) -> None:
         if not isinstance(effect, Prepare):
@@ -80,6 +88,6 @@ class HookFollower(Follower):
             "EPOCH": str(move.epoch),
             "REASON": str(move.reason),
             "PEER": move.peer or "",
-            "ADDRESSES": " ".join(address.text for address in desired.core.addresses_of(group)),
+            "ADDRESSES": " ".join(address.text for address in self._addresses.get(group, ())),
         }
         return self._programs.call(Call(event, desired.config.cluster, group, facts))
