@@ -42,11 +42,11 @@ LEASE = (
     ),
     Mutant(
         "no-gate",
-        "every add and every renewal of an address first checks that the node may hold it",
+        "every addition, renewal and announcement first checks that the node may hold it",
         "AddressPlan.may_hold",
         "return ...",
         "return True",
-        _T + "test_expired_address_does_not_stay_when_a_frozen_daemon_continues",
+        _T + "test_announcement_is_dropped_if_the_lease_ends_before_it_is_sent",
     ),
     Mutant(
         "never-late",

@@ -48,7 +48,9 @@ def test_member_listens_first_on_a_link_that_comes_up_later(late: str) -> None:
     assert world.holders() == set(), transcript(world)
     world.network.mute.discard((other, "eth1"))
     world.hosts[other].kernel.set_mute("eth1", mute=False)
-    world.run(10 * D)
+    world.run(D)
+    assert world.holders() == set(), "initDeadInterval must begin again"
+    world.run(9 * D)
     assert world.holders() == {other}, "it listened for initDeadInterval, and heard no member"
     world.network.mute.discard((late, "eth1"))
     world.hosts[late].kernel.set_mute("eth1", mute=False)

@@ -91,6 +91,16 @@ def test_freeze_between_a_decision_and_its_effect(effect: str, frozen_ms: int) -
     assert world.owners() == world.holders()
 
 
+@pytest.mark.rule("LEASE-5")
+def test_announcement_is_dropped_if_the_lease_ends_before_it_is_sent() -> None:
+    world = cluster()
+    world.hosts["a"].trap = "Announce"
+    world.run(70_000)  # the owner refreshes its announcement after 60 s
+    assert world.hosts["a"].frozen
+    world.hosts["a"].thaw()
+    assert set(world.arp.values()) == {"b"}, transcript(world)
+
+
 def test_frozen_owner_that_missed_a_claim_holds_nothing_until_acknowledged() -> None:
     """The receive buffer dropped the new owner's claim: docs/protocol.md [SLEEP-4]."""
     world = cluster("abc", delay_ms=(20, 20))
