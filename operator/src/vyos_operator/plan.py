@@ -12,14 +12,14 @@ from pydantic import ValidationError
 from vyos_api import names
 from vyos_api.member_liveness import milliseconds
 from vyos_api.models.status import Deviation, GroupStatus, Status
-from vyos_api.node_config import ConfigError, NodeConfig, from_json
+from vyos_api.node_config import NodeConfig
 from vyos_api.states_and_reasons import AcceptedReason, ConditionType, EventAction, ProgrammedReason, Reason
 from vyos_operator import key_rotation, manifests
 from vyos_operator.key_rotation import Rotation, rotate
 from vyos_operator.key_sealing import Sealing
 from vyos_operator.kube import resources
 from vyos_operator.observed import Body, Plan, Ref, World
-from vyos_operator.spec import spec_fields, validation
+from vyos_operator.spec import last_known, spec_fields, validation
 from vyos_operator.spec.validation import ValidationResult
 from vyos_operator.status import agent_pods, conditions, deviations, health
 
@@ -289,14 +289,7 @@ def _status(raw: Body) -> Status | None:
 
 def _running(world: World) -> NodeConfig | None:
     """Return the newest configuration in the ConfigMaps of this cluster."""
-    found: list[NodeConfig] = []
-    for body in world.config_maps:
-        try:
-            found.append(from_json(NodeConfig, (body.get("data") or {}).get(names.CONFIG_KEY, "")))
-        except ConfigError:
-            continue
-    mine = [c for c in found if c.uid == world.cluster["metadata"].get("uid")]
-    return max(mine, key=lambda config: (config.generation, config.node), default=None)
+    return max(last_known.configs(world), key=lambda config: (config.generation, config.node), default=None)
 
 
 def _ours(meta: dict[str, Any]) -> bool:

@@ -101,3 +101,15 @@ def test_configuration_has_the_unicast_address_of_a_removed_owner() -> None:
     done = plan.plan_for(dataclasses.replace(edited(owning(), spec), addresses=addresses))
     for body in done.apply:
         assert from_json(NodeConfig, body["data"]["config.json"]).nodes.keys() == THREE
+
+
+def test_member_whose_node_was_deleted_keeps_its_address_and_its_cordon() -> None:
+    addresses = {node: (f"192.0.2.{node[-1]}",) for node in THREE}
+    spec = cluster(group("cluster", "node1", "node2", "node3"), unicast=True, onCordon="Standby")
+    before = carried_out(world(spec, nodes=THREE, addresses=addresses, cordoned=frozenset({"node1"})))
+    rest = {node: addresses[node] for node in ("node2", "node3")}
+    deleted = dataclasses.replace(before, nodes=frozenset(rest), addresses=rest, cordoned=frozenset())
+    assert plan.plan_for(deleted).apply == ()
+    back = dataclasses.replace(deleted, nodes=THREE, addresses=rest | {"node1": ("192.0.2.9",)})
+    configs = [from_json(NodeConfig, body["data"]["config.json"]) for body in plan.plan_for(back).apply]
+    assert [(c.nodes["node1"], c.standby) for c in configs] == [(("192.0.2.9",), False)] * 3

@@ -17,7 +17,7 @@ from vyos_api.node_config_render import members
 from vyos_api.states_and_reasons import AcceptedReason
 from vyos_operator import departures, key_rotation
 from vyos_operator.observed import Finding, World
-from vyos_operator.spec import address_conflicts, spec_fields
+from vyos_operator.spec import address_conflicts, last_known, spec_fields
 from vyos_operator.spec.render_cache import Rendering
 from vyos_operator.status import agent_pods, wording
 
@@ -68,8 +68,8 @@ def judge(world: World, known: Status) -> ValidationResult:
         refusal=None,
         note=note,
         configs=rendering.configs(
-            world.addresses,
-            world.cordoned,
+            last_known.addresses(world, rendering.members) if cluster.spec.unicast else world.addresses,
+            last_known.cordoned(world, rendering.members),
             departures.departing(world, rendering.members, known),
             world.local_services,
         ),

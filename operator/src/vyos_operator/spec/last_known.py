@@ -1,0 +1,38 @@
+"""What the ConfigMaps still say about members whose Node was deleted. Pure.
+
+Such a router keeps running, and may own groups. Without its node address, the members would not hear each other on a
+LAN that drops multicast. Without its cordon, groups would return to it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator, Mapping
+
+from vyos_api import names
+from vyos_api.node_config import ConfigError, NodeConfig, from_json
+from vyos_operator.observed import World
+
+
+def configs(world: World) -> Iterator[NodeConfig]:
+    """Yield the readable configurations in the ConfigMaps of this cluster."""
+    for body in world.config_maps:
+        try:
+            config = from_json(NodeConfig, (body.get("data") or {}).get(names.CONFIG_KEY, ""))
+        except ConfigError:
+            continue
+        if config.uid == world.cluster["metadata"].get("uid"):
+            yield config
+
+
+def addresses(world: World, members: Collection[str]) -> Mapping[str, tuple[str, ...]]:
+    """Return the addresses of each Node. A member without any keeps its last known ones."""
+    missing = [member for member in members if not world.addresses.get(member)]
+    if not missing:
+        return world.addresses
+    return {**world.addresses, **{m: c.nodes[m] for c in configs(world) for m in missing if m in c.nodes}}
+
+
+def cordoned(world: World, members: Collection[str]) -> frozenset[str]:
+    """Return the cordoned Nodes, and the members that were cordoned when their Node was deleted."""
+    deleted = set(members) - world.nodes
+    return world.cordoned.union(c.node for c in (configs(world) if deleted else ()) if c.standby and c.node in deleted)
