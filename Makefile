@@ -113,6 +113,11 @@ sim: setup ## simulate HOURS (10) of clusters and faults from SEED (1); a failur
 explore: setup ## search for failures with new random seeds for MINUTES (10): simulator, Hypothesis, frames, test order
 	@$(RUN) hack.explore --minutes $${MINUTES:-10} --jobs $${JOBS:-$$(nproc)} --markers "$(LIGHT)"
 
+.PHONY: chaos
+chaos: setup ## cause random events on real routers for MINUTES (10) from SEED (random), and judge a client's traffic
+	@$(TESTBED) deps
+	@$(RUN) hack.chaos --minutes $${MINUTES:-10} $${SEED:+--seed $$SEED}
+
 .PHONY: mutants
 mutants: setup ## remove each safeguard of the core, and check that a test fails
 	$(RUN) hack.mutants --jobs $$(nproc)

@@ -32,14 +32,15 @@ from vyos_cluster.lab.namespaces import Lab
 CAST = ROOT / "docs/failover.cast"
 PICTURE = ROOT / "docs/failover.svg"
 COLUMNS, LINES = 100, 24
-TITLE = "vyos-cluster lab: the owner's daemon is killed"
+TITLE = "vyos-cluster lab: a killed daemon, and a pulled cable"
 KEY_S = 0.04
 """Time between two keys."""
 PATIENCE_S = 60
 STEPS = (
     ("vyos-cluster lab up examples/demo.yaml &", ("owns 192.168.0.123 (FirstClaim)", "192.168.0.123 answers")),
-    ("vyos-cluster lab kill node1", ("(PeerDead)", "192.168.0.123 answers again")),
+    ("vyos-cluster lab kill node1", ("(PeerLeft)",)),
     ("vyos-cluster lab start node1", ("the daemon of node1 is running",)),
+    ("vyos-cluster lab cut node2 eth0", ("(PeerDead)", "192.168.0.123 answers again")),
     ("vyos-cluster lab down", ("The lab was removed.",)),
 )
 """Commands, and the output to wait for before the next command."""

@@ -38,7 +38,7 @@ BEFORE_MIN_MS = 400
 AFTER_MS = 500
 """Time of probing after the address has moved."""
 STALE_MAX_MS = 2_600
-"""Time after a kill in which the old owner's kernel removes the address (1 s lifetime and 1.1 s delay)."""
+"""How long to wait after a kill for the old owner to lose the address. Some systems never remove it."""
 SETTLE_MAX_S = 45
 FRESH_NS = 100_000_000
 POLL_S = 0.004

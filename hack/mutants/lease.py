@@ -5,6 +5,8 @@ from __future__ import annotations
 from hack.mutants.kinds import Mutant
 
 _L = "sim/schedules/test_lease.py::"
+_Q = "protocol/test_quiet.py::"
+_P = "protocol/test_blocked_ports.py::"
 _T = "sim/schedules/test_time.py::"
 
 LEASE = (
@@ -36,9 +38,41 @@ LEASE = (
         "no-top-up",
         "addresses are also renewed between frames if the keepalive interval is long and the lifetime is short",
         "Node._act",
-        "0 < lease.top_up_ms() <= now",
+        "0 < lease.top_up_ms <= now",
         "False",
         _L + "test_healthy_owner_keeps_its_address_despite_dead_standbys_and_lost_frames",
+    ),
+    Mutant(
+        "quiet-lease-has-no-limit",
+        "the lease of quiet addresses ends before a peer takes over",
+        "AddressLease.end_ms",
+        "return ...",
+        "return self._expiry_ms",
+        _Q + "test_lease_of_quiet_addresses_ends_with_the_limit_of_the_guardian",
+    ),
+    Mutant(
+        "refused-owner-keeps-addresses",
+        "an owner whose frames are refused removes its quiet addresses",
+        "Node._refused",
+        "now >= lease.limit_ms",
+        "False",
+        _Q + "test_owner_whose_frames_are_refused_removes_quiet_addresses_at_the_limit",
+    ),
+    Mutant(
+        "carrier-is-connectivity",
+        "a member whose only link has come back claims nothing until it hears a member",
+        "Contact.may_claim",
+        "return ...",
+        "return True",
+        _P + "test_replugged_standby_claims_only_after_the_initial_dead_interval",
+    ),
+    Mutant(
+        "empty-handed-owner-wins",
+        "an owner that holds addresses beats one that withholds all of them",
+        "Claim.strength",
+        "not self.empty_handed",
+        "True",
+        _P + "test_owner_keeps_its_addresses_against_a_higher_epoch_without_any",
     ),
     Mutant(
         "no-gate",

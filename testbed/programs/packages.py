@@ -25,6 +25,7 @@ PACKAGES = {
     "openssl": "certificates",
     "procps": "sysctl",
     "prometheus": "promtool tests the alert rules, and Prometheus runs the dashboard's queries",
+    "radvd": "a router's other software, which shared addresses must not disturb",
     "util-linux": "unshare, nsenter, setpriv",
 }
 # What testbed/vm needs
@@ -33,7 +34,7 @@ VM_PACKAGES = PACKAGES | {
     "qemu-system-x86": "virtual machines",
 }
 # package: its service, which must not start because only the programs are needed
-SERVICES = {"prometheus": "prometheus.service"}
+SERVICES = {"prometheus": "prometheus.service", "radvd": "radvd.service"}
 UNITS = Path("/etc/systemd/system")
 
 

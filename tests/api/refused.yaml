@@ -279,13 +279,22 @@
   model:
   - 'spec.onCordon: must be Ignore or Standby, not ''standby'''
 
-- breaks: spec.fence:enum=None,Nftables
+- breaks: spec.fence:enum=None,Lifetime,Nftables
   set:
     spec.fence: Stonith
   api:
-  - 'spec.fence: Unsupported value: "Stonith": supported values: "None", "Nftables"'
+  - 'spec.fence: Unsupported value: "Stonith": supported values: "None", "Lifetime", "Nftables"'
   model:
-  - 'spec.fence: must be None or Nftables, not ''Stonith'''
+  - 'spec.fence: must be None, Lifetime or Nftables, not ''Stonith'''
+
+- breaks: 'spec:rule=with a quorum, fence must be Lifetime or Nftables, because addresses must expire with the votes'
+  set:
+    spec.quorum: Witness
+    spec.fence: None
+  api:
+  - 'spec.fence: Invalid value: "object": with a quorum, fence must be Lifetime or Nftables, because addresses must expire with the votes'
+  model:
+  - 'spec.fence: with a quorum, fence must be Lifetime or Nftables, because addresses must expire with the votes'
 
 - breaks: spec.placement:enum=Ordered,Spread
   set:

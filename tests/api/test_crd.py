@@ -101,7 +101,6 @@ def test_api_server_defaults_match_the_models(client: Client) -> None:
         "announcements": {"count": 5, "interval": "200ms", "refresh": "60s"},
         "onCordon": "Ignore",
         "unicast": False,
-        "fence": "None",
         "placement": "Ordered",
         "paused": False,
         "quorum": "None",

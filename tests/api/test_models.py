@@ -47,7 +47,10 @@ def test_valid_object_is_accepted(changes: dict[str, Any]) -> None:
         ({"spec.port": True}, "spec.port: must be a whole number, not true"),
         ({"spec.unicast": "yes"}, "spec.unicast: must be true or false, not 'yes'"),
         ({"spec.interfaces": "eth0"}, "spec.interfaces: must be a list, not 'eth0'"),
-        ({"spec.fence": 3 * "long " * 20}, f"spec.fence: must be None or Nftables, not '{(3 * 'long ' * 20)[:76]}..."),
+        (
+            {"spec.fence": 3 * "long " * 20},
+            f"spec.fence: must be None, Lifetime or Nftables, not '{(3 * 'long ' * 20)[:76]}...",
+        ),
         ({"spec.deadIntervall": 1}, "spec.deadIntervall: is not a known field; did you mean deadInterval?"),
         ({"spec.dead_interval": 1}, "spec.dead_interval: is not a known field; did you mean deadInterval?"),
         (

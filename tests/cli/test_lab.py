@@ -93,8 +93,7 @@ def test_killed_owner_fails_over_and_returns_as_standby(up: Callable[[], Up]) ->
     wait_for_peers(lab.name)
     assert lab.play("kill", "node1").returncode == 0
     lab.says("the daemon of node1 has stopped")
-    lab.says("group cluster: node2 owns 192.168.0.123 (PeerDead)")
-    lab.says("192.168.0.123 answers again")
+    lab.says("group cluster: node2 owns 192.168.0.123 (PeerLeft)")
     assert lab.play("start", "node1").returncode == 0
     lab.says("the daemon of node1 is running")
     assert "each own" not in lab.text
@@ -130,7 +129,7 @@ def test_simulate_predicts_the_failover(up: Callable[[], Up]) -> None:
     unknown = forecast(lab.name, "--down", "node9")
     assert unknown.returncode == 1
     assert "members are: node1, node2" in unknown.stderr
-    lab.play("kill", "node1")
+    lab.play("kill", "node1", "--guardian")
     lab.says("node2 owns 192.168.0.123 (PeerDead)")
     alone = forecast(lab.name, "--down", "node2")
     assert (alone.returncode, alone.stdout) == (3, "edge/cluster: node2 -> nobody (node1 is not heard)\n")
@@ -169,7 +168,7 @@ def test_watch_shows_a_failover_without_colour_in_a_pipe(up: Callable[[], Up], t
         )
     try:
         until(lambda: "edge/cluster  node1" in seen.read_text())
-        lab.play("kill", "node1")
+        lab.play("kill", "node1", "--guardian")
         until(lambda: "PeerDead" in seen.read_text() and "Peer node1: Dead" in seen.read_text())
         watch.send_signal(signal.SIGINT)
         assert watch.wait(PATIENCE_S) == 0

@@ -158,15 +158,21 @@ ADVICE = [
     (AdviceRule.SINGLE_MONITOR, monitored("10.0.0.1"), "19:7: .*spec.groups.0..monitors: 10.0.0.1 alone decides"),
     (
         AdviceRule.PROMISE,
-        CLEAN.replace("6s", "2699ms").replace("1s", "700ms"),
+        CLEAN.replace("6s", "2699ms\n  fence: Lifetime").replace("1s", "700ms"),
         "12:3: .* write 2700 .* or set fence: Nftables",
     ),
     (
         AdviceRule.PROMISE,
-        CLEAN.replace("6s", "2s").replace("1s", "100ms"),
+        CLEAN.replace("6s", "2s\n  fence: Lifetime").replace("1s", "100ms"),
         "12:3: .* too short: after a kill.* write 2100 ",
     ),
-    (AdviceRule.PROMISE, CLEAN.replace("6s", "3s"), "12:3: .* tolerates no lost frame.* write 3700 "),
+    (
+        AdviceRule.PROMISE,
+        CLEAN.replace("6s", "3s\n  fence: Lifetime"),
+        "12:3: .* tolerates no lost frame.* write 3700 ",
+    ),
+    (AdviceRule.FREQUENT_RENEWALS, CLEAN.replace("6s", "5s\n  fence: Lifetime"), "13:3: .*spec.fence: .* 600ms.* ntpd"),
+    (AdviceRule.FREQUENT_RENEWALS, CLEAN.replace("6s", "6s\n  quorum: Majority"), "13:3: .*spec.quorum: .* 1000ms"),
     (
         AdviceRule.FEW_KEEPALIVES,
         CLEAN.replace("6s", "14s").replace("1s", "5s"),
@@ -257,7 +263,10 @@ def test_advice_for_measured_heartbeat_gaps(gap: str, expected: str | None) -> N
 
 NO_ADVICE = [
     (AdviceRule.PROMISE, CLEAN.replace("6s", "2s\n  fence: Nftables").replace("1s", "100ms")),
-    (AdviceRule.PROMISE, CLEAN.replace("6s", "3100ms")),
+    (AdviceRule.PROMISE, CLEAN.replace("6s", "3100ms\n  fence: Lifetime")),
+    (AdviceRule.PROMISE, CLEAN.replace("6s", "2s").replace("1s", "100ms")),
+    (AdviceRule.FREQUENT_RENEWALS, CLEAN.replace("6s", "6s\n  fence: Nftables")),
+    (AdviceRule.FREQUENT_RENEWALS, CLEAN.replace("6s", "20s\n  fence: Lifetime").replace("1s", "5s")),
     (AdviceRule.FEW_KEEPALIVES, CLEAN.replace("6s", "3s")),
     (AdviceRule.NEEDED_UNIT, CLEAN.replace("ices:\n", "ices:\n        - ssh\n        - openvpn@tun0\n")),
     (AdviceRule.SINGLE_MONITOR, monitored()),

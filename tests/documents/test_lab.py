@@ -28,7 +28,7 @@ NAME = "lab"
 """The default name of a lab."""
 PATIENCE_S = 60.0
 READY = ("owns 192.168.0.123", "192.168.0.123 answers")
-MOVED = ("(PeerDead)", "192.168.0.123 answers again")
+MOVED = ("node2 owns 192.168.0.123 (PeerLeft)",)
 
 
 class Terminal:

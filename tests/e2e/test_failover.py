@@ -170,7 +170,7 @@ def test_two_groups_on_different_members_fail_over_to_each_other(product: Produc
 def test_frozen_agent_loses_its_address_before_the_takeover(product: Product, holders: Holders) -> None:
     """The kernel removes the addresses of a frozen daemon. When the daemon continues, it accepts the new owner."""
     testbed = product.testbed
-    with product.cluster(manifest("kill", group("g", ("node1", "node2"), f"{SHARED}/24/eth0"))):
+    with product.cluster(manifest("kill", group("g", ("node1", "node2"), f"{SHARED}/24/eth0"), fence="Lifetime")):
         holders.watch(SHARED)
         testbed.fault.pause("node1", "heartbeat")
         testbed.wait_holder(SHARED, other_than="node1")

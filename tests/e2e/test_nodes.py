@@ -7,6 +7,7 @@ import time
 
 import pytest
 
+from e2e.test_do_no_harm import MULTICAST, drop_on_the_lan
 from e2e.watch import Holders
 from testbed.layout import netns
 from testbed.machines import daemons, network
@@ -77,9 +78,13 @@ def test_clean_shutdown_of_the_owner_hands_over(product: Product, holders: Holde
 
 
 def test_node_deleted_and_registered_again_keeps_its_groups(product: Product, holders: Holders) -> None:
-    """Deleting a Node object affects no group: the router continues to run, and its kubelet can register it again."""
+    """Deleting a Node object affects no group: the router continues to run, and its kubelet can register it again.
+
+    The LAN drops multicast, so the members need the address that the Node had.
+    """
     testbed = product.testbed
-    with product.cluster(cluster("deleted")) as name:
+    with product.cluster(cluster("deleted", unicast=True)) as name:
+        drop_on_the_lan(f"ip daddr {MULTICAST}")
         agent, uid = product.agent("node1"), testbed.get("node", "node1")["metadata"]["uid"]
         holders.watch(SHARED)
         with testbed.probe(SHARED, interval_ms=PROBE_MS) as probe:
@@ -88,6 +93,7 @@ def test_node_deleted_and_registered_again_keeps_its_groups(product: Product, ho
             try:
                 _wait_reason(product, name, "NodeNotFound")
                 assert "node1" in product.condition(name, "Accepted")["message"]
+                time.sleep(1.5 * DEAD_MS / 1000)
             finally:
                 _register(product, "node1")
             _wait_reason(product, name, "Accepted")

@@ -13,6 +13,7 @@ import subprocess
 import time
 from collections.abc import AsyncIterator, Callable, Iterator
 from typing import Any
+from unittest import mock
 
 import msgspec
 import pytest
@@ -27,6 +28,7 @@ from vyos_agent.edge.followers.fence import Fence, life_ms
 from vyos_agent.edge.health.icmp import ECHO_REPLY, ECHO_REQUEST
 from vyos_agent.edge.host.child_process import ChildProcesses
 from vyos_agent.edge.kernel.rtnetlink import Kernel, Link
+from vyos_agent.edge.kernel.ruleset import Ruleset
 from vyos_api.node_config import Address
 
 pytestmark = [
@@ -84,7 +86,9 @@ class Desk:
         kernel.close()
         self.other_links: dict[str, Link | None] = {}
         self.executor = ChildProcesses()
-        self.fence = Fence("uid-1", "edge", self.executor, self.look, self._changed)
+        self.ruleset = Ruleset(asyncio.to_thread)
+        self.ruleset.start()
+        self.fence = Fence("uid-1", "edge", self.executor, self.ruleset, self.look, self._changed)
 
     def look(self, name: str) -> Link | None:
         return self.link if name == "eth0" else self.other_links.get(name)
@@ -125,6 +129,7 @@ async def desk(far: str) -> AsyncIterator[Desk]:
     desk = Desk(far)
     yield desk
     await desk.fence.close()
+    await desk.ruleset.close()
     assert "vyos-cluster" not in netns.run(module.NFT, "list", "tables"), "no table may be left"
 
 
@@ -279,7 +284,8 @@ async def test_renewal_is_not_repeated_after_the_address_is_released(monkeypatch
             sent.clear()
             return ""
 
-    fence = Fence("uid-1", "edge", Slow(), lambda name: None, lambda: None, lambda: now_ms[0])  # type: ignore[arg-type]
+    ruleset = mock.Mock(listeners=set(), tables=mock.AsyncMock(return_value=mock.Mock()))
+    fence = Fence("uid-1", "edge", Slow(), ruleset, lambda name: None, lambda: None, lambda: now_ms[0])  # type: ignore[arg-type]
     monkeypatch.setattr(fence, "_send", sent.append)
     fence.configure(core())
     await until(applied)
@@ -321,20 +327,16 @@ async def test_missing_nft_is_reported(
     assert caplog.text.count("no fence") == 1
 
 
-async def test_fence_that_another_program_removed_is_loaded_again(
-    desk: Desk, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
-) -> None:
-    """A reload of Debian's nftables.service flushes the ruleset."""
-    caplog.set_level("INFO")
-    monkeypatch.setattr(module, "AGAIN_S", 0)
+@pytest.mark.parametrize("saved", [False, True], ids=["removed", "replaced by an old copy"])
+async def test_fence_is_loaded_again_after_a_reload_of_the_firewall(desk: Desk, saved: bool) -> None:
+    """A reload of Debian's nftables.service flushes the ruleset. A standby renews nothing, and must notice it, too."""
+    await desk.up(SHARED6)
+    copy = netns.run(module.NFT, "list", "ruleset")
     await desk.up()
-    desk.fence.renew([SHARED, SHARED6])
-    netns.run(module.NFT, "flush", "ruleset")
-    desk.fence.renew([SHARED, SHARED6])
-    await until(lambda: "vyos-cluster" in netns.run(module.NFT, "list", "tables"))
-    await until(applied)
-    desk.fence.renew([SHARED, SHARED6])
-    assert caplog.text.count("fence is up") == 2
+    netns.run(module.NFT, f"flush ruleset\n{copy * saved}")
+    await until(lambda: SHARED.ip in netns.run(module.NFT, "list", "ruleset"))
+    assert await desk.silent(SHARED.ip)
+    assert await desk.answers(SHARED.ip, SHARED)
 
 
 async def test_fence_without_a_free_file_descriptor_is_tried_again(desk: Desk, monkeypatch: pytest.MonkeyPatch) -> None:

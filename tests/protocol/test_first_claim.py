@@ -57,15 +57,15 @@ def test_received_frame_proves_that_the_link_works(how: str) -> None:
     assert lab.state() is State.OWNER, "b acknowledges frames on a link that counts as unusable"
 
 
-@pytest.mark.rule("ELECT-14")
-def test_short_interruption_does_not_restart_the_wait() -> None:
+@pytest.mark.rule("LINK-4")
+def test_short_interruption_restarts_the_wait() -> None:
     lab = Lab(config(interfaces=("eth1",)))
     lab.run(K)
     lose(lab, "down")
     lab.run(D - K)
     mend(lab)
-    lab.run(INIT - D)
-    assert lab.state() is State.OWNER
+    assert lab.run(INIT - 1).state() is State.STANDBY
+    assert lab.run(1).state() is State.OWNER
 
 
 @pytest.mark.rule("ELECT-15")

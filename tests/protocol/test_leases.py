@@ -14,7 +14,7 @@ from vyos_agent.core.effects import Announce, Hold, RenewFence, Send
 from vyos_agent.core.events import Configured, Held, Stopping
 from vyos_api import lease_timing
 from vyos_api.node_config import Address
-from vyos_api.states_and_reasons import Reason, State
+from vyos_api.states_and_reasons import Fence, Reason, State
 
 TWO = Address("192.0.2.124", 24, "eth0")
 SLOW: dict[str, Any] = {"keepalive_ms": 5_000, "dead_ms": 20_000, "init_dead_ms": 30_000}
@@ -101,9 +101,9 @@ def test_lifetimes_are_renewed_between_frames_if_needed() -> None:
     assert max(when for when, _ in alone.lives_ms()) > at + 19_000, "no living member could take over"
 
 
-def _resting(dead_ms: int = 30, *, fenced: bool = False) -> Lab:
+def _resting(dead_ms: int = 30, *, fence: Fence = Fence.LIFETIME) -> Lab:
     """Return an owner with a keepalive interval of 10 ms that has just renewed its address."""
-    lab, _ = owning(config_=config(keepalive_ms=10, dead_ms=dead_ms, fenced=fenced))
+    lab, _ = owning(config_=config(keepalive_ms=10, dead_ms=dead_ms, fence=fence))
     lab.run(1_000)
     while lab.lives_ms()[-1][0] != lab.now:
         lab.run(1)
@@ -121,9 +121,9 @@ def test_renewals_are_skipped_only_with_very_short_intervals(dead_ms: int, gap_m
 
 
 @pytest.mark.rule("LEASE-10")
-@pytest.mark.parametrize("fenced", [False, True])
-def test_fence_is_renewed_after_every_accepted_frame(fenced: bool) -> None:
-    lab = _resting(fenced=fenced)
+@pytest.mark.parametrize("fence", Fence)
+def test_fence_is_renewed_after_every_accepted_frame(fence: Fence) -> None:
+    lab = _resting(fence=fence)
     at = lab.now
     lab.run(1_000)
     frames = {when for when, _ in lab.sent_frames if when > at}
@@ -131,7 +131,8 @@ def test_fence_is_renewed_after_every_accepted_frame(fenced: bool) -> None:
     lab.accepts = False
     lab.run(20)
     assert len(skipped) > 90
-    assert {when for when, e in lab.did if when > at and e == RenewFence((SHARED,))} == (skipped if fenced else set())
+    renewed = {when for when, e in lab.did if when > at and e == RenewFence((SHARED,))}
+    assert renewed == (skipped if fence is Fence.NFTABLES else set())
 
 
 @pytest.mark.rule("LEASE-10")

@@ -81,7 +81,7 @@ class TestPendingConfig:
 
 class TestAdoption:
     def test_only_living_peers_can_confirm_an_adoption(self) -> None:
-        assert witnessed((SHARED, OTHER), {SHARED: 1500, OTHER: 0}) == {SHARED: 1500}
+        assert witnessed((SHARED, OTHER), {SHARED: 1500, OTHER: 0}, quiet=False) == {SHARED: 1500}
         found = Adoption({SHARED: 1500, OTHER: 2500}, 100)
         assert (found.end_ms, found.due_ms) == (1600, 1200)
 

@@ -9,7 +9,7 @@ from vyos_agent.core.events import Hint
 from vyos_agent.core.model import Config, Keyring
 from vyos_agent.edge.config.configure_request import DesiredCluster
 from vyos_api.node_config import Address, Announcements, Check, Group, Key, KeySet, NodeConfig, TcpProbe
-from vyos_api.states_and_reasons import Quorum
+from vyos_api.states_and_reasons import Fence, Quorum
 
 KEY = bytes(range(32))
 KEYRING = Keyring(1, {1: KEY})
@@ -63,7 +63,7 @@ def config(
     standby: bool = False,
     quorum: Quorum = Quorum.NONE,
     asks_first: bool = False,
-    fenced: bool = False,
+    fence: Fence = Fence.LIFETIME,
     announcements: tuple[int, int, int] = (5, 200, 60_000),
 ) -> Config:
     return Config(
@@ -82,7 +82,7 @@ def config(
         standby=standby,
         quorum=quorum,
         asks_first=asks_first,
-        fenced=fenced,
+        fence=fence,
     )
 
 
@@ -104,7 +104,7 @@ def desired(core: Config, port: int, claims: Mapping[str, Hint]) -> DesiredClust
         ttl=1,
         announcements=announcements,
         groups=core.groups,
-        fence="Nftables" if core.fenced else "None",
+        fence=core.fence.value,
         quorum=core.quorum.value,
         conflict_policy="Refuse" if core.asks_first else "Report",
         standby=core.standby,

@@ -21,7 +21,7 @@ from sim.witness import KubeSync
 from sim.world import World
 from vyos_api.lease_timing import min_quorum_dead_ms
 from vyos_api.node_config import Address, Group
-from vyos_api.states_and_reasons import Quorum
+from vyos_api.states_and_reasons import Fence, Quorum
 
 HOUR_MS = 3_600_000
 LAN = "/lan/"
@@ -32,6 +32,8 @@ ALIGNED = "/aligned/"
 """Most members send their frames in a fixed phase if the seed contains this."""
 QUORUM = "/quorum/"
 """The members of a cluster vote if its seed contains this."""
+FENCES = (Fence.NFTABLES, Fence.NONE, Fence.LIFETIME)
+"""With a quorum rule, the API refuses None, and the daemon treats it like Lifetime."""
 MONITORS = ("192.0.2.1", "192.0.2.2", "192.0.2.3")
 UNITS = ("ssh.service", "named.service", "dhcpd.service")
 HOOKS_MS = (0, 30, 600, 1_500, 3_000)
@@ -96,7 +98,7 @@ class Scenario:
             init_dead_ms=max(dead_ms, rng.choice((dead_ms, 2 * dead_ms, 30_000))),
             quorum=quorum,
             asks_first=LAN in seed,
-            fenced=rng.random() < 0.3,
+            fence=FENCES[int(rng.random() * len(FENCES))],
             interfaces=interfaces,
             keyring=KEYRING,
         )

@@ -245,6 +245,7 @@ class World:
             self.history.sent(host)
         if host.node is not None:
             self.history.keeps(host.name, host.node.relocated)
+            self.history.stepped(host)
         if isinstance(event, Configured):
             self.history.reconfigured(host)
             if self.invariants is not None and len({h.seen_generation for h in self.hosts.values()}) == 1:

@@ -55,6 +55,7 @@ spec:
   deadInterval: 10s
   monitorDeadInterval: 10s
   initDeadInterval: 60s
+  fence: Lifetime
   preSharedSecret: {{value: only-for-tests}}
   groups:
     - {{name: cluster, primary: r1, secondaries: [r2], autoFailback: false, services: {services}}}

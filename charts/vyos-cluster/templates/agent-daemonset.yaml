@@ -74,7 +74,7 @@ spec:
               valueFrom: {fieldRef: {fieldPath: spec.nodeName}}
             - {name: LOG_LEVEL, value: {{ .Values.agents.logLevel | quote }}}
             - {name: LOG_FORMAT, value: {{ .Values.agents.logFormat | quote }}}
-          # Restarts a daemon that hangs. Its addresses have already expired in the kernel.
+          # Restarts a daemon that hangs. Its guardian has already removed its addresses.
           livenessProbe:
             exec:
               command: [python3, -I, -m, vyos_agent.kube_sync.probe, {{ .Values.agents.paths.run }}/control.sock]

@@ -231,10 +231,10 @@ spec:
                 description: Whether heartbeats are also sent by unicast to the members' node addresses, for networks that drop multicast.
                 type: boolean
               fence:
-                default: None
-                description: 'An additional safeguard against two members answering for the same address. Nftables: if a member''s agent dies or hangs, the member drops packets for its shared addresses. None: no such safeguard.'
+                description: 'What stops an owner from answering for its addresses if both processes of its agent die, as in a killed container. None: nothing, until the agent restarts, or for at most 30 s. Lifetime: the addresses expire before another member takes over; their frequent renewals disturb daemons such as ntpd and radvd. Nftables: the node drops packets for the addresses. Default: None without a quorum, and Lifetime with one.'
                 enum:
                 - None
+                - Lifetime
                 - Nftables
                 type: string
               placement:
@@ -647,6 +647,10 @@ spec:
               message: 'Majority needs three members or more: of two, neither would own a group when the other is down. Use Witness'
               reason: FieldValueInvalid
               rule: self.quorum != 'Majority' || self.groups.exists(g, g.secondaries.size() > 1 || !(g.primary in [self.groups[0].primary, self.groups[0].secondaries[0]]) || !(g.secondaries[0] in [self.groups[0].primary, self.groups[0].secondaries[0]]))
+            - fieldPath: '.fence'
+              message: with a quorum, fence must be Lifetime or Nftables, because addresses must expire with the votes
+              reason: FieldValueInvalid
+              rule: self.quorum == 'None' || !has(self.fence) || self.fence != 'None'
           status:
             description: The observed state.
             properties:

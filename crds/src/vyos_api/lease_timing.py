@@ -5,7 +5,7 @@ Standard library only: the heartbeat daemon's core imports this.
 
 from __future__ import annotations
 
-from vyos_api.states_and_reasons import Quorum
+from vyos_api.states_and_reasons import Fence, Quorum
 
 KERNEL_LATE_MS = 1_100
 """How late the kernel may remove an expired address ([LEASE-1]). The measured maximum is 1.03 s."""
@@ -13,6 +13,11 @@ LIFETIME_MIN_MS = 1_000
 """The shortest lifetime, because the kernel counts whole seconds."""
 TOP_UP_MS = 400
 """Addresses are renewed when less than this remains ([LEASE-4])."""
+QUIET_LIFETIME_MS = 30_000
+"""The lifetime of quiet addresses ([LEASE-11]). The kubelet restarts a killed container in less time."""
+QUIET_RENEWAL_MS = 12_000
+"""The time between renewals of quiet addresses. ntpd and radvd need some seconds without an address event, and an
+address outlasts one missed renewal."""
 
 QUORUM_MARGIN_MS = KERNEL_LATE_MS + 150
 """How long before the end of a vote an address must expire: the kernel's lateness, a slow call, and rounded clocks."""
@@ -20,6 +25,16 @@ QUORUM_REST_MS = 3_000
 """By how much the dead interval must exceed two keepalive intervals if owners need votes."""
 WITNESS_MS = 500
 """How long an answer of the Kubernetes API may take before an owner that depends on it loses its addresses."""
+
+
+def is_quiet(fence: str, quorum: str) -> bool:
+    """Return whether addresses have a long lifetime. The proof of a quorum rule needs short ones ([QUORUM-2])."""
+    return fence != Fence.LIFETIME and quorum == Quorum.NONE
+
+
+def renewal_interval_ms(*, dead_ms: int, keepalive_ms: int) -> int:
+    """Return the longest time between two renewals of addresses that are not quiet ([LEASE-3], [LEASE-4])."""
+    return min(keepalive_ms, lifetime_ms(dead_ms=dead_ms, keepalive_ms=keepalive_ms) - TOP_UP_MS)
 
 
 def lifetime_ms(*, dead_ms: int, keepalive_ms: int) -> int:

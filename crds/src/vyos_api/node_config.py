@@ -157,7 +157,7 @@ class NodeConfig(msgspec.Struct, frozen=True, rename="camel", tag_field="version
     announcements: Announcements
     groups: Annotated[tuple[Group, ...], Meta(max_length=limits.GROUPS)]
     unicast: bool = False
-    fence: Literal["None", "Nftables"] = "None"
+    fence: Literal["None", "Lifetime", "Nftables"] = "None"
     quorum: Literal["None", "Majority", "Witness"] = "None"
     conflict_policy: Literal["Refuse", "Report"] = "Refuse"
     nodes: Mapping[str, tuple[str, ...]] = {}

@@ -59,7 +59,7 @@ def render(
         ),
         groups=tuple(_group(spec, g) for g in spec.groups),
         unicast=spec.unicast,
-        fence=spec.fence,
+        fence=spec.effective_fence,
         quorum=spec.quorum,
         conflict_policy=spec.conflict_policy,
         nodes=_nodes(spec, (*members(spec), *departing), addresses or {}) if spec.unicast else {},

@@ -189,6 +189,17 @@ class Quorum(enum.StrEnum):
     """Like Majority, but with an even number of members the Kubernetes API also has a vote."""
 
 
+class Fence(enum.StrEnum):
+    """What stops a member from answering for its addresses if its daemon and its guardian die together."""
+
+    NONE = "None"
+    """Nothing, until the daemon restarts or a long lifetime ends."""
+    LIFETIME = "Lifetime"
+    """The addresses expire before another member takes over."""
+    NFTABLES = "Nftables"
+    """The kernel drops packets for the addresses before another member takes over."""
+
+
 class WitnessAnswer(enum.StrEnum):
     """The answer to a member that asks for the vote of the Kubernetes API."""
 
@@ -289,6 +300,10 @@ class Reason(enum.StrEnum):
     LEAVING = "Leaving", "This member is stopping."
     REMOVED = "Removed", "This member or the group was removed from the configuration."
     SLEPT = "Slept", "This process was suspended for longer than its lease, so it listens first."
+    HEARTBEATS_REFUSED = (
+        "HeartbeatsRefused",
+        "The kernel refused this member's heartbeats for longer than its lease, so another member may take over.",
+    )
     RESUMED = (
         "Resumed",
         "After the suspension, all living peers have acknowledged this member, and none of them owns the group.",

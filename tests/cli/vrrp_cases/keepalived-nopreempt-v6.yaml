@@ -18,7 +18,6 @@ notes:
   - "r1.conf:14:19: weight of a tracked interface: not carried"
   - "r1.conf:16:5: mcast_src_ip: not carried"
   - "r1.conf:17:5: virtual_router_id: not carried"
-  - "r1.conf:19:16: two routers may hold an address for a moment; write 2100 (milliseconds) or more"
   - "r1.conf:20:5: version: not carried"
   - "r1.conf:27:5: virtual_routes: by hand: add them in the hook `acquire`"
   - "r1.conf:35:5: unicast_src_ip: not carried"

@@ -18,4 +18,3 @@ notes:
   - "r1.conf:3:5: router_id: not needed"
   - "r1.conf:6:5: smtp_alert: not carried"
   - "r1.conf:18:5: virtual_router_id: not carried"
-  - "r1.conf:20:16: two routers may hold an address for a moment; write 2700 (milliseconds) or more"

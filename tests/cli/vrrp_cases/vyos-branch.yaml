@@ -32,7 +32,6 @@ notes:
   - "r1.set:1:1: create a pre-shared secret"
   - "r1.set:1:51: interval: not carried"
   - "r1.set:5:46: version: not carried"
-  - "r1.set:8:60: deadInterval (3500ms) tolerates no lost frame"
   - "r1.set:9:41: description: not carried"
   - "r1.set:16:47: exclude-vrrp-interface: not carried"
   - "r1.set:17:57: bond0 will carry heartbeats, and needs an address of its own for that"

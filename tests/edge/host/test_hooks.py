@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import asyncio
 import errno
+import itertools
 import json
 import os
 import subprocess
 import threading
 from collections.abc import AsyncIterator, Iterator
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 from dbus_fast.aio import MessageBus
@@ -18,7 +20,7 @@ from edge.support import hosts, values
 from edge.support.hosts import Host
 from edge.support.observing import calling_threads, instances
 from edge.support.waiting import until
-from vyos_agent.core.effects import Decided, Offer, Prepare
+from vyos_agent.core.effects import Acquired, Decided, Offer, Prepare
 from vyos_agent.edge.followers.follower import Conflict
 from vyos_agent.edge.followers.hooks import HookFollower
 from vyos_agent.edge.host import hooks as module
@@ -264,6 +266,7 @@ class Cluster:
 
     def __init__(self, hooks: Hooks) -> None:
         self.desired = values.desired()
+        self.node = SimpleNamespace(state=lambda group: State.STANDBY)
         self.moves = HookFollower(self, hooks)  # type: ignore[arg-type]
         self.moves.configure()
         self.preparation_changed()
@@ -283,7 +286,8 @@ async def test_addresses_wait_for_the_before_acquire_hook(desk: Desk, hooks: Hoo
     cluster.decided(State.STANDBY, State.OWNER)
     assert not cluster.live
     await until(lambda: cluster.live)
-    assert desk.events()[0] == "before-acquire"
+    assert desk.events() == ["before-acquire"]
+    cluster.moves.perform(Acquired("cluster"), 0)
     await until(lambda: desk.events() == ["before-acquire", "acquire"])
     _, environment = desk.calls()[0]
     assert environment["VYOS_CLUSTER_ADDRESSES"] == "192.168.0.123/24/eth0"
@@ -331,6 +335,8 @@ async def test_before_acquire_of_a_planned_move_is_followed_by_acquire_or_releas
     if claimed:
         cluster.decided(State.STANDBY, State.OWNER, reason=Reason.FAILBACK)
     cluster.moves.perform(Prepare({}), 0)
+    if claimed:
+        cluster.moves.perform(Acquired("cluster"), 0)
     assert cluster.live is claimed, "the next move must run the hook again"
     await until(lambda: desk.events() == ["before-acquire", "acquire" if claimed else "release"])
     assert desk.calls()[1][1]["VYOS_CLUSTER_REASON"] == ("Failback" if claimed else "Cancelled")
@@ -350,7 +356,19 @@ async def test_adopted_addresses_do_not_wait_for_a_hook(desk: Desk, hooks: Hooks
     cluster = Cluster(hooks)
     cluster.decided(State.LISTENING, State.OWNER, reason=Reason.ADOPTED)
     assert not cluster.moves.unprepared()
+    cluster.moves.perform(Acquired("cluster"), 0)
     await until(lambda: desk.events() == ["acquire"])
+
+
+async def test_standby_runs_at_the_start_and_not_after_a_stall(desk: Desk, hooks: Hooks) -> None:
+    for event in HookEvent:
+        desk.write(event)
+    cluster = Cluster(hooks)
+    for before, after in itertools.pairwise((State.LISTENING, State.STANDBY, State.LISTENING, State.STANDBY)):
+        cluster.decided(before, after)
+    cluster.moves.observe(Conflict(SHARED, bytes(6)))
+    await until(lambda: "conflict" in desk.events())
+    assert desk.events() == ["standby", "conflict"]
 
 
 async def test_change_between_owning_states_runs_no_hook(desk: Desk, hooks: Hooks) -> None:
@@ -360,7 +378,6 @@ async def test_change_between_owning_states_runs_no_hook(desk: Desk, hooks: Hook
     for before, after in (
         (State.OWNER, State.ASKING),
         (State.SUSPENDED, State.OWNER),
-        (State.LISTENING, State.STANDBY),
     ):
         cluster.decided(before, after)
     cluster.moves.observe(Conflict(SHARED, bytes.fromhex("0200000000ff")))

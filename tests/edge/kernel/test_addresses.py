@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import dataclasses
 import threading
 from collections.abc import AsyncIterator, Callable, Mapping
 
@@ -13,7 +14,6 @@ from edge.support.fakes import Clock, FakeKernel
 from edge.support.waiting import TIMEOUT_S, until
 from testbed.netns import ip, run, veth
 from vyos_agent.core.events import Held
-from vyos_agent.edge.kernel import address_worker
 from vyos_agent.edge.kernel.address_diff import Grant
 from vyos_agent.edge.kernel.address_worker import AddressKeeper, AddressScope
 from vyos_agent.edge.kernel.link_monitor import Links
@@ -66,7 +66,7 @@ class Desk:
         self.clock.ms += by_ms
 
     async def idle(self) -> Held | None:
-        """Wait until the worker has nothing left to do, and return its newest answer."""
+        """Wait until the worker has nothing left to do, and return its newest answer without `added`."""
         done = asyncio.Event()
         unused = PreparedRelease(ReleasePlans(), "")
         probe = AddressScope("probe", frozenset(), lambda _: True, lambda _: done.set(), unused)
@@ -74,7 +74,7 @@ class Desk:
         self.keeper.hold(probe, {}, 0)
         await asyncio.wait_for(done.wait(), TIMEOUT_S)
         self.keeper.close(probe)
-        return self.answers[-1] if self.answers else None
+        return dataclasses.replace(self.answers[-1], added=frozenset()) if self.answers else None
 
     async def held(self, lifetimes: Mapping[Address, int]) -> Held | None:
         self.hold(lifetimes)
@@ -174,16 +174,6 @@ async def test_authority_is_checked_again_after_a_slow_renewal(desk: Desk, kerne
     assert not kernel.held
 
 
-async def test_clusters_at_rest_share_one_batch(desk: Desk, kernel: FakeKernel) -> None:
-    second = desk.open("second", OTHER)
-    for _ in range(2):
-        with desk.keeper._lock:  # noqa: SLF001 - the worker must not run between the two requests
-            desk.hold({SHARED: 8000})
-            desk.hold({OTHER: 3000}, second)
-        await desk.idle()
-    assert [[put.life_s for put in batch] for batch in kernel.puts] == [[8], [3], [8, 3]]
-
-
 async def test_renewal_does_not_wait_for_the_event_loop(desk: Desk, kernel: FakeKernel) -> None:
     desk.open("second", OTHER)
     await desk.held({SHARED: 8000})
@@ -193,25 +183,8 @@ async def test_renewal_does_not_wait_for_the_event_loop(desk: Desk, kernel: Fake
     assert called.wait(TIMEOUT_S)
 
 
-async def test_renewal_does_not_wait_if_authority_ends_soon(
-    desk: Desk, kernel: FakeKernel, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(address_worker, "GATHER_S", 10 * TIMEOUT_S)
-    desk.open("second", OTHER)
-    await desk.held({SHARED: 1000})
-    await asyncio.sleep(0.1)  # a worker that is still busy would not wait anyway
-    called = threading.Event()
-    kernel.before_put = called.set
-    desk.slot.gate = lambda at_ms: at_ms < desk.clock() + 10
-    desk.hold({SHARED: 1000})
-    assert called.wait(TIMEOUT_S)
-
-
 @pytest.mark.rule("LEASE-5")
-async def test_authority_is_checked_before_each_datagram(
-    desk: Desk, kernel: FakeKernel, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(address_worker, "BATCH_MAX", 1)
+async def test_authority_is_checked_for_each_cluster(desk: Desk, kernel: FakeKernel) -> None:
     second = desk.open("second", OTHER)
     for _ in range(2):
         desk.hold({SHARED: 8000})
@@ -305,7 +278,8 @@ async def test_address_removed_externally_is_restored_with_its_remaining_lifetim
     desk.keeper.check(2)
     await desk.idle()
     assert kernel.held == {ENTRY: 5}
-    assert len(desk.answers) == 1
+    await desk.held({SHARED: 8000})
+    assert desk.answers == 2 * [Held(frozenset({SHARED}), added=frozenset({SHARED}))], "a renewal is no addition"
 
 
 @pytest.mark.rule("LEASE-5")

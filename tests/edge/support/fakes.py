@@ -59,7 +59,9 @@ class FakeKernel:
                 number = errno.EEXIST
             if not number:
                 self.held.pop(put.entry, None)  # entries that compare equal may have different broadcast addresses
-                self.held[dataclasses.replace(put.entry, broadcast=put.broadcast)] = put.life_s
+                self.held[dataclasses.replace(put.entry, broadcast=put.broadcast, deprecated=put.deprecated)] = (
+                    put.life_s
+                )
             answers.append(OSError(number, "refused here") if number else None)
         return answers
 

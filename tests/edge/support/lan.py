@@ -93,6 +93,10 @@ class Watcher(threading.Thread):
     def holders(self, address: str) -> frozenset[str]:
         return self.spans.get(address, [(0.0, frozenset())])[-1][1]
 
+    def changes(self) -> int:
+        """Return how often the holders of any address have changed."""
+        return sum(len(spans) for spans in list(self.spans.values()))
+
     def most(self, address: str, since: float) -> int:
         """Return the largest number of routers that held the address at the same time."""
         spans = self.spans[address]

@@ -5,13 +5,14 @@ from __future__ import annotations
 import asyncio
 import errno
 from collections.abc import Callable
-from typing import TypeVar
+from typing import Any, TypeVar
 
 import pytest
 
 from edge.support import values
 from edge.support.fakes import ETH0
 from edge.support.waiting import until
+from vyos_agent.edge.kernel.node_addresses import NodeAddresses
 from vyos_agent.edge.kernel.rtnetlink import Link
 from vyos_agent.edge.transport import heartbeats as module
 from vyos_agent.edge.transport.endpoints import endpoints_of
@@ -44,7 +45,8 @@ def links(monkeypatch: pytest.MonkeyPatch) -> Links:
 
 async def opened(links: Links) -> Heartbeats:
     desired = values.desired()
-    heartbeats = Heartbeats(desired, endpoints_of(desired), links, Unicast(), lambda: None)  # type: ignore[arg-type]
+    fake: Any = links
+    heartbeats = Heartbeats(desired, endpoints_of(desired), fake, NodeAddresses(fake), Unicast(), lambda: None)
     await heartbeats.apply(desired, endpoints_of(desired))
     heartbeats.listen()
     return heartbeats

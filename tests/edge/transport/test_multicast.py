@@ -11,6 +11,7 @@ import socket
 import struct
 import time
 from collections.abc import Callable, Iterator
+from typing import Any
 
 import pytest
 
@@ -21,12 +22,14 @@ from testbed import netns
 from testbed.netns import ip
 from vyos_agent.core import wire
 from vyos_agent.core.events import Datagram
-from vyos_agent.edge.kernel.rtnetlink import Link
+from vyos_agent.edge.kernel.node_addresses import NodeAddresses
+from vyos_agent.edge.kernel.rtnetlink import Kernel, Link
 from vyos_agent.edge.process.clock import now
 from vyos_agent.edge.transport import datagrams as framing
 from vyos_agent.edge.transport.endpoints import Endpoints
 from vyos_agent.edge.transport.heartbeats import Heartbeats
 from vyos_agent.edge.transport.multicast import Multicast, open_socket
+from vyos_agent.edge.transport.sources import Sources
 from vyos_agent.edge.transport.unicast import Unicast
 from vyos_agent.guardian import process as guardian
 
@@ -43,6 +46,14 @@ def frame(cluster: bytes = A, size: int = 200) -> bytes:
     return wire.MAGIC + bytes(8) + cluster + RNG.randbytes(size - 28)
 
 
+def own_sources() -> Sources:
+    """Return the addresses of this thread's namespace as sources."""
+    sources = Sources()
+    with contextlib.closing(Kernel()) as kernel:
+        sources.update(kernel.addresses(), indexes=(), shared=(), named=())
+    return sources
+
+
 class Pair:
     """Sockets of the clusters A and B on both ends of a veth pair: eth0 here, and peer0 in another namespace."""
 
@@ -55,6 +66,7 @@ class Pair:
         opened = Multicast(self.endpoints)
         index = socket.if_nametoindex(interface)
         opened.attach(interface, index, open_socket(self.endpoints, cluster, index))
+        opened.address(own_sources().for_group, self.endpoints.ttl)
         return opened
 
     def close(self) -> None:
@@ -260,13 +272,8 @@ async def test_deferred_frames_wait_in_their_socket(pair: Pair, end: str) -> Non
     desired, woken = values.desired(), asyncio.Event()
     desired = dataclasses.replace(desired, core=dataclasses.replace(desired.core, cluster_id=A))
     endpoints = dataclasses.replace(pair.endpoints, interfaces=("eth0",))
-    heartbeats = Heartbeats(
-        desired,
-        endpoints,
-        Links(),  # type: ignore[arg-type]  # a fake without netlink
-        Unicast(),
-        woken.set,
-    )
+    links: Any = Links()
+    heartbeats = Heartbeats(desired, endpoints, links, NodeAddresses(links), Unicast(), woken.set)
     await heartbeats.apply(desired, endpoints)
     heartbeats.listen()
     heartbeats.defer(True)

@@ -9,7 +9,7 @@ import pytest
 
 from edge.support.observing import udp_sockets
 from edge.support.waiting import until
-from edge.transport.test_multicast import V4, A, B, frame
+from edge.transport.test_multicast import V4, A, B, frame, own_sources
 from testbed import netns
 from testbed.netns import ip
 from vyos_agent.core import wire
@@ -44,6 +44,7 @@ class Side:
     def configure(self, *addresses: str, port: int = 694) -> None:
         for unicast_port in self.ports.values():
             unicast_port.configure(port, {"other": addresses} if addresses else {})
+            unicast_port.address(own_sources().for_member)
 
     def __getitem__(self, cluster: bytes) -> UnicastPort:
         return self.ports[cluster]

@@ -140,7 +140,8 @@ def test_each_epoch_creates_one_event() -> None:
         (
             ("Address", "192.168.0.123/24/eth0", "InUse", "", "…", "02:00:00:00:00:99"),
             "AddressOccupied",
-            "192.168.0.123 belongs to 02:00:00:00:00:99 on the LAN, so node1 does not add it: remove it there, or "
+            "192.168.0.123 belongs to 02:00:00:00:00:99 on the LAN, so node1 does not add it: "
+            "if that is a member, repair the heartbeats; otherwise remove it there, or "
             "remove spec.groups[0].services[0].",
         ),
         (("Address", "192.168.0.123/24/eth0", "Failed"), None, ""),

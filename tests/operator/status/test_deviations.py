@@ -111,7 +111,7 @@ SERVICE = "spec.groups[0].services"
         ),
         (
             Reported("node1", "Fence", "", "Failed", message="nft: not found"),
-            "The nftables fence failed on node1 (nft: not found): correct this there, or set spec.fence to None.",
+            "The nftables fence failed on node1 (nft: not found): correct this there, or change spec.fence.",
         ),
     ],
 )

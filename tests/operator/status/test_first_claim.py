@@ -19,7 +19,8 @@ UNCLAIMED = "Until then, no member claims group cluster."
 TAKEN = ("Address", "192.168.0.123/24/eth0", "Occupied", "", "…", "eth0")
 STRANGER = ("Address", "192.168.0.123/24/eth0", "InUse", "", "…", "02:00:00:00:00:99")
 NOT_ADDED = (
-    "192.168.0.123 belongs to 02:00:00:00:00:99 on the LAN, so node1 does not add it: remove it there, or remove "
+    "192.168.0.123 belongs to 02:00:00:00:00:99 on the LAN, so node1 does not add it: "
+    "if that is a member, repair the heartbeats; otherwise remove it there, or remove "
     "spec.groups[0].services[0]."
 )
 IN_USE = "192.168.0.123 is configured permanently on eth0 of {}: remove it there, or remove spec.groups[0].services[0]."

@@ -338,7 +338,8 @@ DOWN = (
             ],
             "",
             ("True", "Available"),
-            "Heartbeats from node1 do not reach node2: check the network and the firewalls between them.",
+            "Heartbeats from node1 do not reach node2: check the network between them, and that the "
+            "firewalls allow spec.port and IGMP or MLD.",
             id="a third member hears it",
         ),
     ],

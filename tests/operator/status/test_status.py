@@ -156,8 +156,10 @@ def standby(node: str, owner: str | None = "node1", **more: Any) -> Json:
             "3/3",
             (
                 SPLIT,
-                f"{SPLIT} Heartbeats from node2 do not reach node1: check the network and the firewalls between them. "
-                "Heartbeats from node1 do not reach node2: check the network and the firewalls between them.",
+                f"{SPLIT} Heartbeats from node2 do not reach node1: check the network between them, and that the "
+                "firewalls allow spec.port and IGMP or MLD. "
+                "Heartbeats from node1 do not reach node2: check the network between them, and that the "
+                "firewalls allow spec.port and IGMP or MLD.",
             ),
             id="split brain",
         ),
@@ -292,7 +294,8 @@ def standby(node: str, owner: str | None = "node1", **more: Any) -> Json:
             "3/3",
             (
                 "Every group",
-                "Heartbeats from node2 do not reach node1: check the network and the firewalls between them.",
+                "Heartbeats from node2 do not reach node1: check the network between them, and that the "
+                "firewalls allow spec.port and IGMP or MLD.",
             ),
             id="a living member is not heard by another",
         ),

@@ -25,6 +25,10 @@ SERVICE_STALL_MS = 600
 """The lease of host services lasts at least this much longer than a keepalive interval."""
 GRANT_MS = 10_000
 """The shortest time for which the witness grants its vote (docs/protocol.md [QUORUM-9])."""
+QUIET_LIFE_MS = 30_000
+"""The lifetime of quiet addresses (docs/protocol.md [LEASE-11])."""
+ADOPT_MS = 1_000
+"""Within this time, a restarted daemon adopts or removes quiet addresses (docs/protocol.md [ADOPT-7])."""
 TOP_UP_MS = 400
 """An address is renewed when less than this is left (docs/protocol.md [LEASE-4])."""
 

@@ -41,6 +41,7 @@ def for_holders(world: World, address: Address, x: Host, y: Host, since: int) ->
     names = {name for name in (world.was_of(address), x.group_of(address), y.group_of(address)) if name is not None}
     found = [_handover(world, name, x, y, since, limits) for name in names]
     found += [_relocated(world, address, x, y, since, limits), *(_late_write(world, h, since, limits) for h in (x, y))]
+    found += [_quiet(world, host, other, names, limits) for host, other in ((x, y), (y, x))]
     if world.voting:
         found += [_counts_old_votes(host, limits) for host in (x, y)]
         return _longest(found, since)
@@ -202,8 +203,8 @@ def _down(world: World, host: Host, other: Host, names: set[str], since: int, li
     down = world.history.downs.get(host.name)
     if down is None:
         return None
-    life_ms = bounds.lifetime_ms(down.dead_ms, down.keepalive_ms)
-    until = _expiry_ms(host, down, life_ms, limits)
+    life_ms = bounds.QUIET_LIFE_MS if down.quiet else bounds.lifetime_ms(down.dead_ms, down.keepalive_ms)
+    until = min(_expiry_ms(host, down, life_ms, limits), _cleaned_ms(host, down, limits))
     if since <= max(down.at_ms, host.resumed_ms):
         return Excuse(until, "down during an overlap")
     if not names.isdisjoint(down.guarded) and host.resumed_ms < down.at_ms:
@@ -218,6 +219,23 @@ def _down(world: World, host: Host, other: Host, names: set[str], since: int, li
     if host.resumed_ms > down.at_ms - limits.dead_ms:
         return Excuse(until, "machine was paused")
     return Excuse(min(until, since + down.netlink_ms + limits.drift(limits.dead_ms)), "slow kernel or clock")
+
+
+def _quiet(world: World, host: Host, other: Host, names: set[str], limits: Bounds) -> Excuse | None:
+    """Quiet addresses that no guardian removes stay until the daemon runs again, or their fence closes ([LEASE-11])."""
+    down = world.history.downs.get(host.name)
+    if down is None or not down.quiet or (not names.isdisjoint(down.guarded) and host.resumed_ms < down.at_ms):
+        return None
+    lost = down.frames - world.network.pairs[host.name, other.name].delivered
+    if down.fence_ms + lost * down.keepalive_ms + limits.drift(down.dead_ms) < down.dead_ms:
+        return None
+    until = min(_expiry_ms(host, down, bounds.QUIET_LIFE_MS, limits), _cleaned_ms(host, down, limits))
+    return Excuse(until, "quiet addresses without a guardian")
+
+
+def _cleaned_ms(host: Host, down: Down, limits: Bounds) -> int:
+    """Return when a daemon that runs again has adopted or removed its quiet addresses."""
+    return host.up_ms + bounds.ADOPT_MS + limits.contact_ms if down.quiet and host.runs else NEVER
 
 
 def _expiry_ms(host: Host, down: Down, life_ms: int, limits: Bounds) -> int:

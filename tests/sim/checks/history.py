@@ -17,7 +17,7 @@ from vyos_agent.core.effects import Decided
 from vyos_agent.core.events import Served
 from vyos_agent.core.model import group_id
 from vyos_api.node_config import Address, Group
-from vyos_api.states_and_reasons import OWNING, Reason, Serving, State
+from vyos_api.states_and_reasons import OWNING, Fence, Quorum, Reason, Serving, State
 
 if typing.TYPE_CHECKING:
     from sim.machine.host import Host
@@ -60,6 +60,8 @@ class Down:
     """How long its netlink calls could take."""
     writing: bool
     """Whether one of them was about to add or renew addresses."""
+    quiet: bool
+    """Whether its addresses may have the long lifetime."""
     fence_ms: int
     """For how long its fence lets packets pass; NEVER: it has none."""
     guarded: frozenset[str]
@@ -107,6 +109,7 @@ class History:
         self.transitions: collections.Counter[tuple[State, State, Reason]] = collections.Counter()
         self.facts: collections.Counter[str] = collections.Counter()
         """Number of events that change no state but are rows of the state table, by name."""
+        self._quiet_until_ms: dict[str, int] = {}
         self._dead_ms: dict[str, collections.deque[int]] = collections.defaultdict(
             lambda: collections.deque(maxlen=FRAMES_REMEMBERED)
         )
@@ -142,7 +145,8 @@ class History:
             keepalive_ms=host.node.config.keepalive_ms,
             netlink_ms=limits.netlink_ms,
             writing=host.agent.netlink.writing,
-            fence_ms=tables.fence_life_ms if fenced and host.config.fenced else NEVER,
+            quiet=self._world.now < self._quiet_until_ms.get(host.name, 0),
+            fence_ms=tables.fence_life_ms if fenced and host.config.fence is Fence.NFTABLES else NEVER,
             guarded=frozenset(g.name for g in host.node.config.groups if self._is_guarded(host, g, limits)),
         )
 
@@ -168,6 +172,12 @@ class History:
     def sent(self, host: Host) -> None:
         assert host.node is not None
         self._dead_ms[host.name].append(host.node.config.dead_ms)
+
+    def stepped(self, host: Host) -> None:
+        assert host.node is not None
+        config = host.node.config
+        if config.fence is not Fence.LIFETIME and config.quorum is Quorum.NONE:
+            self._quiet_until_ms[host.name] = self._world.now + bounds.QUIET_LIFE_MS
 
     def decided(self, host: Host, d: Decided) -> None:
         now = self._world.now

@@ -20,7 +20,7 @@ from sim.world import World
 from vyos_agent.core.model import Config, Keyring
 from vyos_agent.edge.transport.staged_heartbeats import FORMER_MAX
 from vyos_api.node_config import Group
-from vyos_api.states_and_reasons import Quorum
+from vyos_api.states_and_reasons import Fence, Quorum
 
 HEAL_LIMIT_MS = 3_600_000
 """Time limit for the end of all faults, far above the longest one."""
@@ -48,7 +48,7 @@ class Spec:
     standby: frozenset[str] = frozenset()
     quorum: Quorum = Quorum.NONE
     asks_first: bool = False
-    fenced: bool = False
+    fence: Fence = Fence.LIFETIME
     announcements: tuple[int, int, int] = (5, 200, 60_000)
     """Count, interval and refresh interval."""
     renamed: frozenset[str] = frozenset()
@@ -73,7 +73,7 @@ class Spec:
             standby=me in self.standby,
             quorum=self.quorum,
             asks_first=self.asks_first,
-            fenced=self.fenced,
+            fence=self.fence,
             announcements=self.announcements,
         )
 

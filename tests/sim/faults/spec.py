@@ -16,7 +16,7 @@ from sim.faults.kinds import Args, Shape, for_host, host, kind
 from vyos_agent.core.model import Keyring
 from vyos_api.lease_timing import min_quorum_dead_ms
 from vyos_api.node_config import Address, Group
-from vyos_api.states_and_reasons import Quorum
+from vyos_api.states_and_reasons import Fence, Quorum
 
 Change = Callable[[Spec], Spec]
 
@@ -145,7 +145,7 @@ CLUSTER_EDITS: dict[str, Callable[[Spec, random.Random], dict[str, Any]]] = {
     "keepalive-interval": lambda spec, rng: {"keepalive_ms": max(10, int(spec.dead_ms / rng.choice((2.1, 3, 4, 6))))},
     "init-dead-interval": lambda spec, rng: {"init_dead_ms": rng.choice((29_000, 40_000))},
     "announcements": lambda spec, rng: {"announcements": (rng.randint(1, 8), rng.choice((50, 400)), 10_000)},
-    "fence": lambda spec, rng: {"fenced": not spec.fenced},
+    "fence": lambda spec, rng: {"fence": rng.choice([fence for fence in Fence if fence is not spec.fence])},
     "conflict-policy": lambda spec, rng: {"asks_first": not spec.asks_first},
     "quorum": lambda spec, rng: {"quorum": Quorum.WITNESS if spec.quorum is Quorum.NONE else Quorum.NONE},
 }

@@ -20,7 +20,7 @@ from unittest import mock
 
 from sim.build import desired
 from sim.machine import surroundings, systemd
-from sim.machine.kernel import INTERFACES, FenceSocket, LinkMonitor, Netlink
+from sim.machine.kernel import INTERFACES, FenceSocket, LinkMonitor, Netlink, Ruleset
 from sim.machine.process import Process, Replacement
 from sim.machine.sockets import Poll, Socket
 from vyos_agent.core.events import Event
@@ -86,6 +86,7 @@ class Agent:
         with mock.patch.multiple(
             daemon,
             Links=functools.partial(LinkMonitor, process),
+            Ruleset=lambda run: Ruleset(host.kernel),
             AddressKeeper=functools.partial(_Keeper, process, self.netlink),
             TimerWheel=functools.partial(_Timers, host.phase_ms),
             ChildProcesses=lambda: self._programs,

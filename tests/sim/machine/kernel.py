@@ -43,6 +43,7 @@ class Tables:
     fenced: dict[str, int] = dataclasses.field(default_factory=dict)
     """Until when the fence lets packets for each address pass."""
     fence_life_ms: int = 0
+    fence_name: str = ""
 
 
 class Kernel:
@@ -138,6 +139,7 @@ class Kernel:
 
     def load_fence(self, ruleset: str) -> None:
         """Replace the fence's table by the sets of this transaction for nft."""
+        self.tables.fence_name = "".join(re.findall(r"; table netdev (\S+) \{", ruleset))
         sets = dict(re.findall(r"set (\w+)4 \{(.*?); ?\}", ruleset))
         self.tables.fenced = dict.fromkeys(re.findall(r"\d+\.[\d.]+", sets.get("fenced", "")), 0)
         for ip, left_ms in re.findall(r"([\d.]*) timeout (\d+)ms", sets.get("live", "")):
@@ -241,6 +243,26 @@ class FenceSocket:
         pass
 
 
+class Ruleset:
+    """The tables of nftables, in place of `ruleset.Ruleset`. No firewall is simulated, so nothing removes them."""
+
+    def __init__(self, kernel: Kernel) -> None:
+        self._kernel = kernel
+        self.listeners: set[object] = set()
+
+    def start(self) -> None:
+        pass
+
+    async def untrack(self, ports: Iterable[int]) -> None:
+        pass
+
+    async def tables(self) -> dict[str, int]:
+        return {self._kernel.tables.fence_name: 1}
+
+    async def close(self) -> None:
+        pass
+
+
 class LinkMonitor:
     """The kernel's events for one daemon, in place of `link_monitor.Links`."""
 
@@ -248,7 +270,7 @@ class LinkMonitor:
         self,
         process: Process,
         on_link: Callable[[str, Link | None], None],
-        on_address: Callable[[int | None, int, bool], None],
+        on_address: Callable[[int | None, int], None],
     ) -> None:
         self._loop, self._kernel = process.loop, process.host.kernel
         self._on_link, self._on_address = on_link, on_address
@@ -274,7 +296,7 @@ class LinkMonitor:
         self._loop.call_soon(self._read_link, name)
 
     def address_changed(self, removed_from: int | None) -> None:
-        self._loop.call_soon(self._on_address, removed_from, 0, removed_from is not None)
+        self._loop.call_soon(self._on_address, removed_from or 0, 0)
 
     def _read_link(self, name: str) -> None:
         link = self._kernel.link(name)

@@ -41,12 +41,12 @@ class Socket:
         data, stamp_ns = self.queue.popleft()
         return data[:size], [(0, 0, STAMP.pack(*divmod(stamp_ns, 10**9)))], 0, ("192.0.2.1", PORT)
 
-    def sendto(self, data: bytes, target: tuple[str, int]) -> None:
-        if not self._host.world.network.send(self._host.name, self.place[0], data, target[1]):
+    def sendmsg(self, parts: list[bytes], ancillary: object, flags: int, target: tuple[str, int]) -> None:
+        if not self._host.world.network.send(self._host.name, self.place[0], parts[0], target[1]):
             raise OSError(errno.ENETUNREACH, "Network is unreachable")
 
-    def setsockopt(self, *option: int) -> None:
-        """The TTL does not matter on one LAN."""
+    def setsockopt(self, *option: object) -> None:
+        """Memberships in multicast groups are never lost here."""
 
     def fileno(self) -> Socket:
         return self

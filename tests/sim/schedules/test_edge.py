@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+from typing import Any
+
 import pytest
 
 from sim.build import SHARED, group
 from sim.cluster import MOTIVES, UNITS, D, K, cluster, hand_over, moves, reasons, reconfigure, transcript
 from sim.world import World
-from vyos_api.states_and_reasons import Quorum, Reason
+from vyos_api.states_and_reasons import Fence, Quorum, Reason
 
 
 def hooked(hook_ms: int, **settings: object) -> World:
@@ -62,12 +64,18 @@ def test_suspended_machine_knows_that_it_is_late(suspend: bool) -> None:
 @pytest.mark.rule("SKEW-13")
 @pytest.mark.parametrize("after_ms", range(0, 5_000, 1_200))
 @pytest.mark.parametrize(
-    ("fenced", "change"),
-    [(False, {"fenced": True}), (False, {"keepalive_ms": 1_000, "dead_ms": 3_000}), (True, {"dead_ms": 10_001})],
-    ids=["fence", "shorter intervals", "shorter fence"],
+    ("fence", "change"),
+    [
+        (Fence.LIFETIME, {"fence": Fence.NFTABLES}),
+        (Fence.NONE, {"fence": Fence.LIFETIME}),
+        (Fence.LIFETIME, {"keepalive_ms": 1_000, "dead_ms": 3_000}),
+        (Fence.NONE, {"keepalive_ms": 1_000, "dead_ms": 3_000}),
+        (Fence.NFTABLES, {"dead_ms": 10_001}),
+    ],
+    ids=["fence", "short lifetimes", "shorter intervals", "shorter intervals with quiet addresses", "shorter fence"],
 )
-def test_edit_at_any_moment_takes_no_address_away(fenced: bool, change: dict[str, int], after_ms: int) -> None:
-    world = cluster(keepalive_ms=5_000, dead_ms=20_000, init_dead_ms=20_000, guarded=True, fenced=fenced)
+def test_edit_at_any_moment_takes_no_address_away(fence: Fence, change: dict[str, Any], after_ms: int) -> None:
+    world = cluster(keepalive_ms=5_000, dead_ms=20_000, init_dead_ms=20_000, guarded=True, fence=fence)
     world.run(after_ms)
     since = world.now
     for name in "ab":
@@ -77,12 +85,12 @@ def test_edit_at_any_moment_takes_no_address_away(fenced: bool, change: dict[str
 
 
 def test_fence_ends_the_overlap_that_a_short_dead_interval_would_allow() -> None:
-    for fenced in (False, True):
-        world = cluster(keepalive_ms=100, dead_ms=400, init_dead_ms=400, fenced=fenced)
+    for fence in Fence:
+        world = cluster(keepalive_ms=100, dead_ms=400, init_dead_ms=400, fence=fence)
         world.hosts["a"].kill()
-        world.run(D)
+        world.run(32_000)
         assert world.holders() == {"b"}
-        assert (world.overlap_ms(0) == 0) is fenced, transcript(world)
+        assert (world.overlap_ms(0) == 0) is (fence is Fence.NFTABLES), transcript(world)
 
 
 @pytest.mark.parametrize("dead_ms", [1_200, 8_000])
@@ -110,10 +118,10 @@ def test_renamed_group_does_not_stop_the_units_of_its_successor(seed: int) -> No
 
 def test_fence_of_a_killed_daemon_is_removed_if_it_was_turned_off_meanwhile() -> None:
     """Seed 1/59/fast: the table stayed, and dropped all packets when its member became the owner."""
-    world = cluster(fenced=True)
+    world = cluster(fence=Fence.NFTABLES)
     world.hosts["b"].kill()
     for name in "ab":
-        reconfigure(world, name, fenced=False)
+        reconfigure(world, name, fence=Fence.NONE)
     world.hosts["b"].start()
     world.run(D)
     world.hosts["a"].power_off()

@@ -61,13 +61,13 @@ def test_member_listens_first_on_a_link_that_comes_up_later(late: str) -> None:
 
 
 def test_existing_owner_continues_when_all_links_fail() -> None:
-    """The rule applies only to first claims: docs/protocol.md [ELECT-14]."""
+    """The owner keeps the group, and the standby knows that the silence is its own: docs/protocol.md [LINK-5]."""
     world = cluster("ab", interfaces=("eth1",))
     for name in "ab":
         world.network.mute.add((name, "eth1"))
         world.hosts[name].kernel.set_mute("eth1", mute=True)
     world.run(2 * D)
-    assert world.holders() == {"a", "b"}, "the members are partitioned, as before"
+    assert world.holders() == {"a"}
 
 
 @pytest.mark.parametrize("member", ["a", "b", "c"])

@@ -64,10 +64,14 @@ def down(name: Name = "lab") -> None:
 
 
 @app.command()
-def kill(router: Router, name: Name = "lab") -> None:
-    """Kill a router's daemon and its guardian (SIGKILL). Another router then takes over the addresses."""
+def kill(
+    router: Router,
+    guardian: Annotated[bool, typer.Option("--guardian", help="Kill the guardian too, as in a container.")] = False,
+    name: Name = "lab",
+) -> None:
+    """Kill a router's daemon (SIGKILL). Its guardian releases the addresses, and another router takes over."""
     with refusals("lab"):
-        _lab(name).kill(router)
+        _lab(name).kill(router, guardian=guardian)
 
 
 @app.command()

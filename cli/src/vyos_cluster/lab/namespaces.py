@@ -155,15 +155,20 @@ class Lab:
                 raise CommandError(f"the daemon of {router} {problem}; the end of its log:\n{log[-2000:]}")
             time.sleep(POLL_S)
 
-    def kill(self, router: str) -> None:
-        """Kill the router's daemon (SIGKILL). The address then remains until the kernel removes it."""
+    def kill(self, router: str, *, guardian: bool) -> None:
+        """Kill the router's daemon (SIGKILL), and return when it has ended. With its `guardian`, the addresses stay."""
         self._router(router)
-        # First SIGSTOP, so that neither the daemon nor its guardian sees the other one end
-        self._signal(self.place(router), signal.SIGSTOP)
-        if not self._signal(self.place(router), signal.SIGKILL):
+        pids = self.pids(router)
+        if not pids:
             raise CommandError(
                 f"the daemon of {router} is not running; start it with `vyos-cluster lab start {router}`"
             )
+        victims = pids if guardian else [pid for pid in pids if not _is_guardian(pid)]
+        for number in (signal.SIGSTOP, signal.SIGKILL):  # first SIGSTOP, so that no process sees the other one end
+            _signal(victims, number)
+        end = time.monotonic() + END_S
+        while self.pids(router) and time.monotonic() < end:
+            time.sleep(POLL_S)
 
     def cable(self, router: str, interface: str, *, plugged: bool) -> None:
         """Disconnect an interface of a router, or connect it again."""
@@ -199,14 +204,6 @@ class Lab:
             raise CommandError(f"the lab has no router {name}; there are: {', '.join(routers)}")
         return int(routers.index(name))
 
-    @staticmethod
-    def _signal(place: str, number: signal.Signals) -> bool:
-        pids = _pids(place)
-        for pid in pids:
-            with contextlib.suppress(ProcessLookupError):
-                os.kill(pid, number)
-        return bool(pids)
-
     # -- removal
 
     def sweep(self) -> bool:
@@ -215,7 +212,7 @@ class Lab:
         for number, patience_s in ((signal.SIGTERM, END_S), (signal.SIGKILL, END_S)):
             end = time.monotonic() + patience_s
             for place in places:
-                self._signal(place, number)
+                _signal(_pids(place), number)
             while any(map(_pids, places)) and time.monotonic() < end:
                 time.sleep(POLL_S)
         for place in places:
@@ -249,6 +246,19 @@ class Lab:
 def _pids(place: str) -> list[int]:
     done = subprocess.run(["ip", "netns", "pids", place], capture_output=True, text=True, check=False)
     return [int(line) for line in done.stdout.split()]
+
+
+def _signal(pids: list[int], number: signal.Signals) -> None:
+    for pid in pids:
+        with contextlib.suppress(ProcessLookupError):
+            os.kill(pid, number)
+
+
+def _is_guardian(pid: int) -> bool:
+    try:
+        return Path(f"/proc/{pid}/comm").read_text().strip() == "guardian"
+    except OSError:
+        return False
 
 
 def _ip(place: str, *args: str) -> str:

@@ -20,6 +20,8 @@ LOST_FRAMES = 2
 """A member must not appear dead after this number of lost frames in a row."""
 GAP_FACTOR = 2
 """Minimum ratio of the dead interval to the longest measured gap between heartbeats. Linux-HA advised 1.5 to 2."""
+CALM_MS = 4_000
+"""For how long addresses must stay unchanged before other daemons use them. ntpd waits for 3 s."""
 
 _EXAMPLES = {4: "239.251.252.253", 6: "ff05::4:2"}
 """Valid multicast groups by IP version."""
@@ -31,6 +33,7 @@ class AdviceRule(enum.StrEnum):
 
     ADDRESS_COLLISION = "address-collision"
     FEW_KEEPALIVES = "few-keepalives"
+    FREQUENT_RENEWALS = "frequent-renewals"
     MEASURED_GAP = "measured-gap"
     MCAST_FAMILY = "mcast-family"
     MISSING_SECRET = "missing-secret"  # noqa: S105 - a rule's name
@@ -66,6 +69,7 @@ def of_spec(spec: Spec, gap_ms: int | None = None) -> Iterator[Advice]:
         text = "users who can read this resource see the secret; put it into a Secret and name that in secretKeyRef"
         yield Advice("spec.preSharedSecret.value", AdviceRule.OPEN_SECRET, text)
     yield from _dead_interval(spec, gap_ms)
+    yield from _renewals(spec)
     for i, group in enumerate(spec.groups):
         yield from _group(f"spec.groups[{i}]", group)
 
@@ -102,7 +106,7 @@ def _dead_interval(spec: Spec, gap_ms: int | None) -> Iterator[Advice]:
     at, said = "spec.deadInterval", f"deadInterval ({spec.dead_interval})"
     keepalive_ms, dead_ms = spec.keepalive_interval.ms, spec.dead_interval.ms
     lost = lease_timing.lost_frames(dead_ms=dead_ms, keepalive_ms=keepalive_ms)
-    if spec.fence == "None" and lost < 1:
+    if spec.effective_fence == "Lifetime" and lost < 1:
         what, least_ms = (
             ("is too short: after a kill or freeze of the owner's agent, two", lease_timing.min_dead_ms(keepalive_ms))
             if lost < 0
@@ -122,6 +126,20 @@ def _dead_interval(spec: Spec, gap_ms: int | None) -> Iterator[Advice]:
             else f"is less than {GAP_FACTOR} times the longest gap measured ({gap_ms}ms)"
         )
         yield Advice(at, AdviceRule.MEASURED_GAP, f"{said} {what}; {_longer(GAP_FACTOR * gap_ms)}")
+
+
+def _renewals(spec: Spec) -> Iterator[Advice]:
+    every_ms = lease_timing.renewal_interval_ms(dead_ms=spec.dead_interval.ms, keepalive_ms=spec.keepalive_interval.ms)
+    if lease_timing.is_quiet(spec.effective_fence, spec.quorum) or every_ms >= CALM_MS:
+        return
+    field, cause, cure = "spec.fence", "fence: Lifetime", "set fence to None or Nftables"
+    if spec.quorum != "None":
+        field, cause, cure = "spec.quorum", "a quorum", "use the default intervals"
+    text = (
+        f"with {cause}, the owner renews its addresses at least every {every_ms}ms: daemons that wait for a pause in "
+        f"address changes, such as ntpd and radvd, may never use them; if the routers run such daemons, {cure}"
+    )
+    yield Advice(field, AdviceRule.FREQUENT_RENEWALS, text)
 
 
 def _longer(least_ms: int) -> str:

@@ -8,7 +8,6 @@ from typing import Any
 from vyos_api import limits
 from vyos_api.models.v1alpha1 import parse
 from vyos_api.schema.validation_errors import InvalidObject
-from vyos_cluster.linting import advice
 from vyos_cluster.output.diagnostics import Refused
 from vyos_cluster.vrrp import group_fields, grouping, links, timing
 from vyos_cluster.vrrp.model import ConversionReport, Router
@@ -55,16 +54,12 @@ def merge(routers: Sequence[Router], names: Names, report: ConversionReport) -> 
 
 
 def _validate(cluster: dict[str, Any], report: ConversionReport) -> None:
-    """Report what the API refuses, and intervals with which two routers could hold an address."""
+    """Report what the API refuses."""
     start = report.where["spec.groups[0]"]
     try:
-        spec = parse(cluster).spec
+        parse(cluster)
     except InvalidObject as error:
         report.faults += [(place_of(line, report.where, start), line) for line in error.problems]
-        return
-    for found in advice.of_spec(spec):
-        if found.rule is advice.AdviceRule.PROMISE:
-            report.add_note(place_of(found.field, report.where, start), found.text)
 
 
 def _refuse(report: ConversionReport) -> None:

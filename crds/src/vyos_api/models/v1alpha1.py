@@ -213,9 +213,11 @@ class Spec(ApiModel):
     """What a cordoned node does with its groups. Ignore: it keeps them. Standby: it hands them over."""
     unicast: bool = False
     """Whether heartbeats are also sent by unicast to the members' node addresses, for networks that drop multicast."""
-    fence: Literal["None", "Nftables"] = "None"
-    """An additional safeguard against two members answering for the same address. Nftables: if a member's agent dies or
-    hangs, the member drops packets for its shared addresses. None: no such safeguard."""
+    fence: Literal["None", "Lifetime", "Nftables"] | None = None
+    """What stops an owner from answering for its addresses if both processes of its agent die, as in a killed
+    container. None: nothing, until the agent restarts, or for at most 30 s. Lifetime: the addresses expire before
+    another member takes over; their frequent renewals disturb daemons such as ntpd and radvd. Nftables: the node drops
+    packets for the addresses. Default: None without a quorum, and Lifetime with one."""
     placement: Literal["Ordered", "Spread"] = "Ordered"
     """How each group ranks its members. Ordered: the primary, then the secondaries in their order. Spread: an order in
     which each member gets about the same number of groups, even after the loss of a member."""
@@ -252,7 +254,18 @@ class Spec(ApiModel):
         ),
         _QUORUM_SLOW,
         _QUORUM_OF_TWO,
+        Rule(
+            cel="self.quorum == 'None' || !has(self.fence) || self.fence != 'None'",
+            message="with a quorum, fence must be Lifetime or Nftables, because addresses must expire with the votes",
+            at=".fence",
+            holds=lambda s: s.quorum == "None" or s.fence != "None",
+        ),
     )
+
+    @property
+    def effective_fence(self) -> Literal["None", "Lifetime", "Nftables"]:
+        """`fence`, or its default, which depends on `quorum`."""
+        return self.fence or ("None" if self.quorum == "None" else "Lifetime")
 
     @model_validator(mode="after")
     def _beyond_cel(self) -> Self:

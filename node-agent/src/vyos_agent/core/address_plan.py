@@ -10,7 +10,7 @@ from collections.abc import Iterable, Mapping
 
 import msgspec
 
-from vyos_agent.core.addresses.lease import AddressLease, renewal_gap_ms
+from vyos_agent.core.addresses.lease import AddressLease, next_renewal_ms
 from vyos_agent.core.effects import Announce, Hold, RenewFence
 from vyos_agent.core.events import Held
 from vyos_agent.core.groups import Groups
@@ -19,6 +19,7 @@ from vyos_agent.core.ownership.group import GroupMachine
 from vyos_agent.core.ownership.summary import Summary
 from vyos_api.lease_timing import LIFETIME_MIN_MS
 from vyos_api.node_config import Address
+from vyos_api.states_and_reasons import Fence
 
 
 class _Renewal(msgspec.Struct, frozen=True):
@@ -44,13 +45,14 @@ class AddressPlan:
         self._possible: frozenset[Address] = frozenset()
         """Addresses that were requested since the kernel's last answer. They may exist already."""
         self._last: _Renewal | None = None
+        self._complete = False
+        """Whether the kernel holds all addresses of the last renewal."""
 
     def answer(self, held: Held) -> None:
         """Record the kernel's answer."""
-        if held.addresses != self.held:
-            self.lease.outdate()
         self._possible = (self.held or frozenset()).intersection(held.failed)  # a refused renewal removes nothing
         self.held, self.failed = held.addresses, held.failed
+        self._complete = self._last is not None and self.held.issuperset(self._last.fence.addresses)
 
     @property
     def maybe_held(self) -> frozenset[Address] | None:
@@ -79,23 +81,26 @@ class AddressPlan:
         self.lease.outdate()
         return Hold(dict.fromkeys(wanted, 0))
 
+    def withdrawal(self) -> tuple[Hold, ...]:
+        """Return a request that removes all addresses, wanted or not, unless none was asked for ([LEASE-13])."""
+        if not self._asked:
+            return ()
+        self._asked, self._last = frozenset(), None
+        return (Hold({}),)
+
     def renewal(self, groups: Groups, config: Config, now: int) -> tuple[Hold | RenewFence, ...]:
-        """Return a request that renews every address that this node may renew, unless none needs it ([LEASE-10])."""
-        summary, last = groups.summary, self._last
+        """Return a request that renews every address that this node may renew, unless none needs it."""
+        summary, before = groups.summary, self._last
         if not summary.renews:
             return ()
-        if last is not None and now < self.lease.fresh_until_ms:
-            before = last.hold
-            if last.summary is not summary:
-                last = self._last = self._renewal(groups.all, summary, last.life_ms, now)
-            if last.hold is before or last.hold == before:
-                return (last.fence,) if config.fenced else ()
-        life_ms = self.lease.life_ms(dead_ms=config.dead_ms, keepalive_ms=config.keepalive_ms)
+        last, life_ms = before, self.lease.life_ms(config)
         if last is None or last.summary is not summary or last.life_ms != life_ms:
             last = self._last = self._renewal(groups.all, summary, life_ms, now)
-        gap_ms = renewal_gap_ms(config.dead_ms)
-        complete = gap_ms and self.held is not None and self.held.issuperset(last.fence.addresses)
-        self.lease.renew(now, last.shortest_ms, last.write_by_ms, gap_ms if complete else 0)
+            self._complete = self.held is not None and self.held.issuperset(last.fence.addresses)
+        repeats = last is before or (before is not None and last.hold == before.hold)
+        if repeats and self._complete and now < self.lease.fresh_until_ms:
+            return (last.fence,) if config.fence is Fence.NFTABLES else ()
+        self.lease.renew(now, last.shortest_ms, last.write_by_ms, next_renewal_ms(config, last.shortest_ms, now))
         return (last.hold,)
 
     def _renewal(self, machines: Iterable[GroupMachine], summary: Summary, life_ms: int, now: int) -> _Renewal:

@@ -71,6 +71,13 @@ class Prepare:
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
+class Acquired:
+    """The kernel has the addresses of a group that this member owns: after a claim, or because one was added again."""
+
+    group: str
+
+
+@dataclasses.dataclass(frozen=True, slots=True)
 class Announce:
     """Announce these addresses on the LAN once, by gratuitous ARP or an unsolicited neighbor advertisement."""
 
@@ -126,4 +133,6 @@ class AskWitness:
     """This member's generation. If there is a newer one, the vote must not be granted ([QUORUM-12])."""
 
 
-Effect = Send | Hold | RenewFence | Serve | Prepare | Announce | AskLan | Persist | Decided | Stopped | AskWitness
+Effect = (
+    Send | Hold | RenewFence | Serve | Prepare | Acquired | Announce | AskLan | Persist | Decided | Stopped | AskWitness
+)

@@ -54,16 +54,20 @@ class Held:
     left_ms: Mapping[Address, int] = dataclasses.field(default_factory=dict)
     """The remaining lifetimes of the addresses that carry this project's mark. Only the first answer after a start is
     used."""
+    added: frozenset[Address] = frozenset()
+    """The addresses that were added since the last answer. Another program may have removed them in between."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class LinkChanged:
-    """An interface gained or lost its carrier. A link counts as up until its first event."""
+    """The state of an interface has changed. A link counts as up until its first event."""
 
     interface: LinkName
     up: bool
     carries: bool | None = None
     """Whether the interface can send a heartbeat; None: it can if it is up."""
+    mac: bytes = b""
+    """Its MAC address, if it has one."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)

@@ -81,6 +81,8 @@ def entry(machine: GroupMachine, snap: GroupSnapshot) -> wire.GroupEntry:
         claim_owner=heard.owner if heard else NOBODY,
         claim_epoch=heard.epoch if heard else 0,
         claim_rank=heard.rank if heard else 0,
+        claim_empty_handed=heard is not None and heard.empty_handed,
+        empty_handed=machine.empty_handed(snap),
         withheld=_withheld(machine),
     )
 
@@ -103,10 +105,15 @@ def is_news(old: wire.GroupEntry | None, new: wire.GroupEntry) -> bool:
         claim_owner=new.claim_owner,
         claim_epoch=new.claim_epoch,
         claim_rank=new.claim_rank,
+        claim_empty_handed=new.claim_empty_handed,
     )
     return comparable != new
 
 
 def is_relayed_news(old: wire.GroupEntry | None, new: wire.GroupEntry) -> bool:
     """Whether another member's claim appeared or ended. Members that do not hear it wait for this report."""
-    return old is not None and (old.claim_owner, old.claim_epoch) != (new.claim_owner, new.claim_epoch)
+    return old is not None and _relayed_claim(old) != _relayed_claim(new)
+
+
+def _relayed_claim(entry: wire.GroupEntry) -> tuple[int, int, bool]:
+    return entry.claim_owner, entry.claim_epoch, entry.claim_empty_handed

@@ -6,18 +6,18 @@ import dataclasses
 from collections.abc import Mapping, ValuesView
 
 from vyos_agent.core import frame_builder, wire
-from vyos_agent.core.effects import Decided, Offer
+from vyos_agent.core.effects import Acquired, Decided, Offer
 from vyos_agent.core.election.ranking import strongest
 from vyos_agent.core.election.snapshot import GroupSnapshot, LocalHealth, NodeSnapshot, view
 from vyos_agent.core.events import Hint
 from vyos_agent.core.membership.peers import Peers
-from vyos_agent.core.model import NEVER_MS, Config, MemberId, wire_id
+from vyos_agent.core.model import NEVER_MS, Config, LinkName, MemberId, wire_id
 from vyos_agent.core.ownership import guards
 from vyos_agent.core.ownership.group import GroupMachine
 from vyos_agent.core.ownership.relocation import Relocated, relocated
 from vyos_agent.core.ownership.summary import Summary
 from vyos_api.node_config import Address
-from vyos_api.states_and_reasons import OWNING, Quorum, Reason
+from vyos_api.states_and_reasons import OWNING, Quorum, Reason, State
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -25,6 +25,7 @@ class Outcome:
     """The result of one decision for all groups."""
 
     decided: tuple[Decided, ...]
+    acquired: tuple[Acquired, ...]
     news: bool
     """A frame must be sent at once."""
     relayed: bool
@@ -107,21 +108,31 @@ class Groups:
         for machine in self.all:
             machine.stop(now, Reason.LEAVING, at_once=at_once)
 
-    def sleep(self, now: int, *, spare_linked: bool) -> None:
+    def sleep(self, now: int, reason: Reason, *, spare_linked: bool) -> None:
         """Handle a stall in all groups.
 
         `spare_linked`: only the heartbeat links were down. Owners whose address links have a carrier are not affected.
         """
         for machine in self.all:
             if not (spare_linked and machine.state in OWNING and self._health.linked(machine.group)):
-                machine.sleep(now)
+                machine.sleep(now, reason)
 
-    def suspend_isolated(self, now: int) -> None:
-        """Suspend owners without a carrier on their address links, because no heartbeat link has one either."""
+    def suspend_isolated(self, now: int, *, withdraw: bool) -> bool:
+        """Suspend owners without a carrier on their address links, because no heartbeat link has one either.
+
+        `withdraw`: remove their addresses, which would not expire soon ([LINK-6]). Returns whether a group has changed.
+        """
+        cut_off = [m for m in self.all if m.state in OWNING and not self._health.linked(m.group)]
+        changing = [m for m in cut_off if m.state is not State.SUSPENDED or (withdraw and not m.withdrawn)]
+        for machine in changing:
+            machine.sleep(now, Reason.SLEPT, withdraw=withdraw)
+        return bool(changing)
+
+    def announce_on(self, interface: LinkName, now: int, count: int) -> None:
+        """Announce the groups that have an address on this interface."""
         for machine in self.all:
-            if machine.state in OWNING and not self._health.linked(machine.group):
-                machine.sleep(now)
-        self.summarize()
+            if any(address.interface == interface for address in machine.announced):
+                machine.announcements.burst(now, count)
 
     def hint(self, hints: Mapping[str, Hint], me: str, now: int) -> None:
         """Apply epochs that are known from the status or the disk, by group."""
@@ -136,6 +147,7 @@ class Groups:
         up = self._health.up_links(node.config.interfaces)
         reachable = frozenset(p.id for p in peers.living() if p.heard_on & up)
         decided: list[Decided] = []
+        acquired: list[Acquired] = []
         news = relayed = moved = False
         for name, machine in list(self._machines.items()):
             before = machine.owner_tracker.owner, machine.services.shown
@@ -149,6 +161,7 @@ class Groups:
                 check_lag_ms=self._health.checks.lag_ms(machine.group),
                 linked=self._health.linked(machine.group),
                 occupied=self._health.occupies(machine.group),
+                address_links=node.config.address_links(machine.group),
             )
             self._await_former_owners(machine, node)
             preparing = machine.preparing
@@ -161,6 +174,7 @@ class Groups:
             changes = machine.take_decided()
             moved |= bool(changes) or (machine.owner_tracker.owner, machine.services.shown) != before
             decided += changes
+            acquired += [Acquired(name)] if machine.take_acquired(snap) else []
             gone = machine.rank < 0 and not machine.busy and machine.group not in node.config.groups
             if old == new and gone and not self._is_awaited(name):
                 del self._machines[name], self._snapshots[name], self.entries[name]
@@ -168,7 +182,7 @@ class Groups:
             self._give_up_relocated(machine, node)
         self.awaits_ack = any(m.awaits_ack for m in self.all)
         self.summarize()
-        return Outcome(tuple(decided), news, relayed, moved)
+        return Outcome(tuple(decided), tuple(acquired), news, relayed, moved)
 
     def summarize(self) -> None:
         """Replace `summary`. Call it after each change of a group that no decision follows."""

@@ -12,8 +12,9 @@ import functools
 import hashlib
 from typing import NewType
 
+from vyos_api.lease_timing import is_quiet
 from vyos_api.node_config import Address, Group
-from vyos_api.states_and_reasons import Quorum
+from vyos_api.states_and_reasons import Fence, Quorum
 
 Millis = NewType("Millis", int)
 """Milliseconds of a monotonic clock, as integers so that `now >= deadline` is exact."""
@@ -111,14 +112,22 @@ class Config:
     """Whether an owner needs the votes of other members."""
     asks_first: bool = False
     """Whether an owner asks the LAN before it adds an address that no member has held (conflictPolicy: Refuse)."""
-    fenced: bool = False
-    """Whether the addresses have a fence, which must be renewed after every frame (fence: Nftables)."""
+    fence: Fence = Fence.LIFETIME
+
+    @property
+    def quiet(self) -> bool:
+        """Whether addresses have a long lifetime, and are rarely renewed ([LEASE-11])."""
+        return is_quiet(self.fence, self.quorum)
 
     @property
     def monitors(self) -> tuple[str, ...]:
         """Every address that this member must ping."""
         mine = (g for g in self.groups if self.me in g.members)
         return tuple(dict.fromkeys(address for g in mine for address in g.monitors))
+
+    def address_links(self, group: Group) -> tuple[int, ...]:
+        """Return the numbers of the heartbeat links whose interfaces carry addresses of this group."""
+        return tuple(i for i, link in enumerate(self.interfaces) if any(v.interface == link for v in group.addresses))
 
     def addresses_of(self, group: str) -> tuple[Address, ...]:
         """Return the addresses of a group, or none if this configuration does not have the group."""

@@ -52,13 +52,16 @@ from vyos_agent.core.ownership.handover import RESEND_MS
 from vyos_agent.core.quorum_rule import QuorumRule
 from vyos_agent.core.report import NodeReport
 from vyos_api.node_config import Address
-from vyos_api.states_and_reasons import Reason
+from vyos_api.states_and_reasons import Reason, State
 
 SEQUENCE_MAX = wire.LOW_32 - 256
 """The number of frames after which a node restarts with a new incarnation (16 months at 100 frames a second). Peer
 lists contain only the low half of a sequence, so a replay from before an overflow would count as fresh."""
 FORMER_MAX = 256
 """How many epochs of removed groups are kept. A group that is added again continues from its epoch."""
+RETRY_MS, RETRY_MAX_MS = 10, 200
+"""The first and the longest delay before a refused frame is followed by another one ([SEND-8]). The longest fits twice
+into what remains of a lifetime when it is renewed ([LEASE-4])."""
 READ_DELAY_MS = ANSWER_GAP_MS
 """How long received frames may wait for the owner's next frame ([SEND-7]): as long as an answer may wait."""
 
@@ -89,6 +92,7 @@ class Node:
         self._offers: dict[str, Offer] = {}
         self._epochs = dict(epochs)
         self._next_frame_ms = self._last_frame_ms = now
+        self._refused_since_ms = now
         self._phase_ms: int | None = None
         self._answers = Answers(now)
         self._decide_ms = now
@@ -105,10 +109,11 @@ class Node:
         """Process one event, and return the effects to carry out in order."""
         if isinstance(event, Sent):
             return self._sent(event.accepted, now)
-        late = self._is_late(event, now)
+        lateness = self._lateness(event, now)
+        late = lateness is not None
         changed = self._take_in(event, now)
-        if late:
-            self._fall_asleep(now, spare_linked=False)
+        if lateness is not None:
+            self._fall_asleep(now, lateness, spare_linked=False)
         if self._ending is not None:
             self.deadline = NEVER_MS
             return self._end(self._ending)
@@ -164,6 +169,11 @@ class Node:
         """Whether no other living member of the configuration could take this node's groups."""
         return not any(p.id in self._peers.members and not p.leaving for p in self._peers.living())
 
+    def state(self, group: str) -> State:
+        """Return this member's state in a group."""
+        machine = self._groups.get(group)
+        return State.NONE if machine is None else machine.state
+
     def last_heard_ms(self, member: str) -> int | None:
         """Return when the newest valid frame of a member was received; None: this incarnation has received none."""
         found = self._peers.table.get(MemberId(wire_id(member)))
@@ -215,7 +225,9 @@ class Node:
                 return False
             case Held():
                 self._record_held(event, now)
-            case LinkChanged(interface, up, carries):
+            case LinkChanged(interface, up, carries, mac):
+                if self._health.record_mac(interface, mac):
+                    self._groups.announce_on(interface, now, self.config.announce_count)
                 self._health.record_link(interface, up=up, carries=carries)
                 self._record_carrier(now)
             case Occupied(addresses):
@@ -300,18 +312,18 @@ class Node:
             machine.first_use.held(addresses)
             machine.addresses_answered(held.addresses | held.failed.keys())
             if first:
-                machine.found(held.left_ms, now)
+                machine.found(held.left_ms, now, quiet=self.config.quiet)
             for address in held.failed.keys() & machine.relocated.keys():
                 machine.release_relocated(address)
             if not held.failed.keys().isdisjoint(machine.wanted):
                 machine.failed(now)
-            elif not (held.addresses - before).isdisjoint(machine.announced):
-                machine.announcements.burst(now, self.config.announce_count)
+            elif not (held.added | (held.addresses - before)).isdisjoint(machine.announced):
+                machine.addresses_added(now, self.config.announce_count)
 
     def _record_carrier(self, now: int) -> None:
         up = bool(self._health.up_links(self.config.interfaces))
         if self._stall_guard.record_carrier(up=up, now=now, dead_ms=self.config.dead_ms):
-            self._fall_asleep(now, spare_linked=True)
+            self._fall_asleep(now, Reason.SLEPT, spare_linked=True)
 
     def _configure(self, config: Config, now: int) -> None:
         before = self.config
@@ -328,25 +340,27 @@ class Node:
         if self._graceful_leave.begun:
             self._groups.stop(now, at_once=False)
         # The guardian and the fence count from the last frame. With new limits, it may be too old already ([SKEW-13]).
-        if (config.keepalive_ms, config.dead_ms, config.fenced) != (before.keepalive_ms, before.dead_ms, before.fenced):
+        if _lease_settings(config) != _lease_settings(before):
             self._next_frame_ms = now
 
     # -- judgement of this node and its peers
 
-    def _is_late(self, event: Notification, now: int) -> bool:
-        """Whether this process missed a deadline, or the expiry of its addresses, by too much."""
-        if isinstance(event, Woke) and event.released:
-            return True
+    def _lateness(self, event: Notification, now: int) -> Reason | None:
+        """Return why this node missed a deadline by too much, or let its lease end; None: it did neither."""
         slept_ms = event.slept_ms if isinstance(event, Woke) else 0
-        slipped = self._stall_guard.is_late(now - self.deadline, slept_ms, self.config.dead_ms)
-        return slipped or self._address_plan.lapsed(self._groups.all, now + slept_ms)
+        if self._stall_guard.is_late(now - self.deadline, slept_ms, self.config.dead_ms):
+            return Reason.SLEPT
+        released = isinstance(event, Woke) and event.released
+        if not (released or self._address_plan.lapsed(self._groups.all, now + slept_ms)):
+            return None
+        return Reason.SLEPT if self._contact.accepted or not self._peers.living() else Reason.HEARTBEATS_REFUSED
 
-    def _fall_asleep(self, now: int, *, spare_linked: bool) -> None:
+    def _fall_asleep(self, now: int, reason: Reason, *, spare_linked: bool) -> None:
         """Listen before any further claim. `spare_linked`: only the heartbeat links were down."""
         self._stall_guard.fall_asleep(self._peers, self.config.dead_ms, now)
         if not spare_linked:
             self._address_plan.lease.lapse()
-        self._groups.sleep(now, spare_linked=spare_linked)
+        self._groups.sleep(now, reason, spare_linked=spare_linked)
 
     def _judge(self, now: int) -> bool:
         """Judge this node and its peers. Returns whether this node's own state has changed."""
@@ -358,14 +372,14 @@ class Node:
             over = now - self._started_ms >= self.config.init_dead_ms
             self._listened = over or self._peers.all_members_believed()
             changed |= self._listened
-        mute_changed = self._contact.update(self.config, self._health, self._peers, now)
-        self.revision += mute_changed
+        contact_changed = self._contact.update(self.config, self._health, self._peers, now)
+        self.revision += contact_changed
         if self._stall_guard.isolated(now, self.config.dead_ms):
-            self._groups.suspend_isolated(now)
+            changed |= self._groups.suspend_isolated(now, withdraw=self.config.quiet)
         if self._graceful_leave.is_over_time(now):
             self._groups.stop(now, at_once=True)
             changed = True
-        return changed or mute_changed
+        return changed or contact_changed
 
     def _count_votes(self, event: Notification, now: int) -> bool:
         """Count the votes for this node's claims. Returns whether one of them has just reached a quorum."""
@@ -392,7 +406,7 @@ class Node:
     def _rest_end_ms(self) -> int:
         """Return when something other than the next frame is due at rest."""
         end_ms = min(self._rest_until_ms, self._answers.due_ms, self._peers.judge_ms)
-        return min(end_ms, self._address_plan.lease.top_up_ms()) if self._groups.summary.renews else end_ms
+        return min(end_ms, self._address_plan.lease.top_up_ms) if self._groups.summary.renews else end_ms
 
     def _rest(self, now: int, end_ms: int) -> tuple[Effect, ...]:
         """Send the next frame if it is due. The received frames have only repeated earlier ones."""
@@ -423,6 +437,7 @@ class Node:
             acknowledged=all(p.believed or any(life.acked for life in p.unproved.values()) for p in heard),
             configured_ms=self._configured_ms,
             may_claim_first=self._contact.may_claim_first(self.config.init_dead_ms, now),
+            may_claim=self._contact.may_claim(now),
             same_generation=all(p.generation >= self.config.generation for p in living),
             dead=frozenset(p.id for p in self._peers.table.values() if not p.believed and not p.leaving),
             left=frozenset(p.id for p in self._peers.table.values() if p.leaving),
@@ -443,6 +458,7 @@ class Node:
         self._peers.changed = False
         outcome = self._groups.decide(self._snapshot(now), self._peers)
         out.extend(outcome.decided)
+        out.extend(outcome.acquired)
         if any(d.reason is Reason.NO_QUORUM for d in outcome.decided):
             self._quorum.record_loss(self._peers)
         self.revision += outcome.moved
@@ -451,8 +467,7 @@ class Node:
         asked = self._groups.ask_lan(now)
         out.extend([AskLan(asked)] if asked else [])
         self._decide_ms = self._groups.deadline_ms()
-        if (heard_ms := self._contact.due_ms(self.config.init_dead_ms)) > now:
-            self._decide_ms = min(self._decide_ms, heard_ms)
+        self._decide_ms = min([self._decide_ms, *self._contact.due_ms(self.config.init_dead_ms, now)])
         epochs = self._groups.epochs()
         if not epochs.items() <= self._epochs.items():
             former = {name: epoch for name, epoch in self._epochs.items() if name not in epochs}
@@ -511,12 +526,15 @@ class Node:
         if self._staging.proving:  # members on the former links do not receive it, so it renews nothing
             self._staging.proving = False
             return ()
+        lease, refused = self._address_plan.lease, not accepted and bool(self._peers.living())
         if accepted != self._contact.accepted:
             self._contact.accepted, self._decide_ms, self._rest_until_ms = accepted, now + 1, now
+            self._refused_since_ms = now
+        if refused:
+            return self._refused(now)
         if accepted:
-            self._address_plan.lease.frame_sent(now, self.config.dead_ms)
-        elif self._peers.living():
-            return ()
+            lease.frame_sent(now, self.config.dead_ms)
+        lease.limit_ms = now + self._stall_limit_ms if self.config.quiet else NEVER_MS
         if self._quorum.in_force:
             self._recount(now)
         out: tuple[Effect, ...] = self._address_plan.renewal(self._groups, self.config, now)
@@ -526,6 +544,17 @@ class Node:
             out += self._announcement(now)  # it may have waited for this renewal, after a stall or a restart
         self.deadline = self._next_deadline(now)
         return out
+
+    def _refused(self, now: int) -> tuple[Effect, ...]:
+        """Send another frame soon ([SEND-8]). Remove quiet addresses before a peer takes over ([LEASE-13])."""
+        lease = self._address_plan.lease
+        if now < lease.end_ms and self._groups.summary.renews:
+            gap_ms = min(max(RETRY_MS, now - self._refused_since_ms), RETRY_MAX_MS)
+            self._next_frame_ms = min(self._next_frame_ms, now + gap_ms, lease.end_ms)
+        elif now < lease.limit_ms:
+            self._next_frame_ms = min(self._next_frame_ms, lease.limit_ms)
+        self.deadline = self._next_deadline(now)
+        return self._address_plan.withdrawal() if now >= lease.limit_ms else ()
 
     def _announcement(self, now: int) -> tuple[Announce, ...]:
         if now < min(self._groups.summary.announce_ms):
@@ -540,7 +569,7 @@ class Node:
         removal = self._address_plan.removal(self._groups.all) if decided else None
         if removal is not None:
             out.insert(0, removal)  # before the frame that reports the release
-        elif 0 < lease.top_up_ms() <= now and lease.may_top_up(now, self.config.keepalive_ms, not self._peers.living()):
+        elif 0 < lease.top_up_ms <= now and lease.may_top_up(now, self.config.keepalive_ms, not self._peers.living()):
             out += self._address_plan.renewal(self._groups, self.config, now)
         out += self._announcement(now)
         serving = self._groups.serving() if decided else self._serving
@@ -579,7 +608,7 @@ class Node:
         if self._stall_guard.awake:
             due.append(self._peers.judge_ms)
         if self._address_plan.lease.end_ms and self._groups.summary.renews:
-            due.append(self._address_plan.lease.top_up_ms())
+            due.append(self._address_plan.lease.top_up_ms)
         first_ms = min(due)
         return first_ms if first_ms > now else min(d for d in due if d > now)
 
@@ -593,3 +622,7 @@ class Node:
 
     def _link_of(self, interface: LinkName) -> int:
         return self.config.interfaces.index(interface) if interface in self.config.interfaces else -1
+
+
+def _lease_settings(config: Config) -> tuple[object, ...]:
+    return config.keepalive_ms, config.dead_ms, config.fence, config.quiet

@@ -59,7 +59,7 @@ running, its next frames are older than the leave frame, and have no effect ([GU
 
 _LEAVING, _ANSWER = 1, 2
 _ALIVE = 1
-_CANDIDATE, _READY, _STOPPED, _OCCUPIED, _HARD = 1, 2, 4, 8, 16
+_CANDIDATE, _READY, _STOPPED, _OCCUPIED, _HARD, _EMPTY_HANDED, _CLAIM_EMPTY_HANDED = 1, 2, 4, 8, 16, 32, 64
 _WITHHELD = 1
 """The type of the option for `GroupEntry.withheld`. Its value is the group's identity, followed by the bits."""
 
@@ -135,6 +135,9 @@ class GroupEntry(msgspec.Struct, frozen=True, cache_hash=True):
     claim_owner: MemberId = NOBODY
     claim_epoch: int = 0
     claim_rank: int = 0
+    claim_empty_handed: bool = False
+    empty_handed: bool = False
+    """Of an owner: it withholds all addresses, and loses against an owner that does not ([SETTLE-8])."""
     withheld: int = 0
     """Of an owner: one bit for each address of the group that it must not add yet ([ELECT-19]). It is rare, so it is
     sent as an option."""
@@ -385,6 +388,7 @@ def _unpack_options(data: bytes, count: int) -> list[tuple[int, bytes]] | None:
 def _pack_group(g: GroupEntry) -> bytes:
     flags = g.candidate * _CANDIDATE | g.ready * _READY | g.services_stopped * _STOPPED
     flags |= g.occupied * _OCCUPIED | g.hard * _HARD
+    flags |= g.empty_handed * _EMPTY_HANDED | g.claim_empty_handed * _CLAIM_EMPTY_HANDED
     return _GROUP.pack(
         g.group,
         g.epoch.to_bytes(7, "big"),
@@ -431,4 +435,6 @@ def _unpack_group(data: bytes) -> GroupEntry | None:
         claim_owner=MemberId(claim_owner),
         claim_epoch=claim_epoch,
         claim_rank=claim_rank,
+        claim_empty_handed=bool(flags & _CLAIM_EMPTY_HANDED),
+        empty_handed=bool(flags & _EMPTY_HANDED),
     )

@@ -46,6 +46,7 @@ from vyos_agent.edge.kernel.link_monitor import Links
 from vyos_agent.edge.kernel.node_addresses import NodeAddresses
 from vyos_agent.edge.kernel.prepared_release import PreparedRelease
 from vyos_agent.edge.kernel.rtnetlink import Link
+from vyos_agent.edge.kernel.ruleset import Ruleset
 from vyos_agent.edge.lan.announcer import Announcer
 from vyos_agent.edge.lan.prober import Prober
 from vyos_agent.edge.process import cluster_lock
@@ -81,6 +82,7 @@ class SharedResources:
     keeper: AddressKeeper
     links: Links
     addresses: NodeAddresses
+    ruleset: Ruleset
     announcer: Announcer
     state: StateStore
     monitors: Monitors
@@ -116,14 +118,14 @@ class Cluster:
         self._shared = shared
         self._on_change, self._on_crash, self._on_end = on_change, on_crash, on_end
         self._lock = cluster_lock.lock(desired.uid)
-        self._heartbeats = StagedHeartbeats(desired, shared.links, shared.unicast, self.turn)
+        self._heartbeats = StagedHeartbeats(desired, shared.links, shared.addresses, shared.unicast, self.turn)
         self._link_states = LinkStates(shared.links, shared.addresses, self._heartbeats, self.turn)
         self._release = PreparedRelease(shared.plans, desired.config.cluster)
         self._services = ServiceFollower(self, shared.services)
         self._journal = Journal(self)
         self._followers: list[Follower] = [
             # The fence is first, so that a new address answers at once.
-            FenceFollower(self, shared.executor, shared.links.get, shared.state),
+            FenceFollower(self, shared.executor, shared.ruleset, shared.links.get, shared.state),
             AddressFollower(self, shared.keeper, shared.addresses, self._release),
             LanFollower(self, shared.prober, shared.announcer, self._heartbeats.source),
             HealthFollower(self, shared.monitors, shared.checks, self._link_states.scope),
@@ -145,8 +147,8 @@ class Cluster:
         desired, state = self.desired, self._shared.state
         # Reading the disk may take seconds, and this thread sends the heartbeats of other clusters.
         epochs = await asyncio.to_thread(state.epochs, desired.core.cluster_id)
-        await self._heartbeats.begin(desired, state.endpoints(desired.core.cluster_id))
         await self._shared.addresses.read()
+        await self._heartbeats.begin(desired, state.endpoints(desired.core.cluster_id))
         events = self._configure()
         node = Node(self._heartbeats.core, incarnation=secrets.randbits(64) or 1, epochs=epochs, now=now())
         self._runner = Runner(node, self, self._shared.timers)
@@ -272,6 +274,7 @@ class Cluster:
 
     def addresses_changed(self) -> None:
         """Handle a change of the node's own addresses."""
+        self._heartbeats.addresses_changed()
         self._link_states.review()
         self.notify(Change.NODE_ADDRESSES)
 

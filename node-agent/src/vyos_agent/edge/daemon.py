@@ -29,6 +29,7 @@ from vyos_agent.edge.kernel.interface_lookup import Finder
 from vyos_agent.edge.kernel.link_monitor import Links
 from vyos_agent.edge.kernel.node_addresses import NodeAddresses
 from vyos_agent.edge.kernel.rtnetlink import Link
+from vyos_agent.edge.kernel.ruleset import Ruleset
 from vyos_agent.edge.lan.announcer import Announcer
 from vyos_agent.edge.lan.prober import Prober
 from vyos_agent.edge.process.realtime import ProcessTuning
@@ -99,6 +100,7 @@ class Daemon:
             keeper=self._keeper,
             links=self._links,
             addresses=NodeAddresses(self._links),
+            ruleset=Ruleset(self._links.run),
             announcer=Announcer(self._links.get),
             state=state,
             monitors=Monitors(),
@@ -127,6 +129,7 @@ class Daemon:
         """Start watching interfaces and addresses. Raises OSError."""
         self._state.start()
         self._links.start()
+        self._shared.ruleset.start()
         self._keeper.start()
         self._shared.hooks.start()
 
@@ -155,6 +158,7 @@ class Daemon:
         await self._shared.hooks.close()
         await self._shared.services.close()
         await self._shared.addresses.close()
+        await self._shared.ruleset.close()
         await self._links.close()
         await asyncio.to_thread(self._keeper.stop)
         await asyncio.to_thread(self._state.stop)
@@ -222,6 +226,7 @@ class Daemon:
         del self._supervisors[cluster_id], self._leaving[cluster_id]
         self._state.forget(cluster_id)
         About(logger, supervisor.desired.config.cluster).info("no longer served on this node")
+        self._spawn(self._track_remaining())
         self._report_revision.compare_soon()
 
     async def _make_room(self, wanted: Collection[DesiredCluster]) -> None:
@@ -235,11 +240,16 @@ class Daemon:
             await asyncio.wait(in_the_way)  # if this is cancelled, the tasks continue, unlike with `gather`
 
     async def _track(self, coming: Iterable[DesiredCluster] = ()) -> None:
-        """Track the interfaces of all clusters, also of those that are stopping, and of these configurations."""
+        """Prepare the interfaces and ports of all clusters, also of stopping ones, and of these configurations."""
         found = [*coming, *(desired for each in self._supervisors.values() for desired in each.configurations)]
-        saved = (each for desired in found for each in self._state.endpoints(desired.core.cluster_id))
+        saved = [each for desired in found for each in self._state.endpoints(desired.core.cluster_id)]
         names = {name for desired in found for name in interfaces(desired)}
         await self._links.want(names.union(*(each.interfaces for each in saved)))
+        await self._shared.ruleset.untrack({desired.config.port for desired in found} | {each.port for each in saved})
+
+    async def _track_remaining(self) -> None:
+        async with self._lock:
+            await self._track()
 
     # -- addresses without an interface
 
@@ -272,13 +282,12 @@ class Daemon:
         if any(each.desired.sought for each in self._supervisors.values()):
             self._spawn(self._locate_again())
 
-    def _address_moved(self, index: int | None, port: int, removed: bool) -> None:
+    def _address_moved(self, index: int | None, port: int) -> None:
         if port and port == self._keeper.port:
             self._links.ignore(port)
             return
         self._shared.addresses.moved()
-        if removed:
-            self._keeper.check(index)
+        self._keeper.check(index)
 
     def _break(self, error: Exception) -> None:
         if not self.broken.done():

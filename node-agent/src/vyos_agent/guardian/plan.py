@@ -27,7 +27,7 @@ TABLE_BYTES = 8 * PLANS_MAX
 Destination = tuple[str | int, ...]
 Ancillary = tuple[tuple[int, int, bytes], ...]
 PreparedDatagram = tuple[int, int, Destination, Ancillary, bytes]
-"""Address family, local port, destination, ancillary data (interface and TTL), content."""
+"""Address family, local port, destination, ancillary data (interface, source and TTL), content."""
 Calls = tuple[str, tuple[bytes, ...]]
 """The path of a D-Bus socket, and the messages to send there."""
 Plan = tuple[tuple[bytes, ...], tuple[PreparedDatagram, ...], Calls]

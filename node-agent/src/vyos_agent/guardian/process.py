@@ -47,6 +47,10 @@ BATCH_MAX = 64
 NETLINK_HEADER = struct.Struct("=IHHII")
 GONE = frozenset({errno.EADDRNOTAVAIL, errno.ENODEV})
 """Errors that mean that the address to remove does not exist."""
+NETWORK_CONTROL, CONTROL_PRIORITY = 0xC0, 7
+"""DSCP CS6 for the queues of switches (RFC 4594 section 3.2), and TC_PRIO_CONTROL for those of this node."""
+IPV6_TRANSPARENT = 75
+"""Missing in Python's socket module; from linux/in6.h."""
 
 
 def start() -> ReleasePlans:
@@ -193,9 +197,21 @@ def send(datagrams: list[PreparedDatagram] | tuple[PreparedDatagram, ...]) -> No
         sock.close()
 
 
+def prepare_sending(sock: socket.socket) -> None:
+    """Let a UDP socket send network control traffic, also from an address that the node has lost. Raises OSError."""
+    if sock.family == socket.AF_INET:
+        sock.setsockopt(socket.IPPROTO_IP, socket.IP_TOS, NETWORK_CONTROL)
+        sock.setsockopt(socket.IPPROTO_IP, socket.IP_TRANSPARENT, 1)
+    else:
+        sock.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_TCLASS, NETWORK_CONTROL)
+        sock.setsockopt(socket.IPPROTO_IPV6, IPV6_TRANSPARENT, 1)
+    sock.setsockopt(socket.SOL_SOCKET, socket.SO_PRIORITY, CONTROL_PRIORITY)  # last, because IP_TOS changes it
+
+
 def _open(family: int, port: int) -> socket.socket:
     sock = socket.socket(family, socket.SOCK_DGRAM | socket.SOCK_NONBLOCK)
     sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+    prepare_sending(sock)
     if family == socket.AF_INET:
         sock.setsockopt(socket.IPPROTO_IP, socket.IP_MULTICAST_LOOP, 0)
     else:

@@ -98,7 +98,8 @@ def _sentence(found: Reported, members: str, spec: Spec | None) -> str:
     if kind == DeviationKind.ANSWER:
         return _answer(name, state, members)
     if kind == DeviationKind.PEER:
-        return f"Heartbeats from {name} do not reach {members}: check the network and the firewalls between them."
+        cure = "check the network between them, and that the firewalls allow spec.port and IGMP or MLD"
+        return f"Heartbeats from {name} do not reach {members}: {cure}."
     if kind == DeviationKind.MULTICAST:
         return (
             f"Multicast heartbeats from {name} do not reach {members}, only unicast does: check IGMP snooping on the "
@@ -115,7 +116,7 @@ def _sentence(found: Reported, members: str, spec: Spec | None) -> str:
             "that are down."
         )
     if kind == DeviationKind.FENCE:
-        return f"The nftables fence failed on {members} ({message}): correct this there, or set spec.fence to None."
+        return f"The nftables fence failed on {members} ({message}): correct this there, or change spec.fence."
     what = " ".join(filter(None, (kind, name)))
     why = f" ({message})" if message else ""
     return f"{what} is {state} on {members}{why}: this operator is too old to explain it, so update the operator."
@@ -161,7 +162,8 @@ def _address(found: Reported, members: str, spec: Spec | None) -> str:
     if state == "InUse":
         other = f"{holder} on the LAN" if holder else "another host on the LAN"
         taken = f"{text.partition('/')[0]} belongs to {other}"
-        return f"{taken}, so {members} does not add it: remove it there, or remove {field}."
+        cure = f"if that is a member, repair the heartbeats; otherwise remove it there, or remove {field}"
+        return f"{taken}, so {members} does not add it: {cure}."
     if state == "NoInterface":
         return f"No interface of {members} is in the subnet of {text}: add the interface's name to {field}."
     return f"{members} cannot add {text}: the log of the agent's heartbeat container there gives the reason."

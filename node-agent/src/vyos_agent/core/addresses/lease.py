@@ -1,7 +1,8 @@
 """The lease of the addresses, and their adoption after a restart.
 
-The kernel removes the addresses of a process that was killed or frozen, before its peers take over. One lease covers
-all addresses of a cluster on this node, because they are renewed in one batch (docs/protocol.md, section 13).
+The lease is this node's right to hold addresses. It ends with their lifetime in the kernel or, if they are quiet, a
+fixed time after the last accepted frame. One lease covers all addresses of a cluster on this node, because they are
+renewed in one batch (docs/protocol.md, section 13).
 """
 
 from __future__ import annotations
@@ -9,8 +10,8 @@ from __future__ import annotations
 import collections
 from collections.abc import Mapping
 
-from vyos_agent.core.model import NEVER_MS
-from vyos_api.lease_timing import LIFETIME_MIN_MS, TOP_UP_MS, lifetime_ms
+from vyos_agent.core.model import NEVER_MS, Config
+from vyos_api.lease_timing import LIFETIME_MIN_MS, QUIET_LIFETIME_MS, QUIET_RENEWAL_MS, TOP_UP_MS, lifetime_ms
 from vyos_api.node_config import Address
 
 FRAMES_REMEMBERED = 3
@@ -20,12 +21,15 @@ RENEWAL_GAP_MAX_MS = 250
 """A quarter of the shortest lifetime, so that the rest of it covers a stall of the thread that calls the kernel."""
 
 
-def renewal_gap_ms(dead_ms: int) -> int:
-    """Return for how long after a renewal an equal one is unnecessary ([LEASE-10]).
+def next_renewal_ms(config: Config, life_ms: int, now: int) -> int:
+    """Return until when a renewal with this lifetime need not be repeated.
 
-    With very short intervals, even the shortest lifetime lasts much longer than the peers wait for this member.
+    All clusters of a node have the same clock, so their quiet addresses are due at the same moments ([LEASE-11]). With
+    very short intervals, even the shortest lifetime lasts much longer than the peers wait ([LEASE-10]).
     """
-    return max(0, min(RENEWAL_GAP_MAX_MS, LIFETIME_MIN_MS - TOP_UP_MS - dead_ms))
+    if config.quiet and life_ms == QUIET_LIFETIME_MS:
+        return (now // QUIET_RENEWAL_MS + 1) * QUIET_RENEWAL_MS
+    return now + max(0, min(RENEWAL_GAP_MAX_MS, LIFETIME_MIN_MS - TOP_UP_MS - config.dead_ms))
 
 
 class AddressLease:
@@ -33,28 +37,38 @@ class AddressLease:
 
     def __init__(self) -> None:
         self._dead_ms: collections.deque[int] = collections.deque(maxlen=FRAMES_REMEMBERED)
-        self.end_ms = 0
-        """When the addresses may have expired; 0: this node holds none, or was late."""
+        self.limit_ms = NEVER_MS
+        """With quiet addresses: when the lease ends unless another frame is accepted ([LEASE-12])."""
         self.write_by_ms = NEVER_MS
         """Until when an address may be added or renewed. With a quorum rule, even the shortest lifetime must end before
         the votes."""
         self.fresh_until_ms = 0
-        """Until when the last renewal need not be repeated ([LEASE-10]); 0: the next renewal is needed."""
-        self._frame_ms = 0
+        """Until when the last renewal need not be repeated; 0: the next renewal is needed."""
+        self.top_up_ms = 0
+        """When the addresses must be renewed if no frame is sent before; 0: never."""
+        self._expiry_ms = self._frame_ms = 0
+
+    @property
+    def end_ms(self) -> int:
+        """When the lease ends; 0: this node has held no address, or was late."""
+        return min(self._expiry_ms, self.limit_ms)
 
     def frame_sent(self, now: int, dead_ms: int) -> None:
         """Record that a frame with this dead interval was accepted for sending."""
         self._dead_ms.append(dead_ms)
         self._frame_ms = now
 
-    def life_ms(self, *, dead_ms: int, keepalive_ms: int) -> int:
+    def life_ms(self, config: Config) -> int:
         """Return the lifetime that an address may get now."""
-        return lifetime_ms(dead_ms=min(self._dead_ms) if self._dead_ms else dead_ms, keepalive_ms=keepalive_ms)
+        if config.quiet:
+            return QUIET_LIFETIME_MS
+        return lifetime_ms(dead_ms=min(self._dead_ms, default=config.dead_ms), keepalive_ms=config.keepalive_ms)
 
-    def renew(self, now: int, life_ms: int, write_by_ms: int, gap_ms: int) -> None:
-        """Start a new lease, as long as the shortest lifetime that an address got. It is fresh for `gap_ms`."""
-        self.end_ms, self.write_by_ms = now + life_ms, write_by_ms
-        self.fresh_until_ms = now + gap_ms
+    def renew(self, now: int, life_ms: int, write_by_ms: int, fresh_until_ms: int) -> None:
+        """Start a new lease, as long as the shortest lifetime that an address got."""
+        self._expiry_ms, self.write_by_ms, self.fresh_until_ms = now + life_ms, write_by_ms, fresh_until_ms
+        rare = life_ms == QUIET_LIFETIME_MS and fresh_until_ms > now
+        self.top_up_ms = fresh_until_ms if rare else self._expiry_ms - TOP_UP_MS
 
     def outdate(self) -> None:
         """Let the next renewal take place, even if it repeats the last one."""
@@ -62,11 +76,7 @@ class AddressLease:
 
     def lapse(self) -> None:
         """End the lease: nothing may be added, renewed or announced until the next renewal."""
-        self.end_ms = self.fresh_until_ms = 0
-
-    def top_up_ms(self) -> int:
-        """Return when the addresses must be renewed if no frame is sent before."""
-        return self.end_ms - TOP_UP_MS
+        self._expiry_ms = self.fresh_until_ms = self.top_up_ms = 0
 
     def may_top_up(self, now: int, keepalive_ms: int, alone: bool) -> bool:
         """Whether addresses may be renewed between frames ([LEASE-4]).
@@ -96,6 +106,10 @@ class Adoption:
         return self.end_ms - TOP_UP_MS
 
 
-def witnessed(addresses: tuple[Address, ...], left_ms: Mapping[Address, int]) -> dict[Address, int]:
-    """Return those of a group's addresses that are alive in the kernel, with their remaining lifetimes."""
-    return {address: left_ms[address] for address in addresses if left_ms.get(address, 0) > 0}
+def witnessed(addresses: tuple[Address, ...], left_ms: Mapping[Address, int], *, quiet: bool) -> dict[Address, int]:
+    """Return those of a group's addresses that are alive in the kernel, with their remaining lifetimes.
+
+    A quiet address counts with the shortest lifetime, because another member may have it already ([ADOPT-7]).
+    """
+    most_ms = LIFETIME_MIN_MS if quiet else NEVER_MS
+    return {address: min(left_ms[address], most_ms) for address in addresses if left_ms.get(address, 0) > 0}

@@ -28,11 +28,13 @@ class Claim:
     epoch: int
     rank: int
     """The rank that the owner states in its own frame."""
+    empty_handed: bool = False
+    """Whether the owner withholds all addresses of the group ([SETTLE-8])."""
 
     @property
-    def strength(self) -> tuple[int, int, int]:
-        """The key of a total order: higher epoch, then lower rank, then lower identity ([SETTLE-1])."""
-        return (self.epoch, -self.rank, -self.owner)
+    def strength(self) -> tuple[bool, int, int, int]:
+        """The key of a total order: addresses, then higher epoch, lower rank and lower identity ([SETTLE-1])."""
+        return (not self.empty_handed, self.epoch, -self.rank, -self.owner)
 
 
 class Candidate(msgspec.Struct, frozen=True):

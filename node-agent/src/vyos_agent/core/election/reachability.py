@@ -1,8 +1,8 @@
-"""Whether this node can send heartbeats at all. The first claim to a group requires it ([ELECT-14]).
+"""Whether this node may take the silence of other members for their death.
 
-A member that cannot send heartbeats usually receives none either, and would mistake the silence for the death of all
-others. If it has known an owner, it may judge that owner dead. Otherwise it waits until it can send frames, and then
-listens.
+A member that cannot send heartbeats usually receives none either. It makes no first claim until it can send frames,
+and has listened ([ELECT-14]). A link that works again may still be blocked by spanning tree, so a member that had none
+makes no claim at all until it hears a member ([LINK-4]).
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from vyos_agent.core.model import Config
 
 
 class Contact:
-    """Since when this node has been able to send frames."""
+    """Since when this node has been able to send frames, and whether it has heard a member since."""
 
     def __init__(self, now: int) -> None:
         self.accepted = True
@@ -22,32 +22,54 @@ class Contact:
         self._met = False
         """Whether all members have been believed since `_listens_since_ms`."""
         self._mute_since_ms: int | None = None
+        self._works = True
+        """Whether a heartbeat link can carry a frame."""
+        self._lost_ms: int | None = None
+        """When the last working link failed; None: a member was heard since."""
+        self._wait_until_ms = 0
+        """The end of the wait that began when a link worked again; 0: none has begun since a member was heard."""
+        self._own_fault = False
+        """Whether the links fail although they all have a carrier, which the death of another member cannot cause."""
 
     @property
     def mute(self) -> bool:
-        """Whether no heartbeat link can carry a frame now."""
+        """Whether no heartbeat link can carry a frame now, and no member is believed."""
         return self._mute_since_ms is not None
 
     def update(self, config: Config, health: LocalHealth, peers: Peers, now: int) -> bool:
-        """Update whether frames can be sent and whether all members are believed. Returns whether `mute` changed.
-
-        A believed member has heard this node, whatever is known about the links.
-        """
-        carries = self.accepted and health.carries(config.interfaces)
-        before = self.mute
-        if carries or not peers.members or peers.living():
+        """Record the state of the links and the peers. Returns whether `mute` or `may_claim` has changed."""
+        before = self.mute, self.may_claim(now)
+        works = not peers.members or (self.accepted and health.carries(config.interfaces))
+        if works or peers.living():  # a believed member has heard this node, whatever is known about the links
             if self._mute_since_ms is not None and now - self._mute_since_ms >= config.dead_ms:
                 self._listens_since_ms, self._met = now, False
             self._mute_since_ms = None
         elif self._mute_since_ms is None:
             self._mute_since_ms = now
         self._met = self._met or peers.all_members_believed()
-        return self.mute != before
+        self._track_outage(works, config.init_dead_ms, peers, now)
+        self._own_fault = not works and all(map(health.up, config.interfaces))
+        return (self.mute, self.may_claim(now)) != before
+
+    def _track_outage(self, works: bool, init_dead_ms: int, peers: Peers, now: int) -> None:
+        lost_ms = self._lost_ms
+        if lost_ms is not None and any(peer.last_ms > lost_ms for peer in peers.table.values()):
+            self._lost_ms, self._wait_until_ms = None, 0
+        elif lost_ms is not None and works and not self._works:
+            flapping = self._wait_until_ms and now - lost_ms < init_dead_ms
+            self._wait_until_ms = self._wait_until_ms if flapping else now + init_dead_ms
+        if self._works and not works:
+            self._lost_ms = now
+        self._works = works
+
+    def may_claim(self, now: int) -> bool:
+        """Whether this node may claim a group that has no owner ([LINK-4], [LINK-5])."""
+        return self._lost_ms is None or (now >= self._wait_until_ms and not self._own_fault)
 
     def may_claim_first(self, init_dead_ms: int, now: int) -> bool:
         """Whether this node may claim a group that never had an owner."""
         return not self.mute and (self._met or now >= self._listens_since_ms + init_dead_ms)
 
-    def due_ms(self, init_dead_ms: int) -> int:
-        """When `may_claim_first` becomes true at the latest, if the links can carry frames."""
-        return self._listens_since_ms + init_dead_ms
+    def due_ms(self, init_dead_ms: int, now: int) -> list[int]:
+        """When `may_claim` or `may_claim_first` becomes true without an event."""
+        return [ms for ms in (self._listens_since_ms + init_dead_ms, self._wait_until_ms) if ms > now]

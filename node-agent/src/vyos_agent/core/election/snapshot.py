@@ -25,6 +25,7 @@ class LocalHealth:
 
     def __init__(self) -> None:
         self._links: dict[LinkName, bool] = {}
+        self._macs: dict[LinkName, bytes] = {}
         self._mute: set[LinkName] = set()
         """The interfaces that cannot send a heartbeat."""
         self.occupied: frozenset[str] = frozenset()
@@ -41,6 +42,11 @@ class LocalHealth:
             self._mute.discard(interface)
         else:
             self._mute.add(interface)
+
+    def record_mac(self, interface: LinkName, mac: bytes) -> bool:
+        """Record an interface's MAC address. Returns whether it had another one before."""
+        before, self._macs[interface] = self._macs.get(interface, mac), mac
+        return before != mac
 
     def carries(self, interfaces: Iterable[LinkName]) -> bool:
         """Whether one of these interfaces can send a heartbeat."""
@@ -102,6 +108,9 @@ class NodeSnapshot:
     may_claim_first: bool
     """This node has listened since it could send frames, so it may claim a group that never had an owner
     ([ELECT-14])."""
+    may_claim: bool
+    """This node can rely on the silence of other members: it has heard one since its links last failed, or has waited
+    long enough ([LINK-4], [LINK-5])."""
     same_generation: bool
     """Every living member has this node's configuration, or a newer one."""
     configured_ms: int
@@ -146,6 +155,8 @@ class GroupSnapshot:
     """The interfaces of all of the group's addresses have a carrier."""
     occupied: bool
     """One of the group's addresses is permanently configured on this machine."""
+    address_links: tuple[int, ...]
+    """The numbers of the heartbeat links whose interfaces carry addresses of the group."""
 
     @property
     def now(self) -> int:
@@ -156,6 +167,11 @@ class GroupSnapshot:
     def may_claim_first(self) -> bool:
         """Whether this member may claim the group if it never had an owner ([ELECT-14], [ELECT-16])."""
         return self.node.may_claim_first and not self.view.occupied
+
+    def on_lans(self, member: MemberId) -> bool:
+        """Whether a living member is heard on each heartbeat interface that has one of the addresses ([MOVE-13])."""
+        peer = self.view.standings[member].peer
+        return all(peer.is_heard_on(link) for link in self.address_links)
 
     def name(self, member: MemberId) -> str | None:
         """Return a member's name; None: the configuration does not name it."""
@@ -229,9 +245,11 @@ def view(peers: Peers, group: Group, reachable: frozenset[MemberId], generation:
         for p in living
         if (e := p.groups.get(identity)) is not None
     }
-    claims = {m: Claim(m, s.entry.epoch, s.entry.rank) for m, s in standings.items() if s.entry.state in OWNING}
+    owners = {m: s.entry for m, s in standings.items() if s.entry.state in OWNING}
+    claims = {m: Claim(m, e.epoch, e.rank, e.empty_handed) for m, e in owners.items()}
     yielding = [s for s in standings.values() if s.entry.state is State.YIELDING]
-    heard_claim = strongest([*claims.values(), *(Claim(s.peer.id, RELEASING_EPOCH, s.entry.rank) for s in yielding)])
+    releases = (Claim(s.peer.id, RELEASING_EPOCH, s.entry.rank) for s in yielding)
+    heard_claim = strongest(claims.values()) or strongest(releases)
     _relayed(peers, living, identity, generation, now, claims)
     going = [g.until_ms for p in living if (g := p.former_claims.get(identity)) is not None]
     going += [s.peer.last_ms + s.peer.dead_ms for s in yielding]
@@ -289,7 +307,7 @@ def _relayed(
             heard = claims.get(about)
             same_life = peer is None or peer.incarnation == relay.entry.incarnation
             if same_life or heard is None or reported.claim_epoch > heard.epoch:
-                claims[about] = Claim(about, reported.claim_epoch, reported.claim_rank)
+                claims[about] = Claim(about, reported.claim_epoch, reported.claim_rank, reported.claim_empty_handed)
         elif not reported.claim_owner and reporter.generation == generation and _knows_better(peer, reporter, relay):
             claims.pop(about, None)
 

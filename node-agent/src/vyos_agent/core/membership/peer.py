@@ -119,6 +119,8 @@ class Peer:
     count."""
     heard_on: frozenset[int] = frozenset()
     """The links on which its newest frame is younger than its dead interval."""
+    fit_since: int = 0
+    """The sequence with which it last became a candidate for a group, for example because a carrier came back."""
     unproved: dict[int, LastFrame] = dataclasses.field(default_factory=dict)
     """Other incarnations of this member that were heard since one was last believed, by incarnation."""
     promises: Promises = dataclasses.field(default_factory=Promises)
@@ -128,6 +130,10 @@ class Peer:
     def listening(self) -> bool:
         """Whether it has not finished listening in some group."""
         return any(entry.state is State.LISTENING for entry in self.groups.values())
+
+    def is_heard_on(self, link: int) -> bool:
+        """Whether its frames arrive on this link. One from before a loss of its carrier proves nothing."""
+        return link in self.heard_on and self.links[link][0] >= self.fit_since
 
     def names(self, group: GroupId, sequence: int | None = None) -> bool:
         """Whether the member names a group in the frame with this sequence, by default its newest complete one.

@@ -177,7 +177,7 @@ class Peers:
         peer.since_ms = at_ms
         peer.relayed_alive_ms = FOREVER_AGO
         peer.groups, peer.named_in, peer.newer_frames, peer.links, peer.heard_on = {}, {}, {}, {}, frozenset()
-        peer.parts_in_order = peer.whole = 0
+        peer.parts_in_order = peer.whole = peer.fit_since = 0
         peer.known_parts.clear()
         peer.unproved.clear()
         peer.promises.forget()
@@ -185,7 +185,7 @@ class Peers:
     def _accept(self, peer: Peer, frame: wire.Frame, at_ms: int, acked: int) -> None:
         part = peer.known_parts.get(frame.part)
         if part is None or part.entries != frame.groups:
-            part = peer.known_parts[frame.part] = self._record_groups(peer, frame.groups)
+            part = peer.known_parts[frame.part] = self._record_groups(peer, frame.groups, frame.sequence)
         peer.named_in |= dict.fromkeys(part.kept, frame.sequence)
         if (peer.generation, peer.dead_ms, peer.leaving) != (frame.generation, frame.dead_ms, frame.leaving):
             self.changed = True
@@ -213,12 +213,15 @@ class Peers:
         for listed in best.values():
             self._relay(peer, listed, at_ms, frame.sequence)
 
-    def _record_groups(self, peer: Peer, entries: tuple[wire.GroupEntry, ...]) -> KnownPart:
+    def _record_groups(self, peer: Peer, entries: tuple[wire.GroupEntry, ...], sequence: int) -> KnownPart:
         """Record the entries that differ from those in the peer's earlier frames."""
         listening = peer.listening
         for entry in entries:
-            if entry == peer.groups.get(entry.group):
+            before = peer.groups.get(entry.group)
+            if entry == before:
                 continue
+            if entry.candidate and before is not None and not before.candidate:
+                peer.fit_since = sequence
             self.changed = True
             peer.known_parts.clear()
             if entry.group not in self.groups_since_ms and len(peer.groups) >= GROUPS_MAX:
@@ -271,6 +274,7 @@ class Peers:
 
     def _record_link(self, peer: Peer, frame: wire.Frame, at_ms: int, link: int) -> None:
         if frame.link == link:  # otherwise it is a replay from another link, or the lists of interfaces differ
+            self.changed |= link in peer.links and peer.links[link][0] < peer.fit_since
             peer.links[link] = (frame.sequence, at_ms)
             if link not in peer.heard_on:
                 peer.heard_on |= {link}

@@ -112,10 +112,14 @@ class GroupMachine:
         """Asking, Giving: the planned move."""
         self._gave_before_sleep = False
         """Suspended: this owner sent GO before the stall, so the target may have claimed the next epoch."""
+        self.withdrawn = False
+        """Suspended: the addresses must be removed."""
         self.taken: AcceptedHandover | None = None
         """Owning: the handover by which this member got the group, until its giver has released it."""
         self._prepare_by_ms: int | None = None
         """Owning: until when the addresses wait, because this member took the group over before it was prepared."""
+        self._acquiring = False
+        """Owning: the group was claimed, or an address was added, and `take_acquired` has not reported that yet."""
         self.move_policy = MovePolicy()
         """Owning: the reasons to move the group."""
         self.status_claims = StatusClaims()
@@ -159,7 +163,7 @@ class GroupMachine:
         """The addresses that this node must hold now."""
         if self.adoption is not None:
             return tuple(v for v in self.group.addresses if v in self.adoption.addresses)
-        serves = self.state in OWNING and not self.preparing
+        serves = self.state in OWNING and not (self.preparing or self.withdrawn)
         return (*self._configured, *self.relocated) if serves else tuple(self.relocated)
 
     @property
@@ -240,9 +244,19 @@ class GroupMachine:
         """Whether the other members should answer this node's frames at once."""
         return self.link_loss is not None
 
-    def claim(self, me: MemberId) -> Claim:
+    def claim(self, snap: GroupSnapshot) -> Claim:
         """Return this member's claim, or the one that it would make."""
-        return Claim(me, self.epoch, max(0, self.rank))
+        return Claim(snap.node.me, self.epoch, max(0, self.rank), self.empty_handed(snap))
+
+    def empty_handed(self, snap: GroupSnapshot) -> bool:
+        """Whether this owner withholds all addresses, so that it must lose against one that has them ([SETTLE-8]).
+
+        The target of a handover must beat its giver, and with a quorum rule, the votes decide.
+        """
+        withheld = self.first_use.withheld
+        if not withheld or self.state not in OWNING or self.taken is not None or snap.node.voting:
+            return False
+        return withheld.issuperset(v.scoped for v in self.group.addresses)
 
     def able(self, snap: GroupSnapshot) -> bool:
         """Whether this node could hold the group."""
@@ -266,7 +280,7 @@ class GroupMachine:
 
     def here(self, snap: GroupSnapshot) -> bool:
         """Whether this owner's kernel holds all of its addresses."""
-        return self.state in OWNING and not self._waits and snap.node.held.issuperset(self.wanted)
+        return self.state in OWNING and not (self._waits or self.withdrawn) and snap.node.held.issuperset(self.wanted)
 
     def deadline_ms(self, snap: GroupSnapshot) -> int:
         """When the next decision is due if no event comes before."""
@@ -368,15 +382,16 @@ class GroupMachine:
         """Stand by: the kernel no longer holds any of the group's addresses."""
         self._enter(State.STANDBY, self.reason or Reason.PEER_RELEASED, now)
 
-    def sleep(self, now: int) -> None:
-        """Handle a stall of this process: an owner is suspended, and a standby listens first."""
+    def sleep(self, now: int, reason: Reason, *, withdraw: bool = False) -> None:
+        """Handle the lateness of this node: an owner is suspended, and a standby listens first."""
         self.announcements.cancel()
         self.relocated.clear()
         if self.state in OWNING and self.state is not State.SUSPENDED:
             gave = self.move is not None and self.move.go_ms is not None
-            self._enter(State.SUSPENDED, Reason.SLEPT, now, gave_before_sleep=gave)
+            self._enter(State.SUSPENDED, reason, now, gave_before_sleep=gave)
         elif self.state is State.STANDBY:
-            self._enter(State.LISTENING, Reason.SLEPT, now)
+            self._enter(State.LISTENING, reason, now)
+        self.withdrawn |= withdraw
 
     def resume(self, snap: GroupSnapshot) -> None:
         """Own the group again after a suspension, with an epoch above any claim that its GO allowed."""
@@ -417,12 +432,13 @@ class GroupMachine:
             self.status_claims.restart()
             self.defence.restart()
             self.taken = self._prepare_by_ms = None
+            self._acquiring = state in OWNING
         if state not in OWNING:
             self.authority.end()
         self.state = state
         self.adoption = self.unowned_ms = None
         self.move = move
-        self._gave_before_sleep = gave_before_sleep
+        self._gave_before_sleep, self.withdrawn = gave_before_sleep, False
 
     # -- epochs
 
@@ -474,6 +490,20 @@ class GroupMachine:
             self.link_loss = None
         elif self.link_loss is None:
             self.link_loss = LinkLoss(snap.now, snap.node.sent.newest)
+
+    def addresses_added(self, now: int, announce_count: int) -> None:
+        """Record that the kernel has added an address of this owner, for the first time or again."""
+        self._acquiring = True
+        self.announcements.burst(now, announce_count)
+
+    def take_acquired(self, snap: GroupSnapshot) -> bool:
+        """Whether the kernel now has the addresses that were missing. True only once for each addition."""
+        if not self._acquiring or self.state not in (State.OWNER, State.ASKING) or not self.here(snap):
+            return False
+        if self.group.addresses and not self.announced:
+            return False  # all of them wait for other members, or for another host
+        self._acquiring = False
+        return True
 
     def end_preparation(self, snap: GroupSnapshot) -> None:
         """Let the addresses be added if this owner is prepared now, or has had enough time ([HAND-21])."""
@@ -568,9 +598,9 @@ class GroupMachine:
         """Set what this member's frame says about a handover."""
         self.signal = signal
 
-    def found(self, left_ms: Mapping[Address, int], now: int) -> None:
+    def found(self, left_ms: Mapping[Address, int], now: int, *, quiet: bool) -> None:
         """Record what a previous incarnation left in the kernel. Called once, before any decision."""
-        found = lease.witnessed(self.group.addresses, left_ms)
+        found = lease.witnessed(self.group.addresses, left_ms, quiet=quiet)
         if found and self.state is State.LISTENING:
             self.adoption = lease.Adoption(found, now)
 

@@ -35,7 +35,7 @@ def decide(m: GroupMachine, snap: GroupSnapshot) -> None:
         m.addresses_answered(node.held)
     m.learn_epoch(snap.view.epoch)
     m.learn_holders(snap)
-    m.owner_tracker.update(snap, m.claim(node.me) if m.state in OWNING else None)
+    m.owner_tracker.update(snap, m.claim(snap) if m.state in OWNING else None)
     _vote(m, snap)
     m.set_signal(_signal(m, snap))
     accepts = m.state is State.STANDBY and m.signal.kind in (Handover.PREPARING, Handover.READY)
@@ -72,7 +72,8 @@ def _adopt_or_leave(m: GroupMachine, found: lease.Adoption, snap: GroupSnapshot)
     """
     node = snap.node
     rival = ranking.strongest(snap.view.claims)
-    beaten = rival is not None and rival.strength > m.claim(node.me).strength
+    # This member's epoch may be the one that it has just learned from that rival.
+    beaten = rival is not None and rival.epoch >= m.epoch and not rival.empty_handed
     if beaten or not m.able(snap) or snap.now >= found.end_ms:
         m.abandon_adoption()
     elif node.awake and node.acknowledged and (node.heard or snap.now >= found.due_ms):
@@ -95,6 +96,7 @@ def _standby(m: GroupMachine, snap: GroupSnapshot) -> None:
     open_to_claims = not snap.view.claims and snap.view.blocked_until_ms is None and m.pending_config.since_ms is None
     # If no owner was ever heard, the silence may be a fault of this member's own links ([ELECT-14]).
     open_to_claims &= m.owner_tracker.last is not None or snap.may_claim_first
+    open_to_claims &= snap.node.may_claim
     m.await_quorum(lacks=False)
     if not (open_to_claims and snap.node.awake and m.able(snap)) or damped:
         m.stop_waiting()
@@ -299,7 +301,7 @@ def _is_beaten(m: GroupMachine, snap: GroupSnapshot, *, excluding: MemberId | No
         standings = snap.view.standings
         rivals = [c for c in rivals if c.owner in standings and standings[c.owner].entry.ready]
     rival = ranking.strongest(rivals)
-    if rival is None or rival.strength < m.claim(snap.node.me).strength:
+    if rival is None or rival.strength < m.claim(snap).strength:
         return False
     m.release(Reason.SETTLED, snap.now, snap.name(rival.owner))
     return True

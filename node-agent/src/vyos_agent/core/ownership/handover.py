@@ -216,12 +216,13 @@ def targets(snap: GroupSnapshot, *, hard: bool, tried: Iterable[MemberId]) -> li
         s for s in snap.view.standings.values() if s.direct and not s.peer.leaving and s.candidate.member not in tried
     ]
     if not hard:
-        return _ranked([s.candidate for s in able if is_ready(s, snap)])
+        return _preferred([s.candidate for s in able if is_ready(s, snap)], snap)
     # A member with a newer configuration than this node knows better whether it belongs to the group.
     ready = [s.candidate for s in able if _could_take(s) and s.peer.generation >= snap.node.config.generation]
     standby = [s for s in able if s.entry.state is State.STANDBY and s.candidate not in ready]
     willing = [s.candidate for s in standby if s.entry.candidate]
-    return _ranked(ready) + _ranked(willing) + _ranked([s.candidate for s in standby if not s.entry.candidate])
+    unwilling = [s.candidate for s in standby if not s.entry.candidate]
+    return [c for found in (ready, willing, unwilling) for c in _preferred(found, snap)]
 
 
 def is_ready(standing: Standing, snap: GroupSnapshot) -> bool:
@@ -263,6 +264,11 @@ def wanting(snap: GroupSnapshot) -> Standing | None:
         if entry.handover is Handover.WANT and entry.target == snap.node.me and is_ready(standing, snap):
             return standing
     return None
+
+
+def _preferred(candidates: list[ranking.Candidate], snap: GroupSnapshot) -> list[ranking.Candidate]:
+    """Rank the targets, but put those last whose port may be blocked ([MOVE-13])."""
+    return sorted(_ranked(candidates), key=lambda c: not snap.on_lans(c.member))
 
 
 def _ranked(candidates: list[ranking.Candidate]) -> list[ranking.Candidate]:

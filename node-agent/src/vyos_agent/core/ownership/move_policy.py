@@ -12,7 +12,7 @@ import dataclasses
 
 from vyos_agent.core.election.ranking import BetterMembers, Candidate
 from vyos_agent.core.election.snapshot import GroupSnapshot
-from vyos_agent.core.model import MemberId
+from vyos_agent.core.model import UNICAST, MemberId
 from vyos_agent.core.ownership import handover
 from vyos_agent.core.ownership.host_services import FailureBackoff
 from vyos_api.node_config import Group
@@ -117,7 +117,7 @@ class MovePolicy:
             return None if not found and self._target_comes_soon(snap) else _to_best(hard, found)
         ready = handover.targets(snap, hard=False, tried=())
         self._monitors.update((c.member for c in ready if c.reaches_more(snap.mine)), snap.now)
-        outranking = [c for c in ready if group.auto_failback and c.outranks(snap.mine)]
+        outranking = [c for c in ready if group.auto_failback and c.outranks(snap.mine) and _may_be_on_lans(c, snap)]
         # A target that reaches fewer monitors than a third member would soon lose the group again ([MOVE-12]).
         lasting = (c.member for c in outranking if not any(other.reaches_more(c) for other in ready))
         self._ranks.update(lasting, snap.now)
@@ -182,9 +182,10 @@ class MovePolicy:
             passes_more = candidate.passes_more(snap.mine)
             lost = Reason.CHECK_FAILED if passes_more else Reason.MONITORS_LOST
             lag_ms = snap.check_lag_ms if passes_more else 0
+            doubt_ms = 0 if snap.on_lans(candidate.member) else snap.node.config.init_dead_ms
             waits = (
                 (lost, self._monitors, MONITORS_KEEPALIVES * keepalive_ms + lag_ms),
-                (Reason.FAILBACK, self._ranks, group.failback_delay_ms),
+                (Reason.FAILBACK, self._ranks, max(group.failback_delay_ms, doubt_ms)),
             )
             for reason, watch, wait_ms in waits:
                 since_ms = watch.since_ms(candidate.member)
@@ -216,6 +217,12 @@ class MovePolicy:
         self._monitors.restart()
         self._ranks.restart()
         self._due_ms = []
+
+
+def _may_be_on_lans(candidate: Candidate, snap: GroupSnapshot) -> bool:
+    """Whether a member is heard on the LANs of the addresses, or by unicast, because they may drop all multicast."""
+    links, peer = snap.node.config.interfaces, snap.view.standings[candidate.member].peer
+    return snap.on_lans(candidate.member) or (UNICAST in links and peer.is_heard_on(links.index(UNICAST)))
 
 
 def _to_best(reason: Reason, found: list[Candidate]) -> ProposedMove:

@@ -16,7 +16,7 @@ import msgspec
 from vyos_agent.core.model import UNICAST, Config, Keyring, wire_id
 from vyos_api import limits
 from vyos_api.node_config import Address, ConfigError, Group, KeySet, NodeConfig
-from vyos_api.states_and_reasons import Quorum
+from vyos_api.states_and_reasons import Fence, Quorum
 
 
 def resolve(config: NodeConfig, keys: KeySet) -> Config:
@@ -51,7 +51,7 @@ def resolve(config: NodeConfig, keys: KeySet) -> Config:
         standby=config.standby,
         quorum=Quorum(config.quorum),
         asks_first=config.conflict_policy == "Refuse",
-        fenced=config.fence == "Nftables",
+        fence=Fence(config.fence),
     )
 
 

@@ -13,6 +13,7 @@ The nft program loads the ruleset. A daemon in a container runs the host's nft.
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import dataclasses
 import errno
 import hashlib
@@ -29,6 +30,7 @@ from vyos_agent.edge.followers.follower import Change, Follower, Member, Notice
 from vyos_agent.edge.host import hooks
 from vyos_agent.edge.host.hooks import Executor
 from vyos_agent.edge.kernel.rtnetlink import Link
+from vyos_agent.edge.kernel.ruleset import Ruleset, Tables
 from vyos_agent.edge.lan import announcer
 from vyos_agent.edge.process.clock import now
 from vyos_agent.edge.state_store import StateStore
@@ -36,6 +38,7 @@ from vyos_api.control_protocol import Deviation
 from vyos_api.node_config import Address, is_link_local
 from vyos_api.runtime.log_format import About
 from vyos_api.states_and_reasons import DeviationKind
+from vyos_api.states_and_reasons import Fence as FenceKind
 
 logger = logging.getLogger(__name__)
 
@@ -50,7 +53,9 @@ NOWHERE = b"\x02\x00\x00\x00\x00\x00"
 STALL_MS = 100
 """How late a renewal may be, if the intervals allow it. The timeouts of set elements are as precise as the kernel's
 ticks (4 ms at 250 Hz)."""
-AGAIN_S = 30.0
+AGAIN_S, REMOVED_AGAIN_S = 30.0, 1.0
+"""The delays before another attempt: if nft has failed, and if its table was removed at once."""
+REMOVED = "another program has removed the table"
 UNQUOTABLE = frozenset('"*\\')
 """Characters that the kernel allows in interface names, but that nft's quoted strings cannot contain."""
 
@@ -76,12 +81,18 @@ class FenceFollower(Follower):
     """Keeps the fence in step with the configuration, and opens it for the addresses that the core holds."""
 
     def __init__(
-        self, member: Member, executor: Executor, find_link: Callable[[str | None], Link | None], state: StateStore
+        self,
+        member: Member,
+        executor: Executor,
+        ruleset: Ruleset,
+        find_link: Callable[[str | None], Link | None],
+        state: StateStore,
     ) -> None:
         self._member = member
         self._state = state
         self._id = member.desired.core.cluster_id
-        self._fence = Fence(member.desired.uid, member.desired.config.cluster, executor, find_link, self._changed)
+        uid, name = member.desired.uid, member.desired.config.cluster
+        self._fence = Fence(uid, name, executor, ruleset, find_link, self._changed)
         # A table of a killed daemon would drop the packets for good if the fence has been turned off since.
         if state.fenced(self._id):
             self._fence.assume_loaded()
@@ -122,6 +133,7 @@ class Fence:
         uid: str,
         name: str,
         executor: Executor,
+        ruleset: Ruleset,
         find_link: Callable[[str | None], Link | None],
         on_change: Callable[[], None],
         clock: Callable[[], int] = now,
@@ -131,17 +143,20 @@ class Fence:
         self._name = name
         self._table = f"vyos-cluster-{hashlib.sha256(uid.encode()).hexdigest()[:12]}"
         self._executor = executor
+        self._ruleset = ruleset
         self._find_link = find_link
         self._on_change = on_change
         self._clock = clock
         self._wanted: Wanted | None = None
         self._loaded: Wanted | None = None
-        self._loaded_ms = 0
+        self._handle: int | None = None
+        """The kernel's number for the table that was loaded."""
         self._keepalive_ms = 0
         self._renewed_ms: dict[Address, int] = {}
         self._sock: socket.socket | None = None
         self._task: asyncio.Task[None] | None = None
         self._moved = asyncio.Event()
+        ruleset.listeners.add(self._tables_changed)
 
     @property
     def may_exist(self) -> bool:
@@ -153,13 +168,13 @@ class Fence:
         self._loaded = Wanted(frozenset(), frozenset(), 0)
 
     def configure(self, core: Config) -> None:
-        """Fence the addresses of this member's groups, or remove the fence unless `core.fenced`."""
+        """Fence the addresses of this member's groups, or remove the fence if it is not configured."""
         mine = [v for g in core.groups if core.me in g.members for v in g.addresses if v.interface is not None]
         self._keepalive_ms = core.keepalive_ms
         life = life_ms(dead_ms=core.dead_ms, keepalive_ms=core.keepalive_ms)
         links = frozenset(link for address in mine if (link := self._find_link(address.interface)) is not None)
         found = frozenset((link.index, link.name) for link in links)
-        self._wanted = Wanted(frozenset(mine), found, life) if core.fenced and mine else None
+        self._wanted = Wanted(frozenset(mine), found, life) if core.fence is FenceKind.NFTABLES and mine else None
         if self._wanted != self._loaded or self._task is not None:
             self._begin()
 
@@ -174,6 +189,7 @@ class Fence:
 
     async def close(self, *, keep: bool = False) -> None:
         """Remove the table, unless `keep`: it then fences the addresses that are left to the next incarnation."""
+        self._ruleset.listeners.discard(self._tables_changed)
         self._wanted = self._loaded if keep else None
         self._moved.set()
         task = self._task
@@ -187,6 +203,13 @@ class Fence:
             self._sock.close()
             self._sock = None
 
+    def _tables_changed(self, tables: Tables) -> None:
+        """Load the table again if a firewall has removed it, or has replaced it by a saved copy."""
+        if self._task is None and self._wanted is not None and tables.get(self._table) != self._handle:
+            About(logger, self._name).warning("%s of the fence: loading it again", REMOVED)
+            self._loaded = None
+            self._begin()
+
     def _begin(self) -> None:
         self._moved.set()
         if self._task is None:
@@ -199,7 +222,7 @@ class Fence:
             wanted, began_ms = self._wanted, self._clock()
             text = _unquotable(wanted) or await self._load(wanted)
             if not text:
-                self._loaded, self._loaded_ms = wanted, self._clock()
+                self._loaded = wanted
                 # The new table does not contain these renewals. An owner renews in each keepalive interval, so an older
                 # renewal means that this member has lost the address.
                 since_ms = max(began_ms, self._clock() - self._keepalive_ms)
@@ -211,11 +234,9 @@ class Fence:
             if text and wanted is None:
                 break  # the host is shutting down or has no nft: nothing can be removed
             if text:
-                try:
-                    async with asyncio.timeout(AGAIN_S):
+                with contextlib.suppress(TimeoutError):
+                    async with asyncio.timeout(REMOVED_AGAIN_S if text == REMOVED else AGAIN_S):
                         await self._moved.wait()
-                except TimeoutError:
-                    pass
         self._task = None
 
     async def _load(self, wanted: Wanted | None) -> str:
@@ -223,7 +244,11 @@ class Fence:
         try:
             if self._sock is None:  # without it, no address in the table could be renewed
                 self._sock = open_socket()
-            return await self._executor.run([NFT, self._text(wanted)], {"PATH": hooks.PATH}, NFT_S)
+            problem = await self._executor.run([NFT, self._text(wanted)], {"PATH": hooks.PATH}, NFT_S)
+            if problem or wanted is None:
+                return problem
+            self._handle = (await self._ruleset.tables()).get(self._table)
+            return REMOVED if self._handle is None else ""
         except OSError as error:
             return error.strerror or str(error)
 
@@ -250,12 +275,6 @@ class Fence:
         except OSError as error:
             if error.errno not in (errno.ENOBUFS, errno.ENETDOWN, errno.ENXIO, errno.ENODEV):
                 raise  # ENOBUFS: the rule has dropped the packet, as intended
-            return
-        # The packet has left the node.
-        if link.mac and self._clock() - self._loaded_ms >= AGAIN_S * 1000:
-            About(logger, self._name).warning("another program has removed the fence: loading it again")
-            self._loaded = None
-            self._begin()
 
     # -- the ruleset
 

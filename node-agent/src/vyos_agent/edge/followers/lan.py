@@ -16,7 +16,7 @@ from vyos_agent.edge.process.clock import now
 from vyos_api.control_protocol import Deviation
 from vyos_api.node_config import Address
 from vyos_api.runtime.log_format import About
-from vyos_api.states_and_reasons import DeviationKind, Reason
+from vyos_api.states_and_reasons import AWAY, DeviationKind, Reason
 
 logger = logging.getLogger(__name__)
 
@@ -58,7 +58,10 @@ class LanFollower(Follower):
 
     def deviations(self) -> Iterator[Deviation]:
         for address, mac in self._in_use.items():
-            message = f"{mac.hex(':')} has it: remove it there, or take it out of the cluster"
+            cure = "remove it there, or take it out of the cluster"
+            if unheard := [peer.name for peer in self._member.node.report().peers if peer.state in AWAY]:
+                cure = f"if that is {' or '.join(unheard)}, repair the heartbeats; otherwise {cure}"
+            message = f"{mac.hex(':')} has it: {cure}"
             yield Deviation(DeviationKind.ADDRESS, address.text, "InUse", message=message, cause=mac.hex(":"))
         for text, state in self._verifier.answers.items():
             yield Deviation(DeviationKind.ANSWER, text, state)

@@ -3,8 +3,9 @@
 They are in one directory and have the following names. All are optional.
 
     before-acquire   runs before the group's addresses are added, which wait for it at most BEFORE_S
-    acquire          runs when the group has been acquired
+    acquire          runs when the kernel has the group's addresses, and again whenever one had to be added again
     release          runs when the group has been released, or a planned move is cancelled after before-acquire
+    standby          runs when this member starts as a standby of the group
     conflict         runs when another host on the LAN answers for one of the group's addresses
 
 Each is run as `PATH EVENT CLUSTER GROUP`, without a shell, with a minimal environment and the details in VYOS_CLUSTER_*
@@ -48,6 +49,7 @@ class HookEvent(enum.StrEnum):
     BEFORE_ACQUIRE = "before-acquire"
     ACQUIRE = "acquire"
     RELEASE = "release"
+    STANDBY = "standby"
     CONFLICT = "conflict"
 
 

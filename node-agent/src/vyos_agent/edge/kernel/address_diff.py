@@ -12,7 +12,7 @@ from collections.abc import Collection, Mapping
 
 from vyos_agent.edge.kernel import rtnetlink
 from vyos_agent.edge.kernel.rtnetlink import Entry, Link, Put
-from vyos_api.node_config import Address
+from vyos_api.node_config import Address, is_link_local
 
 SLIP_MS = 100
 """After a longer netlink call, the gate is checked again, because the node may have lost its authority to hold
@@ -75,6 +75,8 @@ class Placing:
     promote: frozenset[int]
     """Interfaces that need promote_secondaries before any change."""
     failed: dict[Address, str]
+    outdated: frozenset[Address]
+    """Those of `there` that are deprecated in the kernel and should not be, or the reverse."""
 
 
 def place(wanted: Collection[Address], scope: Collection[Address], own: Collection[Entry], seen: Seen) -> Placing:
@@ -86,6 +88,7 @@ def place(wanted: Collection[Address], scope: Collection[Address], own: Collecti
     absent: dict[Address, Entry] = {}
     failed: dict[Address, str] = {}
     kept: set[Entry] = set()
+    outdated: set[Address] = set()
     for address in wanted:
         link = seen.links.get(address.interface or "")
         if link is None:
@@ -94,10 +97,12 @@ def place(wanted: Collection[Address], scope: Collection[Address], own: Collecti
         entries = seen.entries[link.index]
         same = [e for e in entries if e.address == address.ip]
         ours = [e for e in same if _ours(e, own)]
-        new = Entry(link.index, address.ip, _prefix(address, entries, own))
+        others = [e for e in entries if not _ours(e, own)]
+        new = Entry(link.index, address.ip, _prefix(address, others), deprecated=_deprecates(address, others))
         fit = next((e for e in ours if _fits(e, address, new)), None)
         if fit is not None:  # it stays, even if another program has set the same address with another prefix
-            there[address] = fit
+            there[address] = dataclasses.replace(fit, deprecated=new.deprecated)
+            outdated.update([address] if fit.deprecated != new.deprecated else [])
             kept.add(fit)
         elif same and not ours:
             failed[address] = f"{address.interface} has {address.ip} already, not set by VyosCluster: remove it there"
@@ -112,7 +117,8 @@ def place(wanted: Collection[Address], scope: Collection[Address], own: Collecti
     brings = [e for e in (*gone, *absent.values()) if e.ip.version == 4 and e.prefix < e.ip.max_prefixlen]
     promoting = {link.index for link in seen.links.values() if link is not None and link.promotes}
     replaced = {address: entries for address, entries in replaced.items() if entries}
-    return Placing(there, absent, surplus, replaced, frozenset(e.index for e in brings) - promoting, failed)
+    promote = frozenset(e.index for e in brings) - promoting
+    return Placing(there, absent, surplus, replaced, promote, failed, frozenset(outdated))
 
 
 def alone(entry: Entry) -> Entry:
@@ -141,7 +147,7 @@ def conflict(new: Entry, others: Collection[Entry], own: Collection[Entry], *, i
 
 def put(address: Address, entry: Entry, life_s: int, *, new: bool) -> Put:
     """Return the request that adds (`new`) or renews an address."""
-    return Put(entry, life_s, new, _broadcast(address, entry))
+    return Put(entry, life_s, new, _broadcast(address, entry), entry.deprecated)
 
 
 def _broadcast(address: Address, entry: Entry) -> str | None:
@@ -178,8 +184,17 @@ def _plain(entry: Entry) -> Entry:
     return entry if entry.marked else dataclasses.replace(entry, marked=True)
 
 
-def _prefix(address: Address, entries: Collection[Entry], own: Collection[Entry]) -> int:
-    """Return the configured prefix, or a host prefix if the subnet of another address contains this one."""
+def _prefix(address: Address, others: Collection[Entry]) -> int:
+    """Return the configured prefix, or a host prefix if the subnet of another program's address contains this one."""
     ip = ipaddress.ip_address(address.ip)
-    covered = any(e.ip.version == ip.version and ip in e.network for e in entries if not _ours(e, own))
-    return ip.max_prefixlen if covered else address.prefix
+    return ip.max_prefixlen if any(e.ip.version == ip.version and ip in e.network for e in others) else address.prefix
+
+
+def _deprecates(address: Address, others: Collection[Entry]) -> bool:
+    """Return whether an address must be deprecated, so that the router's own connections use another source.
+
+    That needs another address of the same scope, and works only for IPv6 (RFC 6724 section 5, rule 3). Otherwise it
+    would only do harm: dnsmasq and strongSwan ignore deprecated addresses.
+    """
+    link_local = is_link_local(address.ip)
+    return ":" in address.ip and any(e.ip.version == 6 and is_link_local(e.address) == link_local for e in others)

@@ -4,9 +4,6 @@ Netlink calls may wait for locks that other processes hold, so they must not run
 cluster replaces the previous one, and includes renewals that were not yet written. The core's gate must permit each
 addition and renewal before the call, and again after a slow call. `check` restores addresses that the kernel or another
 program removed, with no more than the rest of their lifetime.
-
-At rest, each Hold repeats the previous one. The requests that were written for it are then sent again, in one batch for
-all clusters.
 """
 
 from __future__ import annotations
@@ -18,13 +15,14 @@ import functools
 import logging
 import queue
 import threading
+import types
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from typing import Any
 
 from vyos_agent.core.events import Held
 from vyos_agent.edge.kernel import address_diff
 from vyos_agent.edge.kernel.address_diff import SLIP_MS, Grant, Placing, Seen, granted
 from vyos_agent.edge.kernel.kube_proxy import without_harmless_copies
-from vyos_agent.edge.kernel.netlink_socket import BATCH_MAX
 from vyos_agent.edge.kernel.prepared_release import PreparedRelease
 from vyos_agent.edge.kernel.rtnetlink import Entry, Kernel, Put
 from vyos_agent.edge.process import realtime
@@ -40,8 +38,7 @@ STOP_S = 2.0
 LAST_SECOND_MS = 500
 """What is assumed to remain of a lifetime in its last second, which the kernel does not resolve. Otherwise, addresses
 with a lifetime of 1 s could never be adopted. The core decides 0.4 s before the end ([ADOPT-3]), so after 0.1 s."""
-GATHER_S = 0.015
-"""How long a renewal at rest waits for those of other clusters: a batch of the timer wheel, and far below SLIP_MS."""
+_NONE: Mapping[Address, Any] = types.MappingProxyType({})
 
 
 class AddressScope:
@@ -67,23 +64,20 @@ class AddressScope:
         """Increases when the set of wanted addresses changes. Answers for an older level are not delivered."""
         self.verify = True
         """Read the kernel's addresses before the next change, because the known ones may be out of date."""
-        self.lifetimes_ms: Mapping[Address, int] = {}
-        self.hold_ms = 0
-        """The lifetimes and the time of the last Hold that was passed to the worker."""
-        self.renewals: Sequence[Put] = ()
-        """At rest: the requests that repeat that Hold. The times in `wanted` are then not updated."""
-        self.renewing = False
-        """Whether the worker is sending `renewals`, so that their result is not known yet."""
         self.closed = False
         self.indexes: frozenset[int] = frozenset()
         """Interfaces that have the cluster's addresses."""
         # Used by the event loop only:
         self.reported: Held | None = None
         self.first = True
+        self.unreported: frozenset[Address] = frozenset()
+        """Additions whose answers were out of date. The next answer includes them."""
         # Used by the worker thread only:
         self.placed: dict[Address, Entry] = {}
         self.own: set[Entry] = set()
-        self.waiting: set[Entry] = set()
+        self.added: set[Address] = set()
+        """The addresses that were added since the last answer."""
+        self.leftovers: set[Entry] = set()
         """Addresses that the kernel still has, and that the guardian must remove: those whose renewal was refused, and
         former forms (prefix, broadcast or interface), which are kept until the new form is added."""
         self.answered: int | None = None
@@ -110,8 +104,6 @@ class AddressKeeper(threading.Thread):
         self._wakeups: queue.SimpleQueue[None] = queue.SimpleQueue()
         self._scopes: list[AddressScope] = []
         self._dirty: dict[AddressScope, None] = {}
-        self._repeated: dict[AddressScope, None] = {}
-        """Clusters at rest whose `renewals` are due."""
         self._stopping = False
         self.port = 0
         """The port ID in netlink events that this thread caused."""
@@ -126,17 +118,11 @@ class AddressKeeper(threading.Thread):
     def rescope(self, scope: AddressScope, named: frozenset[Address]) -> None:
         """Set the addresses that the cluster's configuration names."""
         with self._lock:
-            self._end_rest(scope)
             scope.named, scope.verify = named, True
 
     def hold(self, scope: AddressScope, lifetimes_ms: Mapping[Address, int], at_ms: int) -> None:
         """Carry out a Hold. The cluster's `answer` is called in the event loop if the result has changed."""
         with self._lock:
-            if scope.renewals and lifetimes_ms == scope.lifetimes_ms:
-                self._queue_renewal(scope, at_ms)
-                return
-            self._end_rest(scope)
-            scope.lifetimes_ms, scope.hold_ms = lifetimes_ms, at_ms
             old = scope.wanted or {}
             same = old.keys() == lifetimes_ms.keys()
             forms = {} if same else {address.scoped: grant for address, grant in old.items()}
@@ -151,12 +137,11 @@ class AddressKeeper(threading.Thread):
             self._wake(scope)
 
     def check(self, index: int | None) -> None:
-        """Restore missing addresses, after one was removed from this interface (None: from any)."""
+        """Restore or adapt the addresses, after another program changed one of this interface (None: of any)."""
         with self._lock:
             for scope in self._scopes:
                 # An address that could not be removed is not wanted, but the core waits for its end.
                 if (scope.wanted or scope.indexes) and (index is None or index in scope.indexes):
-                    self._end_rest(scope)
                     scope.verify = True
                     self._wake(scope)
 
@@ -164,7 +149,6 @@ class AddressKeeper(threading.Thread):
         """Remove the cluster, and all its addresses unless `keep`. `answer` is no longer called."""
         with self._lock:
             self._scopes.remove(scope)
-            self._end_rest(scope)
             scope.closed = scope.verify = True
             scope.wanted = None if keep else {}
             self._wake(scope)
@@ -185,25 +169,6 @@ class AddressKeeper(threading.Thread):
         if first:  # afterwards, because the thread checks for work without the lock
             self.wake_thread()
 
-    def _queue_renewal(self, scope: AddressScope, at_ms: int) -> None:
-        first = not self._repeated
-        scope.hold_ms, self._repeated[scope] = at_ms, None
-        if first:
-            self.wake_thread()
-        if len(self._scopes) > 1 and not scope.gate(at_ms + SLIP_MS):
-            self.wake_thread()  # the gate closes soon, so the worker must not wait for other clusters
-
-    def _end_rest(self, scope: AddressScope) -> None:
-        """Update `wanted` to the last repeated Hold. The caller has the lock."""
-        if not scope.renewals:
-            return
-        due = scope.renewing or scope in self._repeated
-        self._repeated.pop(scope, None)
-        scope.renewals = ()
-        scope.wanted = {address: Grant(life_ms, scope.hold_ms, due) for address, life_ms in scope.lifetimes_ms.items()}
-        if due:
-            self._wake(scope)
-
     # -- in the worker thread
 
     def run(self) -> None:
@@ -214,7 +179,7 @@ class AddressKeeper(threading.Thread):
             self.port = kernel.port
             with contextlib.closing(kernel):
                 while not self._stopping:
-                    self._wait()
+                    self._wakeups.get()
                     self.work(kernel)
                 self.work(kernel)
         except Exception as error:
@@ -223,52 +188,8 @@ class AddressKeeper(threading.Thread):
 
     def work(self, kernel: Kernel) -> None:
         """Carry out all pending changes and renewals. Blocks."""
-        while self._dirty or self._repeated:
-            self._repeat(kernel)
-            if self._dirty:
-                self._serve(kernel)
-
-    def _wait(self) -> None:
-        """Wait for work. After a renewal at rest, wait for those of other clusters, too, unless woken again."""
-        self._wakeups.get()
-        if len(self._scopes) > 1 and self._repeated and not self._dirty:
-            with contextlib.suppress(queue.Empty):
-                self._wakeups.get(timeout=GATHER_S)
-
-    def _repeat(self, kernel: Kernel) -> None:
-        """Renew as many clusters at rest as fit into one netlink datagram. `_serve` repeats failed renewals."""
-        batch: list[tuple[AddressScope, Sequence[Put], int]] = []
-        requests: list[Put] = []
-        with self._lock:
-            at_ms = self._clock()
-            for scope in list(self._repeated):
-                if requests and len(requests) + len(scope.renewals) > BATCH_MAX:
-                    break  # the gates are checked again before the next datagram
-                releases = scope.release.count
-                if at_ms - scope.hold_ms <= SLIP_MS and scope.gate(at_ms):
-                    del self._repeated[scope]
-                    scope.renewing = True
-                    batch.append((scope, scope.renewals, releases))
-                    requests += scope.renewals
-                else:
-                    self._end_rest(scope)
-        if not batch:
-            return
-        try:
-            refused = any(kernel.put(requests))
-        except OSError:
-            refused = True
-        for scope, puts, releases in batch:
-            try:
-                undone = self._undo_if_late(kernel, scope, puts, at_ms, releases)
-            except OSError:
-                undone = True
-            with self._lock:
-                if undone or refused:
-                    self._end_rest(scope)
-                    scope.verify = True
-                    self._wake(scope)
-                scope.renewing = False
+        while self._dirty:
+            self._serve(kernel)
 
     def _undo_if_late(
         self, kernel: Kernel, scope: AddressScope, puts: Iterable[Put], at_ms: int, releases: int
@@ -293,7 +214,7 @@ class AddressKeeper(threading.Thread):
             return
         renews = scope.answered == level and not verify
         try:
-            failed = self._write(kernel, scope, wanted, {}, {}) if renews else self._apply(kernel, scope, wanted, named)
+            failed = self._write(kernel, scope, wanted) if renews else self._apply(kernel, scope, wanted, named)
         except OSError as error:
             About(logger, scope.name).error("cannot read addresses from the kernel: %s", error.strerror)
             failed = dict.fromkeys(wanted, error.strerror or str(error))
@@ -302,10 +223,9 @@ class AddressKeeper(threading.Thread):
         scope.answered = level if complete else None
         if renews and complete:
             return  # the last answer is still true
-        failed = {
-            address: text for address, text in failed.items() if wanted[address].life_ms
-        }  # the others were only looked up
-        scope.own = {dataclasses.replace(e, marked=True) for e in (*scope.placed.values(), *scope.waiting)}
+        # An address without a lifetime was only looked up, so its absence is no failure.
+        failed = {address: text for address, text in failed.items() if wanted[address].life_ms}
+        scope.own = {dataclasses.replace(e, marked=True) for e in (*scope.placed.values(), *scope.leftovers)}
         scope.release.cover(scope.own)
         with self._lock:
             scope.indexes = frozenset(e.index for e in scope.placed.values())
@@ -314,7 +234,8 @@ class AddressKeeper(threading.Thread):
             for address, entry in scope.placed.items()
             if entry.marked and entry.left_s
         }
-        self._call_in_loop(self._deliver, scope, level, Held(frozenset(scope.placed), failed, left_ms))
+        added, scope.added = frozenset(scope.added), set()
+        self._call_in_loop(self._deliver, scope, level, Held(frozenset(scope.placed), failed, left_ms, added))
 
     def _apply(
         self, kernel: Kernel, scope: AddressScope, wanted: Mapping[Address, Grant], named: frozenset[Address]
@@ -327,8 +248,8 @@ class AddressKeeper(threading.Thread):
         swept = [old for address, olds in found.replaced.items() if address not in replaced for old in olds]
         self._remove(kernel, scope, [*found.surplus, *swept])
         scope.placed = dict(found.there)
-        scope.waiting = {old for olds in replaced.values() for old in olds}
-        return found.failed | self._write(kernel, scope, wanted, found.absent, replaced)
+        scope.leftovers = {old for olds in replaced.values() for old in olds}
+        return found.failed | self._write(kernel, scope, wanted, found.absent, replaced, found.outdated)
 
     def _compare(
         self, kernel: Kernel, scope: AddressScope, wanted: Mapping[Address, Grant], named: frozenset[Address]
@@ -377,16 +298,17 @@ class AddressKeeper(threading.Thread):
         kernel: Kernel,
         scope: AddressScope,
         wanted: Mapping[Address, Grant],
-        absent: Mapping[Address, Entry],
-        replaced: Mapping[Address, Sequence[Entry]],
+        absent: Mapping[Address, Entry] = _NONE,
+        replaced: Mapping[Address, Sequence[Entry]] = _NONE,
+        outdated: Collection[Address] = (),
     ) -> dict[Address, str]:
-        """Add absent addresses and renew due ones, if the gate permits. Then remove the former forms in `replaced`."""
+        """Add absent addresses and renew due or outdated ones, if the gate permits. Then remove the former forms."""
         at_ms, releases = self._clock(), scope.release.count
         todo: dict[Address, Put] = {}
         for address, grant in wanted.items():
             new = address in absent
             entry, life_s = absent[address] if new else scope.placed.get(address), grant.seconds(at_ms)
-            if entry is not None and life_s and (grant.due or new):
+            if entry is not None and life_s and (grant.due or new or address in outdated):
                 todo[address] = address_diff.put(address, entry, life_s, new=new)
         if not todo or not scope.gate(at_ms):
             return {}
@@ -399,16 +321,17 @@ class AddressKeeper(threading.Thread):
         for (address, put), refusal in zip(todo.items(), kernel.put(list(todo.values())), strict=True):
             if refusal is not None:
                 if scope.placed.pop(address, None) is not None:
-                    scope.waiting.add(put.entry)
+                    scope.leftovers.add(put.entry)
                 failed[address] = refusal.strerror or str(refusal)
                 continue
             if put.new:
                 scope.placed[address] = put.entry
+                scope.added.add(address)
                 text = "added %s/%d to %s for %d s"
                 About(logger, scope.name).info(text, address.ip, put.entry.prefix, address.interface, put.life_s)
         if former:
             self._remove(kernel, scope, [*(former - blocking), *stand_ins])
-            scope.waiting -= former
+            scope.leftovers -= former
         if self._undo_if_late(kernel, scope, todo.values(), at_ms, releases):
             scope.placed = {v: e for v, e in scope.placed.items() if v not in todo}
         if failed or len(scope.placed) < len(wanted):
@@ -440,14 +363,6 @@ class AddressKeeper(threading.Thread):
 
     def _written(self, scope: AddressScope, wanted: Mapping[Address, Grant], todo: Mapping[Address, Put]) -> None:
         with self._lock:
-            renewals = [p for v, p in todo.items() if p.life_s * 1000 == scope.lifetimes_ms.get(v)]
-            if (
-                scope.wanted is wanted
-                and len(renewals) == len(wanted)
-                and not scope.verify
-                and scope not in self._dirty
-            ):
-                scope.renewals = [dataclasses.replace(put, new=False) for put in renewals]
             if scope.wanted is not None:
                 scope.wanted = {
                     v: g.written() if v in todo and g is wanted.get(v) else g for v, g in scope.wanted.items()
@@ -458,15 +373,16 @@ class AddressKeeper(threading.Thread):
             self._loop.call_soon_threadsafe(what, *args)
 
     def _deliver(self, scope: AddressScope, level: int, held: Held) -> None:
+        scope.unreported |= held.added
         if scope.closed or level != scope.level:
             return
-        if not scope.first:  # lifetimes left by a previous run matter in the first answer only
-            held = dataclasses.replace(held, left_ms={})
-            if held == scope.reported:
-                return
-        scope.first = False
+        # Lifetimes that a previous run has left matter in the first answer only.
+        held = Held(held.addresses, held.failed, held.left_ms if scope.first else {}, scope.unreported & held.addresses)
+        if held == scope.reported:
+            return
+        scope.first, scope.unreported = False, frozenset()
         for address, text in held.failed.items():
             if scope.reported is None or scope.reported.failed.get(address) != text:
                 About(logger, scope.name).warning("cannot hold %s: %s", address.text, text)
-        scope.reported = held
+        scope.reported = Held(held.addresses, held.failed)
         scope.answer(held)

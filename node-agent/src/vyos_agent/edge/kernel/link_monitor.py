@@ -59,12 +59,12 @@ class Links:
         self,
         *,
         on_link: Callable[[str, Link | None], None],
-        on_address: Callable[[int | None, int, bool], None],
+        on_address: Callable[[int | None, int], None],
         make: Callable[[], Kernel] = Kernel,
     ) -> None:
         """Create the table. `on_link(name, link)` is called for each change of a link.
 
-        `on_address(index, port, removed)` is called when an address of interface `index` was removed or set by the
+        `on_address(index, port)` is called when an address of interface `index` was removed or set by the
         socket with that port ID. `index` is None after lost events: any address may have changed.
         """
         self._on_link = on_link
@@ -150,7 +150,7 @@ class Links:
                 if error.errno != errno.ENOBUFS:
                     self._lose(error)
                     return
-                self._on_address(None, 0, True)  # events were lost: check everything
+                self._on_address(None, 0)  # events were lost: check everything
                 self._refresh_soon()
                 continue
             for message in split(data):
@@ -173,13 +173,13 @@ class Links:
         except OSError as error:
             logger.error("cannot listen for link events: %s; retrying in %g s", error, RETRY_S)
             self._reopen = asyncio.get_running_loop().call_later(RETRY_S, self._listen_again)
-        self._on_address(None, 0, True)  # events in the meantime were missed
+        self._on_address(None, 0)  # events in the meantime were missed
         self._refresh_soon()
 
     def _event(self, message: NetlinkMessage) -> None:
         if message.kind in (RTM_NEWADDR, RTM_DELADDR):
             (index,) = ADDRESS.unpack_from(message.data)
-            self._on_address(index, message.port, message.kind == RTM_DELADDR)
+            self._on_address(index, message.port)
         elif message.kind in (RTM_NEWLINK, RTM_DELLINK):
             index, flags = LINK.unpack_from(message.data)
             known = [(name, link) for name, link in self._table.items() if link is not None and link.index == index]

@@ -1,4 +1,4 @@
-"""A blocking rtnetlink socket. pyroute2 encodes and decodes the messages.
+"""A blocking netlink socket. pyroute2 encodes and decodes the messages.
 
 pyroute2's own sockets are unsuitable: each runs its own asyncio loop, and a batch does not report which of its requests
 were refused.
@@ -92,8 +92,8 @@ this message."""
 class NetlinkSocket:
     """One socket, for one thread at a time."""
 
-    def __init__(self) -> None:
-        self._sock = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW | socket.SOCK_CLOEXEC, socket.NETLINK_ROUTE)
+    def __init__(self, protocol: int = socket.NETLINK_ROUTE) -> None:
+        self._sock = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW | socket.SOCK_CLOEXEC, protocol)
         for option in (netlink.NETLINK_EXT_ACK, netlink.NETLINK_GET_STRICT_CHK):
             self._sock.setsockopt(netlink.SOL_NETLINK, option, 1)
         self._sock.bind((0, 0))
@@ -133,7 +133,7 @@ class NetlinkSocket:
 
     def _change(self, requests: Sequence[bytes]) -> list[OSError | None]:
         refusals: list[OSError | None] = [None] * len(requests)
-        first = self._send([*requests, BARRIER])
+        first = self._send(requests, [BARRIER])  # nftables ignores what follows a transaction in the same datagram
         for answer in self._answers(first, len(requests) + 1):
             place = answer.sequence - first
             if place == len(requests):
@@ -152,11 +152,14 @@ class NetlinkSocket:
             found.append(answer.data)
         return found, consistent
 
-    def _send(self, requests: Sequence[bytes]) -> int:
-        """Send requests with consecutive sequence numbers. Returns the first."""
+    def _send(self, *datagrams: Sequence[bytes]) -> int:
+        """Send datagrams of requests, with consecutive sequence numbers. Returns the first."""
         first = self._sequence % SEQUENCE_MAX + 1
-        self._sequence = first + len(requests) - 1
-        self._sock.send(b"".join(_numbered(r, first + i) for i, r in enumerate(requests)))
+        self._sequence = first - 1
+        for requests in datagrams:
+            numbered = [_numbered(request, self._sequence + i) for i, request in enumerate(requests, 1)]
+            self._sequence += len(requests)
+            self._sock.send(b"".join(numbered))
         return first
 
     def _answers(self, first: int, count: int = 1) -> Iterator[NetlinkMessage]:

@@ -34,7 +34,7 @@ class NodeAddresses:
         self.listeners: set[Callable[[], None]] = set()
         """Called after each change."""
         self._links = links
-        self._entries: frozenset[Entry] | None = None
+        self._entries: tuple[Entry, ...] | None = None
         self._families: dict[int, frozenset[int]] = {}
         self._timer: asyncio.TimerHandle | None = None
         self._task: asyncio.Task[None] | None = None
@@ -65,6 +65,11 @@ class NodeAddresses:
         if self._timer is None and self._task is None and not self._closed:
             self._timer = asyncio.get_running_loop().call_later(SETTLE_S, self._begin)
 
+    @property
+    def entries(self) -> tuple[Entry, ...]:
+        """The addresses without this project's mark, in the kernel's order."""
+        return self._entries or ()
+
     def families(self, index: int) -> frozenset[int] | None:
         """Return the IP versions that an interface has addresses of, or None if they are not known yet."""
         return None if self._entries is None else self._families.get(index, frozenset())
@@ -72,12 +77,12 @@ class NodeAddresses:
     def for_good(self, address: Address) -> str | None:
         """Return the interface on which the administrator has set this address permanently, or None."""
         wanted = place(address, self._links.get(address.interface))
-        entries = [e for e in self._entries or () if e.place == wanted and e.left_s > FOR_GOOD_S]
+        entries = [e for e in self.entries if e.place == wanted and e.left_s > FOR_GOOD_S]
         return next((name for entry in entries if (name := _interface(entry)) is not None), None)
 
     def subnets(self) -> list[Subnet]:
         """Return the addresses that have a subnet."""
-        entries = [e for e in self._entries or () if e.prefix < e.ip.max_prefixlen]
+        entries = [e for e in self.entries if e.prefix < e.ip.max_prefixlen]
         return [Subnet(name, entry) for entry in entries if (name := _interface(entry)) is not None]
 
     async def close(self) -> None:
@@ -99,9 +104,9 @@ class NodeAddresses:
             self.moved()
 
     @staticmethod
-    def _ask() -> frozenset[Entry]:
+    def _ask() -> tuple[Entry, ...]:
         with contextlib.closing(Kernel()) as kernel:
-            return frozenset(e for e in without_harmless_copies(kernel.addresses()) if not e.marked)
+            return tuple(e for e in without_harmless_copies(kernel.addresses()) if not e.marked)
 
 
 def _interface(entry: Entry) -> str | None:
@@ -111,6 +116,6 @@ def _interface(entry: Entry) -> str | None:
         return None
 
 
-def _comparable(entries: frozenset[Entry] | None) -> object:
+def _comparable(entries: tuple[Entry, ...] | None) -> object:
     """Return what callers can query, including the lifetimes that a comparison of entries ignores."""
     return None if entries is None else frozenset((e, e.left_s > FOR_GOOD_S) for e in entries)

@@ -15,7 +15,7 @@ import socket
 from collections.abc import Sequence
 
 from pyroute2.netlink import NLA_F_NESTED, NLM_F_CREATE, NLM_F_DUMP, NLM_F_EXCL, NLM_F_REPLACE, nla, nlmsg, rtnl
-from pyroute2.netlink.rtnl.ifaddrmsg import IFA_F_NODAD, IFA_F_NOPREFIXROUTE, ifaddrmsg
+from pyroute2.netlink.rtnl.ifaddrmsg import IFA_F_DEPRECATED, IFA_F_NODAD, IFA_F_NOPREFIXROUTE, ifaddrmsg
 from pyroute2.netlink.rtnl.ifinfmsg import IFF_LOWER_UP, IFF_RUNNING, IFF_UP, ifinfmsg
 from pyroute2.netlink.rtnl.rtmsg import rtmsg
 
@@ -66,6 +66,7 @@ class Entry:
     """The remaining lifetime when the kernel was asked, rounded up (inet_fill_ifaddr); 0: it has expired."""
     broadcast: str | None = dataclasses.field(default=None, compare=False)
     """IPv4 only. Not compared, because the kernel identifies an address without it."""
+    deprecated: bool = dataclasses.field(default=False, compare=False)
 
     @property
     def place(self) -> tuple[str, int]:
@@ -106,6 +107,7 @@ class Put:
     life_s: int
     new: bool
     broadcast: str | None = None
+    deprecated: bool = False
 
     @functools.cached_property
     def request(self) -> bytes:
@@ -240,13 +242,10 @@ def removal(entry: Entry) -> bytes:
 
 @functools.lru_cache(maxsize=4096)
 def _put(put: Put) -> bytes:
-    """Encode one request. Cached, because renewals of the same address are equal.
-
-    The preferred lifetime is 0, so the router's own connections never use a shared address as their source.
-    """
+    """Encode one request. Cached, because renewals of the same address are equal."""
     entry = put.entry
     attributes: list[tuple[str, object]] = [
-        ("IFA_CACHEINFO", {"ifa_preferred": 0, "ifa_valid": put.life_s}),
+        ("IFA_CACHEINFO", {"ifa_preferred": 0 if put.deprecated else put.life_s, "ifa_valid": put.life_s}),
         ("IFA_PROTO", MARK),
     ]
     if put.broadcast is not None:
@@ -294,4 +293,5 @@ def _entry(answer: bytes) -> Entry | None:
             marked=address.get_attr("IFA_PROTO") == MARK,
             left_s=lifetime["ifa_valid"],
             broadcast=address.get_attr("IFA_BROADCAST") if address["family"] == socket.AF_INET else None,
+            deprecated=bool(address["flags"] & IFA_F_DEPRECATED),
         )

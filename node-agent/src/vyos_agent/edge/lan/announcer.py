@@ -14,6 +14,7 @@ import struct
 from collections.abc import Callable, Iterable
 
 from vyos_agent.edge.kernel.rtnetlink import Link
+from vyos_agent.guardian.process import CONTROL_PRIORITY
 from vyos_api.node_config import Address
 
 logger = logging.getLogger(__name__)
@@ -44,6 +45,7 @@ class Announcer:
     def __init__(self, link_named: Callable[[str | None], Link | None]) -> None:
         self._link_named = link_named
         self._sock = socket.socket(socket.AF_PACKET, socket.SOCK_RAW | socket.SOCK_NONBLOCK, 0)
+        self._sock.setsockopt(socket.SOL_SOCKET, socket.SO_PRIORITY, CONTROL_PRIORITY)
         self._logged: set[str] = set()
 
     def close(self) -> None:

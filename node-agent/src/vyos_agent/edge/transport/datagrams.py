@@ -18,6 +18,7 @@ from vyos_agent.core.events import Datagram
 from vyos_agent.core.model import LinkName
 from vyos_agent.edge import socket_filter
 from vyos_agent.edge.process.clock import NS_PER_MS
+from vyos_agent.guardian.process import prepare_sending
 
 FRAMES_MAX = 256
 """Limit of frames per turn; the others wake the event loop again."""
@@ -31,7 +32,7 @@ STAMP = struct.Struct("=qq")
 SPACE = socket.CMSG_SPACE(STAMP.size)
 SO_RCVBUFFORCE = 33
 SO_TIMESTAMPNS_NEW = 64
-IP_MULTICAST_ALL, IPV6_MULTICAST_ALL = 49, 29
+IP_PKTINFO, IP_MULTICAST_ALL, IPV6_MULTICAST_ALL = 8, 49, 29
 """Missing in Python's socket module; from asm-generic/socket.h, linux/in.h and linux/in6.h."""
 UDP_HEADER = 8
 """A filter of a UDP socket sees the UDP header first (udp_queue_rcv_one_skb in net/ipv4/udp.c)."""
@@ -91,9 +92,18 @@ class Reader:
 
 
 def prepare(sock: socket.socket) -> None:
-    """Set the receive buffer and enable timestamps. Raises OSError."""
+    """Set the receive buffer, timestamps, and the priority of sent frames. Raises OSError."""
+    prepare_sending(sock)
     sock.setsockopt(socket.SOL_SOCKET, SO_RCVBUFFORCE, RECEIVE_BUFFER)
     sock.setsockopt(socket.SOL_SOCKET, SO_TIMESTAMPNS_NEW, 1)
+
+
+def packet_info(source: str, index: int = 0) -> tuple[int, int, bytes]:
+    """Return the ancillary data that sets a datagram's source address and, unless `index` is 0, its interface."""
+    if ":" in source:
+        info = struct.pack("=16si", socket.inet_pton(socket.AF_INET6, source), index)
+        return socket.IPPROTO_IPV6, socket.IPV6_PKTINFO, info
+    return socket.IPPROTO_IP, IP_PKTINFO, struct.pack("=i4s4x", index, socket.inet_aton(source))
 
 
 def magic() -> list[socket_filter.Instruction]:

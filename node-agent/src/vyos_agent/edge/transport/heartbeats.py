@@ -16,11 +16,13 @@ from vyos_agent.core.events import Datagram
 from vyos_agent.core.model import UNICAST, LinkName
 from vyos_agent.edge.config.configure_request import DesiredCluster
 from vyos_agent.edge.kernel.link_monitor import Links
+from vyos_agent.edge.kernel.node_addresses import NodeAddresses
 from vyos_agent.edge.kernel.rtnetlink import Link
 from vyos_agent.edge.transport import unicast
 from vyos_agent.edge.transport.datagrams import FRAMES_MAX
 from vyos_agent.edge.transport.endpoints import Endpoints
 from vyos_agent.edge.transport.multicast import Multicast, open_socket
+from vyos_agent.edge.transport.sources import Sources
 from vyos_agent.edge.transport.unicast import Unicast
 from vyos_agent.guardian.plan import PreparedDatagram
 from vyos_api.runtime.log_format import About
@@ -29,17 +31,31 @@ logger = logging.getLogger(__name__)
 
 RETRY_S = 1.0
 """Delay before a failed socket is opened again."""
+LATE_MS = 50
+"""How late a frame may be before it counts as missing."""
+REJOIN_MAX_MS = 60_000
+"""The longest time between two attempts to join the group again on an interface where no frame arrives."""
 
 
 class Heartbeats:
     """The sockets of one endpoint. Call `apply` when the configuration changes, and `listen` to receive frames."""
 
     def __init__(
-        self, desired: DesiredCluster, endpoints: Endpoints, links: Links, hub: Unicast, wake: Callable[[], None]
+        self,
+        desired: DesiredCluster,
+        endpoints: Endpoints,
+        links: Links,
+        addresses: NodeAddresses,
+        hub: Unicast,
+        wake: Callable[[], None],
     ) -> None:
         self._desired = desired
         self.endpoints = endpoints
         self._links = links
+        self._addresses = addresses
+        self._sources = Sources()
+        self._silences: dict[LinkName, tuple[int, int]] = {}
+        """Since when no frame has arrived on each interface, and when the group is joined there again."""
         self._wake = wake
         self._multicast = Multicast(endpoints)
         self._unicast = hub.open(desired.core.cluster_id, desired.config.cluster, self._frames_came)
@@ -61,6 +77,7 @@ class Heartbeats:
         self._multicast.expect(desired.core.members)
         nodes = endpoints.nodes if endpoints.unicast else {}
         self._unicast.configure(endpoints.port, unicast.others(desired.core.me, nodes.items()))
+        self._choose_sources()
 
     def settle(self) -> None:
         """Close the sockets that are no longer needed, once the core uses the new ones."""
@@ -99,6 +116,9 @@ class Heartbeats:
         """Return the frames that have arrived, oldest first."""
         found = self._multicast.drain(at_ms)
         self._backlog = len(found) == FRAMES_MAX
+        for frame in found:
+            self._silences.pop(frame.interface, None)
+        self._rejoin_if_silent(at_ms)
         straight = self._unicast.drain(at_ms) if self.endpoints.unicast else ()
         return tuple(sorted(found + straight, key=lambda f: f.at_ms)) if straight else found
 
@@ -147,6 +167,31 @@ class Heartbeats:
         if name in self.endpoints.interfaces and self._multicast.index(name) != (link.index if link else None):
             self._open_later()
 
+    def addresses_changed(self) -> None:
+        """Handle a change of the node's own addresses. An interface that loses its memberships loses these, too."""
+        self._choose_sources()
+        self._silences = {name: (since_ms, 0) for name, (since_ms, _) in self._silences.items()}
+
+    def _choose_sources(self) -> None:
+        core, multicast = self._desired.core, self._multicast
+        self._sources.update(
+            self._addresses.entries,
+            indexes={link.index for name in self.endpoints.interfaces if (link := self._links.get(name))},
+            shared={address.ip for group in core.groups for address in group.addresses},
+            named=self.endpoints.nodes.get(core.me, ()),
+        )
+        multicast.address(self._sources.for_group, self.endpoints.ttl)
+        self._unicast.address(self._sources.for_member)
+
+    def _rejoin_if_silent(self, at_ms: int) -> None:
+        """Join the group again where two frames in a row are missing, and then less and less often."""
+        patience_ms = 2 * self._desired.core.keepalive_ms + LATE_MS
+        for name in self._multicast.interfaces:
+            since_ms, due_ms = self._silences.setdefault(name, (at_ms, 0))
+            if at_ms >= max(due_ms, since_ms + patience_ms):
+                self._silences[name] = since_ms, at_ms + min(at_ms - since_ms, REJOIN_MAX_MS)
+                self._links.soon(self._multicast.rejoining(name))
+
     def _frames_came(self) -> None:
         if self._listening:
             self._wake()
@@ -162,6 +207,7 @@ class Heartbeats:
         if fd >= 0:
             self._loop.remove_reader(fd)
         sock = self._multicast.detach(interface)
+        self._silences.pop(interface, None)
         if sock is not None:
             self._links.soon(sock.close)
 
@@ -180,7 +226,6 @@ class Heartbeats:
         """Open a socket on each heartbeat interface that exists, and replace those of replaced interfaces."""
         async with self._opening:
             self._unopened = {n: text for n, text in self._unopened.items() if self._links.get(n) is not None}
-            self._multicast.set_ttl(self.endpoints.ttl)  # `StagedHeartbeats` handles all other changes
             for name in self.endpoints.interfaces:
                 link = self._links.get(name)
                 if self._multicast.index(name) == (link.index if link else None):
@@ -201,6 +246,7 @@ class Heartbeats:
             return
         self._unopened.pop(name, None)
         self._multicast.attach(name, link.index, sock)
+        self._choose_sources()
         if self._listening:
             self._listen(name)
         cluster = self._desired.config.cluster

@@ -81,10 +81,11 @@ class LinkStates:
         here = interface(name)
         if here is None:
             return LinkChanged(name, self._unicast_is_up(desired), self._heartbeats.over(name).unicast_accepted), None
+        mac = link.mac if (link := self._links.get(here)) is not None else b""
         if name not in (*self._heartbeats.core.interfaces, *desired.config.interfaces):
-            return LinkChanged(name, self._is_up(here)), None
+            return LinkChanged(name, self._is_up(here), mac=mac), None
         why = self._trouble(name, here)
-        return LinkChanged(name, self._is_up(here), why is None), why
+        return LinkChanged(name, self._is_up(here), why is None, mac), why
 
     def _trouble(self, name: LinkName, here: str) -> Deviation | None:
         link = self._links.get(here)

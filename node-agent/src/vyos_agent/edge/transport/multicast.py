@@ -8,26 +8,23 @@ from __future__ import annotations
 
 import collections
 import contextlib
-import dataclasses
 import errno
-import functools
 import logging
 import socket
 import struct
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 
 from vyos_agent.core.events import Datagram
 from vyos_agent.core.model import LinkName, wire_id
 from vyos_agent.edge import socket_filter
 from vyos_agent.edge.transport import datagrams
 from vyos_agent.edge.transport.endpoints import Endpoints
-from vyos_agent.guardian.plan import PLANS_MAX, Ancillary, Destination, PreparedDatagram
+from vyos_agent.guardian.plan import Ancillary, PreparedDatagram
 
 logger = logging.getLogger(__name__)
 
 SO_BINDTOIFINDEX = 62
-IP_PKTINFO = 8
-"""Missing in Python's socket module; from asm-generic/socket.h and linux/in.h."""
+"""Missing in Python's socket module; from asm-generic/socket.h."""
 SENDER = slice(28, 32)
 """The sender's position in a frame (core/wire.py). It is not authenticated here, so it is used for reports only."""
 
@@ -43,10 +40,22 @@ def open_socket(endpoints: Endpoints, cluster_id: bytes, index: int) -> socket.s
         datagrams.prepare(sock)
         socket_filter.attach(sock, socket_filter.program([*datagrams.magic(), *datagrams.of_cluster(cluster_id)]))
         (_bind_v4 if v4 else _bind_v6)(sock, endpoints, index)
+        _set_membership(sock, endpoints.group, index, member=True)
     except OSError:
         sock.close()
         raise
     return sock
+
+
+def join_again(sock: socket.socket, group: str, index: int) -> None:
+    """Leave the group and join it again. Blocks. Errors are ignored, because the caller repeats this.
+
+    The socket does not learn that the kernel has dropped its membership, as it does when the MTU is too small for a
+    moment. Joining also sends a report, by which a snooping switch learns of the member again.
+    """
+    for member in (False, True):
+        with contextlib.suppress(OSError):
+            _set_membership(sock, group, index, member=member)
 
 
 class Multicast:
@@ -57,6 +66,8 @@ class Multicast:
         self.errors: collections.Counter[str] = collections.Counter()
         """Datagrams that the kernel refused, by the error's name."""
         self._sockets: dict[str, tuple[int, socket.socket]] = {}
+        self._ancillary: dict[str, Ancillary] = {}
+        """The interface, source address and TTL of the frames, for each socket that has a source."""
         self.failing: dict[str, str] = {}
         """The error's name, for each interface that refused the latest frame."""
         self._reader = datagrams.Reader(self._record_source)
@@ -67,15 +78,18 @@ class Multicast:
         """Set the members whose addresses `source` looks up."""
         self._members = frozenset(_sender(member) for member in members)
 
-    def set_ttl(self, ttl: int) -> None:
-        """Change the TTL of the frames."""
-        if ttl != self.endpoints.ttl:
-            self.endpoints = dataclasses.replace(self.endpoints, ttl=ttl)
-            for _, sock in self._sockets.values():
-                _set_ttl(sock, ttl)
+    def address(self, source_for: Callable[[str, int], str | None], ttl: int) -> None:
+        """Set the TTL of the frames, and their source, which is `source_for(group, index)` on each interface."""
+        v4 = self.endpoints.version == 4
+        level, kind = (socket.IPPROTO_IP, socket.IP_TTL) if v4 else (socket.IPPROTO_IPV6, socket.IPV6_HOPLIMIT)
+        self._ancillary = {
+            interface: (datagrams.packet_info(source, index), (level, kind, struct.pack("=i", ttl)))
+            for interface, (index, _) in self._sockets.items()
+            if (source := source_for(self.endpoints.group, index)) is not None
+        }
 
     def attach(self, interface: str, index: int, sock: socket.socket) -> None:
-        """Use this socket for an interface that has none."""
+        """Use this socket for an interface that has none. It sends nothing until `address` is called."""
         assert interface not in self._sockets, interface
         self._sockets[interface] = (index, sock)
         self._reader.add(interface, sock)
@@ -84,6 +98,7 @@ class Multicast:
         """Stop using an interface's socket and return it. The caller closes it, as leaving a group takes the RTNL
         lock."""
         _, sock = self._sockets.pop(interface, (0, None))
+        self._ancillary.pop(interface, None)
         if sock is not None:
             self._reader.remove(sock)
         return sock
@@ -91,6 +106,11 @@ class Multicast:
     def index(self, interface: str) -> int | None:
         """Return the index of the interface that the socket is bound to."""
         return self._sockets[interface][0] if interface in self._sockets else None
+
+    def rejoining(self, interface: str) -> Callable[[], None]:
+        """Return a function for a worker thread that joins the group again on an interface with a socket."""
+        index, sock = self._sockets[interface]
+        return lambda: join_again(sock, self.endpoints.group, index)
 
     def fileno(self, interface: str) -> int:
         """Return the socket's descriptor, or -1 if the interface has none."""
@@ -114,10 +134,11 @@ class Multicast:
 
     def prepared(self, frames: Mapping[LinkName, Sequence[bytes]]) -> list[PreparedDatagram]:
         """Return the datagrams with which the guardian can send a frame's parts on each interface."""
-        group, port, ttl = self.endpoints.group, self.endpoints.port, self.endpoints.ttl
+        target = self.endpoints.group, self.endpoints.port
+        family = int(socket.AF_INET if self.endpoints.version == 4 else socket.AF_INET6)
         return [
-            (*_envelope(group, port, ttl, index), data)
-            for interface, (index, _) in self._sockets.items()
+            (family, self.endpoints.port, target, ancillary, data)
+            for interface, ancillary in self._ancillary.items()
             for data in frames.get(interface, ())
         ]
 
@@ -125,8 +146,10 @@ class Multicast:
         try:
             if interface not in self._sockets:
                 raise OSError(errno.ENODEV, "no socket")
+            if interface not in self._ancillary:
+                raise OSError(errno.EADDRNOTAVAIL, "the node has no address of its own")
             for data in parts:
-                self._sockets[interface][1].sendto(data, target)
+                self._sockets[interface][1].sendmsg([data], self._ancillary[interface], 0, target)
         except OSError as error:
             self._failed(interface, error)
             return False
@@ -156,49 +179,28 @@ class Multicast:
             self._sources[link, sender] = address
 
 
-@functools.lru_cache(PLANS_MAX)
-def _envelope(group: str, port: int, ttl: int, index: int) -> tuple[int, int, Destination, Ancillary]:
-    """Return a `Datagram` without its content."""
-    if ":" not in group:
-        place = (socket.IPPROTO_IP, IP_PKTINFO, struct.pack("=i8x", index))
-        hops = (socket.IPPROTO_IP, socket.IP_TTL, struct.pack("=i", ttl))
-        return int(socket.AF_INET), port, (group, port), (place, hops)
-    place = (socket.IPPROTO_IPV6, socket.IPV6_PKTINFO, struct.pack("=16xi", index))
-    hops = (socket.IPPROTO_IPV6, socket.IPV6_HOPLIMIT, struct.pack("=i", ttl))
-    return int(socket.AF_INET6), port, (group, port, 0, index), (place, hops)
-
-
 def _sender(member: str) -> bytes:
     return wire_id(member).to_bytes(4, "big")
 
 
-def _set_ttl(sock: socket.socket, ttl: int) -> None:
-    if sock.family == socket.AF_INET:
-        sock.setsockopt(socket.IPPROTO_IP, socket.IP_MULTICAST_TTL, ttl)
-    else:
-        sock.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_MULTICAST_HOPS, ttl)
-
-
 def _bind_v4(sock: socket.socket, endpoints: Endpoints, index: int) -> None:
-    group = socket.inet_aton(endpoints.group)
     sock.setsockopt(socket.IPPROTO_IP, datagrams.IP_MULTICAST_ALL, 0)
-    sock.setsockopt(socket.IPPROTO_IP, socket.IP_MULTICAST_IF, struct.pack("=4s4si", b"", b"", index))
-    _set_ttl(sock, endpoints.ttl)
     sock.setsockopt(socket.IPPROTO_IP, socket.IP_MULTICAST_LOOP, 0)
     sock.bind((endpoints.group, endpoints.port))
-    sock.setsockopt(socket.IPPROTO_IP, socket.IP_ADD_MEMBERSHIP, struct.pack("=4s4si", group, b"", index))
 
 
 def _bind_v6(sock: socket.socket, endpoints: Endpoints, index: int) -> None:
     sock.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 1)
     with contextlib.suppress(OSError):  # before Linux 4.20, groups that other processes joined are received, too
         sock.setsockopt(socket.IPPROTO_IPV6, datagrams.IPV6_MULTICAST_ALL, 0)
-    sock.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_MULTICAST_IF, index)
-    _set_ttl(sock, endpoints.ttl)
     sock.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_MULTICAST_LOOP, 0)
     sock.bind((endpoints.group, endpoints.port, 0, index))
-    sock.setsockopt(
-        socket.IPPROTO_IPV6,
-        socket.IPV6_JOIN_GROUP,
-        struct.pack("=16si", socket.inet_pton(socket.AF_INET6, endpoints.group), index),
-    )
+
+
+def _set_membership(sock: socket.socket, group: str, index: int, *, member: bool) -> None:
+    if sock.family == socket.AF_INET:
+        option = socket.IP_ADD_MEMBERSHIP if member else socket.IP_DROP_MEMBERSHIP
+        sock.setsockopt(socket.IPPROTO_IP, option, struct.pack("=4s4xi", socket.inet_aton(group), index))
+    else:
+        option = socket.IPV6_JOIN_GROUP if member else socket.IPV6_LEAVE_GROUP
+        sock.setsockopt(socket.IPPROTO_IPV6, option, struct.pack("=16si", socket.inet_pton(sock.family, group), index))

@@ -19,6 +19,7 @@ from vyos_agent.core.events import Datagram
 from vyos_agent.core.model import Config, Keyring, LinkName, VirtualLink
 from vyos_agent.edge.config.configure_request import DesiredCluster
 from vyos_agent.edge.kernel.link_monitor import Links
+from vyos_agent.edge.kernel.node_addresses import NodeAddresses
 from vyos_agent.edge.kernel.rtnetlink import Link
 from vyos_agent.edge.transport.endpoints import Endpoints, endpoints_of, interface
 from vyos_agent.edge.transport.heartbeats import Heartbeats
@@ -86,9 +87,11 @@ class Former:
 class StagedHeartbeats:
     """The current and the former endpoints of one cluster, with the methods of `Heartbeats`."""
 
-    def __init__(self, desired: DesiredCluster, links: Links, hub: Unicast, wake: Callable[[], None]) -> None:
+    def __init__(
+        self, desired: DesiredCluster, links: Links, addresses: NodeAddresses, hub: Unicast, wake: Callable[[], None]
+    ) -> None:
         self._desired = desired
-        self._links, self._hub, self._wake = links, hub, wake
+        self._links, self._addresses, self._hub, self._wake = links, addresses, hub, wake
         self._loop = asyncio.get_running_loop()
         self._endpoints = endpoints_of(desired)
         self.current = self._heartbeats_of(desired, self._endpoints)
@@ -245,6 +248,11 @@ class StagedHeartbeats:
         for heartbeats in self._all:
             heartbeats.link_changed(name, link)
 
+    def addresses_changed(self) -> None:
+        """Handle a change of the node's own addresses."""
+        for heartbeats in self._all:
+            heartbeats.addresses_changed()
+
     # -- helpers
 
     @property
@@ -252,7 +260,7 @@ class StagedHeartbeats:
         return [self.current, *(each.heartbeats for each in self._former)]
 
     def _heartbeats_of(self, desired: DesiredCluster, endpoints: Endpoints) -> Heartbeats:
-        return Heartbeats(desired, endpoints, self._links, self._hub, self._wake)
+        return Heartbeats(desired, endpoints, self._links, self._addresses, self._hub, self._wake)
 
     def _made(self, found: Endpoints, heartbeats: Heartbeats) -> Former:
         self._count += 1

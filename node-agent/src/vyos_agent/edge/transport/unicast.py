@@ -21,7 +21,7 @@ from vyos_agent.core.model import UNICAST
 from vyos_agent.edge import socket_filter
 from vyos_agent.edge.process import clock
 from vyos_agent.edge.transport import datagrams
-from vyos_agent.guardian.plan import PreparedDatagram
+from vyos_agent.guardian.plan import Ancillary, PreparedDatagram
 from vyos_api.runtime.log_format import About
 
 logger = logging.getLogger(__name__)
@@ -47,6 +47,8 @@ class UnicastPort:
         """When the latest unicast frame was received."""
         self.errors: collections.Counter[str] = collections.Counter()
         """Datagrams that the kernel refused, by the error's name."""
+        self._ancillary: dict[str, Ancillary] = {}
+        """The source address for each node address that has one."""
         self._hub = hub
         self._waking = False
         self._failing: dict[str, str] = {}
@@ -58,11 +60,16 @@ class UnicastPort:
 
     def configure(self, port: int, members: dict[str, tuple[str, ...]]) -> None:
         """Set the port and the other members' node addresses; without addresses, unicast is not used."""
-        self.port, self.members = port, members
+        self.port, self.members, self._ancillary = port, members, {}
         self._failing = {a: e for a, e in self._failing.items() if any(a in found for found in members.values())}
         if not members:
             self.queue.clear()
         self._hub.changed()
+
+    def address(self, source_for: Callable[[str], str | None]) -> None:
+        """Set the source of the frames to each node address. Nothing is sent before."""
+        sources = {address: source_for(address) for found in self.members.values() for address in found}
+        self._ancillary = {address: (datagrams.packet_info(source),) for address, source in sources.items() if source}
 
     def send(self, parts: Sequence[bytes]) -> bool:
         """Send a frame's parts to every address of every member. Returns whether at least one address accepted all of
@@ -71,9 +78,9 @@ class UnicastPort:
 
     def prepared(self, parts: Sequence[bytes]) -> Iterator[PreparedDatagram]:
         """Yield the datagrams with which the guardian can send a frame's parts to every address of every member."""
-        for address in (address for found in self.members.values() for address in found):
+        for address, ancillary in self._ancillary.items():
             family = socket.AF_INET if _version(address) == 4 else socket.AF_INET6
-            yield from ((int(family), self.port, (address, self.port), (), data) for data in parts)
+            yield from ((int(family), self.port, (address, self.port), ancillary, data) for data in parts)
 
     def drain(self, now: int) -> tuple[Datagram, ...]:
         """Return the frames that have arrived. Never blocks."""
@@ -109,8 +116,10 @@ class UnicastPort:
             sock = self._hub.socket(_version(address), self.port)
             if sock is None:
                 raise OSError(errno.ENODEV, "no socket")
+            if address not in self._ancillary:
+                raise OSError(errno.EADDRNOTAVAIL, "the node has no address of its own")
             for data in parts:
-                sock.sendto(data, (address, self.port))
+                sock.sendmsg([data], self._ancillary[address], 0, (address, self.port))
         except OSError as error:
             name = errno.errorcode.get(error.errno or 0, "EIO")
             self.errors[name] += 1

@@ -1,0 +1,226 @@
+"""Keep heartbeats out of connection tracking, and notice when another program removes tables of nftables.
+
+Untracked datagrams need no entry in the conntrack table, and no NAT rule applies to them, including those of
+kube-proxy (docs/decisions/0017-untracked-heartbeats.md). For each UDP port in use, the daemon keeps this table:
+
+    table inet vyos-heartbeats-694 {
+        chain prerouting {
+            type filter hook prerouting priority raw
+            udp dport 694 @th,64,32 0x56594342 fib daddr type != unicast notrack
+        }
+        chain output {
+            type filter hook output priority raw
+            udp dport 694 @th,64,32 0x56594342 notrack
+        }
+    }
+
+It is loaded by netlink, because a node need not have nft. pyroute2 cannot encode `fib` correctly, so the attributes are
+packed here, with the numbers of linux/netfilter/nf_tables.h.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import errno
+import functools
+import logging
+import socket
+import struct
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping
+from typing import Any
+
+from pyroute2.netlink import NETLINK_NETFILTER, NLA_F_NESTED, NLM_F_CREATE, NLM_F_DUMP, NLM_F_EXCL, NLM_F_REQUEST
+
+from vyos_agent.core.wire import MAGIC
+from vyos_agent.edge.kernel.netlink_socket import HEADER, NetlinkSocket
+
+logger = logging.getLogger(__name__)
+
+PAUSE_S = 0.05
+"""The shortest time between two looks at the tables. kube-proxy may change the ruleset all the time."""
+READS_MAX = 64
+"""More events than fit into the socket's small buffer."""
+
+_NFTABLES, _EVENT_GROUP = 10, 7
+_BATCH_BEGIN, _BATCH_END = 16, 17
+_NEW_TABLE, _GET_TABLE, _DELETE_TABLE, _NEW_CHAIN, _NEW_RULE = (_NFTABLES << 8 | kind for kind in (0, 1, 2, 3, 6))
+_INET = 1
+_PREROUTING, _OUTPUT, _RAW_PRIORITY = 0, 3, -300
+_REGISTER, _L4PROTO, _TRANSPORT_HEADER, _ADDRESS_TYPE, _OF_DESTINATION, _UNICAST = 1, 16, 2, 3, 2, 1
+_EQUAL, _UNEQUAL = 0, 1
+_NAME, _HANDLE = 1, 4
+_FAMILY = struct.Struct("!BxH")
+"""struct nfgenmsg: the family, and in the limits of a transaction the subsystem."""
+_ATTRIBUTE = struct.Struct("=HH")
+
+Tables = Mapping[str, int]
+"""The handle of each table, by name. A table that is created again has another handle."""
+
+
+class Ruleset:
+    """The daemon's view of nftables. There is one per daemon, in the event loop's thread."""
+
+    def __init__(self, run: Callable[[Callable[[], Any]], Awaitable[Any]]) -> None:
+        """`run(work)` calls a function in a worker thread: a firewall that loads its rules holds a lock meanwhile."""
+        self.listeners: set[Callable[[Tables], None]] = set()
+        """Called after each change of the ruleset."""
+        self._run = run
+        self._ports: frozenset[int] = frozenset()
+        self._socket: NetlinkSocket | None = None
+        self._task: asyncio.Task[None] | None = None
+        self._problem = ""
+
+    def start(self) -> None:
+        """Watch the ruleset. A kernel without nftables is only logged, because heartbeats usually pass anyway."""
+        try:
+            events = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW | socket.SOCK_NONBLOCK, NETLINK_NETFILTER)
+        except OSError as error:
+            self._report(error)
+            return
+        self._task = asyncio.get_running_loop().create_task(self._watch(events), name="ruleset")
+        self._task.add_done_callback(lambda _: events.close())
+
+    async def untrack(self, ports: Iterable[int]) -> None:
+        """Exempt the heartbeats on exactly these UDP ports from connection tracking."""
+        before, self._ports = self._ports, frozenset(ports)
+        if self._ports != before:
+            await self._apply(before - self._ports)
+
+    async def tables(self) -> Tables:
+        """Return the present tables. Raises OSError."""
+        found: Tables = await self._run(self._read)
+        return found
+
+    async def close(self) -> None:
+        """Stop watching, and remove the daemon's tables."""
+        if self._task is not None:
+            self._task.cancel()
+            await asyncio.wait([self._task])
+        await self.untrack(())
+        if self._socket is not None:
+            await self._run(self._socket.close)
+
+    async def _watch(self, events: socket.socket) -> None:
+        """Treat each event as a mere hint, because a large ruleset causes thousands."""
+        try:
+            events.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 0)
+            events.bind((0, 1 << _EVENT_GROUP - 1))
+        except OSError as error:
+            self._report(error)
+            return
+        while True:
+            with contextlib.suppress(OSError):  # ENOBUFS: there were more events
+                await asyncio.get_running_loop().sock_recv(events, 1)
+            with contextlib.suppress(BlockingIOError):
+                for _ in range(READS_MAX):
+                    _discard(events)
+            await self._apply(frozenset())
+            await asyncio.sleep(PAUSE_S)
+
+    async def _apply(self, unused: frozenset[int]) -> None:
+        try:
+            tables = await self.tables()
+            for listener in tuple(self.listeners):
+                listener(tables)
+            changes = [_removal(port) for port in unused if _table(port) in tables]
+            changes += [_creation(port) for port in self._ports if _table(port) not in tables]
+            for requests in changes:
+                await self._run(functools.partial(self._commit, requests))
+        except OSError as error:
+            self._report(error)
+
+    def _report(self, error: OSError) -> None:
+        if str(error) != self._problem:
+            self._problem = str(error)
+            text = "cannot use nftables (%s): NAT rules or a full conntrack table can stop heartbeats"
+            logger.warning(text, error.strerror)
+
+    # -- in the worker thread
+
+    def _netlink(self) -> NetlinkSocket:
+        self._socket = self._socket or NetlinkSocket(NETLINK_NETFILTER)
+        return self._socket
+
+    def _read(self) -> Tables:
+        tables = (dict(_unpack(answer)) for answer in self._netlink().dump(_message(_GET_TABLE, NLM_F_DUMP, family=0)))
+        return {t[_NAME].rstrip(b"\0").decode(errors="replace"): int.from_bytes(t.get(_HANDLE, b"")) for t in tables}
+
+    def _commit(self, requests: list[bytes]) -> None:
+        begin, end = (_message(kind, 0, family=0, subsystem=_NFTABLES) for kind in (_BATCH_BEGIN, _BATCH_END))
+        refusal = next(filter(None, self._netlink().change([begin, *requests, end])), None)
+        if refusal is not None and refusal.errno != errno.EEXIST:  # another daemon with the same port was faster
+            raise refusal
+
+
+def _discard(events: socket.socket) -> None:
+    try:
+        events.recv(1)
+    except OSError as error:
+        if error.errno != errno.ENOBUFS:
+            raise
+
+
+def _table(port: int) -> str:
+    return f"vyos-heartbeats-{port}"
+
+
+def _removal(port: int) -> list[bytes]:
+    return [_message(_NEW_TABLE, NLM_F_CREATE, {1: _table(port)}), _message(_DELETE_TABLE, 0, {1: _table(port)})]
+
+
+def _creation(port: int) -> list[bytes]:
+    """Return the requests for the table in this module's description."""
+    heartbeat = [
+        ("meta", {1: _REGISTER, 2: _L4PROTO}),
+        _compare(_EQUAL, bytes([socket.IPPROTO_UDP])),
+        ("payload", {1: _REGISTER, 2: _TRANSPORT_HEADER, 3: 2, 4: 2}),
+        _compare(_EQUAL, port.to_bytes(2)),
+        ("payload", {1: _REGISTER, 2: _TRANSPORT_HEADER, 3: 8, 4: len(MAGIC)}),
+        _compare(_EQUAL, MAGIC),
+    ]
+    # Forwarded datagrams stay tracked. Otherwise, a stranger could pass a firewall that accepts untracked packets.
+    not_forwarded = [
+        ("fib", {1: _REGISTER, 2: _ADDRESS_TYPE, 3: _OF_DESTINATION}),
+        _compare(_UNEQUAL, struct.pack("=I", _UNICAST)),
+    ]
+    table = _table(port)
+    requests = [_message(_NEW_TABLE, NLM_F_CREATE | NLM_F_EXCL, {1: table})]
+    for chain, hook, tests in (("prerouting", _PREROUTING, heartbeat + not_forwarded), ("output", _OUTPUT, heartbeat)):
+        rule = [{1: name, 2: operands} for name, operands in (*tests, ("notrack", {}))]
+        requests.append(
+            _message(_NEW_CHAIN, NLM_F_CREATE, {1: table, 3: chain, 4: {1: hook, 2: _RAW_PRIORITY}, 7: "filter"})
+        )
+        requests.append(_message(_NEW_RULE, NLM_F_CREATE, {1: table, 2: chain, 4: rule}))
+    return requests
+
+
+def _compare(operator: int, value: bytes) -> tuple[str, dict[int, Any]]:
+    return "cmp", {1: _REGISTER, 2: operator, 3: {1: value}}
+
+
+def _message(kind: int, flags: int, attributes: object = b"", *, family: int = _INET, subsystem: int = 0) -> bytes:
+    body = _FAMILY.pack(family, subsystem) + _pack(attributes)
+    return HEADER.pack(HEADER.size + len(body), kind, flags | NLM_F_REQUEST, 0, 0) + body
+
+
+def _pack(value: Any) -> bytes:
+    """Encode a number, a text, bytes, a dictionary of attributes by type, or a list of such dictionaries."""
+    if isinstance(value, int):
+        return value.to_bytes(4, signed=True)
+    if isinstance(value, str | bytes):
+        return value.encode() + b"\0" if isinstance(value, str) else value
+    packed = b""
+    for kind, each in value.items() if isinstance(value, dict) else ((1, each) for each in value):
+        data, nested = _pack(each), NLA_F_NESTED * isinstance(each, dict | list)
+        packed += _ATTRIBUTE.pack(_ATTRIBUTE.size + len(data), kind | nested) + data + bytes(-len(data) % 4)
+    return packed
+
+
+def _unpack(message: bytes) -> Iterator[tuple[int, bytes]]:
+    """Yield the type and the value of each attribute of a message."""
+    at = HEADER.size + _FAMILY.size
+    while at < len(message):
+        length, kind = _ATTRIBUTE.unpack_from(message, at)
+        yield kind, message[at + _ATTRIBUTE.size : at + length]
+        at += length + -length % 4

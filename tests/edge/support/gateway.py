@@ -1,0 +1,227 @@
+"""Routers between a LAN and a WAN, with a client whose traffic passes through their owner.
+
+    client ---- LAN 192.168.0.0/24 ---- eth0  r1, r2, ...  eth1 ---- WAN 192.168.1.0/24 ---- server
+                shared: 192.168.0.1                                  shared: 192.168.1.1
+
+Each daemon reads its own manifest, as on a router without Kubernetes. `make chaos` uses this network, too.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import os
+import select
+import signal
+import socket
+import subprocess
+import threading
+import time
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+from typing import Any
+
+from edge.support.lan import START_S, Lan, Router, lan
+from edge.support.waiting import wait
+from testbed import netns
+
+INSIDE, OUTSIDE = "192.168.0.1", "192.168.1.1"
+CLIENT, SERVER = "192.168.0.50", "192.168.1.50"
+GROUP = "cluster"
+PROBE_S = 0.01
+"""The time between two datagrams of the client."""
+ANSWER_S = 0.25
+"""After this time, a datagram without an answer counts as lost."""
+
+
+class Traffic(threading.Thread):
+    """Sends datagrams from the client to the server, which returns them, and records which ones come back."""
+
+    def __init__(self, client: str, server: str) -> None:
+        super().__init__(daemon=True)
+        self._client, self._server = (netns.within(place, _udp_socket) for place in (client, server))
+        self._server.bind((SERVER, 7))
+        self._sent_s: list[float] = []
+        self._answered: set[int] = set()
+        self._over = threading.Event()
+
+    def run(self) -> None:
+        while not self._over.is_set():
+            with contextlib.suppress(OSError):  # the client has no route, or its neighbor does not answer
+                self._client.sendto(len(self._sent_s).to_bytes(4), (SERVER, 7))
+            self._sent_s.append(time.monotonic())
+            while (left_s := self._sent_s[-1] + PROBE_S - time.monotonic()) > 0:
+                for ready in select.select([self._client, self._server], [], [], left_s)[0]:
+                    with contextlib.suppress(OSError):
+                        data, sender = ready.recvfrom(4)
+                        if ready is self._server:
+                            ready.sendto(data, sender)
+                        else:
+                            self._answered.add(int.from_bytes(data))
+
+    def stop(self) -> None:
+        self._over.set()
+        self.join()
+        self._client.close()
+        self._server.close()
+
+    def passes(self) -> bool:
+        """Return whether the last ten datagrams that had time for an answer got one."""
+        end = len(self._sent_s) - 2
+        return end > 10 and self._answered.issuperset(range(end - 10, end))
+
+    def outage_s(self, since_s: float) -> float:
+        """Return the longest time from a lost datagram to the next one that was answered; 0 if none was lost."""
+        end_s, longest_s = time.monotonic() - ANSWER_S, 0.0
+        next_s = end_s
+        for number in reversed(range(len(self._sent_s))):
+            sent_s = self._sent_s[number]
+            if sent_s < since_s:
+                break
+            if number in self._answered:
+                next_s = sent_s
+            elif sent_s < end_s:
+                longest_s = max(longest_s, next_s - sent_s)
+        return longest_s
+
+
+class Gateway:
+    """The routers, their spec and the traffic. The first router is the primary."""
+
+    def __init__(self, network: Lan, names: tuple[str, ...], directory: Path, spec: dict[str, Any]) -> None:
+        self.lan = network
+        self.routers = [network[name] for name in names]
+        self.client, self.server = network["client"], network["server"]
+        self.traffic = Traffic(self.client.place, self.server.place)
+        self.hooks = directory / "hooks"
+        self.hooks.mkdir(mode=0o755)
+        group = {"name": GROUP, "primary": names[0], "secondaries": names[1:]}
+        group |= {"services": [f"{INSIDE}/24/eth0", f"{OUTSIDE}/24/eth1"], **spec.pop("group", {})}
+        self.spec: dict[str, Any] = {
+            "interfaces": ["eth0"],
+            "keepaliveInterval": 200,
+            "deadInterval": 1_500,
+            "monitorDeadInterval": 20_000,
+            "initDeadInterval": 30_000,
+            "preSharedSecret": {"value": "only for tests"},
+            "groups": [group],
+            **spec,
+        }
+        self.generation = 1
+        self._others = contextlib.ExitStack()
+
+    def own_address(self, router: Router, link: int = 0) -> str:
+        """Return a router's own address on the LAN (0) or the WAN (1), with its prefix."""
+        return f"192.168.{link}.1{self.routers.index(router) + 1}/24"
+
+    # -- the daemons
+
+    def start(self, router: Router) -> None:
+        """Start a daemon with the present spec."""
+        peers = [f"--peer={r.name}={self.own_address(r)[:-3]}" for r in self.routers if r is not router]
+        router.start(
+            "--config", str(self._write(router)), "--hooks", str(self.hooks), *peers * ("unicast" in self.spec)
+        )
+
+    def start_all(self) -> None:
+        """Start all daemons, and wait until traffic passes through the primary."""
+        with ThreadPoolExecutor() as threads:
+            list(threads.map(self.start, self.routers))
+        self.settle(self.routers[0])
+
+    def reload(self, router: Router) -> None:
+        """Let a daemon read the present spec, and wait until it uses it."""
+        self._write(router)
+        router.send(signal.SIGHUP)
+        wait(lambda: router.cluster().get("generation") == self.generation, f"{router.name} to reload", START_S)
+
+    def kill_daemon(self, router: Router) -> None:
+        """Kill a daemon without its guardian, and wait until both have ended."""
+        assert router.process is not None
+        os.kill(router.daemon, signal.SIGKILL)
+        router.process.wait(START_S)
+        router.process = None
+
+    def move_to(self, router: Router) -> None:
+        router.ask("force", to="Active")
+        self.settle(router)
+
+    def _write(self, router: Router) -> Path:
+        head = {"apiVersion": "cluster.vyos.io/v1alpha1", "kind": "VyosCluster"}
+        path = router.directory / "cluster.yaml"
+        path.write_text(
+            json.dumps({**head, "metadata": {"name": "edge", "generation": self.generation}, "spec": self.spec})
+        )
+        return path
+
+    # -- the other software, and the switches
+
+    def hook(self, name: str, script: str) -> None:
+        (self.hooks / name).write_text(f"#!/bin/sh\n{script}\n")
+        (self.hooks / name).chmod(0o755)
+
+    def run(self, router: Router, *command: str) -> None:
+        """Run another program on a router until the network is removed."""
+        process = subprocess.Popen(["ip", "netns", "exec", router.place, *command])
+        self._others.callback(process.wait)
+        self._others.callback(process.kill)
+
+    def port(self, router: Router, state: str, link: int = 0) -> None:
+        """Set a port of a switch: "down", "blocked" with a carrier (as by spanning tree), or "forwarding"."""
+        settings = {"down": "down nomaster", "blocked": "nomaster up", "forwarding": f"master br{link} up"}
+        self.lan.bridge("link", "set", f"p{link or ''}-{router.name}", *settings[state].split())
+
+    # -- queries
+
+    def holders(self) -> list[frozenset[str]]:
+        """Return the routers that have each shared address."""
+        return [self.lan.watcher.holders(text.partition("/")[0]) for text in self.spec["groups"][0]["services"]]
+
+    def unsettled(self, owner: Router | None = None) -> str:
+        """Return why the routers do not agree on one working owner, or on this one; "" if they do."""
+        running = [router for router in self.routers if router.process is not None]
+        states = {router.name: (router.state(), router.owner()) for router in running}
+        name = owner.name if owner is not None else next(iter(states.values()))[1]
+        if states != {r.name: ("Owner" if r.name == name else "Standby", name) for r in running}:
+            return f"the states and owners are {states}"
+        if any(holders != {name} for holders in self.holders()):
+            return f"{name} is the owner, and the holders are {[sorted(each) for each in self.holders()]}"
+        return "" if self.traffic.passes() else "no traffic passes"
+
+    def settle(self, owner: Router | None = None, timeout_s: float = START_S) -> None:
+        """Wait until the routers agree on one working owner, or on this one."""
+        try:
+            wait(lambda: not self.unsettled(owner), "one working owner", timeout_s)
+        except AssertionError as error:
+            logs = "\n".join(f"--- {r.name}\n{r.log[-3000:]}" for r in self.routers)
+            raise AssertionError(f"{error}: {self.unsettled(owner)}\n{logs}") from None
+
+    def claims(self, router: Router) -> list[str]:
+        """Return the reasons for which this run of a daemon has taken the group, oldest first."""
+        return [move["reason"] for move in reversed(router.moves()) if move["kind"] == "Taken"]
+
+    def close(self) -> None:
+        self._others.close()
+        self.traffic.stop()
+
+
+@contextlib.contextmanager
+def gateway(directory: Path, names: tuple[str, ...] = ("r1", "r2"), **spec: Any) -> Iterator[Gateway]:
+    """Create the network, without daemons. `spec` replaces fields of the spec, and `group` those of its only group."""
+    with lan(directory, *names, "client", "server", links=2) as network:
+        for name in names:
+            network[name].exec("sysctl", "-qw", "net.ipv4.ip_forward=1", "net.ipv6.conf.all.forwarding=1")
+        for name, link, address, router in (("client", 0, CLIENT, INSIDE), ("server", 1, SERVER, OUTSIDE)):
+            host = network[name]
+            host.ip("link", "del", f"eth{1 - link}")
+            host.ip("-4", "address", "flush", "dev", f"eth{link}")
+            host.ip("address", "add", f"{address}/24", "dev", f"eth{link}")
+            host.ip("route", "add", "default", "via", router)
+        with contextlib.closing(Gateway(network, names, directory, spec)) as found:
+            found.traffic.start()
+            yield found
+
+
+def _udp_socket() -> socket.socket:
+    return socket.socket(socket.AF_INET, socket.SOCK_DGRAM | socket.SOCK_NONBLOCK)
