@@ -1,0 +1,358 @@
+"""`make chaos`: random events on real routers, judged by the traffic of a client behind them.
+
+A seed gives a spec and a sequence of events for each round. A harmless event must not move the group, and must lose no
+datagram. A fault must interrupt the traffic no longer than docs/concepts.md says. After each event, the routers must
+agree on one owner, and report no problem. Run it as root, on an otherwise idle machine.
+"""
+
+from __future__ import annotations
+
+import argparse
+import collections
+import dataclasses
+import os
+import random
+import signal
+import sys
+import tempfile
+import time
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any
+
+from edge.support.gateway import ANSWER_S, Gateway, gateway
+from edge.support.lan import Router
+from edge.support.waiting import wait
+
+EVENTS_PER_ROUND = 12
+INTERVALS_MS = ((200, 1_500), (500, 3_000), (1_000, 5_000))
+QUORUM_INTERVALS_MS = ((200, 3_400), (1_000, 5_000))
+INIT_DEAD_MS = 15_000
+"""Longer than any port is blocked here, as the default is for spanning tree."""
+SLACK_S = 0.5
+"""What a busy machine may add to a documented time."""
+MOMENT_S = 0.2
+"""The bound for what the documentation calls immediate."""
+REPORT_S = 45
+"""The time until a member has checked again who answers for the addresses (edge/lan/prober.py)."""
+FIREWALL = """flush ruleset
+table inet firewall {
+  chain input { type filter hook input priority 0; policy drop; ct state established,related accept; iif lo accept
+    udp dport { 694, 695 } accept; meta l4proto { icmp, icmpv6, igmp } accept; }
+  chain postrouting { type nat hook postrouting priority 100; ip daddr != 192.168.1.50 masquerade random; }
+}
+"""
+
+
+class Round:
+    """One spec on running routers, and what has happened to them."""
+
+    def __init__(self, routers: Gateway, rng: random.Random) -> None:
+        self.gateway, self.rng = routers, rng
+        self.owner = self.standby = routers.routers[0]
+        self.timeline: list[str] = []
+
+    @property
+    def keepalive_s(self) -> float:
+        return float(self.gateway.spec["keepaliveInterval"] / 1000)
+
+    @property
+    def dead_s(self) -> float:
+        return float(self.gateway.spec["deadInterval"] / 1000)
+
+    @property
+    def takeover_s(self) -> float:
+        """The dead interval, and the stagger of the last candidate."""
+        return self.dead_s + (len(self.gateway.routers) - 2) * (self.keepalive_s + 0.05)
+
+    def anyone(self) -> Router:
+        return self.rng.choice(self.gateway.routers)
+
+    def pause(self, least: float = 0.0, most: float = 2.0) -> None:
+        """Wait for a random number of dead intervals."""
+        time.sleep(self.rng.uniform(least, most) * self.dead_s)
+
+    def note(self, text: str) -> None:
+        self.timeline.append(f"{time.strftime('%T')}.{int(time.time() % 1 * 1000):03} {text}")
+
+    def port(self, router: Router, state: str, *links: int) -> None:
+        self.note(f"ports {links} of {router.name}: {state}")
+        for link in links:
+            self.gateway.port(router, state, link)
+
+    def replug(self, router: Router, *links: int, least: float = 0.0) -> None:
+        """Pull cables, and plug them into ports that spanning tree blocks for a while."""
+        self.port(router, "down", *links)
+        self.pause(least)
+        self.port(router, "blocked", *links)
+        self.pause()
+        self.port(router, "forwarding", *links)
+
+    def power_cycle(self, router: Router, least: float = 0.0) -> None:
+        router.send(signal.SIGSTOP)
+        self.port(router, "down", 0, 1)
+        router.end(signal.SIGKILL)
+        for link in ("eth0", "eth1"):
+            router.ip("-4", "address", "flush", "dev", link, "dynamic")
+        router.exec("nft", FIREWALL)
+        self.pause(least)
+        self.port(router, "forwarding", 0, 1)
+        self.gateway.start(router)
+
+    def drop_heartbeats(self, router: Router, hook: str) -> None:
+        router.exec(
+            "nft", f"table inet fault {{ chain c {{ type filter hook {hook} priority 0; udp dport 694-695 drop; }}; }}"
+        )
+        self.pause(1.2, 2.5)
+        router.exec("nft", "delete table inet fault")
+
+
+@dataclasses.dataclass(frozen=True)
+class Event:
+    """Something that happens to the routers. `cause` returns for how many seconds it may interrupt the traffic."""
+
+    cause: Callable[[Round], float | None]
+    harmless: bool
+    moves: bool
+
+
+EVENTS: dict[str, Event] = {}
+
+
+def event(*, harmless: bool, moves: bool = False) -> Callable[[Callable[[Round], float | None]], None]:
+    """Register an event under the name of its function."""
+    return lambda cause: EVENTS.update({cause.__name__: Event(cause, harmless, moves or not harmless)})
+
+
+# -- harmless events
+
+
+@event(harmless=True)
+def standby_restarted(r: Round) -> None:
+    r.standby.end(r.rng.choice((signal.SIGTERM, signal.SIGKILL)))
+    r.pause()
+    r.gateway.start(r.standby)
+
+
+@event(harmless=True)
+def standby_frozen(r: Round) -> None:
+    r.standby.send(signal.SIGSTOP)
+    r.pause()
+    r.standby.send(signal.SIGCONT)
+
+
+@event(harmless=True)
+def standby_powered_off(r: Round) -> None:
+    r.power_cycle(r.standby)
+
+
+@event(harmless=True)
+def standby_replugged(r: Round) -> None:
+    r.replug(r.standby, *r.rng.choice(((0,), (1,), (0, 1))))
+
+
+@event(harmless=True)
+def spec_edited(r: Round) -> None:
+    spec = r.gateway.spec
+    changes = r.rng.choice((_intervals, _fence, lambda rng, quorum: {"port": rng.choice((694, 695))}))
+    spec |= changes(r.rng, spec["quorum"])
+    r.note(f"spec: {spec}")
+    r.gateway.generation += 1
+    for router in r.rng.sample(r.gateway.routers, len(r.gateway.routers)):
+        r.gateway.reload(router)
+
+
+@event(harmless=True)
+def firewall_reloaded(r: Round) -> None:
+    router = r.anyone()
+    saved = f"flush ruleset\n{router.exec('nft', 'list', 'ruleset')}"
+    rules = r.rng.choice((FIREWALL, saved))
+    r.note(f"{router.name} loads {'a saved copy of its ruleset' if rules is saved else 'its own rules'}")
+    router.exec("nft", rules)
+
+
+@event(harmless=True)
+def address_comes_and_goes(r: Round) -> None:
+    router, address = r.anyone(), r.rng.choice(("192.168.0.99/24", "10.9.9.9/32", "fd00::99/64"))
+    r.note(f"{router.name} gets {address}")
+    router.ip("address", "add", address, "dev", "eth0")
+    r.pause(0, 0.5)
+    router.ip("address", "del", address, "dev", "eth0")
+
+
+@event(harmless=True)
+def own_address_goes_and_comes(r: Round) -> float:
+    router = r.anyone()
+    r.note(f"{router.name} loses its own address")
+    router.ip("address", "del", r.gateway.own_address(router), "dev", "eth0")
+    r.pause(0, 0.2 if "unicast" in r.gateway.spec or r.gateway.spec["quorum"] != "None" else 2)
+    router.ip("address", "add", r.gateway.own_address(router), "dev", "eth0")
+    return MOMENT_S * (router is r.owner)  # the route to the LAN goes with it, until the daemon has replaced that
+
+
+@event(harmless=True, moves=True)
+def planned_move(r: Round) -> None:
+    r.owner.ask("force", to="Standby")
+    wait(lambda: r.owner.state() != "Owner", "the move")
+
+
+@event(harmless=True, moves=True)
+def owner_restarted(r: Round) -> None:
+    r.owner.end()
+    r.gateway.start(r.owner)
+
+
+# -- faults
+
+
+@event(harmless=False)
+def owner_powered_off(r: Round) -> float:
+    r.power_cycle(r.owner, least=1.2)
+    return r.takeover_s
+
+
+@event(harmless=False)
+def owner_crashed(r: Round) -> float:
+    r.gateway.kill_daemon(r.owner)
+    r.pause()
+    r.gateway.start(r.owner)
+    return MOMENT_S
+
+
+@event(harmless=False)
+def owner_killed_with_guardian(r: Round) -> float:
+    r.owner.end(signal.SIGKILL)
+    r.pause()
+    r.gateway.start(r.owner)
+    return r.takeover_s + r.keepalive_s  # a daemon that restarts late gives the group to the best candidate
+
+
+@event(harmless=False)
+def owner_hangs(r: Round) -> float:
+    os.kill(r.owner.daemon, signal.SIGSTOP)
+    r.pause()
+    os.kill(r.owner.daemon, signal.SIGCONT)
+    return r.dead_s / 2
+
+
+@event(harmless=False)
+def owner_unplugged(r: Round) -> float:
+    r.replug(r.owner, r.rng.choice((0, 1)), least=1.2)
+    return r.takeover_s
+
+
+@event(harmless=False)
+def owner_cannot_send(r: Round) -> float:
+    r.drop_heartbeats(r.owner, "output")
+    return r.takeover_s
+
+
+@event(harmless=False)
+def standby_cannot_hear(r: Round) -> float:
+    r.drop_heartbeats(r.standby, "input")
+    return 2 * r.keepalive_s
+
+
+@event(harmless=False)
+def shared_address_removed(r: Round) -> float:
+    r.owner.ip("-4", "address", "flush", "dev", r.rng.choice(("eth0", "eth1")), "dynamic")
+    return r.keepalive_s
+
+
+@event(harmless=False)
+def mac_address_changed(r: Round) -> float:
+    r.owner.ip("link", "set", r.rng.choice(("eth0", "eth1")), "address", f"02:{r.rng.randbytes(5).hex(':')}")
+    return MOMENT_S
+
+
+# -- the search
+
+
+def _intervals(rng: random.Random, quorum: str) -> dict[str, Any]:
+    keepalive_ms, dead_ms = rng.choice(INTERVALS_MS if quorum == "None" else QUORUM_INTERVALS_MS)
+    return {"keepaliveInterval": keepalive_ms, "deadInterval": dead_ms}
+
+
+def _fence(rng: random.Random, quorum: str) -> dict[str, Any]:
+    return {"fence": rng.choice(("None", "Lifetime", "Nftables")[quorum != "None" :])}
+
+
+def _spec(rng: random.Random, routers: int) -> dict[str, Any]:
+    quorum = rng.choice(("None", "Majority")) if routers > 2 else "None"
+    spec = {"quorum": quorum, "initDeadInterval": INIT_DEAD_MS, **_intervals(rng, quorum), **_fence(rng, quorum)}
+    spec |= {"interfaces": rng.choice((["eth0"], ["eth0", "eth1"]))}
+    spec |= rng.choice(({}, {}, {"unicast": True}, {"mcastGroup": "ff05::4:2"}))
+    return spec
+
+
+def _suffer(r: Round, name: str) -> None:
+    """Cause one event, and wait for its end. Raises AssertionError."""
+    routers, found = r.gateway, EVENTS[name]
+    r.owner = next(router for router in routers.routers if router.state() == "Owner")
+    r.standby = r.rng.choice([router for router in routers.routers if router is not r.owner])
+    r.note(f"{name}; the owner is {r.owner.name}, the chosen standby {r.standby.name}")
+    begun_s, before = time.monotonic(), routers.lan.watcher.changes()
+    bound_s = found.cause(r) or 0.0
+    routers.settle(timeout_s=2 * r.takeover_s + SLACK_S)
+    wait(lambda: all(_is_well(router) for router in routers.routers), "reports without problems", REPORT_S)
+    time.sleep(ANSWER_S + r.rng.uniform(0, 2 * r.keepalive_s))
+    routers.settle(timeout_s=SLACK_S)
+    outage_s = routers.traffic.outage_s(begun_s)
+    r.note(f"traffic was interrupted for {outage_s:.2f} s")
+    assert outage_s <= bound_s + SLACK_S * (not found.harmless), f"the limit is {bound_s:.2f} s"
+    assert found.moves or routers.lan.watcher.changes() == before, "the holders of an address have changed"
+
+
+def _is_well(router: Router) -> bool:
+    """Return whether a member reports no problem, and all members of the group are ready for the next event."""
+    answer = router.ask("status")
+    candidates = answer["clusters"][0]["groups"][0]["candidates"] if answer else ()
+    return not router.deviations() and all(c["state"] == "Owner" or c["ready"] for c in candidates)
+
+
+def _round(seed: str, end_s: float, drawn: collections.Counter[str]) -> bool:
+    """Run the events of one seed, and print a timeline if one fails. Returns whether none did."""
+    rng = random.Random(seed)
+    names = ("r1", "r2", "r3")[: rng.choice((2, 2, 3))]
+    spec = _spec(rng, len(names))
+    print(f"chaos: round {seed}: {len(names)} routers, {spec}", flush=True)
+    with tempfile.TemporaryDirectory() as directory, gateway(Path(directory), names, **spec) as routers:
+        r = Round(routers, rng)
+        try:
+            for router in routers.routers:
+                router.exec("nft", FIREWALL)
+            routers.start_all()
+            wait(lambda: all(map(_is_well, routers.routers)), "a good start", REPORT_S)
+            for name in rng.choices(list(EVENTS), k=EVENTS_PER_ROUND):
+                if time.monotonic() < end_s:
+                    drawn[name] += 1
+                    _suffer(r, name)
+        except AssertionError as error:
+            print(f"chaos: FAILED: {str(error).partition('--- ')[0]}", *r.timeline, sep="\n")
+            for router in routers.routers:
+                print(f"--- {router.name}: {router.deviations()}", *router.log.splitlines()[-30:], sep="\n")
+            return False
+    return True
+
+
+def main() -> int:
+    """Run rounds for the given time, and print how often each event was drawn."""
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--minutes", type=float, default=10)
+    parser.add_argument("--seed", type=int, default=random.randrange(10**6), help="of the first round; then the next")
+    arguments = parser.parse_args()
+    end_s, seed = time.monotonic() + 60 * arguments.minutes, arguments.seed
+    drawn: collections.Counter[str] = collections.Counter()
+    failed: list[int] = []
+    while time.monotonic() < end_s:
+        failed += [] if _round(str(seed), end_s, drawn) else [seed]
+        seed += 1
+    for name, found in EVENTS.items():
+        print(f"{drawn[name]:5}  {'harmless' if found.harmless else 'fault':9} {name.replace('_', ' ')}")
+    for each in failed:
+        print(f"chaos: round {each} failed; to repeat it: make chaos SEED={each} MINUTES=3")
+    return int(bool(failed))
+
+
+if __name__ == "__main__":
+    sys.exit(main())
