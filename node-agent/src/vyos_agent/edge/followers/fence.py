@@ -328,6 +328,9 @@ def frame(address: str, mac: bytes) -> bytes:
 KEYS = {"4": "typeof ip daddr", "6": "typeof @nh,192,128"}
 """IPv6 addresses are matched as raw bytes, so that targets of neighbour solicitations can be looked up in the same
 sets."""
+IS_IPV6 = "@nh,0,4 6"
+"""After `meta protocol ip6`, nft would list the raw bytes as `ip6 daddr`, and then refuse to load its own listing. That
+would break every saved copy of the router's ruleset."""
 
 
 def _sets(zones: Mapping[str, Sequence[Address]], left_ms: Mapping[Address, int], life: int) -> str:
@@ -348,15 +351,16 @@ def _element(address: Address) -> str:
 
 
 def _chains(links: Iterable[tuple[int, str]], zones: Iterable[str], life: int) -> str:
-    ours = f"meta mark {MARK:#x} meta protocol"
+    ours = f"meta mark {MARK:#x}"
     local = "fib daddr . iif type local"  # a router that forwards packets to the owner must not drop them
     out = [
-        f"{ours} ip ip protocol {PROTOCOL} ip daddr @fenced4 update @live4 {{ ip daddr timeout {life}ms }} drop",
-        f"{ours} ip6 ip6 nexthdr {PROTOCOL} @nh,192,128 @fenced6 update @live6 {{ @nh,192,128 timeout {life}ms }} drop",
+        f"{ours} ip protocol {PROTOCOL} ip daddr @fenced4 update @live4 {{ ip daddr timeout {life}ms }} drop",
+        f"{ours} {IS_IPV6} @nh,48,8 {PROTOCOL} @nh,192,128 @fenced6 "
+        f"update @live6 {{ @nh,192,128 timeout {life}ms }} drop",
     ]
     come = [
         f"ip daddr @fenced4 ip daddr != @live4 {local} drop",
-        f"meta protocol ip6 @nh,192,128 @fenced6 @nh,192,128 != @live6 {local} drop",
+        f"{IS_IPV6} @nh,192,128 @fenced6 @nh,192,128 != @live6 {local} drop",
         "arp operation request arp daddr ip @fenced4 arp daddr ip != @live4 drop",
         "icmpv6 type nd-neighbor-solicit @nh,384,128 @fenced6 @nh,384,128 != @live6 drop",
     ]
