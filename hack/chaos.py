@@ -255,7 +255,8 @@ def standby_cannot_hear(r: Round) -> float:
 
 @event(harmless=False)
 def shared_address_removed(r: Round) -> float:
-    r.owner.ip("-4", "address", "flush", "dev", r.rng.choice(("eth0", "eth1")), "dynamic")
+    address, _, link = r.rng.choice(r.gateway.spec["groups"][0]["services"]).partition("/24/")
+    r.owner.ip("address", "del", f"{address}/32", "dev", link)
     return r.keepalive_s
 
 

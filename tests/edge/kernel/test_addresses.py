@@ -473,8 +473,8 @@ class TestRealKernel:
 
     @pytest.mark.parametrize("address", [SHARED, V6])
     async def test_address_removed_externally_is_restored(self, desk: Desk, address: Address) -> None:
-        def moved(index: int | None, port: int, removed: bool) -> None:
-            if removed and (not port or port != desk.keeper.port):
+        def moved(index: int | None, port: int) -> None:
+            if port != desk.keeper.port:
                 desk.keeper.check(index)
 
         links = Links(on_link=lambda name, link: None, on_address=moved)

@@ -49,17 +49,17 @@ def test_link_is_found_by_each_of_its_names(kernel: Kernel) -> None:
     assert not down.up
 
 
-def test_addresses_are_marked_deprecated_and_have_a_lifetime(kernel: Kernel) -> None:
+def test_addresses_are_marked_and_have_a_lifetime(kernel: Kernel) -> None:
     eth0 = index(kernel)
     four, six = Entry(eth0, "10.0.0.1", 24), Entry(eth0, "fd00::1", 128)
     ip("addr", "add", "192.168.0.11/24", "dev", "eth0")
-    assert kernel.put([Put(four, 60, True, "10.0.0.255"), Put(six, 60, True)]) == [None, None]
+    assert kernel.put([Put(four, 60, True, "10.0.0.255"), Put(six, 60, True, deprecated=True)]) == [None, None]
     found = kernel.addresses(eth0)
     assert four in found
     assert six in found
     assert Entry(eth0, "192.168.0.11", 24, marked=False) in found
     shown = ip("-o", "addr", "show", "dev", "eth0")
-    assert "10.0.0.1/24 brd 10.0.0.255 scope global deprecated dynamic" in shown
+    assert "10.0.0.1/24 brd 10.0.0.255 scope global dynamic" in shown
     assert "fd00::1/128 scope global nodad deprecated dynamic noprefixroute" in shown
 
 
@@ -238,7 +238,7 @@ def test_connections_of_the_node_use_its_own_address(kernel: Kernel) -> None:
     ip("addr", "add", "fd00::11/64", "dev", "eth0", "nodad")
     shared = [Entry(eth0, text, 32 if "." in text else 128) for text in ("192.168.0.2", "192.168.0.123", "fd00::2")]
     shared += [Entry(eth0, "10.7.0.9", 24), Entry(eth0, "fd07::9", 64)]
-    assert kernel.put([Put(entry, 60, True) for entry in shared]) == [None] * len(shared)
+    assert kernel.put([Put(e, 60, True, deprecated=e.ip.version == 6) for e in shared]) == [None] * len(shared)
     for family, gateway in (("-4", "192.168.0.1"), ("-6", "fd00::1")):
         ip(family, "route", "add", "default", "via", gateway, "dev", "eth0")
     for target, own in (

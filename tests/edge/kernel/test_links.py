@@ -22,12 +22,11 @@ pytestmark = [pytest.mark.netns, pytest.mark.usefixtures("own_netns")]
 class Log:
     def __init__(self) -> None:
         self.links: list[tuple[str, Link | None]] = []
-        self.removed: list[int | None] = []
-        self.added: list[int | None] = []
+        self.changed: list[int | None] = []
         self.table = Links(on_link=lambda name, link: self.links.append((name, link)), on_address=self._address)
 
-    def _address(self, index: int | None, port: int, removed: bool) -> None:
-        (self.removed if removed else self.added).append(index)
+    def _address(self, index: int | None, port: int) -> None:
+        self.changed.append(index)
 
 
 @pytest.fixture
@@ -102,13 +101,10 @@ async def test_address_changes_are_reported(log: Log) -> None:
     link = log.table.get("eth0")
     assert link is not None
     for address in ("10.0.0.1/32", "fd00::1/128"):
-        ip("addr", "add", address, "dev", "eth0")
-        await until(lambda: link.index in log.added)
-        assert log.removed == []
-        ip("addr", "del", address, "dev", "eth0")
-        await until(lambda: link.index in log.removed)
-        log.removed.clear()
-        log.added.clear()
+        for verb in ("add", "del"):
+            log.changed.clear()
+            ip("addr", verb, address, "dev", "eth0")
+            await until(lambda: link.index in log.changed)
 
 
 async def test_changes_of_other_interfaces_are_ignored(log: Log) -> None:
@@ -164,8 +160,8 @@ async def test_failed_netlink_socket_is_reopened(log: Log, monkeypatch: pytest.M
     await log.table.want({"eth0"})
     monkeypatch.setattr(socket.socket, "recv", recv)
     ip("addr", "add", "192.0.2.9/24", "dev", "eth0")
-    await until(lambda: None in log.removed)
+    await until(lambda: None in log.changed)
     assert len(failed) == 1, "a failed socket must not be read again in each iteration of the loop"
-    log.added.clear()
+    log.changed.clear()
     ip("addr", "add", "192.0.2.10/24", "dev", "eth0")
-    await until(lambda: log.added)
+    await until(lambda: log.changed)

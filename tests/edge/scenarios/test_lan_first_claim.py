@@ -252,6 +252,7 @@ def test_address_in_use_by_another_host_is_not_added(tmp_path: Path, address: st
         assert in_use(found["r2"]) == []
         found["r1"].send(signal.SIGKILL)
         found.held_by("r2", address=OTHER)
+        message = message.replace("remove it", "if that is r1, repair the heartbeats; otherwise remove it")
         wait(lambda: in_use(found["r2"]) == [message], "r2 to report it")
         assert address not in found.watcher.spans, "no member may have added the address"
         stranger.ip("addr", "del", f"{address}/{prefix}", "dev", "eth0")

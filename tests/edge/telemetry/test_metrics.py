@@ -120,7 +120,7 @@ async def test_send_errors_are_counted_across_endpoint_changes(desk: Desk, monke
     await desk.configure(first())
     await desk.owns("edge")
     (heartbeats,) = opened
-    with mock.patch.object(socket.socket, "sendto", side_effect=OSError(101, "Network is unreachable")):
+    with mock.patch.object(socket.socket, "sendmsg", side_effect=OSError(101, "Network is unreachable")):
         heartbeats.send({"eth0": (b"frame",)})
 
     async def errors() -> dict[str, int]:

@@ -251,7 +251,7 @@ class TestFailures:
         assert pair.near[A].drain(now()) == ()
 
     def test_socket_without_an_interface(self) -> None:
-        with pytest.raises(OSError, match="assign requested address"):
+        with pytest.raises(OSError, match="No such device"):
             open_socket(V4, A, 9999)
 
     def test_kernel_filters_foreign_frames(self, pair: Pair) -> None:

@@ -110,6 +110,7 @@ async def test_multicast_on_the_same_port_is_another_link(sides: tuple[Side, Sid
     def open_multicast() -> Multicast:
         opened = Multicast(V4)
         opened.attach("eth0", socket.if_nametoindex("eth0"), open_socket(V4, A, socket.if_nametoindex("eth0")))
+        opened.address(own_sources().for_group, 1)
         return opened
 
     here, remote = open_multicast(), netns.within(far, open_multicast)
@@ -141,8 +142,10 @@ async def test_flood_of_frames_is_limited(sides: tuple[Side, Side]) -> None:
 async def test_missing_member(sides: tuple[Side, Side], caplog: pytest.LogCaptureFixture) -> None:
     near, _ = sides
     near[A].configure(694, {"gone": ("198.51.100.1",), "there": (FAR4,)})
+    near[A].address(own_sources().for_member)
     assert near[A].send([frame()]), "sending succeeds if at least one member was reached"
     near[A].configure(694, {"gone": ("198.51.100.1",)})
+    near[A].address(own_sources().for_member)
     assert not near[A].send([frame()])
     assert not near[A].send([frame()])
     assert near[A].errors == {"ENETUNREACH": 3}

@@ -68,8 +68,11 @@ class Bounds:
 
     @property
     def handover_ms(self) -> int:
-        """Time for which both owners may hold an address: a frame's delay, a turn, 20 ms, and netlink calls."""
-        return self.delay_ms + LOOP_MS + REMOVE_MS + 2 * self.netlink_ms + LOOP_MS
+        """Time for which both owners may hold an address: a frame's delay, a turn, 20 ms, and netlink calls.
+
+        A pass of the address worker removes and adds, and the pass for an edit may have just begun.
+        """
+        return self.delay_ms + LOOP_MS + REMOVE_MS + 4 * self.netlink_ms + LOOP_MS
 
     @property
     def takeover_ms(self) -> int:
