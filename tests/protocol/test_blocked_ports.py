@@ -34,6 +34,21 @@ def test_replugged_standby_claims_only_after_the_initial_dead_interval(down_ms: 
 
 
 @pytest.mark.rule("LINK-4")
+def test_replugged_standby_waits_although_the_kernel_has_accepted_its_unicast_frames() -> None:
+    lab, _ = unplugged(2 * D, Lab(config(interfaces=("eth0", UNICAST))))
+    assert lab.run(INIT - 1).state() is State.STANDBY
+
+
+@pytest.mark.rule("LINK-4")
+def test_wait_begins_with_the_first_carrier_that_returns_even_without_an_address() -> None:
+    lab, peer = owner(lab=Lab(config(interfaces=TWO_LINKS)))
+    peer.stop_sending()
+    carrier(carrier(lab.run(1), up=False, then_ms=0), up=False, then_ms=2 * D, link="eth1")
+    lab.feed(LinkChanged("eth0", up=True, carries=False))
+    assert lab.run(INIT - 1).state() is State.STANDBY
+
+
+@pytest.mark.rule("LINK-4")
 def test_member_that_is_heard_ends_the_wait() -> None:
     lab, peer = unplugged(10)
     lab.run(100)

@@ -24,6 +24,8 @@ class Contact:
         self._mute_since_ms: int | None = None
         self._works = True
         """Whether a heartbeat link can carry a frame."""
+        self._carriers = 0
+        """The number of heartbeat interfaces with a carrier."""
         self._lost_ms: int | None = None
         """When the last working link failed; None: a member was heard since."""
         self._wait_until_ms = 0
@@ -47,20 +49,22 @@ class Contact:
         elif self._mute_since_ms is None:
             self._mute_since_ms = now
         self._met = self._met or peers.all_members_believed()
-        self._track_outage(works, config.init_dead_ms, peers, now)
+        carriers = sum(health.up(link) for link in config.interfaces if isinstance(link, str))
+        # The kernel accepts unicast frames even without a carrier.
+        self._track_outage(works and (carriers > 0 or not peers.members), carriers, config.init_dead_ms, peers, now)
         self._own_fault = not works and all(map(health.up, config.interfaces))
         return (self.mute, self.may_claim(now)) != before
 
-    def _track_outage(self, works: bool, init_dead_ms: int, peers: Peers, now: int) -> None:
+    def _track_outage(self, works: bool, carriers: int, init_dead_ms: int, peers: Peers, now: int) -> None:
         lost_ms = self._lost_ms
         if lost_ms is not None and any(peer.last_ms > lost_ms for peer in peers.table.values()):
             self._lost_ms, self._wait_until_ms = None, 0
-        elif lost_ms is not None and works and not self._works:
+        elif lost_ms is not None and ((works and not self._works) or carriers > self._carriers):
             flapping = self._wait_until_ms and now - lost_ms < init_dead_ms
             self._wait_until_ms = self._wait_until_ms if flapping else now + init_dead_ms
         if self._works and not works:
             self._lost_ms = now
-        self._works = works
+        self._works, self._carriers = works, carriers
 
     def may_claim(self, now: int) -> bool:
         """Whether this node may claim a group that has no owner ([LINK-4], [LINK-5])."""
