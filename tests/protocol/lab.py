@@ -25,6 +25,8 @@ KEY = bytes(range(32))
 CLUSTER_ID = b"spec-cluster-uid"
 SHARED = Address("192.0.2.123", 24, "eth0")
 K, D, INIT = 500, 3000, 6000
+WAIT = INIT + 2_000 + K
+"""How long a member waits for a port that may be blocked ([LINK-4])."""
 INCARNATION = 0xA0A0
 ASK_MS = 300
 """How long the LAN is asked whether another host has an address."""

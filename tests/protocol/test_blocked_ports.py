@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from protocol.lab import INIT, SHARED, D, K, Lab, ScriptedPeer, config, group, owner, owning
+from protocol.lab import INIT, SHARED, WAIT, D, K, Lab, ScriptedPeer, config, group, owner, owning
 from vyos_agent.core.events import Forced, LinkChanged
 from vyos_agent.core.model import UNICAST, LinkName
 from vyos_api.states_and_reasons import Force, Reason, State
@@ -29,7 +29,7 @@ def unplugged(for_ms: int, lab: Lab | None = None) -> tuple[Lab, ScriptedPeer]:
 @pytest.mark.parametrize("down_ms", [10, 2 * D])
 def test_replugged_standby_claims_only_after_the_initial_dead_interval(down_ms: int) -> None:
     lab, _ = unplugged(down_ms)
-    assert lab.run(INIT - 1).state() is State.STANDBY
+    assert lab.run(WAIT - 1).state() is State.STANDBY
     assert lab.run(1).state() is State.OWNER
 
 
@@ -59,7 +59,7 @@ def test_member_that_is_heard_ends_the_wait() -> None:
 @pytest.mark.rule("LINK-4")
 def test_flapping_link_does_not_extend_the_wait() -> None:
     lab, _ = unplugged(10)
-    for _ in range(INIT // 1_000):
+    for _ in range(WAIT // 1_000 + 1):
         carrier(carrier(lab, up=False, then_ms=500), up=True, then_ms=500)
     assert lab.state() is State.OWNER
 
@@ -75,6 +75,17 @@ def test_long_failure_starts_another_wait() -> None:
 def test_takeover_does_not_wait_if_another_link_has_worked() -> None:
     lab, _ = unplugged(10, Lab(config(interfaces=TWO_LINKS)))
     assert lab.run(D).state() is State.OWNER
+
+
+@pytest.mark.rule("LINK-7")
+@pytest.mark.parametrize(("alone", "wait_ms"), [(False, WAIT), (True, D)])
+def test_replugged_owner_resumes_late_if_a_member_may_have_taken_over(alone: bool, wait_ms: int) -> None:
+    """It would otherwise take the addresses on its other interfaces from the new owner, while its port is blocked."""
+    lab, (peer,) = owning()
+    peer.stop_sending()
+    carrier(lab.run(2 * D * alone), up=False, then_ms=2 * D)
+    assert carrier(lab, up=True, then_ms=wait_ms - 1).state() is State.SUSPENDED
+    assert lab.run(K).state() is State.OWNER
 
 
 @pytest.mark.rule("LINK-5")

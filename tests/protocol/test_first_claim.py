@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from protocol.lab import INIT, SHARED, D, K, Lab, config, group, owner
+from protocol.lab import INIT, SHARED, WAIT, D, K, Lab, config, group, owner
 from vyos_agent.core.events import LinkChanged, Occupied
 from vyos_agent.core.model import Cause
 from vyos_agent.core.wire import Handover
@@ -34,7 +34,7 @@ def test_no_first_claim_without_a_link(how: str) -> None:
     assert lab.state() is State.STANDBY
     assert lab.node.report().mute
     mend(lab)
-    lab.run(INIT - K)
+    lab.run(WAIT - K)
     assert lab.state() is State.STANDBY, "until now it could not have heard the others"
     assert not lab.node.report().mute
     lab.run(2 * K + 10)
@@ -64,7 +64,7 @@ def test_short_interruption_restarts_the_wait() -> None:
     lose(lab, "down")
     lab.run(D - K)
     mend(lab)
-    assert lab.run(INIT - 1).state() is State.STANDBY
+    assert lab.run(WAIT - 1).state() is State.STANDBY
     assert lab.run(1).state() is State.OWNER
 
 

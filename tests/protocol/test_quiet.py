@@ -122,7 +122,7 @@ def test_owner_without_any_carrier_removes_quiet_addresses() -> None:
     assert lab.run(D - 10).holds() == {SHARED}
     assert lab.run(20).holds() == frozenset()
     lab.feed(LinkChanged("eth0", up=True))
-    assert lab.run(D + K).holds() == {SHARED}
+    assert lab.run(2 * INIT).holds() == {SHARED}
 
 
 @pytest.mark.rule("ARP-6")

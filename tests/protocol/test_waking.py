@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from protocol.lab import INCARNATION, INIT, SHARED, D, K, Lab, ScriptedPeer, config, owner, owning
+from protocol.lab import INCARNATION, SHARED, WAIT, D, K, Lab, ScriptedPeer, config, owner, owning
 from protocol.scenes import given
 from vyos_agent.core.effects import Announce, Decided, Hold, Send
 from vyos_agent.core.events import Datagram, Held, LinkChanged, Stopping, Woke
@@ -223,7 +223,7 @@ def test_member_listens_after_all_its_links_were_down() -> None:
     lab.run(D - 1)
     assert lab.state() is State.LISTENING, "it first listens"
     assert lab.when("add", at) == []
-    lab.run(INIT - D + 1)
+    lab.run(WAIT - D + 1)
     assert lab.state() is State.OWNER
     held, (peer,) = owning()
     peer.stop_sending()

@@ -438,6 +438,7 @@ class Node:
             configured_ms=self._configured_ms,
             may_claim_first=self._contact.may_claim_first(self.config.init_dead_ms, now),
             may_claim=self._contact.may_claim(now),
+            may_resume=self._contact.may_resume(now),
             same_generation=all(p.generation >= self.config.generation for p in living),
             dead=frozenset(p.id for p in self._peers.table.values() if not p.believed and not p.leaving),
             left=frozenset(p.id for p in self._peers.table.values() if p.leaving),

@@ -11,6 +11,9 @@ from vyos_agent.core.election.snapshot import LocalHealth
 from vyos_agent.core.membership.peers import Peers
 from vyos_agent.core.model import Config
 
+PORT_LATE_MS = 2_000
+"""How much later than after two forward delays a port of spanning tree may open. A Linux bridge needs 0.5 s more."""
+
 
 class Contact:
     """Since when this node has been able to send frames, and whether it has heard a member since."""
@@ -30,6 +33,8 @@ class Contact:
         """When the last working link failed; None: a member was heard since."""
         self._wait_until_ms = 0
         """The end of the wait that began when a link worked again; 0: none has begun since a member was heard."""
+        self._had_peers = False
+        """Whether a member was living when the links failed. It may have taken over since."""
         self._own_fault = False
         """Whether the links fail although they all have a carrier, which the death of another member cannot cause."""
 
@@ -51,24 +56,29 @@ class Contact:
         self._met = self._met or peers.all_members_believed()
         carriers = sum(health.up(link) for link in config.interfaces if isinstance(link, str))
         # The kernel accepts unicast frames even without a carrier.
-        self._track_outage(works and (carriers > 0 or not peers.members), carriers, config.init_dead_ms, peers, now)
+        self._track_outage(works and (carriers > 0 or not peers.members), carriers, config, peers, now)
         self._own_fault = not works and all(map(health.up, config.interfaces))
         return (self.mute, self.may_claim(now)) != before
 
-    def _track_outage(self, works: bool, carriers: int, init_dead_ms: int, peers: Peers, now: int) -> None:
+    def _track_outage(self, works: bool, carriers: int, config: Config, peers: Peers, now: int) -> None:
         lost_ms = self._lost_ms
         if lost_ms is not None and any(peer.last_ms > lost_ms for peer in peers.table.values()):
-            self._lost_ms, self._wait_until_ms = None, 0
+            self._lost_ms, self._wait_until_ms, self._had_peers = None, 0, False
         elif lost_ms is not None and ((works and not self._works) or carriers > self._carriers):
-            flapping = self._wait_until_ms and now - lost_ms < init_dead_ms
-            self._wait_until_ms = self._wait_until_ms if flapping else now + init_dead_ms
+            flapping = self._wait_until_ms and now - lost_ms < config.init_dead_ms
+            wait_ms = config.init_dead_ms + PORT_LATE_MS + config.keepalive_ms
+            self._wait_until_ms = self._wait_until_ms if flapping else now + wait_ms
         if self._works and not works:
-            self._lost_ms = now
+            self._lost_ms, self._had_peers = now, self._had_peers or bool(peers.living())
         self._works, self._carriers = works, carriers
 
     def may_claim(self, now: int) -> bool:
         """Whether this node may claim a group that has no owner ([LINK-4], [LINK-5])."""
         return self._lost_ms is None or (now >= self._wait_until_ms and not self._own_fault)
+
+    def may_resume(self, now: int) -> bool:
+        """Whether this node may serve a group again for which it was suspended ([LINK-7])."""
+        return not self._had_peers or now >= self._wait_until_ms
 
     def may_claim_first(self, init_dead_ms: int, now: int) -> bool:
         """Whether this node may claim a group that never had an owner."""

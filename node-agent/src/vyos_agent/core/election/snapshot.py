@@ -111,6 +111,8 @@ class NodeSnapshot:
     may_claim: bool
     """This node can rely on the silence of other members: it has heard one since its links last failed, or has waited
     long enough ([LINK-4], [LINK-5])."""
+    may_resume: bool
+    """No member can have taken over unheard, behind a port that is still blocked ([LINK-7])."""
     same_generation: bool
     """Every living member has this node's configuration, or a newer one."""
     configured_ms: int

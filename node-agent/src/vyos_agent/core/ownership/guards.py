@@ -245,7 +245,8 @@ def _suspended(m: GroupMachine, snap: GroupSnapshot) -> None:
     if _has_no_quorum(m, snap):
         return
     # Another member may have taken over during the stall. Only frames that were sent since then can rule that out.
-    if not _is_beaten(m, snap) and snap.node.roused and (snap.linked or not snap.node.isolated):
+    node = snap.node
+    if not _is_beaten(m, snap) and node.roused and node.may_resume and (snap.linked or not node.isolated):
         m.resume(snap)
 
 
