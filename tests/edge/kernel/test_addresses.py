@@ -121,9 +121,8 @@ async def test_addresses_of_an_earlier_run_can_be_kept(desk: Desk, kernel: FakeK
 
 async def test_add_renew_and_remove(desk: Desk, kernel: FakeKernel) -> None:
     assert await desk.held({SHARED: 8000, OTHER: 8000}) == Held(frozenset({SHARED, OTHER}), {})
-    assert await desk.held({SHARED: 8000, OTHER: 8000}) is desk.answers[0], (
-        "a renewal that changes nothing sends no new answer"
-    )
+    await desk.held({SHARED: 8000, OTHER: 8000})
+    assert len(desk.answers) == 1, "a renewal that changes nothing sends no new answer"
     assert [[p.new for p in batch] for batch in kernel.puts] == [[True, True], [False, False]]
     assert await desk.held({OTHER: 0}) == Held(frozenset({OTHER}), {})
     assert [e.address for e in kernel.held] == [OTHER.ip]

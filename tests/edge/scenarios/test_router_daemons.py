@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from edge.support.gateway import INSIDE, OUTSIDE, gateway
+from edge.support.gateway import CLIENT, INSIDE, OUTSIDE, gateway
 from edge.support.lan import Router
 from edge.support.waiting import wait
 from testbed.programs import packages
@@ -92,3 +92,16 @@ def test_clients_follow_a_new_mac_address(tmp_path: Path) -> None:
         time.sleep(1)  # until the announcements of the first claim are over
         routers.routers[0].ip("link", "set", "eth0", "address", "02:00:00:00:01:11")
         wait(lambda: "02:00:00:00:01:11" in routers.client.ip("neighbor", "show", INSIDE), "the announcement", 5)
+
+
+def test_own_address_that_returns_is_the_source_of_the_routers_connections_again(tmp_path: Path) -> None:
+    with gateway(tmp_path) as routers:
+        routers.start_all()
+        r1 = routers.routers[0]
+        r1.ip("address", "del", routers.own_address(r1), "dev", "eth0")
+        wait(lambda: f"{INSIDE}/24" in r1.ip("address"), "the shared address to replace the subnet")
+        r1.ip("route", "add", "203.0.113.0/24", "via", CLIENT)
+        r1.ip("address", "add", routers.own_address(r1), "dev", "eth0")
+        wait(lambda: "src 192.168.0.11 " in r1.ip("route", "get", CLIENT), "the own address to be the source")
+        assert f"via {CLIENT}" in r1.ip("route")
+        routers.settle(r1)

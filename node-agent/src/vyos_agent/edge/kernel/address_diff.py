@@ -79,10 +79,18 @@ class Placing:
     """Those of `there` that are deprecated in the kernel and should not be, or the reverse."""
 
 
-def place(wanted: Collection[Address], scope: Collection[Address], own: Collection[Entry], seen: Seen) -> Placing:
+def place(
+    wanted: Collection[Address],
+    scope: Collection[Address],
+    own: Collection[Entry],
+    seen: Seen,
+    guests: Collection[Address] = (),
+) -> Placing:
     """Compare wanted and existing addresses.
 
-    `scope` are all addresses of the cluster, `own` those that this run of the daemon added.
+    `scope` are all addresses of the cluster, `own` those that this run of the daemon added. `guests` have had a host
+    prefix beside an IPv4 address of the router. They get it back when that returns, or the router's own connections
+    would use them. Others keep their subnet, because the kernel drops masqueraded connections with an address.
     """
     there: dict[Address, Entry] = {}
     absent: dict[Address, Entry] = {}
@@ -99,7 +107,9 @@ def place(wanted: Collection[Address], scope: Collection[Address], own: Collecti
         ours = [e for e in same if _ours(e, own)]
         others = [e for e in entries if not _ours(e, own)]
         new = Entry(link.index, address.ip, _prefix(address, others), deprecated=_deprecates(address, others))
-        fit = next((e for e in ours if _fits(e, address, new)), None)
+        fit = next(
+            (e for e in ours if _fits(e, address, new) and (address not in guests or e.prefix == new.prefix)), None
+        )
         if fit is not None:  # it stays, even if another program has set the same address with another prefix
             there[address] = dataclasses.replace(fit, deprecated=new.deprecated)
             outdated.update([address] if fit.deprecated != new.deprecated else [])

@@ -75,6 +75,8 @@ class AddressScope:
         # Used by the worker thread only:
         self.placed: dict[Address, Entry] = {}
         self.own: set[Entry] = set()
+        self.guests: set[Address] = set()
+        """The wanted IPv4 addresses that have had a host prefix."""
         self.added: set[Address] = set()
         """The addresses that were added since the last answer."""
         self.leftovers: set[Entry] = set()
@@ -241,6 +243,8 @@ class AddressKeeper(threading.Thread):
         self, kernel: Kernel, scope: AddressScope, wanted: Mapping[Address, Grant], named: frozenset[Address]
     ) -> dict[Address, str]:
         """Make the kernel's addresses match the wanted ones. Returns the errors by address."""
+        guests = {v for v, entry in scope.placed.items() if entry.ip.version == 4 and entry.prefix == 32}
+        scope.guests = (scope.guests | guests) & wanted.keys()
         found = self._compare(kernel, scope, wanted, named)
         for index in found.promote:
             self._promote(kernel, scope, found, index)
@@ -258,7 +262,8 @@ class AddressKeeper(threading.Thread):
         links = {name: kernel.link(name) for name in names}
         indexes = {link.index for link in links.values() if link is not None} | {e.index for e in scope.own}
         entries_of = functools.cache(kernel.addresses)
-        found = address_diff.place(wanted, named, scope.own, Seen(links, {i: entries_of(i) for i in indexes}))
+        seen = Seen(links, {i: entries_of(i) for i in indexes})
+        found = address_diff.place(wanted, named, scope.own, seen, scope.guests)
         routes = {v: route for v in found.absent if v.scoped == v.ip and (route := kernel.route(v.ip))}
         existing = without_harmless_copies(kernel.addresses()) if any(r.local for r in routes.values()) else []
         for address, route in routes.items():
