@@ -327,14 +327,14 @@ async def test_missing_nft_is_reported(
     assert caplog.text.count("no fence") == 1
 
 
-@pytest.mark.parametrize("saved", [False, True], ids=["removed", "replaced by an old copy"])
-async def test_fence_is_loaded_again_after_a_reload_of_the_firewall(desk: Desk, saved: bool) -> None:
+@pytest.mark.parametrize("reload", ["flush ruleset", "flush ruleset\n{copy}", "flush table netdev {name}"])
+async def test_fence_is_loaded_again_after_a_reload_of_the_firewall(desk: Desk, reload: str) -> None:
     """A reload of Debian's nftables.service flushes the ruleset. A standby renews nothing, and must notice it, too."""
     await desk.up(SHARED6)
     copy = netns.run(module.NFT, "list", "ruleset")
     await desk.up()
-    netns.run(module.NFT, f"flush ruleset\n{copy * saved}")
-    await until(lambda: SHARED.ip in netns.run(module.NFT, "list", "ruleset"))
+    netns.run(module.NFT, reload.format(copy=copy, name=copy.split()[2]))
+    await until(lambda: all(text in netns.run(module.NFT, "list", "ruleset") for text in (SHARED.ip, "drop")))
     assert await desk.silent(SHARED.ip)
     assert await desk.answers(SHARED.ip, SHARED)
 

@@ -145,12 +145,3 @@ def test_missing_directory() -> None:
     assert state.clusters() == []
     assert state.epochs(ID) == {}
     state.stop()
-
-
-def test_fence_is_remembered_until_it_is_removed(tmp_path: Path) -> None:
-    for found, saved in ((False, True), (True, False), (False, False)):
-        store = StateStore(tmp_path)
-        store.start()
-        assert store.fenced(bytes(16)) is found
-        store.save_fenced(bytes(16), saved)
-        store.stop()

@@ -78,8 +78,27 @@ def test_nat_rules_do_not_apply_to_heartbeats_even_after_a_reload(tmp_path: Path
         for router in routers.routers:
             router.exec("nft", rules)
         stays(routers, since_s)
+        routers.routers[1].exec("nft", "flush table inet vyos-heartbeats-694")
+        wait(lambda: routers.routers[1].exec("nft", "list", "ruleset").count("notrack") == 2, "the rules to return")
         routers.routers[1].end()
         assert "vyos" not in routers.routers[1].exec("nft", "list", "tables")
+
+
+def test_saved_copy_of_a_former_fence_is_removed(tmp_path: Path) -> None:
+    """Nothing renews such a table, so it would drop the packets for the addresses."""
+    with gateway(tmp_path, fence="Nftables") as routers:
+        routers.start_all()
+        r1, r2 = routers.routers
+        saved = wait(lambda: "netdev" in (rules := r1.exec("nft", "list", "ruleset")) and rules, "the fence")
+        routers.spec["fence"], routers.generation = "None", 2
+        routers.reload(r1)
+        r1.logged("fence is removed")
+        r2.end()
+        for router in (r1, r2):
+            router.exec("nft", f"flush ruleset\n{saved}")
+        routers.start(r2)
+        wait(lambda: all("netdev" not in r.exec("nft", "list", "tables") for r in (r1, r2)), "the copies to go")
+        routers.settle(r1)
 
 
 def test_heartbeats_of_daemon_and_guardian_are_network_control(tmp_path: Path) -> None:

@@ -77,8 +77,6 @@ class Host:
         """The epochs in the state directory."""
         self.endpoints: tuple[Endpoints, ...] = ()
         """The endpoints in the state directory: the configured ones, and former ones during a change."""
-        self.fenced = False
-        """Whether the state directory says that the kernel may have a fence."""
         self.agent: Agent | None = None
         self.node: Node | None = None
         """The core of the daemon, while it serves the cluster."""
@@ -246,7 +244,6 @@ class Host:
         self.shut_down()
         self.clock.set(saved.at_ms)
         self.resumed_ms, self.endpoints, self._restoring = self.world.now, saved.endpoints, saved
-        self.fenced = bool(saved.tables.fenced)
         self.kernel.restore(saved.tables)
         self.systemd.restore(saved.running)
         self.start()

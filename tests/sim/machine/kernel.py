@@ -256,8 +256,12 @@ class Ruleset:
     async def untrack(self, ports: Iterable[int]) -> None:
         pass
 
-    async def tables(self) -> dict[str, int]:
+    @property
+    def latest(self) -> dict[str, int]:
         return {self._kernel.tables.fence_name: 1}
+
+    async def tables(self) -> dict[str, int]:
+        return self.latest
 
     async def close(self) -> None:
         pass

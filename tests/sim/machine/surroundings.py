@@ -40,12 +40,6 @@ class Disk(StateStore):
     def save_endpoints(self, cluster_id: bytes, endpoints: tuple[Endpoints, ...]) -> None:
         self._host.endpoints = endpoints
 
-    def fenced(self, cluster_id: bytes) -> bool:
-        return self._host.fenced
-
-    def save_fenced(self, cluster_id: bytes, fenced: bool) -> None:
-        self._host.fenced = fenced
-
 
 class Programs:
     """Runs hooks and nft, which take time."""

@@ -125,7 +125,7 @@ class Cluster:
         self._journal = Journal(self)
         self._followers: list[Follower] = [
             # The fence is first, so that a new address answers at once.
-            FenceFollower(self, shared.executor, shared.ruleset, shared.links.get, shared.state),
+            FenceFollower(self, shared.executor, shared.ruleset, shared.links.get),
             AddressFollower(self, shared.keeper, shared.addresses, self._release),
             LanFollower(self, shared.prober, shared.announcer, self._heartbeats.source),
             HealthFollower(self, shared.monitors, shared.checks, self._link_states.scope),

@@ -1,4 +1,4 @@
-"""Keep accepted configurations, keys, epochs, endpoints and fences across restarts, in a directory with mode 0700.
+"""Keep accepted configurations, keys, epochs and endpoints across restarts, in a directory with mode 0700.
 
 A thread writes the files, because a disk may take seconds; only the latest content of each file is written. The first
 line of a file has its type and digest. Damaged, foreign or newer files are reported and ignored.
@@ -26,7 +26,7 @@ logger = logging.getLogger(__name__)
 
 TITLE = "vyos-cluster"
 VERSION = 1
-CONFIG, EPOCHS, ENDPOINTS, FENCE = ".config", ".epochs", ".endpoints", ".fence"
+CONFIG, EPOCHS, ENDPOINTS = ".config", ".epochs", ".endpoints"
 FILE_MAX = 4 << 20
 """More than the largest configuration needs."""
 RETRY_S = 30.0
@@ -55,10 +55,6 @@ class _SavedEndpoints(msgspec.Struct, frozen=True):
     endpoints: tuple[Endpoints, ...]
 
 
-class _SavedFence(msgspec.Struct, frozen=True):
-    """The file exists while the kernel may have the cluster's fence."""
-
-
 Body = TypeVar("Body", bound=msgspec.Struct)
 
 
@@ -73,7 +69,6 @@ class StateStore:
         self._failing: set[Path] = set()
         self._configs: dict[bytes, Saved] = {}
         self._endpoints: dict[bytes, tuple[Endpoints, ...]] = {}
-        self._fenced: set[bytes] = set()
         self._thread = threading.Thread(target=self._run, name="state", daemon=True)
 
     def start(self) -> None:
@@ -81,7 +76,6 @@ class StateStore:
         if self._directory is not None:
             self._directory.mkdir(mode=0o700, parents=True, exist_ok=True)
             self._endpoints = {i: saved.endpoints for i, saved in self._read_all(ENDPOINTS, _SavedEndpoints).items()}
-            self._fenced = set(self._read_all(FENCE, _SavedFence))
             self._thread.start()
 
     def stop(self) -> None:
@@ -143,16 +137,6 @@ class StateStore:
             return
         self._endpoints[cluster_id] = endpoints
         self._write(self._path(cluster_id, ENDPOINTS), _SavedEndpoints(endpoints))
-
-    def fenced(self, cluster_id: bytes) -> bool:
-        """Return whether the kernel may have a fence of this cluster."""
-        return cluster_id in self._fenced
-
-    def save_fenced(self, cluster_id: bytes, fenced: bool) -> None:
-        """Store whether the kernel may have a fence, so that a later run of the daemon can remove it."""
-        if fenced != self.fenced(cluster_id):
-            self._fenced ^= {cluster_id}
-            self._write(self._path(cluster_id, FENCE), _SavedFence() if fenced else None)
 
     def forget(self, cluster_id: bytes) -> None:
         """Delete the files of a cluster that this node no longer serves."""

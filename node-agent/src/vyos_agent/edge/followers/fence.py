@@ -30,10 +30,9 @@ from vyos_agent.edge.followers.follower import Change, Follower, Member, Notice
 from vyos_agent.edge.host import hooks
 from vyos_agent.edge.host.hooks import Executor
 from vyos_agent.edge.kernel.rtnetlink import Link
-from vyos_agent.edge.kernel.ruleset import Ruleset, Tables
+from vyos_agent.edge.kernel.ruleset import PREFIX, Ruleset, Table, Tables
 from vyos_agent.edge.lan import announcer
 from vyos_agent.edge.process.clock import now
-from vyos_agent.edge.state_store import StateStore
 from vyos_api.control_protocol import Deviation
 from vyos_api.node_config import Address, is_link_local
 from vyos_api.runtime.log_format import About
@@ -77,6 +76,11 @@ class Wanted:
     life_ms: int
 
 
+FOREIGN = Wanted(frozenset(), frozenset(), 0)
+"""The contents of a table that an earlier run or a saved ruleset has left. Nothing renews it, so it would drop the
+packets for the addresses for good."""
+
+
 class FenceFollower(Follower):
     """Keeps the fence in step with the configuration, and opens it for the addresses that the core holds."""
 
@@ -86,20 +90,13 @@ class FenceFollower(Follower):
         executor: Executor,
         ruleset: Ruleset,
         find_link: Callable[[str | None], Link | None],
-        state: StateStore,
     ) -> None:
         self._member = member
-        self._state = state
-        self._id = member.desired.core.cluster_id
         uid, name = member.desired.uid, member.desired.config.cluster
-        self._fence = Fence(uid, name, executor, ruleset, find_link, self._changed)
-        # A table of a killed daemon would drop the packets for good if the fence has been turned off since.
-        if state.fenced(self._id):
-            self._fence.assume_loaded()
+        self._fence = Fence(uid, name, executor, ruleset, find_link, member.deviations_changed)
 
     def configure(self) -> tuple[()]:
         self._fence.configure(self._member.desired.core)
-        self._state.save_fenced(self._id, self._fence.may_exist)
         return ()
 
     def perform(self, effect: Effect, at_ms: int) -> None:
@@ -119,10 +116,6 @@ class FenceFollower(Follower):
     async def close(self, *, keep: bool) -> None:
         await self._fence.close(keep=keep)
 
-    def _changed(self) -> None:
-        self._state.save_fenced(self._id, self._fence.may_exist)
-        self._member.deviations_changed()
-
 
 class Fence:
     """The fence of one cluster. Call `configure` when the configuration or an interface changes, and `renew` with each
@@ -141,31 +134,22 @@ class Fence:
         self.problem = ""
         """Why the fence is missing although it is configured; "" if it is not missing."""
         self._name = name
-        self._table = f"vyos-cluster-{hashlib.sha256(uid.encode()).hexdigest()[:12]}"
+        self._table = f"{PREFIX}cluster-{hashlib.sha256(uid.encode()).hexdigest()[:12]}"
         self._executor = executor
         self._ruleset = ruleset
         self._find_link = find_link
         self._on_change = on_change
         self._clock = clock
         self._wanted: Wanted | None = None
-        self._loaded: Wanted | None = None
-        self._handle: int | None = None
-        """The kernel's number for the table that was loaded."""
+        self._known: Table | None = ruleset.latest.get(self._table)
+        """The table as it was after it was last loaded or removed."""
+        self._loaded = None if self._known is None else FOREIGN
         self._keepalive_ms = 0
         self._renewed_ms: dict[Address, int] = {}
         self._sock: socket.socket | None = None
         self._task: asyncio.Task[None] | None = None
         self._moved = asyncio.Event()
         ruleset.listeners.add(self._tables_changed)
-
-    @property
-    def may_exist(self) -> bool:
-        """Whether the kernel has the table, or will soon have it."""
-        return self._wanted is not None or self._loaded is not None
-
-    def assume_loaded(self) -> None:
-        """Assume that an earlier run has left a table, which `configure` then replaces or removes."""
-        self._loaded = Wanted(frozenset(), frozenset(), 0)
 
     def configure(self, core: Config) -> None:
         """Fence the addresses of this member's groups, or remove the fence if it is not configured."""
@@ -204,10 +188,10 @@ class Fence:
             self._sock = None
 
     def _tables_changed(self, tables: Tables) -> None:
-        """Load the table again if a firewall has removed it, or has replaced it by a saved copy."""
-        if self._task is None and self._wanted is not None and tables.get(self._table) != self._handle:
-            About(logger, self._name).warning("%s of the fence: loading it again", REMOVED)
-            self._loaded = None
+        """Restore the table if a firewall has changed it, and remove a saved copy that is no longer wanted."""
+        if self._task is None and tables.get(self._table) != self._known:
+            About(logger, self._name).warning("another program has changed the table of the fence: correcting it")
+            self._loaded = FOREIGN
             self._begin()
 
     def _begin(self) -> None:
@@ -229,7 +213,6 @@ class Fence:
                 for address in [address for address, at_ms in self._renewed_ms.items() if at_ms >= since_ms]:
                     self._send(address)
                 About(logger, self._name).info("fence %s", "is up" if wanted else "is removed")
-                self._on_change()
             self._set_problem(f"nft: {text}" if text and wanted is not None else "")
             if text and wanted is None:
                 break  # the host is shutting down or has no nft: nothing can be removed
@@ -245,10 +228,10 @@ class Fence:
             if self._sock is None:  # without it, no address in the table could be renewed
                 self._sock = open_socket()
             problem = await self._executor.run([NFT, self._text(wanted)], {"PATH": hooks.PATH}, NFT_S)
-            if problem or wanted is None:
+            if problem:
                 return problem
-            self._handle = (await self._ruleset.tables()).get(self._table)
-            return REMOVED if self._handle is None else ""
+            self._known = (await self._ruleset.tables()).get(self._table)
+            return REMOVED if self._known is None and wanted is not None else ""
         except OSError as error:
             return error.strerror or str(error)
 

@@ -1,4 +1,4 @@
-"""Keep heartbeats out of connection tracking, and notice when another program removes tables of nftables.
+"""Keep heartbeats out of connection tracking, and notice when another program changes our tables of nftables.
 
 Untracked datagrams need no entry in the conntrack table, and no NAT rule applies to them, including those of
 kube-proxy (docs/decisions/0017-untracked-heartbeats.md). For each UDP port in use, the daemon keeps this table:
@@ -28,15 +28,16 @@ import logging
 import socket
 import struct
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping
-from typing import Any
+from typing import Any, NamedTuple
 
-from pyroute2.netlink import NETLINK_NETFILTER, NLA_F_NESTED, NLM_F_CREATE, NLM_F_DUMP, NLM_F_EXCL, NLM_F_REQUEST
+from pyroute2.netlink import NETLINK_NETFILTER, NLA_F_NESTED, NLM_F_CREATE, NLM_F_DUMP, NLM_F_REQUEST
 
 from vyos_agent.core.wire import MAGIC
 from vyos_agent.edge.kernel.netlink_socket import HEADER, NetlinkSocket
 
 logger = logging.getLogger(__name__)
 
+PREFIX = "vyos-"
 PAUSE_S = 0.05
 """The shortest time between two looks at the tables. kube-proxy may change the ruleset all the time."""
 READS_MAX = 64
@@ -44,7 +45,8 @@ READS_MAX = 64
 
 _NFTABLES, _EVENT_GROUP = 10, 7
 _BATCH_BEGIN, _BATCH_END = 16, 17
-_NEW_TABLE, _GET_TABLE, _DELETE_TABLE, _NEW_CHAIN, _NEW_RULE = (_NFTABLES << 8 | kind for kind in (0, 1, 2, 3, 6))
+_NEW_TABLE, _GET_TABLE, _DELETE_TABLE, _NEW_CHAIN = (_NFTABLES << 8 | kind for kind in range(4))
+_NEW_RULE, _GET_RULE = _NFTABLES << 8 | 6, _NFTABLES << 8 | 7
 _INET = 1
 _PREROUTING, _OUTPUT, _RAW_PRIORITY = 0, 3, -300
 _REGISTER, _L4PROTO, _TRANSPORT_HEADER, _ADDRESS_TYPE, _OF_DESTINATION, _UNICAST = 1, 16, 2, 3, 2, 1
@@ -54,8 +56,17 @@ _FAMILY = struct.Struct("!BxH")
 """struct nfgenmsg: the family, and in the limits of a transaction the subsystem."""
 _ATTRIBUTE = struct.Struct("=HH")
 
-Tables = Mapping[str, int]
-"""The handle of each table, by name. A table that is created again has another handle."""
+
+class Table(NamedTuple):
+    """Enough of a table to notice that it was replaced, flushed, or loaded twice."""
+
+    handle: int
+    """A table that is created again has another handle."""
+    rules: int
+
+
+Tables = Mapping[str, Table]
+"""The tables whose names begin with PREFIX, by name."""
 
 
 class Ruleset:
@@ -65,6 +76,8 @@ class Ruleset:
         """`run(work)` calls a function in a worker thread: a firewall that loads its rules holds a lock meanwhile."""
         self.listeners: set[Callable[[Tables], None]] = set()
         """Called after each change of the ruleset."""
+        self.latest: Tables = {}
+        """The result of the last call of `tables`."""
         self._run = run
         self._ports: frozenset[int] = frozenset()
         self._socket: NetlinkSocket | None = None
@@ -89,8 +102,8 @@ class Ruleset:
 
     async def tables(self) -> Tables:
         """Return the present tables. Raises OSError."""
-        found: Tables = await self._run(self._read)
-        return found
+        self.latest = await self._run(self._read)
+        return self.latest
 
     async def close(self) -> None:
         """Stop watching, and remove the daemon's tables."""
@@ -124,7 +137,8 @@ class Ruleset:
             for listener in tuple(self.listeners):
                 listener(tables)
             changes = [_removal(port) for port in unused if _table(port) in tables]
-            changes += [_creation(port) for port in self._ports if _table(port) not in tables]
+            intact = {name for name, table in tables.items() if table.rules == 2}
+            changes += [[*_removal(port), *_creation(port)] for port in self._ports if _table(port) not in intact]
             for requests in changes:
                 await self._run(functools.partial(self._commit, requests))
         except OSError as error:
@@ -143,13 +157,18 @@ class Ruleset:
         return self._socket
 
     def _read(self) -> Tables:
-        tables = (dict(_unpack(answer)) for answer in self._netlink().dump(_message(_GET_TABLE, NLM_F_DUMP, family=0)))
-        return {t[_NAME].rstrip(b"\0").decode(errors="replace"): int.from_bytes(t.get(_HANDLE, b"")) for t in tables}
+        dump, found = self._netlink().dump, {}
+        for table in [dict(_unpack(answer)) for answer in dump(_message(_GET_TABLE, NLM_F_DUMP, family=0))]:
+            name = table[_NAME].rstrip(b"\0").decode(errors="replace")
+            if name.startswith(PREFIX):
+                rules = list(dump(_message(_GET_RULE, NLM_F_DUMP, {_NAME: table[_NAME]}, family=0)))
+                found[name] = Table(int.from_bytes(table.get(_HANDLE, b"")), len(rules))
+        return found
 
     def _commit(self, requests: list[bytes]) -> None:
         begin, end = (_message(kind, 0, family=0, subsystem=_NFTABLES) for kind in (_BATCH_BEGIN, _BATCH_END))
         refusal = next(filter(None, self._netlink().change([begin, *requests, end])), None)
-        if refusal is not None and refusal.errno != errno.EEXIST:  # another daemon with the same port was faster
+        if refusal is not None:
             raise refusal
 
 
@@ -162,7 +181,7 @@ def _discard(events: socket.socket) -> None:
 
 
 def _table(port: int) -> str:
-    return f"vyos-heartbeats-{port}"
+    return f"{PREFIX}heartbeats-{port}"
 
 
 def _removal(port: int) -> list[bytes]:
@@ -185,7 +204,7 @@ def _creation(port: int) -> list[bytes]:
         _compare(_UNEQUAL, struct.pack("=I", _UNICAST)),
     ]
     table = _table(port)
-    requests = [_message(_NEW_TABLE, NLM_F_CREATE | NLM_F_EXCL, {1: table})]
+    requests = [_message(_NEW_TABLE, NLM_F_CREATE, {1: table})]
     for chain, hook, tests in (("prerouting", _PREROUTING, heartbeat + not_forwarded), ("output", _OUTPUT, heartbeat)):
         rule = [{1: name, 2: operands} for name, operands in (*tests, ("notrack", {}))]
         requests.append(
