@@ -1,8 +1,6 @@
 # Like seed.yaml, but with short intervals, to watch a failover: the address moves within 3 s after its owner is lost.
 #
-# With these intervals, the kernel removes an address 1 s after its last renewal. After the owner's agent is killed, two
-# routers never have the address at the same time, even if up to 4 heartbeats in a row are lost (docs/concepts.md). In
-# production, use longer intervals, as in seed.yaml.
+# In production, use longer intervals, as in seed.yaml.
 apiVersion: v1
 kind: Secret
 metadata:

@@ -206,12 +206,3 @@ def test_seed_manifest_has_the_documented_values() -> None:
     assert config.groups[0].addresses[0].text == "192.168.0.123/24/eth0"
     assert (config.interfaces, config.groups[0].auto_failback) == (("eth0",), False)
     assert found.secret == b"S3cr#t"
-
-
-def test_demo_intervals_prevent_two_holders() -> None:
-    """After a kill with at most n lost frames there are never two holders: docs/protocol.md [LEASE-7]."""
-    config = node_config_render.render(manifest_file.read((ROOT / "examples/demo.yaml").read_text()).cluster, "node1")
-    life_ms = max(1_000, (config.dead_ms - 2 * config.keepalive_ms - 1_100) // 1_000 * 1_000)
-    assert life_ms >= config.keepalive_ms + 400, "each frame must renew the addresses, without renewals between frames"
-    lost = (config.dead_ms - life_ms - 1_100) // config.keepalive_ms
-    assert lost == 4, "examples/demo.yaml states this number"

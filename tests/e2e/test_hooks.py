@@ -121,7 +121,7 @@ def test_systemd_on_the_node_runs_hooks_in_order(
             "VYOS_CLUSTER_ADDRESSES": f"{SHARED}/24/eth0",
         }
         assert before.variables == {"VYOS_CLUSTER_EVENT": "before-acquire", **variables}
-        assert after.variables == {"VYOS_CLUSTER_EVENT": "acquire", **variables}
+        assert after.variables == {"VYOS_CLUSTER_EVENT": "acquire", "VYOS_CLUSTER_AGAIN": "0", **variables}
         assert product.status(name)["groups"][0]["reason"] == reason
         assert "/usr/sbin" in after.environment["PATH"]
         testbed.wait(

@@ -144,7 +144,7 @@ spec:
                 - type: integer
                 - type: string
                 default: '30s'
-                description: How long a member that has just started, and can send heartbeats, waits for the other members before it claims a group. Must be at least deadInterval.
+                description: How long a member that has just started, or whose heartbeat links have returned, waits for the other members before it claims a group. Must be at least deadInterval, and as long as a switch may block a port.
                 maxLength: 20
                 x-kubernetes-int-or-string: true
                 x-kubernetes-validations:

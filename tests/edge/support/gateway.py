@@ -9,6 +9,7 @@ Each daemon reads its own manifest, as on a router without Kubernetes. `make cha
 from __future__ import annotations
 
 import contextlib
+import itertools
 import json
 import os
 import select
@@ -72,18 +73,9 @@ class Traffic(threading.Thread):
         return end > 10 and self._answered.issuperset(range(end - 10, end))
 
     def outage_s(self, since_s: float) -> float:
-        """Return the longest time from a lost datagram to the next one that was answered; 0 if none was lost."""
-        end_s, longest_s = time.monotonic() - ANSWER_S, 0.0
-        next_s = end_s
-        for number in reversed(range(len(self._sent_s))):
-            sent_s = self._sent_s[number]
-            if sent_s < since_s:
-                break
-            if number in self._answered:
-                next_s = sent_s
-            elif sent_s < end_s:
-                longest_s = max(longest_s, next_s - sent_s)
-        return longest_s
+        """Return the total time in which datagrams were lost; 0 if none was."""
+        end_s, spans = time.monotonic() - ANSWER_S, enumerate(itertools.pairwise(list(self._sent_s)))
+        return sum(b - a for number, (a, b) in spans if since_s <= a < end_s and number not in self._answered)
 
 
 class Gateway:

@@ -194,6 +194,7 @@ def _stays(group: GroupView, owner: str) -> Iterator[str]:
         yield f"{best.name} comes first, but autoFailback is off: it stays until somebody moves it."
     else:
         yield f"{best.name} comes first: autoFailback brings it back after {group.failback_ms / 1000:g} s."
+        yield f"For that, {owner} must hear {best.name} on each heartbeat interface that has one of the addresses."
     if best.ready is False:
         yield f"{best.name} is not ready for a move now."
 

@@ -199,8 +199,8 @@ class Spec(ApiModel):
     """A monitor that does not answer for this long is considered unreachable. Must be more than twice
     keepaliveInterval."""
     init_dead_interval: Annotated[Duration, DurationField("initDeadInterval", most="24h")] = Duration(30_000, "30s")
-    """How long a member that has just started, and can send heartbeats, waits for the other members before it claims a
-    group. Must be at least deadInterval."""
+    """How long a member that has just started, or whose heartbeat links have returned, waits for the other members
+    before it claims a group. Must be at least deadInterval, and as long as a switch may block a port."""
     mcast_group: MulticastGroup = "239.251.252.253"
     """The multicast group for heartbeats: an IPv4 group in 239.0.0.0/8, or an IPv6 group in ff02:: to ff05::."""
     port: Annotated[int, Field(ge=1, le=65535)] = 694
