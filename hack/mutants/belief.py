@@ -47,7 +47,7 @@ BELIEF = (
         "view",
         "RELEASING_EPOCH",
         "s.entry.epoch",
-        "sim/schedules/test_failures.py::test_handover_target_that_loses_its_link_returns_the_group",
+        "protocol/test_relay.py::test_releasing_owner_is_relayed",
     ),
     Mutant(
         "denied-by-a-frame-without-the-group",
@@ -255,7 +255,7 @@ BELIEF = (
         "Contact.update",
         "self._listens_since_ms, self._met = (now, False)",
         "pass",
-        _F + "test_member_listens_first_on_a_link_that_comes_up_later",
+        "protocol/test_first_claim.py::test_one_member_on_a_link_that_came_up_does_not_end_the_listening",
     ),
     Mutant(
         "later-claims-wait-as-well",
@@ -263,7 +263,7 @@ BELIEF = (
         "_standby",
         "m.owner_tracker.last is not None",
         "False",
-        _F + "test_existing_owner_continues_when_all_links_fail",
+        "protocol/test_blocked_ports.py::test_standby_that_cannot_send_takes_over_only_if_it_can_hear",
     ),
     Mutant(
         "permanent-address-of-a-peer-ignored",

@@ -59,6 +59,14 @@ LEASE = (
         _Q + "test_owner_whose_frames_are_refused_removes_quiet_addresses_at_the_limit",
     ),
     Mutant(
+        "resumes-behind-a-blocked-port",
+        "a former owner whose only link has come back adds no address until it hears a member",
+        "Contact.may_resume",
+        "return ...",
+        "return True",
+        _P + "test_replugged_owner_resumes_late_if_a_member_may_have_taken_over",
+    ),
+    Mutant(
         "carrier-is-connectivity",
         "a member whose only link has come back claims nothing until it hears a member",
         "Contact.may_claim",

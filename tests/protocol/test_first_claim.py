@@ -57,6 +57,18 @@ def test_received_frame_proves_that_the_link_works(how: str) -> None:
     assert lab.state() is State.OWNER, "b acknowledges frames on a link that counts as unusable"
 
 
+@pytest.mark.rule("ELECT-14")
+def test_one_member_on_a_link_that_came_up_does_not_end_the_listening() -> None:
+    """The third one may be the owner."""
+    lab = Lab(config("a", [group(members="abc")], interfaces=("eth1",)))
+    lab.heard_on = "eth1"
+    lose(lab, "down")
+    mend(lab.run(4 * INIT))
+    lab.meet(lab.run(1).scripted_peer("b").set_state(State.STANDBY))
+    assert lab.run(INIT - 2 * K).state() is State.STANDBY
+    assert lab.run(3 * K).state() is State.OWNER
+
+
 @pytest.mark.rule("LINK-4")
 def test_short_interruption_restarts_the_wait() -> None:
     lab = Lab(config(interfaces=("eth1",)))
