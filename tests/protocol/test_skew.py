@@ -101,6 +101,16 @@ def test_moved_address_waits_for_the_owner_of_its_former_group(removed: bool) ->
     assert lab.holds() == {SHARED, TWO}
 
 
+@pytest.mark.rule("SKEW-2")
+def test_address_of_a_renamed_group_waits_for_the_owner_of_the_former_name() -> None:
+    """Seed 2/41/fast: the owner did not get the new configuration within initDeadInterval."""
+    lab, peer = owner()
+    lab.feed(newer(lab.node.config, group("renamed")))
+    assert lab.run(3 * INIT).holds() == frozenset()
+    peer.generation = 2
+    assert lab.run(2 * K).holds() == {SHARED}
+
+
 @pytest.mark.rule("SKEW-3")
 def test_no_claim_before_the_peer_reports_the_group() -> None:
     lab = Lab()

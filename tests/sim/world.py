@@ -212,6 +212,11 @@ class World:
         if hook == "before-acquire":
             self._wait_ended("hook", host, group_name)
 
+    def hook_began(self, host: Host, hook: str, group_name: str) -> None:
+        """Note that an owner runs the hooks of a cancelled move, behind which its own before-acquire is queued."""
+        if hook == "release" and self.history.states.get(group_name, {}).get(host.name) in OWNING:
+            self.waits("hook", host, bounds.HOOK_MS * ("before-acquire" in host.hooks_ms), group_name, blocks=True)
+
     def lost_votes(self, host: Host | None = None) -> None:
         """Note that a group may lose its quorum: a member goes down or starts, or (None) the witness has a fault.
 

@@ -60,6 +60,7 @@ class Programs:
             return ""
         _, event, _, group = argv
         host.world.note(host.name, f"runs the hook {event} of {group}")
+        host.world.hook_began(host, event, group)
         await asyncio.sleep(min(host.hooks_ms.get(event, 0) / 1000, limit_s))
         host.world.hook_ended(host, event, group)
         return ""

@@ -100,6 +100,7 @@ class Groups:
             else:
                 epoch, fresh_ms = epochs.get(group.name, 0), now if running else None
                 known = GroupMachine(group, config.me, now, epoch=epoch, fresh_since_ms=fresh_ms)
+                known.pending_config.addresses = {v: now for v in group.addresses if v.scoped in self._former}
                 self._machines[group.name] = known
             known.first_use.configure({v.scoped for v in group.addresses} - used, now, asks=config.asks_first)
 
