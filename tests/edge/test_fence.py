@@ -339,6 +339,17 @@ async def test_fence_is_loaded_again_after_a_reload_of_the_firewall(desk: Desk, 
     assert await desk.answers(SHARED.ip, SHARED)
 
 
+async def test_nft_can_load_its_listing_of_a_renewed_fence(desk: Desk) -> None:
+    """Administrators save their firewall with `nft list ruleset`. One refused line would lose all of it."""
+    times = {"keepalive_ms": 1_000, "dead_ms": 10_000}
+    await desk.up(SHARED, **times)
+    desk.fence.renew([SHARED])
+    await asyncio.sleep(0.5)
+    await desk.up(SHARED, SHARED6, **times)
+    desk.fence.renew([SHARED, SHARED6])
+    netns.run(module.NFT, f"flush ruleset\n{netns.run(module.NFT, 'list', 'ruleset')}")
+
+
 async def test_fence_without_a_free_file_descriptor_is_tried_again(desk: Desk, monkeypatch: pytest.MonkeyPatch) -> None:
     def full(*_: object) -> None:
         raise OSError(errno.EMFILE, os.strerror(errno.EMFILE))

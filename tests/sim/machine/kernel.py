@@ -142,7 +142,7 @@ class Kernel:
         self.tables.fence_name = "".join(re.findall(r"; table netdev (\S+) \{", ruleset))
         sets = dict(re.findall(r"set (\w+)4 \{(.*?); ?\}", ruleset))
         self.tables.fenced = dict.fromkeys(re.findall(r"\d+\.[\d.]+", sets.get("fenced", "")), 0)
-        for ip, left_ms in re.findall(r"([\d.]*) timeout (\d+)ms", sets.get("live", "")):
+        for ip, left_ms in re.findall(r"([\d.]*) (?:timeout \d+ms expires|timeout) (\d+)ms", sets.get("live", "")):
             if ip:
                 self.tables.fenced[ip] = self._host.now + int(left_ms)
             else:

@@ -321,7 +321,8 @@ def _sets(zones: Mapping[str, Sequence[Address]], left_ms: Mapping[Address, int]
     for zone, mine in zones.items():
         key = KEYS[zone[0]]
         fenced = ", ".join(_element(v) for v in mine)
-        alive = ", ".join(f"{_element(v)} timeout {left_ms[v]}ms" for v in mine if v in left_ms)
+        # A renewal keeps an element's own timeout, and nft could not load a listing in which that is the shorter time.
+        alive = ", ".join(f"{_element(v)} timeout {life}ms expires {left_ms[v]}ms" for v in mine if v in left_ms)
         found.append(f"set fenced{zone} {{ {key}; {f'elements = {{ {fenced} }};' if fenced else ''} }}")
         flags = f"size 65535; flags dynamic,timeout; timeout {life}ms;"
         found.append(f"set live{zone} {{ {key}; {flags} {f'elements = {{ {alive} }};' if alive else ''} }}")
