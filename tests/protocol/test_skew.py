@@ -111,6 +111,20 @@ def test_address_of_a_renamed_group_waits_for_the_owner_of_the_former_name() -> 
     assert lab.run(2 * K).holds() == {SHARED}
 
 
+@pytest.mark.rule("SKEW-1")
+def test_group_that_gets_its_name_back_is_new_again() -> None:
+    """Seed 2/127/fast: the owner died, and the third member claimed the group by its other name."""
+    lab = Lab(config("b", groups=[group(members="abc")]))
+    a, c = lab.scripted_peer("a").set_state(State.OWNER, epoch=3), lab.scripted_peer("c").set_state(State.STANDBY)
+    lab.meet(a, c).run(K)
+    a.stop_sending()
+    for name in ("renamed", "g"):
+        lab.run(K).feed(newer(lab.node.config, group(name, members="abc")))
+    assert lab.run(D).holds() == frozenset()
+    c.generation = 3
+    assert lab.run(2 * K).holds() == {SHARED}
+
+
 @pytest.mark.rule("SKEW-3")
 def test_no_claim_before_the_peer_reports_the_group() -> None:
     lab = Lab()

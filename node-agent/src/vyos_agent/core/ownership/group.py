@@ -644,7 +644,7 @@ class GroupMachine:
         self.pending_config.learn(known, group.addresses, now if running else None)
         back = {v.scoped for v in group.addresses}
         self.relocated = {v: r for v, r in self.relocated.items() if v.scoped not in back or r.group == group.name}
-        self.group = group
+        self.group, returns = group, self.rank < 0 and self.state in (State.LISTENING, State.STANDBY)
         self.rank = group.members.index(self.me) if self.me in group.members else -1
         if self.rank < 0:
             self.stop(now, Reason.REMOVED, at_once=False)
@@ -652,8 +652,9 @@ class GroupMachine:
                 self._enter(State.NONE, Reason.REMOVED, now)
             return
         self.move_policy.go(None)
-        if self.state is State.NONE:
+        if returns or self.state is State.NONE:
             self.pending_config.since_ms = now
+        if self.state is State.NONE:
             self._enter(State.LISTENING, Reason.LISTENED, now)
 
     def relocate(self, moved: Mapping[Address, Relocated], *, own: Collection[str]) -> None:
