@@ -119,6 +119,17 @@ async def test_addresses_of_an_earlier_run_can_be_kept(desk: Desk, kernel: FakeK
     assert kernel.puts == [], "a lifetime of 0 leaves the address unchanged"
 
 
+async def test_leftover_is_removed_when_a_configuration_names_it_again(desk: Desk, kernel: FakeKernel) -> None:
+    """Seed 2/108/any: the address left the spec while the daemon was down, and a standby sends no further Hold."""
+    kernel.held = {ENTRY: 30}
+    desk.keeper.rescope(desk.slot, frozenset({OTHER}))
+    await desk.held({})
+    assert kernel.held
+    desk.keeper.rescope(desk.slot, frozenset({OTHER, SHARED}))
+    await desk.idle()
+    assert not kernel.held
+
+
 async def test_add_renew_and_remove(desk: Desk, kernel: FakeKernel) -> None:
     assert await desk.held({SHARED: 8000, OTHER: 8000}) == Held(frozenset({SHARED, OTHER}), {})
     await desk.held({SHARED: 8000, OTHER: 8000})

@@ -118,9 +118,11 @@ class AddressKeeper(threading.Thread):
             self._scopes.append(scope)
 
     def rescope(self, scope: AddressScope, named: frozenset[Address]) -> None:
-        """Set the addresses that the cluster's configuration names."""
+        """Set the addresses that the cluster's configuration names. A killed daemon may have left a new one."""
         with self._lock:
-            scope.named, scope.verify = named, True
+            more, scope.named, scope.verify = not named <= scope.named, named, True
+            if more:
+                self._wake(scope)
 
     def hold(self, scope: AddressScope, lifetimes_ms: Mapping[Address, int], at_ms: int) -> None:
         """Carry out a Hold. The cluster's `answer` is called in the event loop if the result has changed."""
