@@ -20,7 +20,6 @@ from edge.support.waiting import wait
 from testbed import netns
 from vyos_api.control_protocol import Report
 from vyos_api.node_config import NodeConfig
-from vyos_api.states_and_reasons import Fence
 
 pytestmark = pytest.mark.netns
 
@@ -88,9 +87,6 @@ def test_all_members_report_the_same_single_owner(three: Lan) -> None:
 
 
 def test_killed_owner_leaves_no_stale_address_with_the_fence_lifetime(two: Lan) -> None:
-    for router in two.routers.values():
-        router.configure(values.entry(config(router.name, ("r1", "r2"), generation=2, fence=Fence.LIFETIME)))
-    wait(lambda: "valid_lft 1sec" in two["r1"].ip("-6", "address"), "short lifetimes")
     at = time.monotonic()
     two["r1"].end(signal.SIGKILL)
     for address in (SHARED, SHARED6):

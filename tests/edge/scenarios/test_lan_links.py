@@ -19,7 +19,6 @@ from edge.support.lan import START_S, Lan, lan
 from edge.support.waiting import wait
 from vyos_agent.edge.lan import announcer
 from vyos_api.node_config import Announcements
-from vyos_api.states_and_reasons import Fence
 
 pytestmark = pytest.mark.netns
 
@@ -63,8 +62,7 @@ def test_takeover_sends_the_configured_number_of_announcements(tmp_path: Path) -
     Each announcement is a pair of an ARP request and an ARP reply, because some neighbours accept only one of them.
     """
     with lan(tmp_path, "r1", "r2", "peer") as found:
-        # With quiet addresses, the killed owner would still answer, and the new one would defend the address.
-        run(found, "r1", "r2", fence=Fence.LIFETIME, announcements=Announcements(count=COUNT, interval_ms=INTERVAL_MS))
+        run(found, "r1", "r2", announcements=Announcements(count=COUNT, interval_ms=INTERVAL_MS))
         mac = bytes.fromhex(found["r2"].exec("cat", "/sys/class/net/eth0/address").strip().replace(":", ""))
         sent: list[tuple[float, bytes]] = []
         with wire.listening(found["peer"].place) as ear:

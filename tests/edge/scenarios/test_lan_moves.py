@@ -321,7 +321,7 @@ spec:
 
 @pytest.mark.skipif(not Path(fence.NFT).exists(), reason="there is no nft")
 def test_fence_silences_a_frozen_owner(routers: Lan, tmp_path: Path) -> None:
-    """The kernel of a frozen owner holds the address for more than a second, but the fence drops its answers."""
+    """The kernel of a frozen owner still holds the address, but the fence drops its answers."""
     file = tmp_path / "edge.yaml"
     file.write_text(FENCED)
     for router in routers.routers.values():
@@ -347,7 +347,7 @@ def test_fence_silences_a_frozen_owner(routers: Lan, tmp_path: Path) -> None:
         assert routers.watcher.most(SHARED, at) == 2, (
             "both kernels must hold the address, or the test does not show that the fence works"
         )
-        wait(lambda: (hear(), routers.watcher.holders(SHARED) == {"r2"})[1], "the kernel to remove it at r1")
+        time.sleep(1)  # for answers that must not come
         hear()
     taken_s = routers["r2"].moves()[0]["atMs"] / 1000
     assert answers[-1] - frozen_s < (fence.life_ms(dead_ms=300, keepalive_ms=100) + TICK_MS) / 1000

@@ -10,6 +10,7 @@ from vyos_agent.edge.config import configure_request
 from vyos_agent.edge.config.configure_request import DesiredCluster
 from vyos_api import node_config
 from vyos_api.node_config import Address, Announcements, Group, Key, KeySet, NodeConfig
+from vyos_api.states_and_reasons import Fence
 
 UID = "6a1f8f9e-3b0d-4b5e-9d57-6a1a8b1d2c3e"
 SECRET = bytes(range(32))
@@ -47,6 +48,7 @@ def config(node: str = "r1", *groups: Group, **changes: Any) -> NodeConfig:
         announcements=Announcements(),
         groups=groups or (group(),),
         conflict_policy="Report",
+        fence=Fence.LIFETIME,  # otherwise, each test that kills both processes would wait 30 s for the addresses to go
     )
     return msgspec.structs.replace(built, **changes)
 
