@@ -312,7 +312,7 @@ class GroupMachine:
 
     def listened(self, now: int) -> None:
         """Stand by: this member knows who owns the group, and holds none of its addresses."""
-        self._enter(State.STANDBY, Reason.LISTENED, now)
+        self._enter(State.STANDBY, Reason.LISTENED if self.rank >= 0 else Reason.REMOVED, now)
 
     def adopt(self, snap: GroupSnapshot) -> None:
         """Continue as the owner that a previous incarnation was."""
