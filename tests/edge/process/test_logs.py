@@ -6,6 +6,7 @@ import io
 import json
 import logging
 import os
+import re
 import threading
 import time
 from collections.abc import Iterator
@@ -61,7 +62,10 @@ def test_stalled_log_reader_does_not_block_the_process() -> None:
     logger.info("well again")
     log.finish()
     pipe.close()
-    assert "log lines were dropped because the log's reader was too slow" in pipe.lines[-2]
+    # The notice is not always last: the writing thread may get its first turn late, and then makes room once.
+    dropped = [int(found[1]) for line in pipe.lines if (found := re.search(r"(\d+) log lines were dropped", line))]
+    assert sum(dropped) + sum("xxx" in line for line in pipe.lines) == 5 * logs.RECORDS_MAX
+    assert dropped
     assert "well again" in pipe.lines[-1]
 
 
