@@ -111,6 +111,21 @@ def test_address_of_a_renamed_group_waits_for_the_owner_of_the_former_name() -> 
     assert lab.run(2 * K).holds() == {SHARED}
 
 
+@pytest.mark.rule("ARP-7")
+def test_moved_address_is_announced_again_when_its_former_holder_has_heard_of_it() -> None:
+    """Seed 1/21/any: frames were late, so the former holder still answered ARP after the last announcement."""
+    lab = Lab(config(groups=[group(members="ab"), group("h", members="ba", addresses=(TWO,))]))
+    b = lab.scripted_peer("b").set_state(State.STANDBY).set_state(State.OWNER, "h", epoch=1)
+    b.generation = 2
+    lab.meet(b).run(D)
+    b.stop_sending()
+    lab.feed(newer(lab.node.config, group(addresses=(SHARED, TWO)), group("h", members="ba", addresses=())))
+    assert lab.run(2 * K).holds() == {SHARED, TWO}
+    at = lab.now
+    b.send_frame()
+    assert len(set(lab.run(K).when("announce", at))) == lab.node.config.announce_count
+
+
 @pytest.mark.rule("SKEW-1")
 def test_group_that_gets_its_name_back_is_new_again() -> None:
     """Seed 2/127/fast: the owner died, and the third member claimed the group by its other name."""

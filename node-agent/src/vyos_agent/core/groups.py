@@ -102,6 +102,7 @@ class Groups:
                 known = GroupMachine(group, config.me, now, epoch=epoch, fresh_since_ms=fresh_ms)
                 known.pending_config.addresses = {v: now for v in group.addresses if v.scoped in self._former}
                 self._machines[group.name] = known
+            known.defence.moved_in |= any(self._former.get(v.scoped, group.name) != group.name for v in group.addresses)
             known.first_use.configure({v.scoped for v in group.addresses} - used, now, asks=config.asks_first)
 
     def stop(self, now: int, *, at_once: bool) -> None:

@@ -33,10 +33,14 @@ class AddressDefence:
     def __init__(self) -> None:
         self._rival: CompetingClaim | None = None
         self._seen_lives: frozenset[tuple[MemberId, int, int]] = frozenset()
+        self.moved_in = False
+        """An edit has moved an address here from another group, whose owner may still have it."""
+        self.ack_floor: int | None = None
+        """The last frame before this owner had that address. A later one makes the former holder give it up."""
 
     def restart(self) -> None:
-        """Forget everything: this member began or ceased to own the group."""
-        self._rival, self._seen_lives = None, frozenset()
+        """Forget the rivals: this member began or ceased to own the group."""
+        self._rival, self._seen_lives, self.ack_floor = None, frozenset(), None
 
     def defend(self, snap: GroupSnapshot, announcements: AnnouncementTimer) -> None:
         """Announce once when a competing claim begins, and `announce_count` times when it ends or lasts too long.
@@ -58,6 +62,16 @@ class AddressDefence:
             self._rival = None
             announcements.burst(snap.now, count)
         self._seen_lives = lives
+
+    def follow_edit(self, snap: GroupSnapshot, announcements: AnnouncementTimer, *, complete: bool) -> None:
+        """Announce when the former holder of a moved address gives it up. `complete`: this owner has all addresses."""
+        if not (self.moved_in and complete):
+            self.ack_floor = None
+        elif self.ack_floor is None:
+            self.ack_floor = snap.node.sent.newest
+        elif all(s.peer.acked > self.ack_floor for s in snap.view.standings.values()):
+            self.moved_in, self.ack_floor = False, None
+            announcements.burst(snap.now, snap.node.config.announce_count)
 
     def due_ms(self) -> list[int]:
         """When `defend` must be called again if no event comes before."""

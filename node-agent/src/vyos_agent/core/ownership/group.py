@@ -235,7 +235,7 @@ class GroupMachine:
     def awaits_ack(self) -> bool:
         """Whether an acknowledgement alone can change a decision."""
         waits = self.unowned_ms is not None or self.link_loss is not None or bool(self.relocated)
-        stated = self.state is State.OWNER and self.status_claims.pending is not None
+        stated = self.state is State.OWNER and (self.status_claims.pending, self.defence.ack_floor) != (None, None)
         waits |= self.lacks_quorum or (self.rank < 0 and self.state is State.YIELDING)
         return self.fast_frames or waits or stated or self.adoption is not None or self.state is State.SUSPENDED
 

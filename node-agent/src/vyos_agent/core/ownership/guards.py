@@ -132,6 +132,7 @@ def _owner(m: GroupMachine, snap: GroupSnapshot) -> None:
         m.record_decision(proposal.reason if proposal.reason is Reason.SERVICE_FAILED else Reason.CANCELLED)
     _keep_epoch_ahead(m, snap)
     m.defence.defend(snap, m.announcements)
+    m.defence.follow_edit(snap, m.announcements, complete=m.here(snap) and not m.pending_config.addresses)
 
 
 def _keep_epoch_ahead(m: GroupMachine, snap: GroupSnapshot) -> None:
