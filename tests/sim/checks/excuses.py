@@ -84,9 +84,9 @@ def for_services(world: World, unit: str, x: Host, y: Host, since: int) -> Excus
     if x.runs and y.runs:
         found.append(_apart(world, x, y, stop_ms))
     for host in (x, y):
-        # A stuck unit prolongs an overlap, but only a unit that should have stopped is stuck.
-        systemd = host.systemd
-        if unit in systemd.jobs and unit in systemd.stuck and since < world.now:
+        # A stuck unit prolongs an overlap. It begins one only if its member may count as dead ([SERVICE-3]).
+        systemd, dead = host.systemd, not host.runs or host.up_ms > world.now - limits.dead_ms
+        if unit in systemd.jobs and unit in systemd.stuck and (since < world.now or dead):
             found.append(Excuse(NEVER, "does not stop"))
         elif systemd.unstuck_ms > since:
             found.append(Excuse(systemd.unstuck_ms + stop_ms, "does not stop"))
