@@ -289,7 +289,9 @@ def never_heard_former_owner(world: World, host: Host, group: str) -> bool:
         return False
     down = world.history.downs.get(former)
     started_later = down is not None and down.at_ms <= world.history.started_ms[host.name] <= world.hosts[former].up_ms
-    other_configuration = world.hosts[former].config.generation != host.config.generation
+    owned_ms = [at for at, d in world.hosts[former].decisions if d.group == group and d.before in OWNING]
+    differs = world.hosts[former].config.generation != host.config.generation
+    other_configuration = differs or (bool(owned_ms) and world.quiet.same_ms >= owned_ms[-1])
     return started_later or other_configuration or host.node.last_heard_ms(former) is None
 
 

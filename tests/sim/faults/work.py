@@ -134,8 +134,11 @@ def unit_absent(driver: Driver, name: str, unit: str, for_ms: str) -> bool:
 
 @kind("unit-crash", lambda rng, shape: _on_group(rng, shape)[:2], weight=6)
 def unit_crash(driver: Driver, name: str, group: str) -> bool:
-    """Let a running service end by itself."""
-    machine, found = driver.host(name), driver.world.groups.get(group)
+    """Let a running service end by itself, on the named member or else on one that runs any."""
+    found = driver.world.groups.get(group)
+    machine = next((h for h in (driver.host(name), *driver.world.hosts.values()) if h.systemd.running), None)
+    if machine is None:
+        return False
     running = [unit for unit in machine.systemd.running if found is not None and unit in found.units]
     if not running or not machine.runs:
         return False
