@@ -130,9 +130,13 @@ LIMITS = $(call option,SYSTEMS,systems) $(call option,SETTINGS,settings) $(call 
   $(call option,N,n) $(call option,LANES,lanes) $(call option,GROUPS,groups) $(call option,CLUSTERS,clusters)
 
 .PHONY: bench
-bench: setup ## compare failover with other systems, 110 minutes (WHAT=defaults, large, scale, page: benchmarks/README.md)
+bench: setup ## compare failover with other systems, two hours (WHAT=gateway, failover and more: benchmarks/README.md)
 	@$(call choice,BENCH,WHAT)
-WHAT = failover
+WHAT = all
+# The limits of a run name the systems, settings and faults of the failover benchmark
+BENCH_all = $(BENCH_failover)$(if $(strip $(LIMITS)),, && $(BENCH_gateway))
+BENCH_gateway = $(RUN) benchmarks.gateway $(call option,SYSTEMS,systems) $(call option,FAULTS,faults) $(call option,N,n) \
+  $(call option,IDLE,idle)
 BENCH_failover = $(RUN) benchmarks.failover bench $(LIMITS)
 BENCH_defaults = $(RUN) benchmarks.failover defaults $(LIMITS)
 BENCH_large = $(RUN) benchmarks.failover large $(call option,MEMBERS,members) $(call option,GROUPS,groups) \

@@ -29,6 +29,7 @@ nav:
   - index.md
   - Use:
       - Getting started: start.md
+      - A NAT gateway: gateway.md
       - Your distribution: platforms.md
       - Concepts: concepts.md
       - Fields: fields.md

@@ -2,7 +2,8 @@
 
 A seed gives a spec and a sequence of events for each round. A harmless event must not move the group, and must lose no
 datagram. A fault must interrupt the traffic no longer than docs/concepts.md says. After each event, the routers must
-agree on one owner, and report no problem. Run it as root, on an otherwise idle machine.
+agree on one owner, and report no problem. Half of the rounds have a route and connection sync: there, all TCP
+connections must survive every event. Run it as root, on an otherwise idle machine.
 """
 
 from __future__ import annotations
@@ -20,9 +21,11 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
-from edge.support.gateway import ANSWER_S, Gateway, gateway
+from edge.support.gateway import ANSWER_S, SERVER, Gateway, gateway
 from edge.support.lan import Router
 from edge.support.waiting import wait
+from testbed.programs import packages
+from vyos_cluster.lab.traffic import Connections
 
 EVENTS_PER_ROUND = 12
 INTERVALS_MS = ((200, 1_500), (500, 3_000), (1_000, 5_000))
@@ -35,11 +38,15 @@ MOMENT_S = 0.2
 """The bound for what the documentation calls immediate."""
 REPORT_S = 45
 """The time until a member has checked again who answers for the addresses (edge/lan/prober.py)."""
+FAR, CONNECTIONS = "198.51.100.1", 200
+"""A server that only a route of the group leads to, and the number of connections to it."""
 FIREWALL = """flush ruleset
 table inet firewall {
   chain input { type filter hook input priority 0; policy drop; ct state established,related accept; iif lo accept
-    udp dport { 694, 695 } accept; meta l4proto { icmp, icmpv6, igmp } accept; }
-  chain postrouting { type nat hook postrouting priority 100; ip daddr != 192.168.1.50 masquerade random; }
+    meta l4proto { tcp, udp } th dport { 694, 695 } accept; meta l4proto { icmp, icmpv6, igmp } accept; }
+  chain forward { type filter hook forward priority 0; ct state established accept; tcp flags != syn drop; }
+  chain postrouting { type nat hook postrouting priority 100
+    ip daddr 198.51.100.1 snat ip to 192.168.1.1 fully-random; ip daddr != 192.168.1.50 masquerade random; }
 }
 """
 
@@ -51,6 +58,7 @@ class Round:
         self.gateway, self.rng = routers, rng
         self.owner = self.standby = routers.routers[0]
         self.timeline: list[str] = []
+        self.connections: Connections | None = None
 
     @property
     def keepalive_s(self) -> float:
@@ -89,11 +97,8 @@ class Round:
         self.port(router, "forwarding", *links)
 
     def power_cycle(self, router: Router, least: float = 0.0) -> None:
-        router.send(signal.SIGSTOP)
-        self.port(router, "down", 0, 1)
-        router.end(signal.SIGKILL)
-        for link in ("eth0", "eth1"):
-            router.ip("-4", "address", "flush", "dev", link, "dynamic")
+        self.note(f"{router.name} loses power")
+        self.gateway.power_off(router)
         router.exec("nft", FIREWALL)
         self.pause(least)
         self.port(router, "forwarding", 0, 1)
@@ -202,6 +207,27 @@ def owner_restarted(r: Round) -> None:
     r.gateway.start(r.owner)
 
 
+@event(harmless=True)
+def sync_process_disturbed(r: Round) -> None:
+    if r.connections is not None:
+        router, number = r.anyone(), r.rng.choice((signal.SIGKILL, signal.SIGSTOP))
+        r.note(f"the sync process of {router.name} gets {number.name}")
+        os.kill(process := router.sync_process, number)
+        r.pause(0.2)
+        if number == signal.SIGSTOP:
+            os.kill(process, signal.SIGCONT)
+
+
+@event(harmless=True)
+def standby_forgets_connections(r: Round) -> None:
+    r.standby.exec("conntrack", "-F")
+
+
+@event(harmless=True)
+def routes_flushed(r: Round) -> None:
+    r.owner.ip("route", "flush", "to", "root", f"{FAR}/32")
+
+
 # -- faults
 
 
@@ -283,6 +309,7 @@ def _spec(rng: random.Random, routers: int) -> dict[str, Any]:
     spec = {"quorum": quorum, "initDeadInterval": INIT_DEAD_MS, **_intervals(rng, quorum), **_fence(rng, quorum)}
     spec |= {"interfaces": rng.choice((["eth0"], ["eth0", "eth1"]))}
     spec |= rng.choice(({}, {}, {"unicast": True}, {"mcastGroup": "ff05::4:2"}))
+    spec |= rng.choice(({}, {"group": {"connectionSync": {}, "routes": [{"to": FAR, "via": SERVER}]}}))
     return spec
 
 
@@ -302,13 +329,17 @@ def _suffer(r: Round, name: str) -> None:
     r.note(f"traffic was interrupted for {outage_s:.2f} s")
     assert outage_s <= bound_s + SLACK_S * (not found.harmless), f"the limit is {bound_s:.2f} s"
     assert found.moves or routers.lan.watcher.changes() == before, "the holders of an address have changed"
+    if r.connections is not None:
+        survival = r.connections.check()
+        assert not survival.lost_s, survival
 
 
 def _is_well(router: Router) -> bool:
     """Return whether a member reports no problem, and all members of the group are ready for the next event."""
     answer = router.ask("status")
     candidates = answer["clusters"][0]["groups"][0]["candidates"] if answer else ()
-    return not router.deviations() and all(c["state"] == "Owner" or c["ready"] for c in candidates)
+    ready = ((c["state"] == "Owner" or c["ready"]) and c["inSync"] is not False for c in candidates)
+    return not router.deviations() and all(ready)
 
 
 def _round(seed: str, end_s: float, drawn: collections.Counter[str]) -> bool:
@@ -324,6 +355,9 @@ def _round(seed: str, end_s: float, drawn: collections.Counter[str]) -> bool:
                 router.exec("nft", FIREWALL)
             routers.start_all()
             wait(lambda: all(map(_is_well, routers.routers)), "a good start", REPORT_S)
+            if "connectionSync" in routers.spec["groups"][0]:
+                routers.server.ip("address", "add", FAR, "dev", "lo")
+                r.connections = routers.connect(CONNECTIONS, FAR)
             for name in rng.choices(list(EVENTS), k=EVENTS_PER_ROUND):
                 if time.monotonic() < end_s:
                     drawn[name] += 1
@@ -342,6 +376,7 @@ def main() -> int:
     parser.add_argument("--minutes", type=float, default=10)
     parser.add_argument("--seed", type=int, default=random.randrange(10**6), help="of the first round; then the next")
     arguments = parser.parse_args()
+    packages.install(["conntrack", "nftables"])
     end_s, seed = time.monotonic() + 60 * arguments.minutes, arguments.seed
     drawn: collections.Counter[str] = collections.Counter()
     failed: list[int] = []

@@ -1,4 +1,4 @@
-"""`make demo`: shows a failover. It cuts the power of the owner, one of three routers, and the address moves.
+"""`make demo`: shows a failover. It cuts the power of a NAT gateway, and the connections through it survive.
 
 The routers are network namespaces of this machine (testbed/README.md); everything else is real. All of it is removed at
 the end. If this machine cannot run the testbed but has Docker, the demo uses kind instead.
@@ -12,22 +12,19 @@ import shutil
 import sys
 import time
 
-import yaml
-
-from testbed import layout
+from testbed import gateway, layout
 from testbed.api import Testbed, running
 from testbed.cli import INSTALL
+from testbed.gateway import EXAMPLE, NAME
 from testbed.kind import __main__ as kind_demo
 from testbed.kind.cluster import has_docker
 from testbed.product import AGENTS_NAMESPACE, NAMESPACE, ROOT, Product
 from testbed.programs import packages
 from testbed.shell import TestbedError, exit_code, progress
 
-EXAMPLE = "examples/demo.yaml"
-ADDRESS = "192.168.0.123"
-INTERVAL_MS = 10
-BEFORE_S, AFTER_S = 3, 2
-"""How long the client pings before the power cut, and after the address has moved."""
+CONNECTIONS = 1_000
+BEFORE_S = 1
+"""How long the connections are open before the power cut."""
 
 
 def main() -> int:
@@ -51,38 +48,44 @@ def _tour() -> int:
     progress("using routers in network namespaces, because they need no Docker; to use kind, run `make demo ON=kind`")
     packages.install()
     with running() as testbed:
-        show(testbed)
+        result = show(testbed)
     progress("everything was removed. To try it yourself, run `testbed/testbed up`, and then install the chart:")
     progress(f"  {INSTALL}")
+    progress(result)
     return 0
 
 
-def show(testbed: Testbed) -> None:
-    """Run the demo on a testbed. Raises TestbedError if a step takes too long."""
+def show(testbed: Testbed) -> str:
+    """Run the demo on a testbed, and return its result. Raises TestbedError if a step takes too long or fails."""
     product = Product(testbed)
     progress("installing the chart: the operator, and an agent on every router ...")
     product.install()
     progress(f"the operator runs in namespace {NAMESPACE}, the agents in {AGENTS_NAMESPACE}")
-    _run(testbed, "apply", "-f", EXAMPLE)
-    product.wait_condition("edge", "Available")
-    _run(testbed, "get", "vyosclusters")
-    owner = testbed.wait_holder(ADDRESS)
-    _addresses(testbed, owner)
-    dead = next(d for d in yaml.safe_load_all((ROOT / EXAMPLE).read_text()) if d["kind"] == "VyosCluster")
-    progress(f"a client at {layout.address('client')} pings {ADDRESS} every {INTERVAL_MS} ms")
-    with testbed.probe(ADDRESS, interval_ms=INTERVAL_MS) as probe:
+    progress(f"loading {gateway.FIREWALL} on {' and '.join(gateway.ROUTERS)}: NAT and a stateful firewall")
+    with gateway.prepared() as connections:
+        _run(testbed, "apply", "-f", EXAMPLE)
+        for condition in ("Available", "FailoverReady"):
+            product.wait_condition(NAME, condition)
+        _run(testbed, "get", "vyosclusters")
+        owner = testbed.wait_holder(gateway.PUBLIC)
+        _addresses(testbed, owner)
+        connections.open(CONNECTIONS)
+        progress(
+            f"a client at {layout.address('client')} has {connections.wait():,} TCP connections to {gateway.SERVER}"
+        )
         time.sleep(BEFORE_S)
-        progress(f"cutting the power of {owner} (deadInterval: {dead['spec']['deadInterval']}) ...")
+        progress(f"cutting the power of {owner} (deadInterval: {product.read(NAME)['spec']['deadInterval']}) ...")
         testbed.fault.power_off(owner)
-        heir = testbed.wait_holder(ADDRESS, 30, other_than=owner)
-        time.sleep(AFTER_S)
-    _addresses(testbed, heir)
-    product.wait_owner("edge", "cluster", heir)
+        heir = testbed.wait_holder(gateway.PUBLIC, 30, other_than=owner)
+        survival = connections.check()
+        _addresses(testbed, heir)
+        product.wait_owner(NAME, NAME, heir)
     _run(testbed, "get", "vyosclusters")
-    for event in product.events("edge"):
+    for event in product.events(NAME):
         progress(f"  event {event['reason']}: {event['message']}")
-    progress(f"{heir} now owns {ADDRESS}. The client got no reply for {probe.longest_gap_ms} ms")
-    progress(f"({probe})")
+    if survival.lost_s:
+        raise TestbedError(f"only {survival}")
+    return f"{heir} has taken over: {survival}"
 
 
 def _run(testbed: Testbed, *arguments: str) -> None:
@@ -92,8 +95,8 @@ def _run(testbed: Testbed, *arguments: str) -> None:
 
 
 def _addresses(testbed: Testbed, node: str) -> None:
-    print(f"\n{node}$ ip -brief address show dev eth0", flush=True)
-    print(testbed.exec(node, "ip", "-brief", "-4", "address", "show", "dev", "eth0"), flush=True)
+    for command in ("ip -brief -4 address show dynamic", "ip route show default"):
+        print(f"\n{node}$ {command}\n{testbed.exec(node, *command.split()).rstrip()}", flush=True)
 
 
 if __name__ == "__main__":

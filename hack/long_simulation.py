@@ -28,7 +28,7 @@ from sim import episode
 from sim.episode import Outcome
 from sim.faults.kinds import KINDS
 from sim.memo import shared_decoding
-from sim.scenario import ALIGNED, HOUR_MS, LAN, QUORUM, Scenario
+from sim.scenario import ALIGNED, GATEWAY, HOUR_MS, LAN, QUORUM, Scenario
 from sim.witness import COUNTED
 from vyos_api.runtime import env_settings
 
@@ -107,7 +107,8 @@ def seeds(seed: str) -> Iterator[str]:
     """Yield seeds. Two of three scenarios, and half of the simulated time, have keepalive intervals of 1 s or less.
 
     After every second scenario, there is an additional one whose members vote, and after every sixth, one with
-    strangers on the LAN and one with aligned frames. The seeds of the other scenarios do not depend on these.
+    strangers on the LAN, one with aligned frames, and two of gateways. The seeds of the other scenarios do not depend
+    on these.
     """
     for index in itertools.count():
         yield f"{seed}/{index}/{'any' if index % 3 == 0 else 'fast'}"
@@ -116,6 +117,8 @@ def seeds(seed: str) -> Iterator[str]:
         if index % 6 == 5:
             yield f"{seed}/{index}{LAN}{'any' if index % 12 == 5 else 'fast'}"
             yield f"{seed}/{index}{ALIGNED}{'any' if index % 12 == 5 else 'fast'}"
+            yield f"{seed}/{index}{GATEWAY}any"
+            yield f"{seed}/{index}{GATEWAY}{QUORUM[1:] * (index % 12 == 5)}fast"
 
 
 def run(seed: str) -> Outcome:

@@ -149,10 +149,11 @@ agents:
     # Let heartbeat use real-time scheduling (SCHED_RR), so that it sends heartbeats and renews leases in time on a busy
     # node. This needs the capability SYS_NICE. Kernels with CONFIG_RT_GROUP_SCHED do not allow it in a pod.
     realTime: true
-    # The schema refuses a CPU limit: a throttled daemon sends heartbeats late, and loses its groups.
+    # The schema refuses a CPU limit: a throttled daemon sends heartbeats late, and loses its groups. With
+    # connectionSync, request 96Mi. Its process ends itself at 160 MiB, so that it cannot use up the daemon's memory.
     resources:
       requests: {cpu: 50m, memory: 32Mi}
-      limits: {memory: 128Mi}
+      limits: {memory: 320Mi}
   kubeSync:
     # TCP port of /healthz, /readyz and /metrics on the node's loopback address.
     healthPort: 9694

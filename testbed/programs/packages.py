@@ -11,10 +11,13 @@ from testbed.shell import TestbedError, run, step
 
 # package: purpose
 PACKAGES = {
+    "bird2": "a routing daemon, which announces the routes of the owner",
     "buildah": "build images",
     "ca-certificates": "TLS connections to package indexes",
+    "conntrack": "lists and deletes tracked connections",
     "debian-archive-keyring": "check Debian's packages on Ubuntu",
     "gcc": "compile the pause program",
+    "iperf3": "fast streams through a gateway",
     "iproute2": "network namespaces, bridges and veth pairs",
     "iputils-ping": "manual checks",
     "libc6-dev": "compile the pause program",
@@ -34,7 +37,9 @@ VM_PACKAGES = PACKAGES | {
     "qemu-system-x86": "virtual machines",
 }
 # package: its service, which must not start because only the programs are needed
-SERVICES = {"prometheus": "prometheus.service", "radvd": "radvd.service"}
+SERVICES = {"bird2": "bird.service"} | {
+    name: f"{name}.service" for name in ("conntrackd", "iperf3", "keepalived", "prometheus", "radvd")
+}
 UNITS = Path("/etc/systemd/system")
 
 

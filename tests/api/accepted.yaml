@@ -23,9 +23,9 @@
 - {metadata.name: {repeat: e, times: 63}}
 - {spec.interfaces: [eth0]}
 - {spec.interfaces: {numbered: "eth%d", times: 8}}
-- {"spec.interfaces[0]": {repeat: e, times: 127}}
-- {"spec.interfaces[0]": "eth0.100"}
-- {"spec.interfaces[0]": "br-lan@x~!$%&'()"}
+- {"spec.interfaces[1]": {repeat: e, times: 127}}
+- {"spec.interfaces[1]": "eth0.100"}
+- {"spec.interfaces[1]": "br-lan@x~!$%&'()"}
 - {"spec.groups[0].name": g}
 - {"spec.groups[0].name": My-Group_1}
 - {"spec.groups[0].name": {repeat: g, times: 63}}
@@ -33,7 +33,8 @@
 - {"spec.groups[0].primary": node1.lan.example}
 - {"spec.groups[0].primary": {repeat: n, times: 253}}
 - {"spec.groups[0].secondaries": [node2], "spec.groups[0].maintenance": [node1, node2]}
-- {"spec.groups[0].secondaries": {numbered: "n%d", times: 31}, "spec.groups[0].maintenance": {numbered: "n%d", times: 31}}
+- {"spec.groups[0].secondaries": {numbered: "n%d", times: 31}, "spec.groups[0].maintenance": {numbered: "n%d", times: 31},
+   "spec.groups[0].checks[4].members": {numbered: "n%d", times: 31}}
 - {spec.preSharedSecret.secretKeyRef.name: {repeat: s, times: 253}, spec.preSharedSecret.secretKeyRef.key: {repeat: k, times: 253}}
 - {spec.preSharedSecret.secretKeyRef.key: ..a_B-1}
 - {spec.preSharedSecret: {value: " "}}
@@ -77,7 +78,13 @@
 - {"spec.groups[0].services[0]": "fe80::1/64/eth0"}
 - {"spec.groups[0].services[0]": "1:2:3:4:5:6:7:8/64"}
 # units
-- {"spec.groups[0].services[0]": dhcpd.service}
-- {"spec.groups[0].services[0]": 'openvpn@site\x2db.service'}
-- {"spec.groups[0].services[0]": a.b:c}
-- {"spec.groups[0].services[0]": {repeat: s, times: 128}}
+- {"spec.groups[0].services[1]": dhcpd.service}
+- {"spec.groups[0].services[1]": 'openvpn@site\x2db.service'}
+- {"spec.groups[0].services[1]": a.b:c}
+- {"spec.groups[0].services[1]": {repeat: s, times: 128}}
+# routes, rules and connection sync
+- {"spec.groups[0].routes": null, "spec.groups[0].rules": null, "spec.groups[0].connectionSync": null}
+- {"spec.groups[0].connectionSync": {}}
+- {"spec.groups[0].routes[0]": {to: "::/0", via: "fe80::1", interface: eth0}}
+- {"spec.groups[0].routes[0]": {to: 10.1.2.3, interface: wg0, metric: 4294967295, table: 4294967295}}
+- {"spec.groups[0].rules[0]": {mark: 4294967295, table: 1}}

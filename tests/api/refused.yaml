@@ -82,6 +82,7 @@
 - breaks: spec.interfaces:minItems=1
   set:
     spec.interfaces: []
+    spec.groups[0].connectionSync: $absent
   api:
   - 'spec.interfaces: Invalid value: 0: spec.interfaces in body should have at least 1 items'
   model:
@@ -100,22 +101,22 @@
 
 - breaks: spec.interfaces[]:maxLength=127
   set:
-    spec.interfaces[0]:
+    spec.interfaces[1]:
       repeat: e
       times: 128
   api:
-  - 'spec.interfaces[0]: Too long: may not be more than 127 bytes'
+  - 'spec.interfaces[1]: Too long: may not be more than 127 bytes'
   model:
-  - 'spec.interfaces[0]: must have at most 127 characters'
+  - 'spec.interfaces[1]: must have at most 127 characters'
 
 - breaks: spec.interfaces[]:minLength=1
   set:
-    spec.interfaces[0]: ''
+    spec.interfaces[1]: ''
   api:
-  - 'spec.interfaces[0]: Invalid value: "": spec.interfaces[0] in body should be at least 1 chars long'
-  - 'spec.interfaces[0]: Invalid value: "string": an interface''s name is 1 to 127 printable ASCII characters without / and :'
+  - 'spec.interfaces[1]: Invalid value: "": spec.interfaces[1] in body should be at least 1 chars long'
+  - 'spec.interfaces[1]: Invalid value: "string": an interface''s name is 1 to 127 printable ASCII characters without / and :'
   model:
-  - 'spec.interfaces[0]: must have at least 1 character'
+  - 'spec.interfaces[1]: must have at least 1 character'
 
 - breaks: 'spec.interfaces[]:rule=an interface''s name is 1 to 127 printable ASCII characters without / and :'
   set:
@@ -479,7 +480,7 @@
   set:
     spec.groups[0].services:
     - ssh
-    - dhcpd
+    - 192.168.0.123/24/eth0
     - ssh
   api:
   - 'spec.groups[0].services: Invalid value: "array": services must not repeat: ssh occurs twice'
@@ -488,19 +489,19 @@
 
 - breaks: 'spec.groups[].services[]:rule=a host service is the name of a systemd unit: letters, digits and : _ . \ @ -'
   set:
-    spec.groups[0].services[0]: ssh daemon
+    spec.groups[0].services[1]: ssh daemon
   api:
-  - 'spec.groups[0].services[0]: Invalid value: "string": a host service is the name of a systemd unit: letters, digits and : _ . \ @ -'
+  - 'spec.groups[0].services[1]: Invalid value: "string": a host service is the name of a systemd unit: letters, digits and : _ . \ @ -'
   model:
-  - 'spec.groups[0].services[0]: a host service is the name of a systemd unit: letters, digits and : _ . \ @ -'
+  - 'spec.groups[0].services[1]: a host service is the name of a systemd unit: letters, digits and : _ . \ @ -'
 
 - breaks: 'spec.groups[].services[]:rule=an IP service needs a prefix length: ADDRESS/PREFIX[/INTERFACE[/BROADCAST]]'
   set:
-    spec.groups[0].services[0]: 192.168.0.123
+    spec.groups[0].services[1]: 192.168.0.123
   api:
-  - 'spec.groups[0].services[0]: Invalid value: "string": an IP service needs a prefix length: ADDRESS/PREFIX[/INTERFACE[/BROADCAST]]'
+  - 'spec.groups[0].services[1]: Invalid value: "string": an IP service needs a prefix length: ADDRESS/PREFIX[/INTERFACE[/BROADCAST]]'
   model:
-  - 'spec.groups[0].services[0]: an IP service needs a prefix length: ADDRESS/PREFIX[/INTERFACE[/BROADCAST]]'
+  - 'spec.groups[0].services[1]: an IP service needs a prefix length: ADDRESS/PREFIX[/INTERFACE[/BROADCAST]]'
 
 - breaks: spec.groups[].services[]:rule=an IP service is ADDRESS/PREFIX[/INTERFACE[/BROADCAST]] and must begin with an IPv4 or IPv6 address
   set:
@@ -552,13 +553,13 @@
   model:
   - 'spec.groups[0].checks: must have at most 8 items'
 
-- breaks: spec.groups[].checks[]:rule=exactly one of tcp, http and exec must be set
+- breaks: spec.groups[].checks[]:rule=exactly one of tcp, http, exec, link and unit must be set
   set:
     spec.groups[0].checks[0].exec: {command: dns}
   api:
-  - 'spec.groups[0].checks[0]: Invalid value: "object": exactly one of tcp, http and exec must be set'
+  - 'spec.groups[0].checks[0]: Invalid value: "object": exactly one of tcp, http, exec, link and unit must be set'
   model:
-  - 'spec.groups[0].checks[0]: exactly one of tcp, http and exec must be set'
+  - 'spec.groups[0].checks[0]: exactly one of tcp, http, exec, link and unit must be set'
 
 - breaks: spec.groups[].checks[].name:rule=a check's name is letters, digits, '-' and '_', with a letter or digit at both ends
   set:
@@ -669,3 +670,184 @@
   api:
   - 'status.groups[0].owner: Invalid value: "object": a new owner of group cluster needs a higher epoch'
   model: []
+
+- breaks: spec.groups[].routes[].to:rule=a network is ADDRESS/PREFIX or one address; all addresses are 0.0.0.0/0 or ::/0
+  set:
+    spec.groups[0].routes[0].to: default
+  api:
+  - 'spec.groups[0].routes[0].to: Invalid value: "string": a network is ADDRESS/PREFIX or one address; all addresses are 0.0.0.0/0 or ::/0'
+  model:
+  - 'spec.groups[0].routes[0].to: a network is ADDRESS/PREFIX or one address; all addresses are 0.0.0.0/0 or ::/0'
+
+- breaks: spec.groups[].routes[].via:rule=via must be an IPv4 or IPv6 address
+  set:
+    spec.groups[0].routes[0].via: router
+  api:
+  - 'spec.groups[0].routes[0].via: Invalid value: "string": via must be an IPv4 or IPv6 address'
+  model:
+  - 'spec.groups[0].routes[0].via: via must be an IPv4 or IPv6 address'
+
+- breaks: spec.groups[].routes[].from:rule=from must be an IPv4 or IPv6 address
+  set:
+    spec.groups[0].routes[0].from: 10.0.0.0/8
+  api:
+  - 'spec.groups[0].routes[0].from: Invalid value: "string": from must be an IPv4 or IPv6 address'
+  model:
+  - 'spec.groups[0].routes[0].from: from must be an IPv4 or IPv6 address'
+
+- breaks: 'spec.groups[].routes[].interface:rule=an interface''s name is 1 to 127 printable ASCII characters without / and :'
+  set:
+    spec.groups[0].routes[0].interface: a/b
+  api:
+  - 'spec.groups[0].routes[0].interface: Invalid value: "string": an interface''s name is 1 to 127 printable ASCII characters without / and :'
+  model:
+  - 'spec.groups[0].routes[0].interface: an interface''s name is 1 to 127 printable ASCII characters without / and :'
+
+- breaks: spec.groups[].routes[].table:rule=table must not be 255, the kernel's table of local addresses
+  set:
+    spec.groups[0].routes[0].table: 255
+  api:
+  - 'spec.groups[0].routes[0].table: Invalid value: "integer": table must not be 255, the kernel''s table of local addresses'
+  model:
+  - 'spec.groups[0].routes[0].table: table must not be 255, the kernel''s table of local addresses'
+
+- breaks: spec.groups[].rules[].table:rule=table must not be 255, the kernel's table of local addresses
+  set:
+    spec.groups[0].rules[0].table: 255
+  api:
+  - 'spec.groups[0].rules[0].table: Invalid value: "integer": table must not be 255, the kernel''s table of local addresses'
+  model:
+  - 'spec.groups[0].rules[0].table: table must not be 255, the kernel''s table of local addresses'
+
+- breaks: spec.groups[].rules[].from:rule=a network is ADDRESS/PREFIX or one address; all addresses are 0.0.0.0/0 or ::/0
+  set:
+    spec.groups[0].rules[0].from: all
+  api:
+  - 'spec.groups[0].rules[0].from: Invalid value: "string": a network is ADDRESS/PREFIX or one address; all addresses are 0.0.0.0/0 or ::/0'
+  model:
+  - 'spec.groups[0].rules[0].from: a network is ADDRESS/PREFIX or one address; all addresses are 0.0.0.0/0 or ::/0'
+
+- breaks: spec.groups[].rules[].to:rule=a network is ADDRESS/PREFIX or one address; all addresses are 0.0.0.0/0 or ::/0
+  set:
+    spec.groups[0].rules[0].to: 10.0.0.0/33
+  api:
+  - 'spec.groups[0].rules[0].to: Invalid value: "string": a network is ADDRESS/PREFIX or one address; all addresses are 0.0.0.0/0 or ::/0'
+  model:
+  - 'spec.groups[0].rules[0].to: a network is ADDRESS/PREFIX or one address; all addresses are 0.0.0.0/0 or ::/0'
+
+- breaks: spec.groups[].connectionSync.networks[]:rule=a network is ADDRESS/PREFIX or one address; all addresses are 0.0.0.0/0 or ::/0
+  set:
+    spec.groups[0].connectionSync.networks[0]: lan
+  api:
+  - 'spec.groups[0].connectionSync.networks[0]: Invalid value: "string": a network is ADDRESS/PREFIX or one address; all addresses are 0.0.0.0/0 or ::/0'
+  model:
+  - 'spec.groups[0].connectionSync.networks[0]: a network is ADDRESS/PREFIX or one address; all addresses are 0.0.0.0/0 or ::/0'
+
+- breaks: 'spec.groups[].checks[].link.interface:rule=an interface''s name is 1 to 127 printable ASCII characters without / and :'
+  set:
+    spec.groups[0].checks[3].link.interface: a/b
+  api:
+  - 'spec.groups[0].checks[3].link.interface: Invalid value: "string": an interface''s name is 1 to 127 printable ASCII characters without / and :'
+  model:
+  - 'spec.groups[0].checks[3].link.interface: an interface''s name is 1 to 127 printable ASCII characters without / and :'
+
+- breaks: 'spec.groups[].checks[].unit.name:rule=name must be the name of a systemd unit: letters, digits and : _ . \ @ -'
+  set:
+    spec.groups[0].checks[4].unit.name: ha proxy
+  api:
+  - 'spec.groups[0].checks[4].unit.name: Invalid value: "string": name must be the name of a systemd unit: letters, digits and : _ . \ @ -'
+  model:
+  - 'spec.groups[0].checks[4].unit.name: name must be the name of a systemd unit: letters, digits and : _ . \ @ -'
+
+- breaks: spec.groups[].routes[]:rule=via and to must have the same IP version
+  set:
+    spec.groups[0].routes[0].via: 2001:db8::1
+  api:
+  - 'spec.groups[0].routes[0].via: Invalid value: "object": via and to must have the same IP version'
+  model:
+  - 'spec.groups[0].routes[0].via: via and to must have the same IP version'
+
+- breaks: spec.groups[].routes[]:rule=from and to must have the same IP version
+  set:
+    spec.groups[0].routes[0].from: 2001:db8::1
+  api:
+  - 'spec.groups[0].routes[0].from: Invalid value: "object": from and to must have the same IP version'
+  model:
+  - 'spec.groups[0].routes[0].from: from and to must have the same IP version'
+
+- breaks: spec.groups[].routes[]:rule=a route needs via, interface or both
+  set:
+    spec.groups[0].routes[1].type: unicast
+  api:
+  - 'spec.groups[0].routes[1]: Invalid value: "object": a route needs via, interface or both'
+  model:
+  - 'spec.groups[0].routes[1]: a route needs via, interface or both'
+
+- breaks: spec.groups[].routes[]:rule=only a route of type unicast can have via and interface
+  set:
+    spec.groups[0].routes[0].type: prohibit
+  api:
+  - 'spec.groups[0].routes[0].type: Invalid value: "object": only a route of type unicast can have via and interface'
+  model:
+  - 'spec.groups[0].routes[0].type: only a route of type unicast can have via and interface'
+
+- breaks: spec.groups[].routes[]:rule=onLink needs via and interface
+  set:
+    spec.groups[0].routes[0].interface: $absent
+  api:
+  - 'spec.groups[0].routes[0].onLink: Invalid value: "object": onLink needs via and interface'
+  model:
+  - 'spec.groups[0].routes[0].onLink: onLink needs via and interface'
+
+- breaks: spec.groups[].routes[]:rule=a link-local via needs interface
+  set:
+    spec.groups[0].routes[1]:
+      to: ::/0
+      via: FE80::1
+  api:
+  - 'spec.groups[0].routes[1].via: Invalid value: "object": a link-local via needs interface'
+  model:
+  - 'spec.groups[0].routes[1].via: a link-local via needs interface'
+
+- breaks: spec.groups[].rules[]:rule=from and to must have the same IP version
+  set:
+    spec.groups[0].rules[0].from: ::/0
+  api:
+  - 'spec.groups[0].rules[0].from: Invalid value: "object": from and to must have the same IP version'
+  model:
+  - 'spec.groups[0].rules[0].from: from and to must have the same IP version'
+
+- breaks: spec.groups[].rules[]:rule=a rule needs at least one of from, to and mark
+  set:
+    spec.groups[0].rules[0]:
+      table: 1
+  api:
+  - 'spec.groups[0].rules[0]: Invalid value: "object": a rule needs at least one of from, to and mark'
+  model:
+  - 'spec.groups[0].rules[0]: a rule needs at least one of from, to and mark'
+
+- breaks: 'spec.groups[]:rule=routes, rules and connectionSync follow the group''s addresses: add an address to services'
+  set:
+    spec.groups[0].services:
+    - ssh
+  api:
+  - 'spec.groups[0].services: Invalid value: "object": routes, rules and connectionSync follow the group''s addresses: add an address to services'
+  model:
+  - 'spec.groups[0].services: routes, rules and connectionSync follow the group''s addresses: add an address to services'
+
+- breaks: 'spec:rule=connectionSync.interface must be one of spec.interfaces: heartbeats show the members'' addresses'
+  set:
+    spec.groups[0].connectionSync.interface: eth2
+  api:
+  - 'spec.groups: Invalid value: "object": connectionSync.interface must be one of spec.interfaces: heartbeats show the members'' addresses'
+  model:
+  - 'spec.groups: connectionSync.interface must be one of spec.interfaces: heartbeats show the members'' addresses'
+
+- breaks: 'spec.groups[].connectionSync.interface:rule=an interface''s name is 1 to 127 printable ASCII characters without / and :'
+  set:
+    spec.groups[0].connectionSync.interface: a/b
+  api:
+  - 'spec.groups: Invalid value: "object": connectionSync.interface must be one of spec.interfaces: heartbeats show the members'' addresses'
+  - 'spec.groups[0].connectionSync.interface: Invalid value: "string": an interface''s name is 1 to 127 printable ASCII characters without / and :'
+  model:
+  - 'spec.groups[0].connectionSync.interface: an interface''s name is 1 to 127 printable ASCII characters without / and :'

@@ -90,6 +90,7 @@ def test_api_server_defaults_match_the_models(client: Client) -> None:
     stored = client.create(thing, dry=True)
     assert stored["status"] == {"observedGeneration": 0}, "kstatus would take a cluster without status for finished"
     assert v1alpha1.parse(stored).spec == v1alpha1.parse(thing).spec
+    lists: dict[str, Any] = {name: [] for name in ("monitors", "checks", "maintenance", "routes", "rules")}
     assert stored["spec"] == least | {
         "keepaliveInterval": "5s",
         "deadInterval": "20s",
@@ -105,7 +106,7 @@ def test_api_server_defaults_match_the_models(client: Client) -> None:
         "paused": False,
         "quorum": "None",
         "conflictPolicy": "Refuse",
-        "groups": [least["groups"][0] | {"autoFailback": False, "monitors": [], "checks": [], "maintenance": []}],  # type: ignore[operator]
+        "groups": [least["groups"][0] | {"autoFailback": False} | lists],  # type: ignore[operator]
     }
 
 

@@ -14,11 +14,16 @@ from vyos_api.node_config import (
     Address,
     Announcements,
     Check,
+    ConnectionSync,
     ExecProbe,
     Group,
     HttpProbe,
+    LinkProbe,
     NodeConfig,
+    Route,
+    RoutingRule,
     TcpProbe,
+    UnitProbe,
 )
 
 METADATA = {"metadata": {"name": "edge", "uid": "5e0c", "generation": 3}}
@@ -59,7 +64,15 @@ def test_render_everything() -> None:
                     Check("dns", TcpProbe("192.168.0.53", 53), 2_000, 1_000, 3, 2, "Release", "Always"),
                     Check("web", web, 5_000, 500, 2, 5, "Demote", "Owner"),
                     Check("bgp", ExecProbe("check-bgp"), 2_000, 1_000, 3, 2),
+                    Check("uplink", LinkProbe("wan1"), 2_000, 1_000, 3, 2),
+                    Check("proxy", UnitProbe("haproxy.service"), 2_000, 1_000, 3, 2, members=("node2",)),
                 ),
+                objects=(
+                    Route("2001:db8:1::/48", metric=1024, type="blackhole"),
+                    Route("0.0.0.0/0", "203.0.113.1", "wan0", "192.168.0.123", metric=5, table=100, on_link=True),
+                    RoutingRule(4, 100, 1000, "10.0.2.0/24", "10.0.3.1/32", mark=7),
+                ),
+                connection_sync=ConnectionSync(("10.0.0.0/8", "2001:db8::/32"), "eth0"),
             ),
             Group(
                 name="v6",

@@ -44,7 +44,16 @@ CLUSTER = {
         "monitorDeadInterval": "3s",
         "initDeadInterval": "1h",  # r1 must claim, even if r2 is configured long before it
         "preSharedSecret": {"secretKeyRef": {"name": NAME, "key": "secret"}},
-        "groups": [{"name": "g", "primary": "r1", "secondaries": ["r2"], "services": ["192.168.0.123/24/eth0"]}],
+        "groups": [
+            {
+                "name": "g",
+                "primary": "r1",
+                "secondaries": ["r2"],
+                "services": ["192.168.0.123/24/eth0"],
+                "routes": [{"to": "10.9.0.0/16", "type": "blackhole"}],
+                "connectionSync": {},
+            }
+        ],
     },
 }
 START_S = 40.0

@@ -155,6 +155,23 @@ ADVICE = [
         CLEAN.replace("ices:\n", "ices:\n        - kubelet\n"),
         "20:11: .*services.0.: a node needs kubelet",
     ),
+    (
+        AdviceRule.OWNER_ONLY,
+        monitored("10.0.0.1", "192.168.0.122").replace("123/24", "121/30"),
+        ".*monitors.1.: the subnet of 192.168.0.122",
+    ),
+    (
+        AdviceRule.OWNER_ONLY,
+        CLEAN + "        - ssh\n      checks: [{name: c, unit: {name: ssh}}]\n",
+        ".*checks.0.: ssh runs only on the owner",
+    ),
+    (AdviceRule.SYNC_NETWORKS, CLEAN + "      connectionSync: {}\n", ".*connectionSync: no IPv6 connection is copied"),
+    (
+        AdviceRule.SYNC_NETWORKS,
+        CLEAN + "      connectionSync: {networks: [192.168.0.0/24, '::/0']}\n"
+        "    - {name: h, primary: node1, secondaries: [node2], services: [192.168.0.124/24], connectionSync: {}}\n",
+        ".*groups.1..connectionSync: connections of 192.168.0.0/24 belong to group g",
+    ),
     (AdviceRule.SINGLE_MONITOR, monitored("10.0.0.1"), "19:7: .*spec.groups.0..monitors: 10.0.0.1 alone decides"),
     (
         AdviceRule.PROMISE,

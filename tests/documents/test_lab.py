@@ -27,8 +27,8 @@ PAGES = [page for page in reading.pages() if marked(page, "lab")]
 NAME = "lab"
 """The default name of a lab."""
 PATIENCE_S = 60.0
-READY = ("owns 192.168.0.123", "192.168.0.123 answers")
-MOVED = ("node2 owns 192.168.0.123 (PeerLeft)",)
+READY = ("node1 owns 192.168.0.", " answers")
+MOVED = ("node2 owns 192.168.0.", "(PeerLeft)")
 
 
 class Terminal:
@@ -102,7 +102,7 @@ def test_documented_commands_work(page: str, tmp_path: Path) -> None:
     folder = tmp_path / "page"
     folder.mkdir()
     with terminal(first, playground(page, folder), tmp_path / "log") as up:
-        up.wait(*READY)
+        up.wait(*READY, *(line for line in first.printed if "are open" in line))
         up.wait_peers()
         for block in others:
             run([block], folder)

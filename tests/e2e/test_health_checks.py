@@ -82,3 +82,17 @@ def test_required_check_that_fails_on_all_members_leaves_no_owner(product: Produ
         testbed.exec("node2", "rm", BROKEN)
         assert testbed.wait_holder(SHARED, 20) == "node2"
         product.wait_condition(name, "Available")
+
+
+def test_unit_check_follows_the_units_state_on_the_members_that_run_it(product: Product) -> None:
+    testbed, check = (
+        product.testbed,
+        {"name": "proxy", "unit": {"name": "e2e-proxy"}, "members": ["node1"], "interval": "200ms"},
+    )
+    testbed.exec("node1", "systemd-run", "--collect", "--unit=e2e-proxy", "sleep", "120")
+    with product.cluster(manifest("unit", group("g", PAIR, f"{SHARED}/24/eth0", checks=[check]))) as name:
+        testbed.wait(lambda: passing(product, name) == {"node1": "1/1", "node2": "1/1"}, 30, "the check to pass")
+        product.wait_owner(name, "g", "node1")
+        testbed.exec("node1", "systemctl", "stop", "e2e-proxy")
+        product.wait_owner(name, "g", "node2")
+        product.wait_condition(name, "Degraded", reason="CheckFailed", says="e2e-proxy.service does not exist")

@@ -25,6 +25,7 @@ from vyos_agent.edge.health.checks import Checks, ClusterChecks, Problems
 from vyos_agent.edge.health.verdict import CALM_MS, DOUBLINGS_MAX, CheckVerdict
 from vyos_agent.edge.host.child_process import ChildProcesses
 from vyos_agent.edge.host.hooks import Hooks
+from vyos_agent.edge.host.services import HostServices
 from vyos_api.node_config import Check, ExecProbe, HttpProbe, TcpProbe
 
 LOCAL = "127.0.0.1"
@@ -210,7 +211,7 @@ class Desk:
     def __init__(self, hooks: Path | None = None) -> None:
         self.directory = hooks
         self.hooks = Hooks(hooks, ChildProcesses())
-        self.checks = Checks(self.hooks)
+        self.checks = Checks(self.hooks, HostServices().connection, lambda name: None)
         self.results: Results = {}
         self.problems: Problems = {}
         self.answers = 0

@@ -113,7 +113,6 @@ def extended(data: bytes, key: bytes = OLD) -> bytes:
         peer[18] |= 0xFE
         peer += b"\xff" * 2
     for group in groups:
-        group[13] |= 0x80
         group += b"\xff" * 3
     # Its value looks like that of the option `withheld`, so that a receiver that ignores the type would misread it.
     unknown = bytes((200, 4 + len(UNKNOWN_OPTION))) + data[groups_at : groups_at + 4].ljust(4) + UNKNOWN_OPTION

@@ -8,7 +8,18 @@ from collections.abc import Iterable, Mapping, Sequence
 from vyos_agent.core.events import Hint
 from vyos_agent.core.model import Config, Keyring
 from vyos_agent.edge.config.configure_request import DesiredCluster
-from vyos_api.node_config import Address, Announcements, Check, Group, Key, KeySet, NodeConfig, TcpProbe
+from vyos_api.node_config import (
+    Address,
+    Announcements,
+    Check,
+    ConnectionSync,
+    Group,
+    KernelObject,
+    Key,
+    KeySet,
+    NodeConfig,
+    TcpProbe,
+)
 from vyos_api.states_and_reasons import Fence, Quorum
 
 KEY = bytes(range(32))
@@ -29,6 +40,8 @@ def group(
     units: Sequence[str] = (),
     maintenance: Iterable[str] = (),
     checks: Iterable[Check] = (),
+    objects: Iterable[KernelObject] = (),
+    syncs: bool = False,
 ) -> Group:
     return Group(
         name=name,
@@ -40,6 +53,8 @@ def group(
         units=tuple(units),
         maintenance=tuple(maintenance),
         checks=tuple(checks),
+        objects=tuple(objects),
+        connection_sync=ConnectionSync(()) if syncs else None,
     )
 
 

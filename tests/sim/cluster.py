@@ -33,7 +33,9 @@ def cluster(
 ) -> World:
     """Start a cluster, and (with `settle`) run it until its third dead interval. `guarded`: daemons have guardians."""
     names = {
-        k: settings.pop(k) for k in ("auto_failback", "monitors", "units", "maintenance", "checks") if k in settings
+        k: settings.pop(k)
+        for k in ("auto_failback", "monitors", "units", "maintenance", "checks", "objects", "syncs")
+        if k in settings
     }
     shared = list(groups) if groups is not None else [group(members=members, **names)]
     configs = [config(m, shared, interfaces=interfaces, **settings) for m in members]

@@ -11,6 +11,8 @@ import functools
 import random
 from collections.abc import Iterator
 
+from msgspec import structs
+
 from sim.build import KEYRING, check
 from sim.checks import bounds
 from sim.faults import kinds as faults
@@ -20,7 +22,7 @@ from sim.machine.clock import Clock
 from sim.witness import KubeSync
 from sim.world import World
 from vyos_api.lease_timing import min_quorum_dead_ms
-from vyos_api.node_config import Address, Group
+from vyos_api.node_config import Address, ConnectionSync, Group, Route, RoutingRule
 from vyos_api.states_and_reasons import Fence, Quorum
 
 HOUR_MS = 3_600_000
@@ -32,6 +34,8 @@ ALIGNED = "/aligned/"
 """Most members send their frames in a fixed phase if the seed contains this."""
 QUORUM = "/quorum/"
 """The members of a cluster vote if its seed contains this."""
+GATEWAY = "/gateway/"
+"""Most groups have routes, rules and connection sync if the seed contains this."""
 FENCES = (Fence.NFTABLES, Fence.NONE, Fence.LIFETIME)
 """With a quorum rule, the API refuses None, and the daemon treats it like Lifetime."""
 MONITORS = ("192.0.2.1", "192.0.2.2", "192.0.2.3")
@@ -91,6 +95,8 @@ class Scenario:
         count = _weighted(rng, {1: 2, 2: 1} if busy else GROUPS)
         interfaces = ("eth0",) if rng.random() < 0.6 else ("eth0", "eth1")
         groups = tuple(_group(rng, i, names, interfaces, dead_ms) for i in range(count))
+        if GATEWAY in seed:
+            groups = tuple(_as_gateway(rng, i, group) for i, group in enumerate(groups))
         spec = Spec(
             groups=groups,
             keepalive_ms=keepalive_ms,
@@ -134,14 +140,16 @@ class Scenario:
             wait_ms = rng.choice((0, 100, self.shape.keepalive_ms, self.shape.dead_ms, 2 * self.shape.dead_ms))
             drawn = tuple(faults.draw(rng, self.shape, rng.randint(0, wait_ms)) for _ in range(count))
             if self.spec.quorum is not Quorum.NONE:
-                drawn = self._with_api(drawn, api)
+                drawn = self._with("api", drawn, api)
+            if GATEWAY in self.seed:
+                drawn = self._with("gateway", drawn, api)
             yield Burst(drawn, rng.choice(("none", "settled", "placed", "placed")))
 
-    def _with_api(self, drawn: tuple[Fault, ...], rng: random.Random) -> tuple[Fault, ...]:
-        """Add faults of the Kubernetes API at random places."""
+    def _with(self, feature: str, drawn: tuple[Fault, ...], rng: random.Random) -> tuple[Fault, ...]:
+        """Add faults of a feature at random places."""
         found = list(drawn)
         for _ in range(rng.choice((0, 0, 1, 1, 2, 3))):
-            found.insert(rng.randint(0, len(found)), faults.draw_api(rng, self.shape, rng.randint(0, 500)))
+            found.insert(rng.randint(0, len(found)), faults.draw_of(feature, rng, self.shape, rng.randint(0, 500)))
         return tuple(found)
 
     def driver(self) -> Driver:
@@ -193,3 +201,9 @@ def _group(rng: random.Random, number: int, names: tuple[str, ...], interfaces: 
         units=tuple(f"{number}-{u}" for u in units),
         checks=(check(releases=rng.random() < 0.5),) if rng.random() < 0.3 else (),
     )
+
+
+def _as_gateway(rng: random.Random, number: int, group: Group) -> Group:
+    objects = Route("0.0.0.0/0", f"10.0.{number}.254", table=100 + number), RoutingRule(4, 100 + number, 1, mark=1)
+    sync = ConnectionSync(()) if rng.random() < 0.8 else None
+    return structs.replace(group, objects=objects if rng.random() < 0.8 else (), connection_sync=sync)

@@ -48,6 +48,8 @@ class World:
         """The claim with the highest epoch of each group. The status has it if every owner reaches the API server."""
         self.log: list[str] = []
         self.held: dict[str, frozenset[Address]] = {}
+        self.stalled_copies: set[str] = set()
+        """The hosts whose sync process does not run."""
         self.strangers: set[Address] = set()
         """Addresses that a host outside the cluster has."""
         self.refused_ms: dict[Address, int] = {}

@@ -166,7 +166,7 @@ spec:
                   rule: 'isIP(self) && (ip(self).family() == 4 ? cidr(''239.0.0.0/8'').containsIP(ip(self)) : self.matches(''^[fF][fF][0-9a-fA-F][2-5]:''))'
               port:
                 default: 694
-                description: The UDP port for heartbeats. The default is the port that IANA assigned to ha-cluster.
+                description: The UDP port for heartbeats, and the TCP port for connectionSync. IANA assigned the default to ha-cluster.
                 maximum: 65535
                 minimum: 1
                 type: integer
@@ -381,7 +381,7 @@ spec:
                       default: []
                       description: Health checks that decide which members can own the group.
                       items:
-                        description: A health check of a group. Set one of tcp, http and exec.
+                        description: A health check of a group. Set one of tcp, http, exec, link and unit.
                         properties:
                           name:
                             description: The name of the check, unique in the group.
@@ -478,6 +478,45 @@ spec:
                             required:
                             - command
                             type: object
+                          link:
+                            description: Watch the carrier of an interface.
+                            properties:
+                              interface:
+                                description: The name or alternative name of the interface. It needs no address.
+                                maxLength: 127
+                                minLength: 1
+                                type: string
+                                x-kubernetes-validations:
+                                - message: 'an interface''s name is 1 to 127 printable ASCII characters without / and :'
+                                  reason: FieldValueInvalid
+                                  rule: self.matches('^[!-.0-9;-~]{1,127}$') && !(self in ['.', '..'])
+                            required:
+                            - interface
+                            type: object
+                          unit:
+                            description: Ask systemd whether a unit is active.
+                            properties:
+                              name:
+                                description: The name of the unit. As in systemctl, haproxy means haproxy.service.
+                                maxLength: 128
+                                minLength: 1
+                                type: string
+                                x-kubernetes-validations:
+                                - message: 'name must be the name of a systemd unit: letters, digits and : _ . \ @ -'
+                                  reason: FieldValueInvalid
+                                  rule: self.matches('^[A-Za-z0-9:_.\\\\-][A-Za-z0-9:_.\\\\@-]*$')
+                            required:
+                            - name
+                            type: object
+                          members:
+                            description: 'The members that run the check. It counts as passed on the others. Default: all members of the group.'
+                            items:
+                              maxLength: 253
+                              type: string
+                            maxItems: 32
+                            minItems: 1
+                            type: array
+                            x-kubernetes-list-type: atomic
                           interval:
                             anyOf:
                             - type: integer
@@ -530,9 +569,9 @@ spec:
                         - name
                         type: object
                         x-kubernetes-validations:
-                        - message: exactly one of tcp, http and exec must be set
+                        - message: exactly one of tcp, http, exec, link and unit must be set
                           reason: FieldValueInvalid
-                          rule: '[has(self.tcp), has(self.http), has(self.exec)].exists_one(x, x)'
+                          rule: '[has(self.tcp), has(self.http), has(self.exec), has(self.link), has(self.unit)].exists_one(x, x)'
                       maxItems: 8
                       type: array
                       x-kubernetes-list-map-keys:
@@ -594,6 +633,190 @@ spec:
                         messageExpression: '''services must not repeat: '' + self.filter(x, !self.exists_one(y, x == y))[0] + '' occurs twice'''
                         reason: FieldValueInvalid
                         rule: self.all(x, self.exists_one(y, x == y))
+                    routes:
+                      default: []
+                      description: Routes that the owner adds after the addresses, and removes with them.
+                      items:
+                        description: A route that only the owner of the group has.
+                        properties:
+                          to:
+                            description: The destination. 0.0.0.0/0 or ::/0 is the default route.
+                            maxLength: 49
+                            type: string
+                            x-kubernetes-validations:
+                            - message: a network is ADDRESS/PREFIX or one address; all addresses are 0.0.0.0/0 or ::/0
+                              reason: FieldValueInvalid
+                              rule: isCIDR(self) || isIP(self)
+                          via:
+                            description: The next router.
+                            maxLength: 45
+                            type: string
+                            x-kubernetes-validations:
+                            - message: via must be an IPv4 or IPv6 address
+                              reason: FieldValueInvalid
+                              rule: isIP(self)
+                          interface:
+                            description: 'The outgoing interface. Default: the one whose subnet contains via.'
+                            maxLength: 127
+                            minLength: 1
+                            type: string
+                            x-kubernetes-validations:
+                            - message: 'an interface''s name is 1 to 127 printable ASCII characters without / and :'
+                              reason: FieldValueInvalid
+                              rule: self.matches('^[!-.0-9;-~]{1,127}$') && !(self in ['.', '..'])
+                          from:
+                            description: The source address of the owner's own packets on this route. The owner must have that address.
+                            maxLength: 45
+                            type: string
+                            x-kubernetes-validations:
+                            - message: from must be an IPv4 or IPv6 address
+                              reason: FieldValueInvalid
+                              rule: isIP(self)
+                          metric:
+                            default: 0
+                            description: Of routes to the same destination, the one with the lowest metric is used. For IPv6, 0 means 1024.
+                            format: int64
+                            maximum: 4294967295
+                            minimum: 0
+                            type: integer
+                          table:
+                            default: 254
+                            description: The number of the routing table. 254 is the main table.
+                            format: int64
+                            maximum: 4294967295
+                            minimum: 1
+                            type: integer
+                            x-kubernetes-validations:
+                            - message: table must not be 255, the kernel's table of local addresses
+                              reason: FieldValueInvalid
+                              rule: self != 255
+                          type:
+                            default: unicast
+                            description: unicast forwards packets. blackhole drops them, and unreachable and prohibit answer with an ICMP error.
+                            enum:
+                            - unicast
+                            - blackhole
+                            - unreachable
+                            - prohibit
+                            type: string
+                          onLink:
+                            default: false
+                            description: Whether via is on the link of the interface, although no subnet of the interface contains it.
+                            type: boolean
+                        required:
+                        - to
+                        type: object
+                        x-kubernetes-validations:
+                        - fieldPath: '.via'
+                          message: via and to must have the same IP version
+                          reason: FieldValueInvalid
+                          rule: '!has(self.via) || !has(self.to) || self.via.contains('':'') == self.to.contains('':'')'
+                        - fieldPath: '.from'
+                          message: from and to must have the same IP version
+                          reason: FieldValueInvalid
+                          rule: '!has(self.from) || !has(self.to) || self.from.contains('':'') == self.to.contains('':'')'
+                        - message: a route needs via, interface or both
+                          reason: FieldValueInvalid
+                          rule: self.type != 'unicast' || has(self.via) || has(self.interface)
+                        - fieldPath: '.type'
+                          message: only a route of type unicast can have via and interface
+                          reason: FieldValueInvalid
+                          rule: self.type == 'unicast' || !(has(self.via) || has(self.interface))
+                        - fieldPath: '.onLink'
+                          message: onLink needs via and interface
+                          reason: FieldValueInvalid
+                          rule: '!self.onLink || (has(self.via) && has(self.interface))'
+                        - fieldPath: '.via'
+                          message: a link-local via needs interface
+                          reason: FieldValueInvalid
+                          rule: '!has(self.via) || has(self.interface) || !self.via.matches(''^[fF][eE][89abAB][0-9a-fA-F]:'')'
+                      maxItems: 32
+                      type: array
+                      x-kubernetes-list-type: atomic
+                    rules:
+                      default: []
+                      description: Rules of policy routing that the owner adds after the routes, and removes with the addresses.
+                      items:
+                        description: A rule of policy routing that only the owner of the group has. Set at least one of from, to and mark.
+                        properties:
+                          from:
+                            description: The rule applies to packets from this network.
+                            maxLength: 49
+                            type: string
+                            x-kubernetes-validations:
+                            - message: a network is ADDRESS/PREFIX or one address; all addresses are 0.0.0.0/0 or ::/0
+                              reason: FieldValueInvalid
+                              rule: isCIDR(self) || isIP(self)
+                          to:
+                            description: The rule applies to packets to this network.
+                            maxLength: 49
+                            type: string
+                            x-kubernetes-validations:
+                            - message: a network is ADDRESS/PREFIX or one address; all addresses are 0.0.0.0/0 or ::/0
+                              reason: FieldValueInvalid
+                              rule: isCIDR(self) || isIP(self)
+                          mark:
+                            description: The rule applies to packets with this firewall mark.
+                            format: int64
+                            maximum: 4294967295
+                            minimum: 1
+                            type: integer
+                          table:
+                            description: The number of the routing table for these packets.
+                            format: int64
+                            maximum: 4294967295
+                            minimum: 1
+                            type: integer
+                            x-kubernetes-validations:
+                            - message: table must not be 255, the kernel's table of local addresses
+                              reason: FieldValueInvalid
+                              rule: self != 255
+                          priority:
+                            description: 'Rules are tried in ascending order of priority. Default: from 32000, in the order of the spec.'
+                            format: int64
+                            maximum: 4294967295
+                            minimum: 1
+                            type: integer
+                        required:
+                        - table
+                        type: object
+                        x-kubernetes-validations:
+                        - fieldPath: '.from'
+                          message: from and to must have the same IP version
+                          reason: FieldValueInvalid
+                          rule: '!has(self.from) || !has(self.to) || self.from.contains('':'') == self.to.contains('':'')'
+                        - message: a rule needs at least one of from, to and mark
+                          reason: FieldValueInvalid
+                          rule: has(self.from) || has(self.to) || has(self.mark)
+                      maxItems: 16
+                      type: array
+                      x-kubernetes-list-type: atomic
+                    connectionSync:
+                      description: Keeps connections through the owner alive when the group moves, including their NAT. {} turns it on.
+                      properties:
+                        networks:
+                          description: 'Connections from or to these networks belong to the group, and so do all that are translated to or from one of its addresses. Default: the subnets of the group''s addresses.'
+                          items:
+                            maxLength: 49
+                            type: string
+                            x-kubernetes-validations:
+                            - message: a network is ADDRESS/PREFIX or one address; all addresses are 0.0.0.0/0 or ::/0
+                              reason: FieldValueInvalid
+                              rule: isCIDR(self) || isIP(self)
+                          maxItems: 32
+                          minItems: 1
+                          type: array
+                          x-kubernetes-list-type: atomic
+                        interface:
+                          description: 'The interface that carries the copies; one of spec.interfaces. Default: the first one that works.'
+                          maxLength: 127
+                          minLength: 1
+                          type: string
+                          x-kubernetes-validations:
+                          - message: 'an interface''s name is 1 to 127 printable ASCII characters without / and :'
+                            reason: FieldValueInvalid
+                            rule: self.matches('^[!-.0-9;-~]{1,127}$') && !(self in ['.', '..'])
+                      type: object
                   required:
                   - name
                   - primary
@@ -611,6 +834,10 @@ spec:
                     messageExpression: '''maintenance must name members of the group only, not '' + self.maintenance.filter(m, m != self.primary && !(m in self.secondaries))[0]'
                     reason: FieldValueInvalid
                     rule: self.maintenance.all(m, m == self.primary || m in self.secondaries)
+                  - fieldPath: '.services'
+                    message: 'routes, rules and connectionSync follow the group''s addresses: add an address to services'
+                    reason: FieldValueInvalid
+                    rule: self.services.exists(s, s.contains('/')) || (self.routes.size() == 0 && self.rules.size() == 0 && !has(self.connectionSync))
                 maxItems: 32
                 minItems: 1
                 type: array
@@ -651,6 +878,10 @@ spec:
               message: with a quorum, fence must be Lifetime or Nftables, because addresses must expire with the votes
               reason: FieldValueInvalid
               rule: self.quorum == 'None' || !has(self.fence) || self.fence != 'None'
+            - fieldPath: '.groups'
+              message: 'connectionSync.interface must be one of spec.interfaces: heartbeats show the members'' addresses'
+              reason: FieldValueInvalid
+              rule: self.groups.all(g, !has(g.connectionSync) || !has(g.connectionSync.interface) || g.connectionSync.interface in self.interfaces)
           status:
             description: The observed state.
             properties:
@@ -669,12 +900,12 @@ spec:
                 pattern: '^[0-9]{1,4}/[0-9]{1,4}$'
                 type: string
               conditions:
-                description: The conditions Accepted, Programmed, Available, Verified and Degraded. Reconciling and Stalled exist only while they are True.
+                description: The conditions Accepted, Programmed, Available, Verified and Degraded, and with connectionSync FailoverReady. Reconciling and Stalled exist only while they are True.
                 items:
                   description: A condition, in the format of metav1.Condition.
                   properties:
                     type:
-                      description: Accepted, Programmed, Available, Verified, Degraded, Reconciling or Stalled.
+                      description: Accepted, Programmed, Available, Verified, FailoverReady, Degraded, Reconciling or Stalled.
                       maxLength: 316
                       type: string
                     status:
@@ -759,6 +990,9 @@ spec:
                       maxItems: 32
                       type: array
                       x-kubernetes-list-type: atomic
+                    connectionsLost:
+                      description: Whether the owner took the group although its copy of the connections was incomplete.
+                      type: boolean
                   required:
                   - name
                   - owner
@@ -834,6 +1068,9 @@ spec:
                             description: The owner of the group as seen by this member. Absent if there is none.
                             maxLength: 253
                             type: string
+                          inSync:
+                            description: Whether this standby has a complete copy of the owner's connections. Absent without connectionSync.
+                            type: boolean
                         required:
                         - name
                         - state
@@ -890,7 +1127,7 @@ spec:
                             maxLength: 32
                             type: string
                           group:
-                            description: The group of an affected health check or host service.
+                            description: The affected group, if the problem concerns only one.
                             maxLength: 63
                             type: string
                           name:

@@ -72,7 +72,7 @@ class Deviation(Message, frozen=True):
     """The affected object: a peer, an interface, an address, a monitor, a health check or a unit."""
     state: str
     group: str = ""
-    """The group of a health check or a host service."""
+    """The affected group, if the problem concerns only one."""
     message: str = ""
     """What is wrong, for people. It may include the fix. Programs must not parse it."""
     cause: str = ""
@@ -102,6 +102,10 @@ class GroupReport(Message, frozen=True):
     """The addresses that the kernel holds."""
     services: tuple[str, ...]
     """The host services that run here."""
+    in_sync: bool | None = None
+    """Whether this member has the owner's connections; None without connection sync, and unless it is a standby."""
+    connections_lost: bool = False
+    """Whether this member owns the group, and took it although it was not in sync."""
 
 
 class KeyNumbers(Message, frozen=True):
@@ -138,6 +142,8 @@ class ClusterReport(Message, frozen=True):
     """How many health checks pass; None if there are none."""
     votes: Votes | None = None
     """None if the members do not vote."""
+    catching_up: bool = False
+    """Whether this member has just started, and still waits for its first copy of a group's connections."""
 
     @classmethod
     def unserved(cls, cluster: str, uid: str) -> ClusterReport:
@@ -215,6 +221,8 @@ class ForceRequest(Request, frozen=True, tag="force"):
     """Active or Standby."""
     cluster: str | None = None
     group: str | None = None
+    insist: bool = False
+    """Move a group even if its target is not in sync."""
 
 
 class ForceAnswer(Answer, frozen=True):
@@ -287,6 +295,8 @@ class CandidateReport(Message, frozen=True):
     """The number of monitors that it reaches, including undecided ones; None if it has other monitors or checks."""
     checks: int | None = None
     """The number of health checks that it passes; None as for `monitors`."""
+    in_sync: bool | None = None
+    """Whether it has the group's connections; None without connection sync."""
 
 
 class HandoverReport(Message, frozen=True):
@@ -306,6 +316,20 @@ class CheckStatus(Message, frozen=True):
     problem: str = ""
 
 
+class ConnectionCounts(Message, frozen=True):
+    """The connection sync of one group on this node."""
+
+    entries: int | None = None
+    """How many connections the group has on its owner; None while no copy is made."""
+    lag_ms: int | None = None
+    """How long a change takes into the kernel of this standby, or of the slowest one, plus the way back."""
+    sent: int = 0
+    received: int = 0
+    """Changes of connections since the sync process started."""
+    refused: int = 0
+    """Those of the received ones that the kernel refused."""
+
+
 class GroupStatus(GroupReport, frozen=True, kw_only=True):
     """Everything that the daemon knows about a group. The command line and the metrics are derived from it.
 
@@ -319,6 +343,8 @@ class GroupStatus(GroupReport, frozen=True, kw_only=True):
     """None if autoFailback is off."""
     resources: tuple[str, ...]
     """The configured addresses, then the host services."""
+    objects: tuple[str, ...] = ()
+    """The configured routes and rules."""
     monitors: dict[str, bool | None]
     """Whether this node reaches each monitor; None while undecided."""
     checks: dict[str, CheckStatus] = {}
@@ -330,6 +356,8 @@ class GroupStatus(GroupReport, frozen=True, kw_only=True):
     handover: HandoverReport | None
     candidates: tuple[CandidateReport, ...]
     """All members, best first."""
+    connections: ConnectionCounts | None = None
+    """None without connection sync."""
 
 
 class PeerStatus(Message, frozen=True):
@@ -441,8 +469,8 @@ class Gaps(Message, frozen=True):
 class ClusterMetrics(ClusterStatus, frozen=True, kw_only=True):
     """The status of one cluster, and its counters.
 
-    The `members`, `resources` and `candidates` of its groups are empty. No metric needs them, and they may have
-    megabytes.
+    The `members`, `resources`, `objects` and `candidates` of its groups are empty. No metric needs them, and they may
+    have megabytes.
     """
 
     transitions: tuple[Transitions, ...]
@@ -460,6 +488,8 @@ class Metrics(Message, frozen=True):
     """The number of configurations that the daemon refuses."""
     process: Process
     clusters: tuple[ClusterMetrics, ...]
+    sync_errors: dict[str, int] = {}
+    """How often connection sync has refused a peer, lost events or ended, by reason."""
 
 
 class MetricsRequest(Request, frozen=True, tag="metrics"):

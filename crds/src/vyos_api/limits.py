@@ -24,6 +24,12 @@ GROUPS = 32
 SECONDARIES = 31
 SERVICES = 32
 MONITORS = 16
+ROUTES = 32
+RULES = 16
+"""With 32 groups, the default priorities of all rules are lower than that of the main table."""
+NETWORKS = 32
+NETWORK_TEXT = 49
+"""ADDRESS_TEXT and "/128"."""
 CHECKS = 8
 """Checks of one group in a spec."""
 CHECK_NAME = 63

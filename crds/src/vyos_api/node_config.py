@@ -10,9 +10,10 @@ The heartbeat process imports this module, so it needs no library except msgspec
 from __future__ import annotations
 
 import dataclasses
+import ipaddress
 import json
 from collections.abc import Iterator, Mapping
-from typing import Annotated, Any, Literal, TypeVar
+from typing import Annotated, Any, ClassVar, Literal, TypeVar
 
 import msgspec
 from msgspec import Meta
@@ -43,6 +44,10 @@ HTTP_PATH = r"^/[!-~]*$"
 HTTP_HOST = r"^[-a-zA-Z0-9_.:\[\]]+$"
 """The path and the Host header of a request. Without spaces and control characters, they cannot inject a header."""
 TcpPort = Annotated[int, Meta(ge=1, le=65_535)]
+MAIN_TABLE = 254
+"""RT_TABLE_MAIN in linux/rtnetlink.h."""
+OBJECTS_CHECK = "routes and rules"
+"""The name of the health check that fails while the kernel refuses a route or a rule. No spec can have this name."""
 
 
 def is_link_local(address: str) -> bool:
@@ -74,6 +79,109 @@ class Address:
         return f"{self.ip}%{self.interface}" if self.interface and is_link_local(self.ip) else self.ip
 
 
+class Route(msgspec.Struct, frozen=True, rename="camel", tag_field="kind", tag="route"):
+    """A route, with the fields of `routing.Route`."""
+
+    CURE: ClassVar[str] = "remove one, or give them different metrics or tables"
+
+    to: str
+    via: str | None = None
+    interface: Interface | None = None
+    source: str | None = None
+    metric: Annotated[int, Meta(ge=0, le=2**32 - 1)] = 0
+    table: Positive = MAIN_TABLE
+    type: Literal["unicast", "blackhole", "unreachable", "prohibit"] = "unicast"
+    on_link: bool = False
+
+    def __post_init__(self) -> None:
+        _check_version(ipaddress.ip_network(self.to).version, self.via, self.source)
+
+    @property
+    def key(self) -> tuple[object, ...]:
+        """What the kernel allows only once."""
+        return self.to, self.table, self.metric
+
+    def clashes(self, other: KernelObject) -> bool:
+        """Return whether the kernel cannot tell this from another object of the same table."""
+        return self.key == other.key
+
+    @property
+    def text(self) -> str:
+        """The route as `ip route` shows it, without its source and flags."""
+        kind, table = self.type != "unicast" and self.type, self.table != MAIN_TABLE and self.table
+        return _words(
+            route=kind or self.to,
+            to=kind and self.to,
+            via=self.via,
+            dev=self.interface,
+            table=table,
+            metric=self.metric,
+        )
+
+
+class RoutingRule(msgspec.Struct, frozen=True, rename="camel", tag_field="kind", tag="rule"):
+    """A rule of policy routing for one IP version, with the fields of `routing.RoutingRule`."""
+
+    CURE: ClassVar[str] = "remove one, or give them different priorities"
+
+    version: Annotated[int, Meta(ge=4, le=6, multiple_of=2)]
+    table: Positive
+    priority: Positive
+    source: str | None = None
+    to: str | None = None
+    mark: Positive | None = None
+    interface: ClassVar[None] = None
+
+    def __post_init__(self) -> None:
+        _check_version(self.version, self.source, self.to)
+
+    @property
+    def key(self) -> tuple[object, ...]:
+        """What identifies the rule."""
+        return msgspec.structs.astuple(self)
+
+    def clashes(self, other: KernelObject) -> bool:
+        """Return whether the kernel cannot tell this from another object of the same table.
+
+        When it adds or removes a rule, a missing field matches any value.
+        """
+        if not isinstance(other, RoutingRule) or (self.version, self.priority) != (other.version, other.priority):
+            return False
+        pairs = (self.source, other.source), (self.to, other.to), (self.mark, other.mark)
+        return all(one == two or None in (one, two) for one, two in pairs)
+
+    @property
+    def text(self) -> str:
+        """The rule as `ip rule` shows it."""
+        anywhere = "0.0.0.0/0" if self.version == 4 else "::/0"
+        rest = _words(to=self.to, fwmark=self.mark, table=self.table, priority=self.priority)
+        return f"rule from {self.source or anywhere} {rest}"
+
+
+KernelObject = Route | RoutingRule
+"""What the owner of a group has in its kernel besides the addresses."""
+
+
+def _check_version(version: int, *networks: str | None) -> None:
+    if any(text is not None and ipaddress.ip_network(text).version != version for text in networks):
+        raise ValueError(f"all its addresses must be IPv{version} addresses")
+
+
+def _words(**values: object) -> str:
+    return " ".join(f"{name} {value}" for name, value in values.items() if value)
+
+
+class ConnectionSync(msgspec.Struct, frozen=True, rename="camel"):
+    """The connection sync of a group, with the fields of `connection_sync.ConnectionSync`."""
+
+    networks: Annotated[tuple[str, ...], Meta(max_length=max(limits.NETWORKS, limits.SERVICES))]
+    interface: Interface | None = None
+
+    def __post_init__(self) -> None:
+        for text in self.networks:
+            ipaddress.ip_network(text)
+
+
 class TcpProbe(msgspec.Struct, frozen=True, rename="camel", tag_field="kind", tag="tcp"):
     """A connection to a TCP port."""
 
@@ -98,17 +206,43 @@ class ExecProbe(msgspec.Struct, frozen=True, rename="camel", tag_field="kind", t
     command: Annotated[str, Meta(pattern=COMMAND, max_length=limits.COMMAND)]
 
 
+class LinkProbe(msgspec.Struct, frozen=True, rename="camel", tag_field="kind", tag="link"):
+    """The carrier of an interface."""
+
+    interface: Interface
+
+
+class UnitProbe(msgspec.Struct, frozen=True, rename="camel", tag_field="kind", tag="unit"):
+    """The state of a systemd unit."""
+
+    name: str
+
+
+Probe = TcpProbe | HttpProbe | ExecProbe | LinkProbe | UnitProbe
+
+
 class Check(msgspec.Struct, frozen=True, rename="camel"):
     """A health check, with the fields of `health_checks.Check`. The operator also adds checks of its own."""
 
     name: Annotated[str, Meta(min_length=1, max_length=limits.SERVICE_CHECK_NAME)]
-    probe: TcpProbe | HttpProbe | ExecProbe
+    probe: Probe
     interval_ms: Annotated[int, Meta(ge=10, le=86_400_000)]
     timeout_ms: Annotated[int, Meta(ge=1, le=86_400_000)]
     fall: Positive
     rise: Positive
     on_failure: Literal["Demote", "Release"] = "Demote"
     when: Literal["Always", "Owner"] = "Always"
+    members: tuple[str, ...] = ()
+    """The members that run it; none: all."""
+
+    def runs_on(self, member: str) -> bool:
+        """Return whether a member runs this check. It counts as passed on the others."""
+        return not self.members or member in self.members
+
+    @property
+    def immediate(self) -> bool:
+        """Whether an event decides it, and not periodic runs. On a new owner, a link may need time to appear."""
+        return isinstance(self.probe, LinkProbe) and self.when == "Always"
 
 
 class Group(msgspec.Struct, frozen=True, rename="camel"):
@@ -123,6 +257,9 @@ class Group(msgspec.Struct, frozen=True, rename="camel"):
     monitors: tuple[str, ...] = ()
     maintenance: tuple[str, ...] = ()
     checks: Annotated[tuple[Check, ...], Meta(max_length=limits.GROUP_CHECKS)] = ()
+    objects: Annotated[tuple[KernelObject, ...], Meta(max_length=limits.ROUTES + 2 * limits.RULES)] = ()
+    """In the order in which they are added."""
+    connection_sync: ConnectionSync | None = None
 
     def __post_init__(self) -> None:
         if len(set(self.members)) != len(self.members):

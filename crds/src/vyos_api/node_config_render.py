@@ -6,11 +6,12 @@ of the cluster, because both members of a handover compare the generation of the
 
 from __future__ import annotations
 
+import ipaddress
 from collections.abc import Collection, Iterable, Mapping, Sequence
 
-from vyos_api import limits, node_config, placement
+from vyos_api import host_units, limits, node_config, placement
 from vyos_api.models import health_checks, services, v1alpha1
-from vyos_api.node_config import Address, NodeConfig
+from vyos_api.node_config import KernelObject, NodeConfig
 
 
 def members(spec: v1alpha1.Spec) -> tuple[str, ...]:
@@ -39,6 +40,7 @@ def render(
         raise ValueError(f"{node} is not a member of {metadata.name} (members: {', '.join(members(spec))})")
     if not metadata.uid or metadata.generation < 1:
         raise ValueError(f"{metadata.name} has no uid or generation yet")
+    objects = list(spec.kernel_objects())
     return NodeConfig(
         cluster=metadata.name,
         uid=metadata.uid,
@@ -57,7 +59,7 @@ def render(
             interval_ms=spec.announcements.interval.ms,
             refresh_ms=spec.announcements.refresh.ms,
         ),
-        groups=tuple(_group(spec, g) for g in spec.groups),
+        groups=tuple(_group(spec, g, [o for at, o in objects if at[0] == i]) for i, g in enumerate(spec.groups)),
         unicast=spec.unicast,
         fence=spec.effective_fence,
         quorum=spec.quorum,
@@ -71,13 +73,12 @@ def _nodes(
     spec: v1alpha1.Spec, names: Iterable[str], addresses: Mapping[str, Sequence[str]]
 ) -> dict[str, tuple[str, ...]]:
     """Return the addresses of these nodes, without shared addresses that Kubernetes reports as node addresses."""
-    services_ = [services.parse(text) for group in spec.groups for text in group.services]
-    shared = {service.ip for service in services_ if isinstance(service, Address)}
+    shared = {address.ip for group in spec.groups for address in group.addresses}
     found = {name: tuple(a for a in addresses.get(name, ()) if a not in shared) for name in names}
     return {name: own[: limits.NODE_ADDRESSES] for name, own in found.items() if own}
 
 
-def _group(spec: v1alpha1.Spec, group: v1alpha1.Group) -> node_config.Group:
+def _group(spec: v1alpha1.Spec, group: v1alpha1.Group, objects: Iterable[KernelObject]) -> node_config.Group:
     found = [services.parse(text) for text in group.services]
     delay = spec.dead_interval if group.failback_delay is None else group.failback_delay
     return node_config.Group(
@@ -85,12 +86,23 @@ def _group(spec: v1alpha1.Spec, group: v1alpha1.Group) -> node_config.Group:
         members=group.members,
         auto_failback=group.auto_failback,
         failback_delay_ms=delay.ms,
-        addresses=tuple(s for s in found if isinstance(s, Address)),
+        addresses=group.addresses,
         units=tuple(s.name for s in found if isinstance(s, services.Unit)),
         monitors=group.monitors,
         maintenance=group.maintenance,
         checks=tuple(_check(check) for check in group.checks),
+        objects=tuple(objects),
+        connection_sync=connection_sync(group),
     )
+
+
+def connection_sync(group: v1alpha1.Group) -> node_config.ConnectionSync | None:
+    """Return the connection sync of a group with its defaults, or None if it is off."""
+    if group.connection_sync is None:
+        return None
+    subnets = (f"{a.ip}/{a.prefix}" for a in group.addresses if not node_config.is_link_local(a.ip))
+    networks = (str(ipaddress.ip_network(text, strict=False)) for text in group.connection_sync.networks or subnets)
+    return node_config.ConnectionSync(tuple(dict.fromkeys(networks)), group.connection_sync.interface)
 
 
 def _check(check: health_checks.Check) -> node_config.Check:
@@ -103,10 +115,11 @@ def _check(check: health_checks.Check) -> node_config.Check:
         rise=check.rise,
         on_failure=check.on_failure,
         when=check.when,
+        members=check.members or (),
     )
 
 
-def _probe(check: health_checks.Check) -> node_config.TcpProbe | node_config.HttpProbe | node_config.ExecProbe:
+def _probe(check: health_checks.Check) -> node_config.Probe:
     if check.tcp is not None:
         return node_config.TcpProbe(check.tcp.address, check.tcp.port)
     if check.http is not None:
@@ -116,5 +129,9 @@ def _probe(check: health_checks.Check) -> node_config.TcpProbe | node_config.Htt
         if http.port != (443 if tls else 80):
             host = f"{host}:{http.port}"
         return node_config.HttpProbe(http.address, http.port, http.path, http.host or host, tls, http.expect)
+    if check.link is not None:
+        return node_config.LinkProbe(check.link.interface)
+    if check.unit is not None:
+        return node_config.UnitProbe(host_units.full_name(check.unit.name))
     assert check.exec is not None, "a rule of the model"
     return node_config.ExecProbe(check.exec.command)

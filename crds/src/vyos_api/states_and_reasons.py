@@ -20,6 +20,8 @@ class ConditionType(enum.StrEnum):
     """Every group has exactly one owner, seen by every living member."""
     VERIFIED = "Verified"
     """The addresses answer on the LAN, and only from their owners."""
+    FAILOVER_READY = "FailoverReady"
+    """Each standby could carry the connections. This condition exists only if a group has connection sync."""
     DEGRADED = "Degraded"
     """Something is wrong, although the addresses may be served."""
     RECONCILING = "Reconciling"
@@ -77,6 +79,44 @@ class VerifiedReason(enum.StrEnum):
     OTHER = "Other"
 
 
+class FailoverReason(enum.StrEnum):
+    """Whether connections would survive a failover. Agents report problems under these names, as deviations.
+
+    Of several problems, the condition has the reason that is first in this list.
+    """
+
+    READY = "Ready"
+    NO_STANDBY = "NoStandby"
+    NOT_RUNNING = "NotRunning"
+    KERNEL_UNSUPPORTED = "KernelUnsupported"
+    NOT_FORWARDING = "NotForwarding"
+    NO_NAT = "NoNAT"
+    TABLE_TOO_SMALL = "TableTooSmall"
+    ENTRIES_REFUSED = "EntriesRefused"
+    NOT_IN_SYNC = "NotInSync"
+    OWN_ADDRESS = "OwnAddress"
+    OTHER = "Other"
+
+
+class SyncError(enum.StrEnum):
+    """What can go wrong in connection sync. It recovers from each by itself, and counts them under these names."""
+
+    STRANGER = "Stranger"
+    """A TCP connection came from an address that no member uses."""
+    BUSY = "Busy"
+    """Too many TCP connections had not authenticated yet."""
+    UNAUTHENTICATED = "Unauthenticated"
+    """A peer did not prove in time that it has the cluster's key."""
+    GARBAGE = "Garbage"
+    """A peer with the key sent something invalid, or too much."""
+    SLOW = "Slow"
+    """A standby did not read its stream fast enough."""
+    EVENTS_LOST = "EventsLost"
+    """The kernel dropped events of connections."""
+    ENDED = "Ended"
+    """The sync process ended or hung, and was started again."""
+
+
 class DegradedReason(enum.StrEnum):
     """What is wrong."""
 
@@ -91,6 +131,7 @@ class DegradedReason(enum.StrEnum):
     SERVICE_FAILED = "ServiceFailed"
     SERVICE_NOT_ALLOWED = "ServiceNotAllowed"
     ADDRESS_FAILED = "AddressFailed"
+    ROUTING_FAILED = "RoutingFailed"
     MULTICAST_LOST = "MulticastLost"
     NO_QUORUM = "NoQuorum"
     FENCE_FAILED = "FenceFailed"
@@ -113,7 +154,7 @@ class ServiceReason(enum.StrEnum):
     """An older Service has the same address, port and protocol."""
 
 
-ConditionReason = AcceptedReason | ProgrammedReason | AvailableReason | VerifiedReason | DegradedReason
+ConditionReason = AcceptedReason | ProgrammedReason | AvailableReason | VerifiedReason | FailoverReason | DegradedReason
 """Every reason that a condition may have."""
 
 
@@ -260,6 +301,10 @@ class DeviationKind(enum.StrEnum):
     """This member has too few votes to own a group."""
     ADDRESS = "Address"
     """This member cannot add a shared address."""
+    ROUTING = "Routing"
+    """This member cannot add a route or a rule."""
+    CONNECTIONS = "Connections"
+    """Connections would not survive a failover. The state is a FailoverReason."""
     FENCE = "Fence"
     """The nftables fence cannot be set up."""
     ANSWER = "Answer"

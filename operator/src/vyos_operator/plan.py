@@ -42,6 +42,7 @@ ACTIONS: dict[str, str] = {
     Reason.SETTLED: EventAction.SETTLEMENT,
 }
 """The `action` of an Event. Its `reason` is the same as in the status and in the agents' logs."""
+CONNECTIONS_LOST = "ConnectionsLost"
 STAYS = (Reason.ADOPTED, Reason.EPOCH_RAISED)
 """Reasons for a new epoch without a new owner, for which there is no Event."""
 
@@ -231,17 +232,24 @@ def _ownership_events(world: World, running: NodeConfig | None, known: Status) -
                 note=f"{_move(world, group)} (epoch {group.epoch}).",
                 warning=group.reason == Reason.PEER_DEAD,
             )
+            if group.connections_lost:
+                identity = ("connections", group.name, group.owner, str(group.epoch))
+                note = (
+                    f"{group.owner} was not in sync when it took over group {group.name}, so connections may be lost."
+                )
+                yield manifests.event(
+                    world, *identity, action=CONNECTIONS_LOST, reason=CONNECTIONS_LOST, note=note, warning=True
+                )
 
 
 def _deviation_events(world: World, running: NodeConfig | None, known: Status) -> Iterator[Body]:
-    """Yield an Event for each deviation that keeps a group or an address unserved, identified by its start."""
+    """Yield an Event for each deviation that has one, identified by its start."""
     for entry in known.nodes if running else ():
         for found in entry.deviations or ():
-            unserved = running and entry.name in running.members and deviations.keeps_unserved(found.kind, found.state)
-            if unserved and _is_news(world, found):
+            reason = deviations.event_reason(found.kind, found.state)
+            if reason and running and entry.name in running.members and _is_news(world, found):
                 reported = deviations.of_entry(entry, found)
                 identity = ("deviation", entry.name, found.text, found.since or "")
-                reason = deviations.reason(found.kind, found.state)
                 (note,) = deviations.explain([reported], world.rendered().spec)
                 yield manifests.event(world, *identity, action=reason, reason=reason, note=note, warning=True)
 

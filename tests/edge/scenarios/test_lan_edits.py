@@ -143,6 +143,11 @@ GROUPS = [
     Edit("monitors", of_group(0, monitors=["192.168.0.11", "192.168.0.12"]), late="r1"),
     Edit("checks", of_group(0, checks=CHECKS)),
     Edit("checks, the owner late", of_group(0, checks=CHECKS[1:]), late="r1"),
+    Edit(
+        "routes and rules",
+        of_group(0, routes=[{"to": "10.9.0.0/16", "type": "blackhole"}], rules=[{"mark": 1, "table": 9}]),
+    ),
+    Edit("connectionSync", of_group(0, connectionSync={}), late="r1"),
     Edit("maintenance of the owner", of_group(1, maintenance=["r2"]), moves=True),
     Edit("maintenance of the owner, which learns of it late", of_group(1, maintenance=["r2"]), late="r2", moves=True),
     Edit("maintenance of the owner, the next one late", of_group(1, maintenance=["r2"]), late="r1", moves=True),

@@ -7,7 +7,7 @@ import errno
 import threading
 from collections.abc import Callable, Sequence
 
-from vyos_agent.edge.kernel.rtnetlink import Entry, Link, Put, Route
+from vyos_agent.edge.kernel.rtnetlink import Entry, Link, Path, Put
 
 ETH0 = Link(2, "eth0", b"\x02\x00\x00\x00\x00\x01", 1, up=True, promotes=True)
 
@@ -46,8 +46,8 @@ class FakeKernel:
     def addresses(self, index: int = 0) -> list[Entry]:
         return [e for e in self.held if index in (0, e.index)]
 
-    def route(self, address: str) -> Route | None:
-        return next((Route(local=True, index=1) for e in self.held if e.address == address), None)
+    def route(self, address: str) -> Path | None:
+        return next((Path(local=True, index=1) for e in self.held if e.address == address), None)
 
     def put(self, puts: Sequence[Put]) -> list[OSError | None]:
         self.before_put()

@@ -21,11 +21,15 @@ import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
-from typing import Any
+from typing import Any, Protocol, TypeVar
 
 from edge.support.lan import START_S, Lan, Router, lan
 from edge.support.waiting import wait
 from testbed import netns
+from testbed.gateway import FIREWALL, PUBLIC
+from testbed.product import ROOT
+from vyos_agent.edge.kernel.object_kind import PROTOCOL
+from vyos_cluster.lab.traffic import Connections
 
 INSIDE, OUTSIDE = "192.168.0.1", "192.168.1.1"
 CLIENT, SERVER = "192.168.0.50", "192.168.1.50"
@@ -34,6 +38,13 @@ PROBE_S = 0.01
 """The time between two datagrams of the client."""
 ANSWER_S = 0.25
 """After this time, a datagram without an answer counts as lost."""
+
+
+class Closable(Protocol):
+    def close(self) -> None: ...
+
+
+T = TypeVar("T", bound=Closable)
 
 
 class Traffic(threading.Thread):
@@ -122,6 +133,13 @@ class Gateway:
             list(threads.map(self.start, self.routers))
         self.settle(self.routers[0])
 
+    def edit(self, **group: Any) -> None:
+        """Change fields of the first group on all routers."""
+        self.spec["groups"][0] |= group
+        self.generation += 1
+        for router in self.routers:
+            self.reload(router)
+
     def reload(self, router: Router) -> None:
         """Let a daemon read the present spec, and wait until it uses it."""
         self._write(router)
@@ -136,7 +154,9 @@ class Gateway:
         router.process = None
 
     def move_to(self, router: Router) -> None:
-        router.ask("force", to="Active")
+        answer = router.ask("force", to="Active")
+        assert answer is not None
+        assert answer["ok"], answer
         self.settle(router)
 
     def _write(self, router: Router) -> Path:
@@ -158,6 +178,48 @@ class Gateway:
         process = subprocess.Popen(["ip", "netns", "exec", router.place, *command])
         self._others.callback(process.wait)
         self._others.callback(process.kill)
+
+    def load_firewall(self, *more: str, drops_stray: bool = True) -> None:
+        """Load the example's firewall and these commands of nft on all routers.
+
+        Unless it `drops_stray` packets, a router answers a packet of an unknown connection with a reset.
+        """
+        rules = (ROOT / FIREWALL).read_text().replace(PUBLIC, OUTSIDE)
+        stray = [] if drops_stray else ["flush chain inet gateway input"]
+        for router in self.routers:
+            router.exec("nft", "\n".join([rules, *stray, *more]))
+
+    def connect(self, count: int, server: str = SERVER, port: int = 7000) -> Connections:
+        """Open TCP connections from the client to the server. They end with the network."""
+        connections = self.keep(Connections(self.client.place, self.server.place, server, port))
+        connections.open(count)
+        assert (opened := connections.wait()) == count, f"only {opened} are open"
+        return connections
+
+    def keep(self, thing: T) -> T:
+        """Close something when the network is removed."""
+        return self._others.enter_context(contextlib.closing(thing))
+
+    def power_off(self, router: Router) -> None:
+        """Disconnect a router and end its processes. Its addresses, routes and connections are forgotten."""
+        if router.process is not None:
+            router.send(signal.SIGSTOP)
+        self.lan.bridge("-batch", str(self._unplug(router)))
+        for pid in netns.ip("netns", "pids", router.place).split():
+            with contextlib.suppress(ProcessLookupError):
+                os.kill(int(pid), signal.SIGKILL)
+        if router.process is not None:
+            router.process.wait()
+            router.process = None
+        for link in ("eth0", "eth1"):
+            router.ip("address", "flush", "dev", link, "dynamic")
+        router.ip("route", "flush", "table", "all", "protocol", str(PROTOCOL))
+        router.exec("conntrack", "-F")
+
+    def _unplug(self, router: Router) -> Path:
+        path = router.directory / "unplug"
+        path.write_text(f"link set p-{router.name} down nomaster\nlink set p1-{router.name} down nomaster\n")
+        return path
 
     def port(self, router: Router, state: str, link: int = 0) -> None:
         """Set a port of a switch: "down", "blocked" with a carrier (as by spanning tree), or "forwarding"."""
@@ -188,6 +250,16 @@ class Gateway:
         except AssertionError as error:
             logs = "\n".join(f"--- {r.name}\n{r.log[-3000:]}" for r in self.routers)
             raise AssertionError(f"{error}: {self.unsettled(owner)}\n{logs}") from None
+
+    def await_copies(self) -> None:
+        """Wait until every running standby is in sync, and the owners know it."""
+
+        def copied(router: Router) -> bool:
+            groups = (router.ask("status") or {"clusters": [{"groups": []}]})["clusters"][0]["groups"]
+            members = [c for group in groups for c in group["candidates"] if self.lan[c["name"]].process is not None]
+            return bool(members) and all(c["inSync"] and (c["ready"] or c["state"] == "Owner") for c in members)
+
+        wait(lambda: all(copied(r) for r in self.routers if r.process is not None), "the copies", START_S)
 
     def claims(self, router: Router) -> list[str]:
         """Return the reasons for which this run of a daemon has taken the group, oldest first."""

@@ -206,6 +206,16 @@ class Router:
         children = Path(f"/proc/{self.process.pid}/task/{self.process.pid}/children").read_text()
         return int(children.split()[0])
 
+    @property
+    def sync_process(self) -> int:
+        """The daemon's child that copies the connections."""
+        (child,) = (
+            int(pid)
+            for path in Path(f"/proc/{self.daemon}/task").glob("*/children")
+            for pid in path.read_text().split()
+        )
+        return child
+
     def send(self, number: signal.Signals) -> None:
         """Send a signal to the guardian, which passes it on. SIGKILL, SIGSTOP and SIGCONT also go to the daemon."""
         assert self.process is not None

@@ -71,8 +71,11 @@ def test_no_deviations_in_normal_operation(reporter: ClusterReporter) -> None:
                 "reason": "PeerDead",
                 "addresses": ["192.168.0.123/24/eth0"],
                 "services": [],
+                "inSync": None,
+                "connectionsLost": False,
             }
         ],
+        "catchingUp": False,
         "peers": {"ready": 1, "all": 1},
         "monitors": {"ready": 0, "all": 0},
         "interfaces": {"ready": 1, "all": 1},
@@ -129,7 +132,7 @@ def test_reason_why_a_member_without_votes_claims_no_group(reporter: ClusterRepo
     unowned = dataclasses.replace(REPORT.groups[0], state=State.STANDBY, owner=None)
     report = dataclasses.replace(REPORT, groups=(unowned,), quorum=QuorumReport(1, 2, WitnessState.REFUSED))
     reported = reporter.build(values.config(), Keyring(2, {2: b"new"}), report, ())
-    (group,) = status.cluster(values.config(), reported, report).groups
+    (group,) = status.cluster(values.config(), reported, report, {}).groups
     assert group.waits == ("it has 1 of 2 votes; the vote of the Kubernetes API is Refused",)
     assert status.cluster(values.config(), reported, report).votes == reported.votes
 

@@ -26,13 +26,14 @@ ENUMS: dict[str, type[enum.StrEnum]] = {
     ConditionType.PROGRAMMED: states_and_reasons.ProgrammedReason,
     ConditionType.AVAILABLE: states_and_reasons.AvailableReason,
     ConditionType.VERIFIED: states_and_reasons.VerifiedReason,
+    ConditionType.FAILOVER_READY: states_and_reasons.FailoverReason,
     ConditionType.DEGRADED: states_and_reasons.DegradedReason,
 }
 PROGRESS = {ConditionType.RECONCILING, ConditionType.STALLED}
 """Conditions of kstatus. They exist only while they are True, and have the reason of another condition."""
 MEMBERS = ("node1", "node2", "node3")
 DEAD, MUTE = (Absence("has no running agent", "start it", dead=dead) for dead in (True, False))
-THREE = carried_out(world(cluster(group("cluster", *MEMBERS))))
+THREE = carried_out(world(cluster(group("cluster", *MEMBERS) | {"connectionSync": {}})))
 
 
 def page() -> dict[str, dict[str, str]]:
@@ -66,7 +67,7 @@ def check_documented(found: World) -> dict[str, str]:
         progress = shown.pop(kind)
         assert progress["status"] == "True"
         assert (progress["reason"], progress["message"]) in {(c["reason"], c["message"]) for c in shown.values()}
-    assert set(shown) == set(ENUMS)
+    assert set(shown) | {ConditionType.FAILOVER_READY} == set(ENUMS)
     for kind, condition in shown.items():
         assert rows[kind].get(condition["reason"]) == condition["status"], condition
     return {kind: c["reason"] for kind, c in shown.items()}

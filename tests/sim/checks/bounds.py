@@ -21,6 +21,8 @@ GIVEN_LIFE_MS = 1_000
 RESEND_MS = 50
 HOOK_MS = 2_000
 """How long addresses wait for the hook before-acquire (docs/hooks.md)."""
+GATEWAY_MS = 5_000
+"""How long a planned move waits for a copy (docs/protocol.md [SYNC-3])."""
 SERVICE_STALL_MS = 600
 """The lease of host services lasts at least this much longer than a keepalive interval."""
 GRANT_MS = 10_000
@@ -46,6 +48,8 @@ class Bounds:
     job_ms: int
     failback_ms: int
     hook_ms: int
+    gateway_ms: int
+    """What a move may wait for a copy of the connections, or until a refused route counts."""
 
     @property
     def validity_ms(self) -> int:
@@ -84,7 +88,7 @@ class Bounds:
     def settled_ms(self) -> int:
         """Time until each group has an owner after all members hear each other, with all waiting times and moves."""
         turns_ms = self.members * (self.keepalive_ms + TOP_UP_MS)
-        moves_ms = 4 * self.validity_ms + 8 * self.job_ms + 2 * self.hook_ms
+        moves_ms = 4 * self.validity_ms + 8 * self.job_ms + 2 * self.hook_ms + self.members * self.gateway_ms
         return 2 * self.dead_ms + turns_ms + moves_ms + 2 * self.keepalive_ms + 2 * self.contact_ms + 3_000
 
     @property
@@ -107,6 +111,7 @@ def of(world: World) -> Bounds:
         job_ms=max(h.systemd.job_ms[1] for h in world.hosts.values()),
         failback_ms=max((g.failback_delay_ms for c in configs for g in c.groups), default=0),
         hook_ms=HOOK_MS * any("before-acquire" in h.hooks_ms for h in world.hosts.values()),
+        gateway_ms=GATEWAY_MS * any(g.objects or g.connection_sync for c in configs for g in c.groups),
     )
 
 

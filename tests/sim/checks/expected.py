@@ -6,7 +6,7 @@ import enum
 import typing
 
 from sim.checks import bounds
-from vyos_api.node_config import Group
+from vyos_api.node_config import OBJECTS_CHECK, Group
 
 if typing.TYPE_CHECKING:
     from sim.machine.host import Host
@@ -38,6 +38,8 @@ def fitness(world: World, host: Host, group: Group) -> Fitness:
     """Return whether the host can own the group for good, with its host services."""
     if not is_fit(host, group) or not host.systemd.fails.isdisjoint(group.units):
         return Fitness.UNFIT
+    if group.connection_sync and group.auto_failback and world.stalled_copies:
+        return Fitness.UNSURE
     if world.history.backs_off(host.name, group.name, bounds.of(world).placed_ms):
         return Fitness.UNSURE
     return Fitness.FIT if host.systemd.stuck.isdisjoint(group.units) else Fitness.UNSURE
@@ -51,6 +53,8 @@ def occupies(host: Host, group: Group) -> bool:
 def reached(host: Host, group: Group) -> tuple[int, int]:
     """Return how many of the group's checks the host passes, and how many of its monitors it reaches."""
     passed = sum((group.name, check.name) not in host.failing for check in group.checks)
+    if group.objects and host.node is not None:  # only the daemon knows which refusal it still remembers
+        passed += host.node.report().checks.get(group.name, {}).get(OBJECTS_CHECK) is not False
     return passed, sum(host.monitors.get(m, True) for m in group.monitors)
 
 

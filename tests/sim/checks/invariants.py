@@ -196,6 +196,11 @@ class Invariants:
             for client in world.clients.all:
                 if client.cache.get(address, owner) != owner:
                     self._fail("clients agree", quote, f"{client.name} has {client.cache[address]} for {address.ip}")
+        for found in group.objects:
+            have = {h.name for h in world.hosts.values() if h.runs and found.key in h.kernel.tables.objects}
+            served = any(owner in world.holders(address) for address in group.addresses)
+            if have - {owner} or (served and not have and not world.hosts[owner].kernel.refuses_objects):
+                self._fail("routes at the owner", quote, f"{owner} owns {name}; {have} have the {found.text}")
         if group.units and world.serving(name) != {owner}:
             self._fail(
                 "services at the owner", quote, f"{owner} owns {name}; its services run on {world.serving(name)}"

@@ -147,7 +147,12 @@ class Driver:
         """Note that this member's return may move groups back to it."""
         for group in self.world.groups.values():
             claiming_hosts = self.world.history.claiming_hosts(group.name)
-            returns = group.auto_failback or bool(group.monitors) or name in claiming_hosts or len(claiming_hosts) != 1
+            returns = (
+                group.auto_failback
+                or bool(group.monitors or group.objects)
+                or name in claiming_hosts
+                or len(claiming_hosts) != 1
+            )
             if returns or self._unsettled(group.name):
                 self.may_move([group.name])
 

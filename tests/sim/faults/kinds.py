@@ -74,17 +74,19 @@ class Kind:
     draw: Draw
     apply: Apply
     weight: int = 10
+    """0: only scenarios with its `feature` draw it."""
+    feature: str = "api"
 
 
 KINDS: dict[str, Kind] = {}
 
 
-def kind(name: str, draw: Draw, *, weight: int = 10) -> Callable[[Apply], Apply]:
+def kind(name: str, draw: Draw, *, weight: int = 10, feature: str = "api") -> Callable[[Apply], Apply]:
     """Register a kind of fault. `apply(driver, *args)` gets the texts that `draw` returns."""
 
     def register(apply: Apply) -> Apply:
         assert name not in KINDS, name
-        KINDS[name] = Kind(name, draw, apply, weight)
+        KINDS[name] = Kind(name, draw, apply, weight, feature)
         return apply
 
     return register
@@ -97,9 +99,9 @@ def draw(rng: random.Random, shape: Shape, wait_ms: int) -> Fault:
     return Fault(wait_ms, name, KINDS[name].draw(rng, shape))
 
 
-def draw_api(rng: random.Random, shape: Shape, wait_ms: int) -> Fault:
-    """Return a random fault of the Kubernetes API. `draw` returns none of these."""
-    name = rng.choice([n for n, kind in KINDS.items() if not kind.weight])
+def draw_of(feature: str, rng: random.Random, shape: Shape, wait_ms: int) -> Fault:
+    """Return a random fault of the Kubernetes API ("api") or of a "gateway". `draw` returns none of these."""
+    name = rng.choice([n for n, kind in KINDS.items() if not kind.weight and kind.feature == feature])
     return Fault(wait_ms, name, KINDS[name].draw(rng, shape))
 
 

@@ -10,8 +10,8 @@ import typing
 from collections.abc import Callable, Collection, Iterable, Sequence
 from typing import Any
 
-from vyos_agent.edge.kernel.rtnetlink import ARPHRD_ETHER, Entry, Link, Put, Route, removal
-from vyos_api.node_config import Address
+from vyos_agent.edge.kernel.rtnetlink import ARPHRD_ETHER, Entry, Link, Path, Put, object_removals, removal
+from vyos_api.node_config import Address, KernelObject
 
 if typing.TYPE_CHECKING:
     from sim.machine.host import Host
@@ -40,6 +40,8 @@ class Tables:
     """What the daemon has put into the kernel, by the machine's clock. It survives the daemon, but not a power loss."""
 
     leases: dict[Entry, Lease] = dataclasses.field(default_factory=dict)
+    objects: dict[object, KernelObject] = dataclasses.field(default_factory=dict)
+    """Routes and rules, by key."""
     fenced: dict[str, int] = dataclasses.field(default_factory=dict)
     """Until when the fence lets packets for each address pass."""
     fence_life_ms: int = 0
@@ -58,6 +60,7 @@ class Kernel:
         self.occupied: set[str] = set()
         """Shared addresses that the administrator has configured permanently."""
         self.refuses: set[Address] = set()
+        self.refuses_objects = False
         self.late_ms = (0, LATE_MS)
         self.monitor: LinkMonitor | None = None
         self._check_ms: int | None = None
@@ -87,6 +90,12 @@ class Kernel:
     def remove(self, addresses: Collection[Address]) -> None:
         """Remove addresses, as another program does."""
         self._remove([entry for entry, lease in self.tables.leases.items() if lease.address in addresses])
+
+    def flush_objects(self) -> None:
+        """Remove all routes and rules, as another program does."""
+        self.tables.objects.clear()
+        if self.monitor is not None:
+            self.monitor.routing_changed()
 
     def restore(self, tables: Tables) -> None:
         """Replace the contents, after a power loss or from a snapshot."""
@@ -135,6 +144,7 @@ class Kernel:
 
     def request(self, requests: Collection[bytes]) -> None:
         """Carry out encoded removals, as the guardian sends them."""
+        self.tables.objects = {k: o for k, o in self.tables.objects.items() if object_removals([o])[0] not in requests}
         self._remove([entry for entry in self.tables.leases if removal(entry) in requests])
 
     def load_fence(self, ruleset: str) -> None:
@@ -211,8 +221,23 @@ class Netlink:
     def addresses(self, index: int = 0) -> list[Entry]:
         return [entry for entry in self._kernel.entries() if index in (0, entry.index)]
 
-    def route(self, ip: str) -> Route | None:
-        return Route(local=True, index=0) if ip in self._kernel.occupied else None
+    def route(self, ip: str, source: str | None = None) -> Path | None:
+        return Path(local=True, index=0) if ip in self._kernel.occupied else None
+
+    def objects(self) -> list[KernelObject]:
+        return list(self._kernel.tables.objects.values())
+
+    def add_object(self, found: KernelObject, *, replace: bool) -> OSError | None:
+        if self._kernel.refuses_objects:
+            return OSError(errno.ENETUNREACH, "Nexthop has invalid gateway")
+        if found.key in self._kernel.tables.objects and not replace:
+            return OSError(errno.EEXIST, "File exists")
+        self._kernel.tables.objects[found.key] = found
+        return None
+
+    def remove_objects(self, objects: Iterable[KernelObject]) -> list[OSError]:
+        missing = [o for o in objects if self._kernel.tables.objects.pop(o.key, None) is None]
+        return [OSError(errno.ESRCH, "No such process") for _ in missing]
 
     def put(self, puts: Sequence[Put]) -> list[OSError | None]:
         self.writing = True
@@ -275,9 +300,10 @@ class LinkMonitor:
         process: Process,
         on_link: Callable[[str, Link | None], None],
         on_address: Callable[[int | None, int], None],
+        on_routing: Callable[[], None],
     ) -> None:
         self._loop, self._kernel = process.loop, process.host.kernel
-        self._on_link, self._on_address = on_link, on_address
+        self._on_link, self._on_address, self._on_routing = on_link, on_address, on_routing
         self._table: dict[str | None, Link | None] = {}
         self.get = self._table.get
 
@@ -301,6 +327,9 @@ class LinkMonitor:
 
     def address_changed(self, removed_from: int | None) -> None:
         self._loop.call_soon(self._on_address, removed_from or 0, 0)
+
+    def routing_changed(self) -> None:
+        self._loop.call_soon(self._on_routing)
 
     def _read_link(self, name: str) -> None:
         link = self._kernel.link(name)

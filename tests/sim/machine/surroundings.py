@@ -1,4 +1,5 @@
-"""What the daemon reaches besides kernel and systemd: the disk, programs, monitors, checks and the LAN's answers."""
+"""What the daemon reaches besides kernel and systemd: the disk, programs, monitors, checks, the sync process and the
+LAN."""
 
 from __future__ import annotations
 
@@ -12,6 +13,7 @@ from vyos_agent.edge.host.hooks import HookEvent
 from vyos_agent.edge.state_store import StateStore
 from vyos_agent.edge.transport.endpoints import Endpoints
 from vyos_api.node_config import Address, NodeConfig
+from vyos_api.sync_protocol import ClusterOrder, GroupKey, GroupOrder, GroupState
 
 if typing.TYPE_CHECKING:
     from sim.machine.host import Host
@@ -19,6 +21,8 @@ if typing.TYPE_CHECKING:
 ASK_MS = 300
 """How long the LAN is asked whether another host has an address."""
 NFT_MS = (5, 40)
+COPY_MS = 300
+"""How long the first copy of the connections takes."""
 
 
 class Disk(StateStore):
@@ -129,6 +133,50 @@ class _OpenChecks:
 
     def close(self) -> None:
         pass
+
+
+class SyncProcess:
+    """Reports a group as in sync while the owner that the daemon has named runs, is reachable, and does not stall."""
+
+    def __init__(self, host: Host) -> None:
+        self._host = host
+        self.states: dict[GroupKey, GroupState] = {}
+        self.problem, self.errors = "", dict[str, int]()
+        self.listeners: set[Callable[[], None]] = set()
+        self._order: ClusterOrder | None = None
+        self._timer: asyncio.TimerHandle | None = None
+
+    def order(self, name: str, cluster: ClusterOrder) -> None:
+        if cluster != self._order:
+            self._order = cluster
+            self._report_after(COPY_MS)
+
+    def forget(self, cluster_id: str) -> None:
+        self._order = None
+
+    async def close(self) -> None:
+        pass
+
+    def _report_after(self, wait_ms: int) -> None:
+        if self._timer is not None:
+            self._timer.cancel()
+        if self._order is not None and any(group.members for group in self._order.groups):
+            self._timer = asyncio.get_running_loop().call_later(wait_ms / 1000, self._report)
+
+    def _report(self) -> None:
+        if (order := self._order) is not None:
+            found = [GroupState((order.id, g.name), g.owner, self._is_copied(g)) for g in order.groups if g.members]
+            self.states = {state.key: state for state in found}
+            self._report_after(max(COPY_MS, self._host.config.keepalive_ms))
+            for listener in tuple(self.listeners):
+                listener()
+
+    def _is_copied(self, group: GroupOrder) -> bool:
+        me, world = self._host, self._host.world
+        owner = world.hosts.get(group.owner or "")
+        if owner is None or owner is me or not owner.runs or {me.name, owner.name} & world.stalled_copies:
+            return False
+        return world.network.hears(me.name, owner.name) and world.network.hears(owner.name, me.name)
 
 
 class Lan:

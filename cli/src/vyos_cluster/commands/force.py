@@ -38,6 +38,7 @@ Groups = dict[tuple[str, str], GroupReport]
 Wait = Annotated[
     float | None, typer.Option("--wait", min=0, max=3600, metavar="SECONDS", help="Wait for the moves, and print them.")
 ]
+Insist = Annotated[bool, typer.Option("--insist", help="Move a group even if its connections are lost.")]
 app = typer.Typer(no_args_is_help=True)
 
 
@@ -49,7 +50,8 @@ def _about() -> None:
     owner. This needs the permission to exec in the agents' pods.
 
     Exit codes: 0 if the daemon accepted the command, and with --wait if the groups have moved; 3 with --wait if they
-    have not; 1 if the daemon or Kubernetes cannot be queried, or the group or router does not exist; 2 for wrong usage.
+    have not; 1 if the daemon or Kubernetes cannot be queried, the group or router does not exist, or with connection
+    sync the target is not in sync within 5 s; 2 for wrong usage.
     """
 
 
@@ -63,13 +65,14 @@ def active(
         str | None, typer.Option("--node", metavar="NODE", help="Over Kubernetes: the router that takes the group.")
     ] = None,
     wait: Wait = None,
+    insist: Insist = False,
 ) -> None:
     """Take a group, or all groups, from the owner: VyOS's `force cluster active`."""
     node_of(where, node)
     split(target)
     if not isinstance(where, Path) and node is None:
         raise typer.BadParameter("give the router that takes the group with --node")
-    _force(Force.ACTIVE, where, node, target, wait)
+    _force(Force.ACTIVE, where, node, target, wait, insist=insist)
 
 
 @app.command()
@@ -87,6 +90,7 @@ def standby(
         ),
     ] = None,
     wait: Wait = None,
+    insist: Insist = False,
 ) -> None:
     """Give a group, or all groups, to the best other member: VyOS's `force cluster standby`.
 
@@ -96,17 +100,19 @@ def standby(
     split(target)
     if not isinstance(where, Path) and (node, target) == (None, None):
         raise typer.BadParameter("give GROUP, or a router with --node")
-    _force(Force.STANDBY, where, node, target, wait)
+    _force(Force.STANDBY, where, node, target, wait, insist=insist)
 
 
-def _force(to: Force, where: Path | Kubectl, node: str | None, target: str | None, wait_s: float | None) -> None:
+def _force(
+    to: Force, where: Path | Kubectl, node: str | None, target: str | None, wait_s: float | None, *, insist: bool
+) -> None:
     with refusals("force"):
         cluster, group = split(target)
         daemon, cluster = agent_pod.chosen(where, node, cluster, group)
         before = _groups(ask(daemon, ReportRequest(), ReportAnswer).report, cluster, group)
         if target is None and not before:
             raise control_client.ControlError(NOT_CONFIGURED.strip())
-        ask(daemon, ForceRequest(to, cluster, group), ForceAnswer)
+        ask(daemon, ForceRequest(to, cluster, group, insist), ForceAnswer)
         typer.echo(CONFIRMATION[to])
         moved = wait_s is None or _followed(to, daemon, (cluster, group), before, wait_s)
     if not moved:

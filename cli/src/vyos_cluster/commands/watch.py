@@ -22,7 +22,7 @@ from vyos_cluster.connect.daemon import refusals
 from vyos_cluster.connect.kubectl import Kubectl, KubectlError
 from vyos_cluster.connect.options import selects_target
 from vyos_cluster.output.formats import table
-from vyos_cluster.views import live_table, member_votes
+from vyos_cluster.views import connection_sync, from_daemon, live_table, member_votes
 
 INTERVAL_S, API_INTERVAL_S = 0.2, 1.0
 """Minimum intervals between two queries, of a daemon and of Kubernetes. The latter lists all VyosClusters each time."""
@@ -66,8 +66,12 @@ def picture(answer: StatusAnswer) -> RenderableType:
         for c in answer.clusters
         for line in member_votes.lines(member_votes.of_daemon(answer.node, c))
     ]
+    lines = ((group, connection_sync.line(group)) for group in from_daemon.groups(answer))
+    copies = [Text(f"{group.cluster}/{group.name}: connections: {line}") for group, line in lines if line]
     # deviations are first, because a terminal that is too short shows only the top
-    return Group(*wrong, groups, peers, *(found for found in (links, monitors, checks) if found.row_count), *votes)
+    return Group(
+        *wrong, groups, peers, *(found for found in (links, monitors, checks) if found.row_count), *copies, *votes
+    )
 
 
 @selects_target

@@ -18,7 +18,7 @@ import typer
 from vyos_cluster.connect.daemon import refusals
 from vyos_cluster.lab import layout
 from vyos_cluster.lab.namespaces import Lab
-from vyos_cluster.lab.probes import Owners, PingProbe
+from vyos_cluster.lab.probes import GatewayProbe, Owners, PingProbe
 from vyos_cluster.output.diagnostics import CommandError
 
 PROGRAM = "vyos-cluster"
@@ -37,7 +37,7 @@ Port = Annotated[str, typer.Argument(metavar="INTERFACE", help="One of its inter
 def _about() -> None:
     """Try failover on this machine: real daemons in network namespaces, and a client that pings. Needs root.
 
-    In one terminal: vyos-cluster lab up examples/demo.yaml. In another: vyos-cluster lab kill node1.
+    In one terminal: vyos-cluster lab up examples/gateway.yaml. In another: vyos-cluster lab kill node1.
     """
 
 
@@ -125,6 +125,7 @@ def _up(lab: Lab, file: Path, *, fast: bool) -> None:
         lab.sweep()
         lab.directory.mkdir(mode=0o700, parents=True)
         probes: list[PingProbe] = []
+        gateway: GatewayProbe | None = None
         try:
             for note in planned.notes:
                 echo(f"note: {note}")
@@ -136,13 +137,18 @@ def _up(lab: Lab, file: Path, *, fast: bool) -> None:
             echo(f"To see a failover, run this in another terminal: {kill}")
             probes += [PingProbe(lab, address, echo) for address in planned.addresses]
             owners = Owners(lab, planned.routers, planned.addresses, echo)
+            if planned.gateway is not None:
+                gateway = GatewayProbe(lab, str(planned.gateway[1].host.ip), echo)
             while not over.wait(POLL_S):
-                owners.poll()
+                if owners.poll() and gateway is not None:
+                    gateway.moved()
                 for probe in probes:
                     probe.poll()
         finally:
             for probe in probes:
                 probe.stop()
+            if gateway is not None:
+                gateway.stop()
             lab.sweep()
     typer.echo("The lab was removed.")
 

@@ -9,6 +9,7 @@ from __future__ import annotations
 import base64
 import dataclasses
 import ipaddress
+import itertools
 from collections.abc import Collection, Iterator
 from typing import Any
 
@@ -48,6 +49,15 @@ class Lan:
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
+class Side:
+    """One side of a gateway: the group's address there, and a host."""
+
+    interface: str
+    shared: str
+    host: ipaddress.IPv4Interface
+
+
+@dataclasses.dataclass(frozen=True, slots=True)
 class Layout:
     """Everything that a lab consists of."""
 
@@ -64,6 +74,8 @@ class Layout:
     """The manifest of the daemons. It contains the secret."""
     notes: tuple[str, ...] = ()
     """Messages about the parts of the manifest that the lab omits."""
+    gateway: tuple[Side, Side] | None = None
+    """The LAN and the WAN of the first group with connection sync and IPv4 addresses on two interfaces."""
 
     def peers(self, me: str) -> Iterator[str]:
         """Yield the `--peer` arguments for unicast."""
@@ -115,11 +127,32 @@ def plan(text: str, *, fast: bool = False) -> Layout:
         dead_ms=dead_ms,
         manifest=_manifest(found, fast=fast),
         notes=tuple(notes),
+        gateway=_gateway(
+            spec, names[0], taken | {i.ip for lan in lans for i in lan.client + sum(lan.routers.values(), ())}
+        ),
     )
 
 
+def _gateway(spec: Spec, default_interface: str, taken: Collection[object]) -> tuple[Side, Side] | None:
+    for group in (group for group in spec.groups if group.connection_sync is not None):
+        sides: dict[str, Side] = {}
+        for address in (a for a in group.addresses if ":" not in a.ip):
+            name, network = (
+                address.interface or default_interface,
+                ipaddress.IPv4Network((address.ip, address.prefix), strict=False),
+            )
+            routers = [ipaddress.IPv4Address(r.via) for r in group.routes if r.via and ":" not in r.via]
+            free = (ip for ip in itertools.chain(routers, network.hosts()) if ip in network and ip not in taken)
+            if (host := next(free, None)) is not None:
+                sides.setdefault(name, Side(name, address.ip, ipaddress.IPv4Interface((host, address.prefix))))
+        if len(sides) > 1:
+            inside, *_, outside = sides.values()
+            return inside, outside
+    return None
+
+
 def _addresses(group: Group) -> list[Address]:
-    found = [parsed for text in group.services if isinstance(parsed := services.parse(text), Address)]
+    found = list(group.addresses)
     if not found:
         raise CommandError(f"group {group.name}: has host services only, and a lab has none; add an address")
     return found

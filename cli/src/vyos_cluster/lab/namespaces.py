@@ -21,7 +21,7 @@ from pathlib import Path
 from typing import Any
 
 from vyos_agent import control_client
-from vyos_cluster.lab.layout import Lan, Layout
+from vyos_cluster.lab.layout import Lan, Layout, Side
 from vyos_cluster.output.diagnostics import CommandError
 
 RUN = Path("/run/vyos-cluster-lab")
@@ -30,6 +30,18 @@ START_S = 60.0
 END_S = 3.0
 """Time for a daemon to leave its clusters before it is killed."""
 POLL_S = 0.05
+FIREWALL = """table inet lab {{
+  chain forward {{
+    type filter hook forward priority filter; policy drop
+    ct state established,related accept
+    iifname "{inside.interface}" tcp flags & (syn | ack) == syn accept
+  }}
+  chain postrouting {{
+    type nat hook postrouting priority srcnat
+    ip saddr {inside.host.ip} snat ip to {outside.shared} fully-random
+  }}
+}}"""
+"""The rules of a gateway's routers. With random ports, no connection survives by chance."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -47,6 +59,11 @@ class Lab:
     def lan(self) -> str:
         """The name of the namespace with the bridges and the client."""
         return f"vyoslab-{self.name}.lan"
+
+    @property
+    def hosts(self) -> tuple[str, str]:
+        """The names of the namespaces on the two sides of a gateway."""
+        return f"vyoslab-{self.name}.inside", f"vyoslab-{self.name}.outside"
 
     def place(self, router: str) -> str:
         """Return the name of a router's namespace."""
@@ -93,6 +110,8 @@ class Lab:
         for address, interface in layout.routes:
             number = next(i for i, lan in enumerate(layout.lans) if lan.interface == interface)
             _ip(self.lan, "route", "add", address, "dev", f"br{number}")
+        if layout.gateway is not None:
+            self._wire_gateway(layout, *layout.gateway)
         daemons = {router: self._launch(router) for router in layout.routers}
         for router, daemon in daemons.items():
             self._await(router, daemon)
@@ -108,6 +127,21 @@ class Lab:
             _ip(self.lan, "link", "set", port, "master", bridge, "up")
             self._address(place, lan.interface, addresses)
             _ip(place, "link", "set", lan.interface, "up")
+
+    def _wire_gateway(self, layout: Layout, inside: Side, outside: Side) -> None:
+        if shutil.which("nft") is None:
+            raise CommandError("nft is not installed, which a gateway needs (Debian: apt-get install nftables)")
+        for place, side, port in zip(self.hosts, (inside, outside), ("inside", "outside"), strict=True):
+            number = [lan.interface for lan in layout.lans].index(side.interface)
+            _run("ip", "netns", "add", place)
+            _ip(self.lan, "link", "add", port, "type", "veth", "peer", "name", "eth0", "netns", place)
+            _ip(self.lan, "link", "set", port, "master", f"br{number}", "up")
+            self._address(place, "eth0", (side.host,))
+            _ip(place, "link", "set", "eth0", "up")
+        _ip(self.hosts[0], "route", "add", "default", "via", inside.shared)
+        for place in map(self.place, layout.routers):
+            _run("ip", "netns", "exec", place, "sh", "-c", "echo 1 >/proc/sys/net/ipv4/ip_forward")
+            _run("ip", "netns", "exec", place, "nft", FIREWALL.format(inside=inside, outside=outside))
 
     def _address(self, place: str, interface: str, addresses: tuple[Any, ...]) -> None:
         for address in addresses:

@@ -5,6 +5,7 @@ It uses the `ping` command with ten requests per second. Like any other client, 
 
 from __future__ import annotations
 
+import contextlib
 import subprocess
 import threading
 import time
@@ -12,11 +13,15 @@ from collections.abc import Callable, Mapping
 
 from vyos_api.states_and_reasons import State
 from vyos_cluster.lab.namespaces import Lab
+from vyos_cluster.lab.traffic import Connections
 from vyos_cluster.output.diagnostics import CommandError
 
 INTERVAL_S = 0.1
 SILENT_S = 0.35
 """Three lost probes in a row count as an outage. A single probe may be lost by chance."""
+CONNECTIONS = 1_000
+SETTLE_S = 1.0
+"""How long after a move the connections are checked."""
 
 Echo = Callable[[str], None]
 
@@ -79,8 +84,8 @@ class Owners:
         self._before: dict[str, tuple[str, ...]] = {}
         self._running = frozenset(routers)
 
-    def poll(self) -> None:
-        """Query every router, and print what has changed."""
+    def poll(self) -> bool:
+        """Query every router, and print what has changed. Returns whether a group has a new owner."""
         owners: dict[str, list[str]] = {group: [] for group in self._addresses}
         reasons: dict[str, str] = {}
         running = set()
@@ -94,7 +99,7 @@ class Owners:
                 reasons[group["name"]] = group["reason"] or ""
         for router in sorted(self._running ^ running):
             self._echo(f"the daemon of {router} {'is running' if router in running else 'has stopped'}")
-        self._running = frozenset(running)
+        self._running, before = frozenset(running), dict(self._before)
         for group, found in owners.items():
             now = tuple(found)
             if now and now != self._before.get(group):
@@ -102,3 +107,37 @@ class Owners:
                 names, what = " and ".join(now), ", ".join(self._addresses[group])
                 verb = "owns" if len(now) == 1 else "each own"
                 self._echo(f"group {group}: {names} {verb} {what} ({reasons[group]})")
+        return self._before != before
+
+
+class GatewayProbe:
+    """TCP connections from a host inside a gateway to one outside. Prints how many survive each move."""
+
+    def __init__(self, lab: Lab, server: str, echo: Echo) -> None:
+        self._connections = Connections(*lab.hosts, server)
+        self._echo = echo
+        self._moved, self._stopped = threading.Event(), threading.Event()
+        self._thread = threading.Thread(target=self._run, args=(server,), daemon=True)
+        self._thread.start()
+
+    def moved(self) -> None:
+        """Open the connections after the first claim, and check them after each later one."""
+        self._moved.set()
+
+    def stop(self) -> None:
+        """End the client and the server."""
+        self._stopped.set()
+        self._moved.set()
+        self._connections.close()
+
+    def _run(self, server: str) -> None:
+        opened = False
+        with contextlib.suppress(EOFError, ValueError):  # `stop` has closed the pipes
+            while self._moved.wait() and not self._stopped.wait(SETTLE_S):
+                self._moved.clear()
+                if opened:
+                    self._echo(str(self._connections.check()))
+                    continue
+                self._connections.open(CONNECTIONS)
+                self._echo(f"{self._connections.wait():,} connections to {server} are open through the gateway")
+                opened = True

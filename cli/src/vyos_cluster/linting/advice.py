@@ -13,7 +13,8 @@ from collections.abc import Iterator
 from vyos_api import host_units, lease_timing, limits
 from vyos_api.models import services
 from vyos_api.models.v1alpha1 import Group, Spec
-from vyos_api.node_config import Address
+from vyos_api.node_config import Address, is_link_local
+from vyos_api.node_config_render import connection_sync
 from vyos_api.schema import durations
 
 LOST_FRAMES = 2
@@ -41,10 +42,12 @@ class AdviceRule(enum.StrEnum):
     ONE_INTERFACE = "one-interface"
     ONE_MEMBER = "one-member"
     OPEN_SECRET = "open-secret"  # noqa: S105 - a rule's name
+    OWNER_ONLY = "owner-only"
     PROMISE = "promise"
     SAME_NAME = "same-name"
     SECRET_NAMESPACE = "secret-namespace"  # noqa: S105 - a rule's name
     SINGLE_MONITOR = "single-monitor"
+    SYNC_NETWORKS = "sync-networks"
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -72,6 +75,8 @@ def of_spec(spec: Spec, gap_ms: int | None = None) -> Iterator[Advice]:
     yield from _renewals(spec)
     for i, group in enumerate(spec.groups):
         yield from _group(f"spec.groups[{i}]", group)
+        yield from _owner_only(f"spec.groups[{i}]", group)
+    yield from _sync_networks(spec)
 
 
 def _family(spec: Spec) -> Iterator[Advice]:
@@ -170,3 +175,36 @@ def _group(at: str, group: Group) -> Iterator[Advice]:
         who = f"only {left[0]}" if left else "no member"
         text = f"leaves {who} to own group {group.name}; end the maintenance of another member when you can"
         yield Advice(f"{at}.maintenance", AdviceRule.ONE_MEMBER, text)
+
+
+def _owner_only(at: str, group: Group) -> Iterator[Advice]:
+    """Advise against monitors and checks that a standby cannot pass, so that it never ranks above the owner."""
+    subnets = [ipaddress.ip_network(f"{a.ip}/{a.prefix}", strict=False) for a in group.addresses]
+    for j, text in enumerate(group.monitors):
+        if any(subnet.num_addresses <= 4 and ipaddress.ip_address(text) in subnet for subnet in subnets):
+            why = f"the subnet of {text} has no room for the members' own addresses, so only the owner can test it"
+            yield Advice(f"{at}.monitors[{j}]", AdviceRule.OWNER_ONLY, f"{why}; use a check of the kind link")
+    units = {found.name for text in group.services if isinstance(found := services.parse(text), services.Unit)}
+    for j, check in enumerate(group.checks):
+        if check.unit is not None and check.when == "Always" and host_units.full_name(check.unit.name) in units:
+            why = f"{check.unit.name} runs only on the owner, so this check fails on every standby"
+            yield Advice(f"{at}.checks[{j}]", AdviceRule.OWNER_ONLY, f"{why}; remove it: a host service is watched")
+
+
+def _sync_networks(spec: Spec) -> Iterator[Advice]:
+    """Advise on connections that are copied for no group, or for the wrong one, unless they are translated."""
+    taken: dict[str, str] = {}
+    for i, group in enumerate(spec.groups):
+        if (sync := connection_sync(group)) is None:
+            continue
+        at = f"spec.groups[{i}].connectionSync"
+        if any(is_link_local(a.ip) for a in group.addresses) and not any(":" in text for text in sync.networks):
+            text = "no IPv6 connection is copied, because a link-local address shows no network; list all in networks"
+            yield Advice(at, AdviceRule.SYNC_NETWORKS, text)
+        if shared := next((network for network in sync.networks if network in taken), None):
+            text = (
+                f"connections of {shared} belong to group {taken[shared]}, unless they are translated to an address of "
+                "this group; give each group the networks of its own clients"
+            )
+            yield Advice(at, AdviceRule.SYNC_NETWORKS, text)
+        taken = dict.fromkeys(sync.networks, group.name) | taken

@@ -1,9 +1,9 @@
 """The output of `explain`: sentences, and a table of the members.
 
 The daemon ranks the members with the same order for takeovers, failbacks, checks and monitors: candidates first, then
-those that pass more of the same health checks, then those that reach more of the same monitors, then by preference.
-This module only explains that order. A view without a `node` is from the status of the resource, which has fewer
-details.
+those that pass more of the same health checks, then those that reach more of the same monitors, then those that are in
+sync, then by preference. This module only explains that order. A view without a `node` is from the status of the
+resource, which has fewer details.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ import msgspec
 from vyos_api import service_checks
 from vyos_api.states_and_reasons import State, reason_text
 from vyos_cluster.output.formats import columns
-from vyos_cluster.views import member_votes
+from vyos_cluster.views import connection_sync, member_votes
 from vyos_cluster.views.group_view import GroupView, Member
 
 MISSING_DETAILS = (
@@ -79,6 +79,7 @@ def row(group: GroupView) -> dict[str, Any]:
             }
             for m in group.ranking
         ],
+        **connection_sync.fields(group),
         **member_votes.fields(group.votes),
         "why": list(_why(group)),
         "order": list(_order(group)),
@@ -99,6 +100,8 @@ def _cells(group: GroupView, member: Member) -> dict[str, str]:
     }
     if group.checks:
         cells["checks"] = _count(member.checks, len(group.checks))
+    if group.connections is not None:
+        cells["in sync"] = {True: "yes", False: "no", None: "?"}[member.in_sync]
     cells["preference"] = str(_preference(group, member) or "")
     if group.node is not None:
         cells["ready"] = "yes" if member.ready else "no"
@@ -182,6 +185,10 @@ def _stays(group: GroupView, owner: str) -> Iterator[str]:
     """Explain why the best candidate is not the owner."""
     best = next((m for m in group.ranking if m.eligible), None)
     found = next((m for m in group.ranking if m.name == owner), None)
+    if group.failback_ms is not None:
+        preferred = itertools.takewhile(lambda m: m.name != owner, group.members)
+        for waiting in (m for m in preferred if m.eligible and m.in_sync is False):
+            yield f"{waiting.name} is preferred, but the failback waits until it is in sync."
     if best is None or best.name == owner:
         return
     if found is None or not found.eligible:
@@ -215,6 +222,8 @@ def _disadvantage(group: GroupView, before: Member, after: Member) -> str:
         return f"it passes fewer health checks ({after.checks} of {len(group.checks)}, not {before.checks})"
     if _is_more(before.monitors, after.monitors):
         return f"it reaches fewer monitors ({after.monitors} of {len(group.monitors)}, not {before.monitors})"
+    if before.in_sync and after.in_sync is False:
+        return "it does not have the connections"
     if group.node is not None:  # in the status, a count is also unknown while a result is undecided
         if group.checks and None in (before.checks, after.checks):
             return "it is less preferred (one of the two has other checks or monitors, so they do not count)"

@@ -59,6 +59,8 @@ def _group(node: str, cluster: ClusterStatus, group: GroupStatus) -> GroupView:
         state=group.state,
         service_state=group.service_state,
         handover=group.handover,
+        objects=group.objects,
+        connections=group.connections,
     )
 
 
@@ -79,6 +81,7 @@ def _member(node: str, cluster: ClusterStatus, group: GroupStatus, found: Candid
         hindrances=() if found.candidate else (_hindrance(group, found, liveness),),
         ready=found.ready,
         links=peer.links if peer else (),
+        in_sync=found.in_sync,
     )
 
 

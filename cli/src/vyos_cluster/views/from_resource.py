@@ -11,13 +11,13 @@ import ipaddress
 from collections.abc import Collection, Iterator, Mapping, Sequence
 
 from vyos_api import placement, service_checks
-from vyos_api.control_protocol import CheckStatus, Votes
+from vyos_api.control_protocol import CheckStatus, ConnectionCounts, Votes
 from vyos_api.member_liveness import Death, deaths, living, milliseconds
 from vyos_api.models import services
 from vyos_api.models.status import Condition, Deviation, GroupStatus, NodeStatus
 from vyos_api.models.v1alpha1 import Group as GroupSpec
 from vyos_api.models.v1alpha1 import VyosCluster
-from vyos_api.node_config import Address
+from vyos_api.node_config import OBJECTS_CHECK, Address
 from vyos_api.states_and_reasons import OWNING, DeviationKind, Liveness, Serving, State
 from vyos_cluster.views.from_daemon import UNIT
 from vyos_cluster.views.group_view import FLUX, IN_MAINTENANCE, LISTENS, SILENT, GroupView, Member, Presence
@@ -30,7 +30,14 @@ AWAY: Mapping[str | None, Presence] = {
 """The presence of a member for each state of a Peer deviation (docs/control-socket.md)."""
 ABSENCE = {Presence.GONE: ("gone", "it is no longer heard"), Presence.UNHEARD: ("no report", "it has not reported")}
 """A word and a clause for a member that is not heard."""
-HEALTHY = {"Accepted": "True", "Programmed": "True", "Available": "True", "Verified": "True", "Degraded": "False"}
+HEALTHY = {
+    "Accepted": "True",
+    "Programmed": "True",
+    "Available": "True",
+    "Verified": "True",
+    "FailoverReady": "True",
+    "Degraded": "False",
+}
 """The status of each condition in a healthy cluster."""
 BLOCKING: Mapping[str, tuple[str, ...]] = {
     DeviationKind.INTERFACE: ("Down", "Missing"),
@@ -105,19 +112,34 @@ class ReportedGroup:
         if not count:
             return False
         passed, all_ = map(int, count.split("/"))
-        return passed + sum(d.kind == kind for d in _deviations(entry)) == all_
+        refusing = {
+            d.group for d in _deviations(entry) if d.kind == DeviationKind.ROUTING and kind == DeviationKind.CHECK
+        }
+        return passed + len(refusing) + sum(d.kind == kind for d in _deviations(entry)) == all_
 
     @property
     def checks(self) -> tuple[str, ...]:
         """The names of the group's health checks. Those of Services are in the status only while they fail."""
         failed = {name for member in self.spec.members for name in self.failed_checks(member)}
         of_services = (name for name in failed if name.startswith(service_checks.PREFIX))
-        return (*(check.name for check in self.spec.checks), *sorted(of_services))
+        return (
+            *(check.name for check in self.spec.checks),
+            *sorted(of_services),
+            *[OBJECTS_CHECK] * bool(self.objects),
+        )
 
     def failed_checks(self, member: str) -> dict[str, str]:
         """Return why health checks of the group fail on a member, by the name of the check."""
-        reported = _deviations(self.entries.get(member))
-        return {d.name: d.message for d in reported if (d.kind, d.group) == (DeviationKind.CHECK, self.spec.name)}
+        reported = [d for d in _deviations(self.entries.get(member)) if d.group == self.spec.name]
+        refused = "; ".join(f"{d.name}: {d.message}" for d in reported if d.kind == DeviationKind.ROUTING)
+        failed = {d.name: d.message for d in reported if d.kind == DeviationKind.CHECK}
+        return failed | ({OBJECTS_CHECK: refused} if refused else {})
+
+    @property
+    def objects(self) -> tuple[str, ...]:
+        """The group's routes and rules."""
+        spec = self.cluster.spec
+        return tuple(found.text for at, found in spec.kernel_objects() if spec.groups[at[0]].name == self.spec.name)
 
     def hindrances(self, member: str) -> list[str]:
         """Return why a member cannot take the group, as far as its entry shows. Cordons, for example, are not in it."""
@@ -201,6 +223,8 @@ class ReportedGroup:
             since=claim.since if claim else None,
             paused=self.cluster.spec.paused,
             placement=self.cluster.spec.placement,
+            objects=self.objects,
+            connections=ConnectionCounts() if self.spec.connection_sync else None,
         )
 
     def _member(self, name: str) -> Member:
@@ -222,6 +246,9 @@ class ReportedGroup:
             maintenance=name in self.spec.maintenance,
             candidate=not hindrances,
             hindrances=(*inactive, *hindrances, *(f"it has only {text}" for text in votes)),
+            in_sync=None
+            if state is None or not self.spec.connection_sync
+            else self.entries[name].in_sync(self.spec.name) or state in OWNING,
         )
 
     def _reached(self, member: str | None, text: str) -> bool | None:
@@ -260,6 +287,7 @@ def abnormal_conditions(cluster: VyosCluster) -> list[Condition]:
 def _ranking(members: Sequence[Member]) -> tuple[Member, ...]:
     """Sort members as the daemon does. A count is compared only if it is known for all candidates."""
     candidates = [m for m in members if m.eligible]
+    candidates.sort(key=lambda m: m.in_sync is False)
     if all(m.monitors is not None for m in candidates):
         candidates.sort(key=lambda m: -(m.monitors or 0))
     if all(m.checks is not None for m in candidates):

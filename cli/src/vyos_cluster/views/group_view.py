@@ -6,7 +6,7 @@ import dataclasses
 import enum
 from collections.abc import Mapping
 
-from vyos_api.control_protocol import CheckStatus, HandoverReport, Votes
+from vyos_api.control_protocol import CheckStatus, ConnectionCounts, HandoverReport, Votes
 from vyos_api.states_and_reasons import State
 from vyos_cluster.output.diagnostics import CommandError
 
@@ -54,6 +54,8 @@ class Member:
     """Whether a handover to it could begin. Only a daemon knows this, and `links`."""
     links: tuple[str, ...] = ()
     """The links over which it is heard."""
+    in_sync: bool | None = None
+    """Whether it has the group's connections; None if that is unknown, or without connection sync."""
 
     @property
     def eligible(self) -> bool:
@@ -93,6 +95,10 @@ class GroupView:
     state: str | None = None
     """The state of `node`."""
     service_state: str | None = None
+    objects: tuple[str, ...] = ()
+    """The routes and rules."""
+    connections: ConnectionCounts | None = None
+    """None without connection sync. The status of the resource has no numbers."""
     handover: HandoverReport | None = None
     recorded: str | None = None
     """The owner in status.groups, to which `epoch` belongs."""

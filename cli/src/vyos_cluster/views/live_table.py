@@ -13,7 +13,7 @@ from rich.text import Text
 from vyos_api.models.v1alpha1 import VyosCluster
 from vyos_cluster.output.diagnostics import printable
 from vyos_cluster.output.formats import table
-from vyos_cluster.views import from_resource, member_votes
+from vyos_cluster.views import connection_sync, from_resource, member_votes
 from vyos_cluster.views.from_resource import ReportedGroup
 from vyos_cluster.views.group_view import Presence
 
@@ -28,22 +28,28 @@ def picture(clusters: Sequence[VyosCluster], errors: Sequence[str] = ()) -> Rend
     """Return the tables and the conditions that need attention, for all clusters. `errors` are shown first."""
     groups = table("Groups", "group", "owner", "epoch", "why", "since", "resources")
     members = table("Members", "cluster", "member", "is", "here", "peers", "links", "monitors")
-    votes: list[Text] = []
+    notes: list[Text] = []
     for cluster in clusters:
         views = from_resource.views([cluster], None)
         for view in views:
             groups.add_row(*_group(view))
+            if view.spec.connection_sync:
+                notes.append(
+                    _plain(
+                        f"{cluster.metadata.name}/{view.spec.name}: connections: {connection_sync.line(view.group())}"
+                    )
+                )
         for name in dict.fromkeys(member for view in views for member in view.spec.members):
             members.add_row(*_member(views, name))
         reported = {name: found for view in views for name, found in view.votes.items()}
-        votes += [Text(f"{cluster.metadata.name}: {line}") for line in member_votes.lines(reported)]
+        notes += [Text(f"{cluster.metadata.name}: {line}") for line in member_votes.lines(reported)]
     wrong = [
         Text(printable(f"{c.metadata.name}: {k.type} is {k.status}: {k.reason}: {k.message}"), "red")
         for c in clusters
         for k in from_resource.abnormal_conditions(c)
     ]
     # A terminal that is too short shows only the top
-    return Group(*(Text(error, "red") for error in errors), *wrong, groups, members, *votes)
+    return Group(*(Text(error, "red") for error in errors), *wrong, groups, members, *notes)
 
 
 def _group(view: ReportedGroup) -> tuple[Text, ...]:

@@ -13,7 +13,7 @@ from typing import Any
 
 from vyos_api.control_protocol import CheckStatus
 from vyos_api.states_and_reasons import OWNING, State
-from vyos_cluster.views import member_votes
+from vyos_cluster.views import connection_sync, member_votes
 from vyos_cluster.views.group_view import FLUX, GroupView, Member, Presence
 
 WAITING = "Initializing"
@@ -54,9 +54,10 @@ def _block(group: GroupView, *, named: bool) -> str:
         lines += [f"  {role} {_named(group, member.name)}: {_member(group, phase, member)}", ""]
     lines += [f"  Monitor {address}: {_monitor(phase, reached)}" for address, reached in group.monitors.items()]
     lines += [f"  Check {name}: {_check(phase, check)}" for name, check in group.checks.items()]
+    lines += [f"  Connections: {line}"] if (line := connection_sync.line(group)) else []
     lines += [f"  {line}" for line in member_votes.lines(group.votes)]
-    lines += ["", f"  Resources [{' '.join(group.resources)}]:", f"    {_resources(group, phase)}", "", ""]
-    return "\n".join(lines)
+    lines += ["", f"  Resources [{' '.join(group.resources)}]:", f"    {_resources(group, phase)}"]
+    return "\n".join([*lines, *(f"    with {found}" for found in group.objects), "", ""])
 
 
 def _row(group: GroupView) -> dict[str, Any]:
@@ -85,6 +86,8 @@ def _row(group: GroupView) -> dict[str, Any]:
             {"name": name, "passes": c.passes, "problem": c.problem, "status": _check(phase, c)}
             for name, c in group.checks.items()
         ],
+        **({"routing": list(group.objects)} if group.objects else {}),
+        **connection_sync.fields(group),
         **member_votes.fields(group.votes),
     }
 

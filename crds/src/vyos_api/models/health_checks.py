@@ -7,11 +7,20 @@ from typing import Annotated, ClassVar, Literal
 from pydantic import Field
 
 from vyos_api import limits
+from vyos_api.models import services
 from vyos_api.node_config import COMMAND, HTTP_HOST, HTTP_PATH
-from vyos_api.schema import cel_rules
 from vyos_api.schema.cel_rules import Rule
 from vyos_api.schema.durations import Duration
-from vyos_api.schema.field_types import ApiModel, DurationField, Satisfies, matches
+from vyos_api.schema.field_types import (
+    ApiModel,
+    DurationField,
+    InterfaceName,
+    Many,
+    Ordered,
+    Satisfies,
+    ip_address,
+    matches,
+)
 
 CheckName = Annotated[
     str,
@@ -23,12 +32,10 @@ CheckName = Annotated[
         )
     ),
 ]
+_Member = Annotated[str, Field(max_length=limits.NODE_NAME)]
+"""The group checks the names. A pattern for each would exceed the cost limit of a CRD."""
 Port = Annotated[int, Field(ge=1, le=65535)]
-Address = Annotated[
-    str,
-    Field(max_length=limits.ADDRESS_TEXT),
-    Satisfies(Rule(cel="isIP(self)", message="address must be an IPv4 or IPv6 address", holds=cel_rules.is_ip)),
-]
+Address = Annotated[str, Field(max_length=limits.ADDRESS_TEXT), ip_address("address")]
 
 
 class TcpCheck(ApiModel):
@@ -83,8 +90,26 @@ class ExecCheck(ApiModel):
     """The name of an executable in the hooks directory (docs/hooks.md)."""
 
 
+class LinkCheck(ApiModel):
+    """Passes while an interface exists and has a carrier. Unless when is Owner, each change counts at once."""
+
+    interface: InterfaceName
+    """The name or alternative name of the interface. It needs no address."""
+
+
+class UnitCheck(ApiModel):
+    """Passes while a systemd unit is active."""
+
+    name: Annotated[
+        str,
+        Field(min_length=1, max_length=limits.SERVICE_TEXT),
+        Satisfies(matches(services.UNIT, r"name must be the name of a systemd unit: letters, digits and : _ . \ @ -")),
+    ]
+    """The name of the unit. As in systemctl, haproxy means haproxy.service."""
+
+
 class Check(ApiModel):
-    """A health check of a group. Set one of tcp, http and exec."""
+    """A health check of a group. Set one of tcp, http, exec, link and unit."""
 
     name: CheckName
     """The name of the check, unique in the group."""
@@ -94,6 +119,12 @@ class Check(ApiModel):
     """Send an HTTP request."""
     exec: ExecCheck | None = None
     """Run an executable."""
+    link: LinkCheck | None = None
+    """Watch the carrier of an interface."""
+    unit: UnitCheck | None = None
+    """Ask systemd whether a unit is active."""
+    members: Annotated[Many[_Member], Field(min_length=1, max_length=1 + limits.SECONDARIES), Ordered] | None = None
+    """The members that run the check. It counts as passed on the others. Default: all members of the group."""
     interval: Annotated[
         Duration,
         DurationField("interval", least=limits.CHECK_INTERVAL_LEAST, most=limits.CHECK_INTERVAL_MOST, many=True),
@@ -116,8 +147,8 @@ class Check(ApiModel):
 
     rules: ClassVar[tuple[Rule, ...]] = (
         Rule(
-            cel="[has(self.tcp), has(self.http), has(self.exec)].exists_one(x, x)",
-            message="exactly one of tcp, http and exec must be set",
-            holds=lambda c: [c.tcp, c.http, c.exec].count(None) == 2,
+            cel="[has(self.tcp), has(self.http), has(self.exec), has(self.link), has(self.unit)].exists_one(x, x)",
+            message="exactly one of tcp, http, exec, link and unit must be set",
+            holds=lambda c: [c.tcp, c.http, c.exec, c.link, c.unit].count(None) == 4,
         ),
     )

@@ -13,13 +13,13 @@ import re
 
 from vyos_api import host_units, limits
 from vyos_api.node_config import INTERFACE, Address
-from vyos_api.schema.cel_rules import Rule, is_ip, parse_ip
+from vyos_api.schema.cel_rules import Rule, is_ip, parse_ip, parse_network
 
 FORM = "ADDRESS/PREFIX[/INTERFACE[/BROADCAST]]"
 
 INTERFACE_HELP = f"1 to {limits.INTERFACE_NAME} printable ASCII characters without / and :"
 
-_UNIT = r"^[A-Za-z0-9:_.\\-][A-Za-z0-9:_.\\@-]*$"
+UNIT = r"^[A-Za-z0-9:_.\\-][A-Za-z0-9:_.\\@-]*$"
 """The characters of a unit's name (systemd.unit(5)), without a leading '@'."""
 _NUMBERS = r"^([0-9.:]+|[0-9a-fA-F.]*:[0-9a-fA-F.]*:[0-9a-fA-F.:]*)$"
 """An address without a prefix length, possibly mistyped. Without this check, it would be a valid unit name."""
@@ -63,14 +63,7 @@ def _is_ip_service(text: str) -> bool:
 
 
 def _network(text: str) -> ipaddress.IPv4Interface | ipaddress.IPv6Interface | None:
-    """Return what CEL's cidr() returns for an address: leading zeros and netmasks are refused."""
-    address, prefix = text.split("/")[:2]
-    if not (is_ip(address) and re.fullmatch(r"0|[1-9][0-9]{0,2}", prefix)):
-        return None
-    try:
-        return ipaddress.ip_interface(f"{address}/{prefix}")
-    except ValueError:
-        return None
+    return parse_network("/".join(text.split("/")[:2]))
 
 
 def is_unicast(text: str) -> bool:
@@ -98,9 +91,9 @@ def _has_broadcast(text: str) -> bool:
 
 RULES = (
     Rule(
-        cel=f"self.contains('/') || self.matches('{_UNIT.replace(chr(92), chr(92) * 2)}')",
+        cel=f"self.contains('/') || self.matches('{UNIT.replace(chr(92), chr(92) * 2)}')",
         message=r"a host service is the name of a systemd unit: letters, digits and : _ . \ @ -",
-        holds=lambda s: "/" in s or re.fullmatch(_UNIT[1:-1], s) is not None,
+        holds=lambda s: "/" in s or re.fullmatch(UNIT[1:-1], s) is not None,
     ),
     Rule(
         cel=f"!isIP(self) && !self.matches('{_NUMBERS}')",

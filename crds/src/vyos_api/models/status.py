@@ -47,7 +47,7 @@ class Condition(LenientModel):
     """A condition, in the format of metav1.Condition."""
 
     type: Annotated[str, Field(max_length=limits.CONDITION_TYPE)]
-    """Accepted, Programmed, Available, Verified, Degraded, Reconciling or Stalled."""
+    """Accepted, Programmed, Available, Verified, FailoverReady, Degraded, Reconciling or Stalled."""
     status: Literal["True", "False", "Unknown"]
     """Whether the condition holds."""
     observed_generation: Int64 = 0
@@ -79,6 +79,8 @@ class GroupStatus(LenientModel):
     """The addresses that the owner has added."""
     services: Annotated[Many[_Service], Field(max_length=limits.SERVICES), Ordered] | None = None
     """The host services that run on the owner."""
+    connections_lost: bool = False
+    """Whether the owner took the group although its copy of the connections was incomplete."""
 
     rules: ClassVar[tuple[Rule, ...]] = (
         Rule(
@@ -107,6 +109,8 @@ class MemberGroup(LenientModel):
     """The member's own state in the group: Listening, Standby, Owner, ..."""
     owner: _NodeName | None = None
     """The owner of the group as seen by this member. Absent if there is none."""
+    in_sync: bool | None = None
+    """Whether this standby has a complete copy of the owner's connections. Absent without connectionSync."""
 
 
 class Deviation(LenientModel):
@@ -115,7 +119,7 @@ class Deviation(LenientModel):
     kind: Annotated[str, Field(max_length=limits.STATE_TEXT)]
     """What is affected: Peer, Monitor, Interface, Address, Service, ..."""
     group: _GroupName = ""
-    """The group of an affected health check or host service."""
+    """The affected group, if the problem concerns only one."""
     name: _Text = ""
     """The name of the affected object. Absent if the kind has only one object, or if the object is not known."""
     state: _State
@@ -182,6 +186,10 @@ class NodeStatus(LenientModel):
         """Return the member's own state in a group; None if it does not report the group."""
         return next((g.state for g in self.groups or () if g.name == group), None)
 
+    def in_sync(self, group: str) -> bool | None:
+        """Return whether this standby has the connections of a group; None if it does not report that."""
+        return next((g.in_sync for g in self.groups or () if g.name == group), None)
+
     def owner(self, group: str) -> str | None:
         """Return the owner of a group as seen by this member."""
         return next((g.owner for g in self.groups or () if g.name == group), None)
@@ -197,8 +205,8 @@ class Status(LenientModel):
     members: Count | None = None
     """How many members are ready, such as 1/2."""
     conditions: Annotated[Many[Condition], Field(max_length=limits.CONDITIONS), ListMap("type")] = ()
-    """The conditions Accepted, Programmed, Available, Verified and Degraded. Reconciling and Stalled exist only while
-    they are True."""
+    """The conditions Accepted, Programmed, Available, Verified and Degraded, and with connectionSync FailoverReady.
+    Reconciling and Stalled exist only while they are True."""
     groups: Annotated[Many[GroupStatus], Field(max_length=limits.GROUPS), ListMap("name")] = ()
     """The owner of each group."""
     nodes: Annotated[Many[NodeStatus], Field(max_length=limits.MEMBERS), ListMap("name")] = ()

@@ -6,6 +6,7 @@ description in `kubectl explain`. The configuration of the agents is in `node_co
 
 from __future__ import annotations
 
+import itertools
 import re
 from collections.abc import Iterator
 from typing import Annotated, Any, ClassVar, Literal, Self
@@ -17,9 +18,11 @@ from vyos_api import limits, names
 from vyos_api.lease_timing import QUORUM_REST_MS, min_quorum_dead_ms
 from vyos_api.models import services
 from vyos_api.models.announcements import Announcements
+from vyos_api.models.connection_sync import ConnectionSync
 from vyos_api.models.health_checks import Check
+from vyos_api.models.routing import Route, RoutingRule
 from vyos_api.models.status import Status
-from vyos_api.node_config import Address, is_link_local
+from vyos_api.node_config import Address, KernelObject, is_link_local
 from vyos_api.schema import validation_errors
 from vyos_api.schema.cel_rules import Rule, unique
 from vyos_api.schema.durations import Duration, cel_duration, cel_ok
@@ -148,6 +151,12 @@ class Group(ApiModel):
     ]
     """IP addresses (ADDRESS/PREFIX[/INTERFACE[/BROADCAST]]) and systemd units, in the order in which they start.
     Without INTERFACE, an address is on the interface whose subnet contains it."""
+    routes: Annotated[Many[Route], Field(max_length=limits.ROUTES), Ordered] = ()
+    """Routes that the owner adds after the addresses, and removes with them."""
+    routing_rules: Annotated[Many[RoutingRule], Field(max_length=limits.RULES), Ordered] = Field((), alias="rules")
+    """Rules of policy routing that the owner adds after the routes, and removes with the addresses."""
+    connection_sync: ConnectionSync | None = None
+    """Keeps connections through the owner alive when the group moves, including their NAT. {} turns it on."""
 
     rules: ClassVar[tuple[Rule, ...]] = (
         Rule(
@@ -170,7 +179,26 @@ class Group(ApiModel):
             at=".maintenance",
             holds=lambda g: set(g.maintenance) <= set(g.members),
         ),
+        Rule(
+            cel="self.services.exists(s, s.contains('/')) || "
+            "(self.routes.size() == 0 && self.rules.size() == 0 && !has(self.connectionSync))",
+            message="routes, rules and connectionSync follow the group's addresses: add an address to services",
+            at=".services",
+            holds=lambda g: bool(g.addresses) or not (g.routes or g.routing_rules or g.connection_sync),
+        ),
     )
+
+    @model_validator(mode="after")
+    def _checks_name_members(self) -> Self:
+        for i, check in enumerate(self.checks):
+            for stranger in (name for name in check.members or () if name not in self.members):
+                raise blame((("checks", i, "members"), f"members must name members of the group only, not {stranger}"))
+        return self
+
+    @property
+    def addresses(self) -> tuple[Address, ...]:
+        """The addresses among the services."""
+        return tuple(found for text in self.services if isinstance(found := services.parse(text), Address))
 
     @property
     def members(self) -> tuple[str, ...]:
@@ -204,7 +232,7 @@ class Spec(ApiModel):
     mcast_group: MulticastGroup = "239.251.252.253"
     """The multicast group for heartbeats: an IPv4 group in 239.0.0.0/8, or an IPv6 group in ff02:: to ff05::."""
     port: Annotated[int, Field(ge=1, le=65535)] = 694
-    """The UDP port for heartbeats. The default is the port that IANA assigned to ha-cluster."""
+    """The UDP port for heartbeats, and the TCP port for connectionSync. IANA assigned the default to ha-cluster."""
     ttl: Annotated[int, Field(ge=1, le=255)] = 1
     """The TTL of heartbeats. With 1, routers do not forward them to other networks."""
     announcements: Announcements = Announcements()
@@ -260,6 +288,15 @@ class Spec(ApiModel):
             at=".fence",
             holds=lambda s: s.quorum == "None" or s.fence != "None",
         ),
+        Rule(
+            cel="self.groups.all(g, !has(g.connectionSync) || !has(g.connectionSync.interface) || "
+            "g.connectionSync.interface in self.interfaces)",
+            message="connectionSync.interface must be one of spec.interfaces: heartbeats show the members' addresses",
+            at=".groups",
+            holds=lambda s: all(
+                g.connection_sync is None or g.connection_sync.interface in (None, *s.interfaces) for g in s.groups
+            ),
+        ),
     )
 
     @property
@@ -280,6 +317,31 @@ class Spec(ApiModel):
                 raise blame((loc, f"{what} is already held by {seen[what]}; one cluster holds it once{how}"))
             seen[what] = validation_errors.path(("spec", *loc))
         return self
+
+    @model_validator(mode="after")
+    def _objects_differ(self) -> Self:
+        """Refuse routes and rules that a node could have twice: removing one would remove the other."""
+        tables: dict[int, list[tuple[tuple[int, str, int], KernelObject]]] = {}
+        for at, found in self.kernel_objects():
+            for former, other in tables.setdefault(found.table, []):
+                if found.clashes(other) and not set(self.groups[at[0]].members).isdisjoint(
+                    self.groups[former[0]].members
+                ):
+                    path = validation_errors.path(("spec", "groups", *former))
+                    raise blame((("groups", *at), f"a member's kernel could not tell it from {path}: {found.CURE}"))
+            tables[found.table].append((at, found))
+        return self
+
+    def kernel_objects(self) -> Iterator[tuple[tuple[int, str, int], KernelObject]]:
+        """Yield all routes and rules as members get them, each with its group's index, its field, and its index."""
+        places = itertools.count()
+        for i, group in enumerate(self.groups):
+            # The kernel accepts a next router only if it already has a route to it.
+            for j, route in sorted(enumerate(group.routes), key=lambda each: each[1].via is not None):
+                yield (i, "routes", j), route.rendered()
+            for j, rule in enumerate(group.routing_rules):
+                versions = {6 if ":" in address.ip else 4 for address in group.addresses}
+                yield from (((i, "rules", j), each) for each in rule.rendered(next(places), versions))
 
     def _held(self) -> Iterator[tuple[tuple[int | str, ...], str]]:
         found = [(i, j, services.parse(s)) for i, group in enumerate(self.groups) for j, s in enumerate(group.services)]

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import dataclasses
 import ipaddress
+import re
 from collections.abc import Callable
 from typing import Any
 
@@ -71,6 +72,17 @@ def parse_ip(text: str) -> ipaddress.IPv4Address | ipaddress.IPv6Address | None:
     if address.version == 6 and (address.scope_id is not None or address.ipv4_mapped is not None):
         return None
     return address
+
+
+def parse_network(text: str) -> ipaddress.IPv4Interface | ipaddress.IPv6Interface | None:
+    """Return what CEL's cidr() returns for ADDRESS/PREFIX, or None: leading zeros and netmasks are refused."""
+    address, _, prefix = text.partition("/")
+    if not (is_ip(address) and re.fullmatch(r"0|[1-9][0-9]{0,2}", prefix)):
+        return None
+    try:
+        return ipaddress.ip_interface(text)
+    except ValueError:
+        return None
 
 
 def unique(field: str) -> Rule:

@@ -6,6 +6,7 @@ Only this module depends on how pydantic builds its schemas; the models in `v1al
 
 from __future__ import annotations
 
+import ipaddress
 import re
 from typing import Annotated, Any, ClassVar, TypeVar
 
@@ -264,3 +265,34 @@ MonitorAddress = Annotated[
 ]
 
 ServiceText = Annotated[str, Field(min_length=1, max_length=limits.SERVICE_TEXT), Satisfies(*services.RULES)]
+
+
+def ip_address(field: str) -> Satisfies:
+    """Return the annotation of a field with one IP address."""
+    return Satisfies(Rule(cel="isIP(self)", message=f"{field} must be an IPv4 or IPv6 address", holds=cel_rules.is_ip))
+
+
+def _is_whole_network(text: str) -> bool:
+    found = cel_rules.parse_network(text)
+    return found is None or found.ip == found.network.network_address
+
+
+Network = Annotated[
+    str,
+    Field(max_length=limits.NETWORK_TEXT),
+    Satisfies(
+        Rule(
+            cel="isCIDR(self) || isIP(self)",
+            message="a network is ADDRESS/PREFIX or one address; all addresses are 0.0.0.0/0 or ::/0",
+            holds=lambda text: cel_rules.parse_network(text) is not None or cel_rules.is_ip(text),
+        ),
+        Rule(
+            cel="",  # a comparison of two addresses in CEL exceeds the cost limit of a CRD
+            message="the host bits of a network must be zero",
+            describe=lambda text: (
+                f"the host bits of a network must be zero: write {ipaddress.ip_interface(text).network}"
+            ),
+            holds=_is_whole_network,
+        ),
+    ),
+]

@@ -11,7 +11,7 @@ from collections.abc import Iterable, Mapping
 import msgspec
 
 from vyos_agent.core.addresses.lease import AddressLease, next_renewal_ms
-from vyos_agent.core.effects import Announce, Hold, RenewFence
+from vyos_agent.core.effects import Announce, Hold, Objects, RenewFence
 from vyos_agent.core.events import Held
 from vyos_agent.core.groups import Groups
 from vyos_agent.core.model import Config
@@ -42,6 +42,8 @@ class AddressPlan:
         """The addresses that the kernel holds, by its last answer; None: no answer yet."""
         self.failed: Mapping[Address, str] = {}
         self._asked: frozenset[Address] | None = None
+        self._objects: Objects = {}
+        """The routes and rules that were asked for."""
         self._possible: frozenset[Address] = frozenset()
         """Addresses that were requested since the kernel's last answer. They may exist already."""
         self._last: _Renewal | None = None
@@ -70,22 +72,23 @@ class AddressPlan:
     def first(self, config: Config) -> Hold:
         """Return the first request: keep addresses that could be adopted, remove the others, and report what exists."""
         self._asked = frozenset(v for g in config.groups if config.me in g.members for v in g.addresses)
-        return Hold(dict.fromkeys(self._asked, 0))
+        self._objects = {g.name: g.objects for g in config.groups if config.me in g.members and g.objects}
+        return Hold(dict.fromkeys(self._asked, 0), self._objects)
 
     def removal(self, machines: Iterable[GroupMachine]) -> Hold | None:
         """Return a request that removes the addresses that are no longer wanted, if there are any."""
-        wanted = _wanted(machines)
-        if self._asked is None or self.held is None or not self._asked - wanted:
+        wanted, objects = _wanted(machines), self._wanted_objects(machines)
+        if self._asked is None or self.held is None or not (self._asked - wanted or self._objects.keys() - objects):
             return None
-        self._asked = wanted
+        self._asked, self._objects = wanted, objects
         self.lease.outdate()
-        return Hold(dict.fromkeys(wanted, 0))
+        return Hold(dict.fromkeys(wanted, 0), objects)
 
     def withdrawal(self) -> tuple[Hold, ...]:
         """Return a request that removes all addresses, wanted or not, unless none was asked for ([LEASE-13])."""
         if not self._asked:
             return ()
-        self._asked, self._last = frozenset(), None
+        self._asked, self._objects, self._last = frozenset(), {}, None
         return (Hold({}),)
 
     def renewal(self, groups: Groups, config: Config, now: int) -> tuple[Hold | RenewFence, ...]:
@@ -112,9 +115,14 @@ class AddressPlan:
         }
         write_by_ms = min(m.authority.until_ms for m in owned) - LIFETIME_MIN_MS
         self._possible |= lives_ms.keys() - (self.held or frozenset())
-        self._asked = _wanted(machines)
-        hold = Hold({v: lives_ms.get(v, 0) for v in self._asked})
+        self._asked, self._objects = _wanted(machines), self._wanted_objects(machines)
+        hold = Hold({v: lives_ms.get(v, 0) for v in self._asked}, self._objects)
         return _Renewal(summary, life_ms, hold, RenewFence(tuple(lives_ms)), min(lives_ms.values()), write_by_ms)
+
+    def _wanted_objects(self, machines: Iterable[GroupMachine]) -> Objects:
+        """Return the routes and rules of the groups that may add their addresses, or that keep them."""
+        found = (m for m in machines if m.group.objects and (m.renewed or (m.wanted and m.group.name in self._objects)))
+        return {m.group.name: m.group.objects for m in found}
 
     def announcement(self, machines: Iterable[GroupMachine], config: Config, now: int) -> Announce | None:
         """Return the announcement that is due now. Addresses that are not ready yet stay due."""

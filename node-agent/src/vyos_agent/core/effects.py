@@ -11,8 +11,11 @@ from collections.abc import Mapping
 import msgspec
 
 from vyos_agent.core.model import Ending, LinkName
-from vyos_api.node_config import Address
+from vyos_api.node_config import Address, KernelObject
 from vyos_api.states_and_reasons import Reason, State
+
+Objects = Mapping[str, tuple[KernelObject, ...]]
+"""Routes and rules, by group."""
 
 
 class Send(msgspec.Struct, frozen=True):
@@ -32,6 +35,8 @@ class Hold:
 
     lifetimes_ms: Mapping[Address, int]
     """Whole seconds, as the kernel counts them. 0: do not add, renew or remove this address."""
+    objects: Objects = dataclasses.field(default_factory=dict)
+    """They are added after the addresses, and not while all lifetimes are 0."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)

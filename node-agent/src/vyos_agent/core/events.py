@@ -8,7 +8,7 @@ from collections.abc import Mapping
 import msgspec
 
 from vyos_agent.core.model import Config, LinkName
-from vyos_api.node_config import Address
+from vyos_api.node_config import Address, KernelObject
 from vyos_api.states_and_reasons import Force, Serving, WitnessAnswer
 
 Results = Mapping[str, Mapping[str, bool]]
@@ -22,6 +22,8 @@ class Datagram(msgspec.Struct, frozen=True):
     interface: LinkName
     at_ms: int
     """When the kernel received it, on the core's clock; never later than the `now` of the step."""
+    source: str = ""
+    """The sender's IP address."""
 
 
 class Woke(msgspec.Struct, frozen=True):
@@ -56,6 +58,8 @@ class Held:
     used."""
     added: frozenset[Address] = frozenset()
     """The addresses that were added since the last answer. Another program may have removed them in between."""
+    refused: Mapping[str, Mapping[KernelObject, str]] = dataclasses.field(default_factory=dict)
+    """For each group whose routes and rules were tried: why the kernel has refused some of them."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -106,6 +110,20 @@ class Unprepared:
 
     Initially there are none. `Prepare`, or the claim of a group, is the signal to begin.
     """
+
+    groups: frozenset[str]
+
+
+@dataclasses.dataclass(frozen=True, slots=True)
+class Refused:
+    """The groups of which this node's kernel has refused a route or a rule. Initially there are none."""
+
+    groups: frozenset[str]
+
+
+@dataclasses.dataclass(frozen=True, slots=True)
+class InSync:
+    """The groups for which this node has a complete and current copy of the owner's connections. Initially none."""
 
     groups: frozenset[str]
 
@@ -183,6 +201,8 @@ Notification = (
     | Monitored
     | Checked
     | Unprepared
+    | Refused
+    | InSync
     | Served
     | Forced
     | Configured

@@ -71,6 +71,7 @@ def entry(machine: GroupMachine, snap: GroupSnapshot) -> wire.GroupEntry:
         ready=machine.ready(snap) or (machine.here(snap) and not machine.pending_config.addresses),
         services_stopped=machine.services.stopped(machine.group.units),
         occupied=snap.occupied,
+        in_sync=snap.mine.in_sync or (machine.state in OWNING and machine.group.connection_sync is not None),
         checks=snap.mine.checks,
         monitors=snap.mine.monitors,
         list_hash=snap.mine.list_hash,

@@ -152,11 +152,15 @@ class Groups:
         acquired: list[Acquired] = []
         news = relayed = moved = False
         for name, machine in list(self._machines.items()):
-            before = machine.owner_tracker.owner, machine.services.shown
+            before, copies, doubted = _shown(machine), self._copies(name), machine.copy.in_doubt
+            reported = view(peers, machine.group, reachable, node.config.generation, node.now)
+            current = machine.state in OWNING or name in self._health.in_sync
+            machine.copy.update(reported, node.now, enabled=machine.group.connection_sync is not None, current=current)
+            news |= machine.copy.in_doubt and not doubted  # the frame asks the owner for an answer
             snap = self._snapshots[name] = GroupSnapshot(
                 node=node,
-                view=view(peers, machine.group, reachable, node.config.generation, node.now),
-                mine=self._health.standing(node.me, max(0, machine.rank), machine.group),
+                view=reported,
+                mine=self._health.standing(node.me, max(0, machine.rank), machine.group, in_sync=machine.copy.in_sync),
                 judged=self._health.judged(machine.group),
                 healthy=self._health.checks.healthy(machine.group),
                 prepared=name not in self._health.unprepared,
@@ -174,7 +178,7 @@ class Groups:
             news |= frame_builder.is_news(old, new)
             relayed |= frame_builder.is_relayed_news(old, new)
             changes = machine.take_decided()
-            moved |= bool(changes) or (machine.owner_tracker.owner, machine.services.shown) != before
+            moved |= bool(changes) or _shown(machine) != before or copies != self._copies(name)
             decided += changes
             acquired += [Acquired(name)] if machine.take_acquired(snap) else []
             gone = machine.rank < 0 and not machine.busy and machine.group not in node.config.groups
@@ -185,6 +189,11 @@ class Groups:
         self.awaits_ack = any(m.awaits_ack for m in self.all)
         self.summarize()
         return Outcome(tuple(decided), tuple(acquired), news, relayed, moved)
+
+    def _copies(self, name: str) -> set[MemberId]:
+        """Return the other members that are in sync, by the last snapshot."""
+        snap = self._snapshots.get(name)
+        return set() if snap is None else {m for m, s in snap.view.standings.items() if s.entry.in_sync}
 
     def summarize(self) -> None:
         """Replace `summary`. Call it after each change of a group that no decision follows."""
@@ -242,3 +251,8 @@ class Groups:
         decided = {n: m for n, m in self._machines.items() if m.services.wanted is not None}
         self._served = {n for n, m in decided.items() if m.group.units or (n in self._served and not m.services.ended)}
         return {n: m.group.units if m.services.wanted else () for n, m in decided.items() if n in self._served}
+
+
+def _shown(machine: GroupMachine) -> object:
+    """Return the parts of a group's report that can change without a decision."""
+    return machine.owner_tracker.owner, machine.services.shown, machine.copy.in_sync

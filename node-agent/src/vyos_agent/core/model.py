@@ -13,7 +13,7 @@ import hashlib
 from typing import NewType
 
 from vyos_api.lease_timing import is_quiet
-from vyos_api.node_config import Address, Group
+from vyos_api.node_config import Address, Group, KernelObject
 from vyos_api.states_and_reasons import Fence, Quorum
 
 Millis = NewType("Millis", int)
@@ -124,6 +124,11 @@ class Config:
         """Every address that this member must ping."""
         mine = (g for g in self.groups if self.me in g.members)
         return tuple(dict.fromkeys(address for g in mine for address in g.monitors))
+
+    @property
+    def objects(self) -> tuple[KernelObject, ...]:
+        """Every route and rule that this member may have to add."""
+        return tuple(found for g in self.groups if self.me in g.members for found in g.objects)
 
     def address_links(self, group: Group) -> tuple[int, ...]:
         """Return the numbers of the heartbeat links whose interfaces carry addresses of this group."""

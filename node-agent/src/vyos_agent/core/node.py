@@ -27,11 +27,13 @@ from vyos_agent.core.events import (
     Forced,
     Held,
     Hinted,
+    InSync,
     LanAnswered,
     LinkChanged,
     Monitored,
     Notification,
     Occupied,
+    Refused,
     Sent,
     Served,
     Stopping,
@@ -179,6 +181,10 @@ class Node:
         found = self._peers.table.get(MemberId(wire_id(member)))
         return None if found is None or found.last_ms == FOREVER_AGO else found.last_ms
 
+    def sources(self) -> dict[str, dict[str | None, str]]:
+        """Return where the authentic frames of each other member last came from, by interface; None: by unicast."""
+        return {self._names[member]: self._peers.table[member].sources for member in self._peers.members}
+
     def gaps(self) -> dict[str, Gaps]:
         """Return the gaps between the heartbeats of each other member, by name. The values change with each frame."""
         return {self._names[member]: self._peers.table[member].gaps for member in self._peers.members}
@@ -204,7 +210,7 @@ class Node:
             checks={
                 g.name: self._health.checks.of(g)
                 for g in self.config.groups
-                if g.checks and self.config.me in g.members
+                if (g.checks or g.objects) and self.config.me in g.members
             },
             quorum=self._quorum.shown,
         )
@@ -242,6 +248,10 @@ class Node:
                 self._health.checks.report(results)
             case Unprepared(groups):
                 self._health.unprepared = groups
+            case Refused(groups):
+                self._health.checks.refused = groups
+            case InSync(groups):
+                self._health.in_sync = groups
             case Served(group, state, message):
                 machine = self._groups.get(group)
                 if machine is not None:
@@ -273,12 +283,17 @@ class Node:
         peer = self._peers.table.get(frame.sender)
         before = (peer.believed, peer.incarnation, peer.leaving) if peer else None
         newest = peer.newest if peer else 0
-        drop = self._peers.take(frame, datagram.at_ms, self._link_of(datagram.interface), dead_ms=self.config.dead_ms)
+        link = self._link_of(datagram.interface)
+        drop = self._peers.take(frame, datagram.at_ms, link, dead_ms=self.config.dead_ms)
         peer = self._peers.table.get(frame.sender)
         after = (peer.believed, peer.incarnation, peer.leaving) if peer else None
         if before != after:
             self.revision += 1
         if drop is None:
+            here = datagram.interface if isinstance(datagram.interface, str) else datagram.interface.interface
+            if peer is not None and frame.link == link and peer.sources.get(here, "") != datagram.source:
+                peer.sources[here] = datagram.source
+                self.revision += 1
             if frame.answer_please or before != after:
                 self._answers.ask(datagram.at_ms)
             if frame.sequence > newest and self._joins_peer(frame, datagram.at_ms):
@@ -340,7 +355,8 @@ class Node:
         if self._graceful_leave.begun:
             self._groups.stop(now, at_once=False)
         # The guardian and the fence count from the last frame. With new limits, it may be too old already ([SKEW-13]).
-        if _lease_settings(config) != _lease_settings(before):
+        # Edited routes and rules follow the next frame, too.
+        if _lease_settings(config) != _lease_settings(before) or _objects(config) != _objects(before):
             self._next_frame_ms = now
 
     # -- judgement of this node and its peers
@@ -627,3 +643,7 @@ class Node:
 
 def _lease_settings(config: Config) -> tuple[object, ...]:
     return config.keepalive_ms, config.dead_ms, config.fence, config.quiet
+
+
+def _objects(config: Config) -> dict[str, object]:
+    return {group.name: group.objects for group in config.groups if group.objects}

@@ -45,6 +45,9 @@ class GroupReport:
     """Living members with one of the group's addresses permanently configured."""
     withheld: tuple[Address, ...] = ()
     """Addresses that this owner does not add, because another host has them."""
+    in_sync: bool | None = None
+    """Whether this standby has the owner's connections; None: it is no standby, or there is no connection sync."""
+    connections_lost: bool = False
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -94,6 +97,7 @@ def _group(machine: GroupMachine, snap: GroupSnapshot, held: frozenset[Address])
     # The condition Available must not become true before the group's addresses can be used.
     owner = machine.owner_tracker.owner if not machine.unserved else None
     waits = machine.state is State.OWNER and machine.services.wanted is not True
+    syncs = machine.group.connection_sync is not None
     return GroupReport(
         name=machine.group.name,
         state=machine.state,
@@ -108,6 +112,8 @@ def _group(machine: GroupMachine, snap: GroupSnapshot, held: frozenset[Address])
         candidates=_candidates(machine, snap),
         occupied=_occupied(machine, snap),
         withheld=machine.withheld,
+        in_sync=machine.copy.in_sync if syncs and machine.state not in OWNING else None,
+        connections_lost=syncs and machine.state in OWNING and machine.copy.missed,
     )
 
 
@@ -146,16 +152,19 @@ def _candidates(machine: GroupMachine, snap: GroupSnapshot) -> tuple[CandidateRe
     ranked = [c for c in rows if c.member in member_ids(machine.group)]
     order = sorted(ranked, key=lambda c: (not rows[c][1], ranking.position(ranked, c), c.rank))
     names = {member: name for name, member, _ in members}
-    found = [_row(names[c.member], c, rows[c], mine) for c in order]
+    syncs = machine.group.connection_sync is not None
+    found = [_row(names[c.member], c, rows[c], mine, c.in_sync if syncs else None) for c in order]
     unknown = [CandidateReport(n, None, rank, False, False, None) for n, m, rank in members if m not in known]
     return (*found, *unknown)
 
 
-def _row(name: str, candidate: Candidate, reported: tuple[State, bool, bool], mine: Candidate) -> CandidateReport:
+def _row(
+    name: str, candidate: Candidate, reported: tuple[State, bool, bool], mine: Candidate, in_sync: bool | None
+) -> CandidateReport:
     state, able, ready = reported
     if candidate.list_hash != mine.list_hash:
-        return CandidateReport(name, state, candidate.rank, able, ready, None)
-    return CandidateReport(name, state, candidate.rank, able, ready, candidate.monitors, candidate.checks)
+        return CandidateReport(name, state, candidate.rank, able, ready, None, None, in_sync)
+    return CandidateReport(name, state, candidate.rank, able, ready, candidate.monitors, candidate.checks, in_sync)
 
 
 def _peer(name: str, peer: Peer, interfaces: tuple[LinkName, ...]) -> PeerReport:

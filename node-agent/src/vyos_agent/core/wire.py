@@ -60,6 +60,7 @@ running, its next frames are older than the leave frame, and have no effect ([GU
 _LEAVING, _ANSWER = 1, 2
 _ALIVE = 1
 _CANDIDATE, _READY, _STOPPED, _OCCUPIED, _HARD, _EMPTY_HANDED, _CLAIM_EMPTY_HANDED = 1, 2, 4, 8, 16, 32, 64
+_IN_SYNC = 128
 _WITHHELD = 1
 """The type of the option for `GroupEntry.withheld`. Its value is the group's identity, followed by the bits."""
 
@@ -122,6 +123,8 @@ class GroupEntry(msgspec.Struct, frozen=True, cache_hash=True):
     services_stopped: bool = False
     occupied: bool = False
     """Whether one of the group's addresses is permanently configured on the sender ([ELECT-15])."""
+    in_sync: bool = False
+    """Whether the sender has the group's connections ([SYNC-1])."""
     checks: int = 0
     monitors: int = 0
     list_hash: int = 0
@@ -387,7 +390,7 @@ def _unpack_options(data: bytes, count: int) -> list[tuple[int, bytes]] | None:
 @functools.lru_cache(CACHED_ENTRIES)
 def _pack_group(g: GroupEntry) -> bytes:
     flags = g.candidate * _CANDIDATE | g.ready * _READY | g.services_stopped * _STOPPED
-    flags |= g.occupied * _OCCUPIED | g.hard * _HARD
+    flags |= g.occupied * _OCCUPIED | g.hard * _HARD | g.in_sync * _IN_SYNC
     flags |= g.empty_handed * _EMPTY_HANDED | g.claim_empty_handed * _CLAIM_EMPTY_HANDED
     return _GROUP.pack(
         g.group,
@@ -425,6 +428,7 @@ def _unpack_group(data: bytes) -> GroupEntry | None:
         ready=bool(flags & _READY),
         services_stopped=bool(flags & _STOPPED),
         occupied=bool(flags & _OCCUPIED),
+        in_sync=bool(flags & _IN_SYNC),
         checks=checks,
         monitors=monitors,
         list_hash=list_hash,

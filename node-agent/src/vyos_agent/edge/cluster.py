@@ -12,6 +12,8 @@ import logging
 import secrets
 from collections.abc import Callable
 
+import msgspec
+
 from vyos_agent.core.effects import AskWitness, Decided, Effect, Persist, Send, Stopped
 from vyos_agent.core.events import (
     Aligned,
@@ -29,17 +31,20 @@ from vyos_agent.core.model import Ending
 from vyos_agent.core.node import Node
 from vyos_agent.edge.config.configure_request import DesiredCluster
 from vyos_agent.edge.followers.addresses import AddressFollower
+from vyos_agent.edge.followers.connections import ConnectionFollower
 from vyos_agent.edge.followers.fence import FenceFollower
-from vyos_agent.edge.followers.follower import Change, Follower, Notice
+from vyos_agent.edge.followers.follower import Change, Follower, Notice, PeerAddress
 from vyos_agent.edge.followers.health import HealthFollower
 from vyos_agent.edge.followers.hooks import HookFollower
 from vyos_agent.edge.followers.journal import Journal
 from vyos_agent.edge.followers.lan import LanFollower
+from vyos_agent.edge.followers.routing import RoutingFollower
 from vyos_agent.edge.followers.services import ServiceFollower
 from vyos_agent.edge.health.checks import Checks
 from vyos_agent.edge.health.monitors import Monitors
 from vyos_agent.edge.host.hooks import Executor, Hooks
 from vyos_agent.edge.host.services import HostServices
+from vyos_agent.edge.host.sync_process import SyncProcess
 from vyos_agent.edge.kernel import rtnetlink
 from vyos_agent.edge.kernel.address_worker import AddressKeeper
 from vyos_agent.edge.kernel.link_monitor import Links
@@ -94,6 +99,7 @@ class SharedResources:
     executor: Executor
     """Runs programs on the host."""
     witness: WitnessQueue
+    sync: SyncProcess
 
 
 class Cluster:
@@ -122,15 +128,18 @@ class Cluster:
         self._link_states = LinkStates(shared.links, shared.addresses, self._heartbeats, self.turn)
         self._release = PreparedRelease(shared.plans, desired.config.cluster)
         self._services = ServiceFollower(self, shared.services)
+        self._connections = ConnectionFollower(self, shared.sync, shared.links)
         self._journal = Journal(self)
         self._followers: list[Follower] = [
             # The fence is first, so that a new address answers at once.
             FenceFollower(self, shared.executor, shared.ruleset, shared.links.get),
             AddressFollower(self, shared.keeper, shared.addresses, self._release),
-            LanFollower(self, shared.prober, shared.announcer, self._heartbeats.source),
-            HealthFollower(self, shared.monitors, shared.checks, self._link_states.scope),
+            RoutingFollower(self, shared.links, shared.addresses, shared.keeper.check_objects),
+            LanFollower(self, shared.prober, shared.announcer),
+            HealthFollower(self, shared.monitors, shared.checks, shared.links, self._link_states.scope),
             HookFollower(self, shared.hooks),
             self._services,
+            self._connections,
             self._journal,
         ]
         self._runner: Runner | None = None
@@ -224,7 +233,8 @@ class Cluster:
         if self._report is None:
             deviations = [*self._link_states.deviations(), *(d for f in self._followers for d in f.deviations())]
             config, keyring = self.desired.config, self.desired.core.keyring
-            self._report = self._reporter.build(config, keyring, self.node.report(), deviations)
+            built = self._reporter.build(config, keyring, self.node.report(), deviations)
+            self._report = msgspec.structs.replace(built, catching_up=self._connections.catching_up)
         return self._report
 
     @property
@@ -235,7 +245,9 @@ class Cluster:
     def status(self) -> control_protocol.ClusterStatus | None:
         """Return the report and what explains it, or None if the cluster is not running."""
         reported = self.report()
-        return None if reported is None else status.cluster(self.desired.config, reported, self.node.report())
+        if reported is None:
+            return None
+        return status.cluster(self.desired.config, reported, self.node.report(), self._connections.counts())
 
     def metrics(self) -> control_protocol.ClusterMetrics | None:
         """Return this cluster's part of the daemon's metrics, or None if it is not running."""
@@ -257,6 +269,11 @@ class Cluster:
         About(logger, f"{self.desired.config.cluster}/{group or '*'}").info("%s requested", command.value)
         self.turn(Forced(command, group))
         return True
+
+    def lacking_copies(self, command: Force, group: str | None) -> list[str]:
+        """Return a sentence for each group whose connections this command would lose."""
+        found = self.status()
+        return [] if found is None else list(status.lacking_copies(found, self.desired.core.me, command, group))
 
     def align(self, phase_ms: int | None) -> None:
         """Set when periodic frames are due (`TimerWheel.phases`)."""
@@ -288,6 +305,15 @@ class Cluster:
     def may_hold(self, at_ms: int) -> bool:
         runner = self._runner  # read once, because the address worker calls this while the cluster may end
         return runner is not None and runner.node.may_hold(at_ms) and not self._release.done
+
+    def peer_addresses(self) -> list[PeerAddress]:
+        sources = {} if self._runner is None else self._runner.node.sources()
+        return [
+            PeerAddress(member, link, found[link], self._heartbeats.current.source_for(link, found[link]))
+            for link in (*self.desired.config.interfaces, *[None] * self.desired.config.unicast)
+            for member, found in sources.items()
+            if link in found
+        ]
 
     def turn(self, *events: Event) -> None:
         if self._runner is not None:
@@ -372,4 +398,4 @@ class Cluster:
             return
         kept = [rtnetlink.place(address, self._shared.links.get(address.interface)) for address in leave.kept]
         calls = self._services.units.prepared_end(leave.groups)
-        self._release.prepare(self._heartbeats.prepared(leave.datagrams), kept, calls)
+        self._release.prepare(self._heartbeats.prepared(leave.datagrams), kept, calls, leave.groups)

@@ -16,6 +16,7 @@ from typing import Any, TypeVar
 
 import msgspec
 
+from vyos_agent.core.ownership.handover import PREPARE_LIMIT_MS
 from vyos_agent.edge.cluster import Cluster, SharedResources
 from vyos_agent.edge.config import configure_request
 from vyos_agent.edge.config.configure_request import DesiredCluster, DesiredClusters, Refusal
@@ -24,6 +25,8 @@ from vyos_agent.edge.health.monitors import Monitors
 from vyos_agent.edge.host.child_process import ChildProcesses
 from vyos_agent.edge.host.hooks import Hooks
 from vyos_agent.edge.host.services import HostServices
+from vyos_agent.edge.host.sync_process import SyncProcess
+from vyos_agent.edge.kernel import objects
 from vyos_agent.edge.kernel.address_worker import AddressKeeper
 from vyos_agent.edge.kernel.interface_lookup import Finder
 from vyos_agent.edge.kernel.link_monitor import Links
@@ -32,12 +35,13 @@ from vyos_agent.edge.kernel.rtnetlink import Link
 from vyos_agent.edge.kernel.ruleset import Ruleset
 from vyos_agent.edge.lan.announcer import Announcer
 from vyos_agent.edge.lan.prober import Prober
+from vyos_agent.edge.process.clock import now
 from vyos_agent.edge.process.realtime import ProcessTuning
 from vyos_agent.edge.process.timer_wheel import TimerWheel
 from vyos_agent.edge.state_store import StateStore
 from vyos_agent.edge.supervisor import DaemonPorts, Supervisor
 from vyos_agent.edge.telemetry.revision import ReportRevision
-from vyos_agent.edge.transport.link_state import interfaces
+from vyos_agent.edge.transport.link_state import watched
 from vyos_agent.edge.transport.unicast import Unicast
 from vyos_agent.edge.witness import WitnessQueue
 from vyos_agent.guardian.plan import PLANS_MAX, ReleasePlans
@@ -88,29 +92,34 @@ class Daemon:
         """Entries of the latest request that reached no supervisor."""
         self._lock = asyncio.Lock()
         self._tasks: set[asyncio.Task[None]] = set()
-        self._links = Links(on_link=self._link_changed, on_address=self._address_moved)
+        self._swept = False
         self._keeper = AddressKeeper(asyncio.get_running_loop(), on_crash=self._break)
+        self._links = Links(
+            on_link=self._link_changed, on_address=self._address_moved, on_routing=self._keeper.check_objects
+        )
         services = services or HostServices()
         # A daemon that reads a manifest runs on the router itself, not in a container.
         executor = services if keep_configs else ChildProcesses()
         programs = Hooks(hooks, executor)
+        addresses = NodeAddresses(self._links)
         self._shared = SharedResources(
             plans=plans or ReleasePlans(),
             timers=TimerWheel(self.tuning.record_lag),
             keeper=self._keeper,
             links=self._links,
-            addresses=NodeAddresses(self._links),
+            addresses=addresses,
             ruleset=Ruleset(self._links.run),
             announcer=Announcer(self._links.get),
             state=state,
             monitors=Monitors(),
-            checks=Checks(programs),
+            checks=Checks(programs, services.connection, self._links.get),
             services=services,
             unicast=Unicast(),
             prober=Prober(self._links.get),
             hooks=programs,
             executor=executor,
             witness=self.witness,
+            sync=SyncProcess(addresses),
         )
         self._finder = Finder()
         self._shared.addresses.listeners.add(self._addresses_changed)
@@ -155,6 +164,7 @@ class Daemon:
         await self._shared.checks.close()
         self._shared.unicast.close()
         self._shared.prober.close()
+        await self._shared.sync.close()
         await self._shared.hooks.close()
         await self._shared.services.close()
         await self._shared.addresses.close()
@@ -192,11 +202,18 @@ class Daemon:
                 await self._supervisors[cluster_id].configure(desired)
             await self._track()
             self._align()
+            await self._sweep()
             self._refused = tuple(refused)
             for refusal in self._refusals():
                 About(logger, refusal.cluster or "?").error("refused: %s", refusal.message)
             self._report_revision.compare_soon()
             return self._refusals()
+
+    async def _sweep(self) -> None:
+        """After the first configuration, remove the routes and rules that no cluster names. They have no lifetime."""
+        if not self._swept:
+            self._swept, named = True, [found for each in self._running() for found in each.desired.core.objects]
+            await self._links.run(lambda: objects.sweep(named))
 
     def _staying(self) -> dict[bytes, Supervisor]:
         return {i: each for i, each in self._supervisors.items() if i not in self._leaving}
@@ -243,7 +260,7 @@ class Daemon:
         """Prepare the interfaces and ports of all clusters, also of stopping ones, and of these configurations."""
         found = [*coming, *(desired for each in self._supervisors.values() for desired in each.configurations)]
         saved = [each for desired in found for each in self._state.endpoints(desired.core.cluster_id)]
-        names = {name for desired in found for name in interfaces(desired)}
+        names = {name for desired in found for name in watched(desired)}
         await self._links.want(names.union(*(each.interfaces for each in saved)))
         await self._shared.ruleset.untrack({desired.config.port for desired in found} | {each.port for each in saved})
 
@@ -346,7 +363,18 @@ class Daemon:
             refused=len(self._refusals()),
             process=self.tuning.report(),
             clusters=self._query("metrics", Cluster.metrics),
+            sync_errors=self._shared.sync.errors,
         )
+
+    async def await_copies(self, command: Force, cluster: str | None, group: str | None) -> list[str]:
+        """Wait until the targets of a command are in sync, as long as a planned move may. Returns why some are not."""
+        end_ms = now() + PREPARE_LIMIT_MS
+        while True:
+            found = (each.call(Cluster.lacking_copies, command, group) or () for each in self._named(cluster))
+            reasons = [reason for each in found for reason in each]
+            if not reasons or now() >= end_ms:
+                return reasons
+            await asyncio.sleep(0.05)
 
     def force(self, command: Force, cluster: str | None, group: str | None) -> list[str]:
         """Apply an administrator's command. Returns the clusters it applies to; the report shows the outcome."""

@@ -16,12 +16,14 @@ LD_W, LD_H, LD_B, LD_LEN, LD_H_IND, LD_B_IND, LDX_MSH = 0x20, 0x28, 0x30, 0x80, 
 JA, JEQ, JGT, JGE, RET = 0x05, 0x15, 0x25, 0x35, 0x06
 """From linux/bpf_common.h: load a word, half word, byte, the length, a half word or byte relative to X, and an IPv4
 header's length into X; jump always or on a condition; return."""
+JNE = 0x1_0000 | JEQ
+"""JEQ with its jumps exchanged. The kernel gets the low 16 bits."""
 TAKE_ALL = 0xFFFF
-CHECKS = {JEQ: (0, 1), JGE: (0, 1), JGT: (1, 0)}
+CHECKS = {JEQ: (0, 1), JGE: (0, 1), JGT: (1, 0), JNE: (1, 0)}
 """Whether to skip the rest of the block (1) or not (0), if the check is true and if it is false."""
 
 Instruction = tuple[int, int]
-"""Code and operand. A packet passes JEQ and JGE if they are true, and JGT if it is false."""
+"""Code and operand. A packet passes JEQ, JNE and JGE if they are true, and JGT if it is false."""
 
 
 def program(checks: Sequence[Instruction], alternatives: Sequence[Sequence[Instruction]] = ()) -> bytes:
@@ -36,9 +38,9 @@ def program(checks: Sequence[Instruction], alternatives: Sequence[Sequence[Instr
     return text + _DROP
 
 
-def all_except(checks: Sequence[Instruction]) -> bytes:
-    """Return a program that drops packets that pass all checks, and accepts all others."""
-    return _block(checks) + _DROP + _TAKE
+def all_except(*alternatives: Sequence[Instruction]) -> bytes:
+    """Return a program that drops packets that pass all checks of one alternative, and accepts all others."""
+    return b"".join(_block(checks) + _DROP for checks in alternatives) + _TAKE
 
 
 def _block(checks: Sequence[Instruction]) -> bytes:
@@ -51,7 +53,7 @@ def _block(checks: Sequence[Instruction]) -> bytes:
 
 
 def _one(code: int, yes: int = 0, no: int = 0, operand: int = 0) -> bytes:
-    return struct.pack("=HBBI", code, yes, no, operand)
+    return struct.pack("=HBBI", code & 0xFFFF, yes, no, operand)
 
 
 _TAKE, _DROP = _one(RET, operand=TAKE_ALL), _one(RET)

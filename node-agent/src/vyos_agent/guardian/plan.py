@@ -18,8 +18,9 @@ from vyos_agent.guardian.alarms import Alarms
 
 PLANS_MAX = 256
 """Clusters beyond this number have no plan."""
-COPY_BYTES = 1 << 16
-"""Space for one copy: 1,000 addresses and the largest frame on two links. Unused pages take no memory."""
+COPY_BYTES = 1 << 18
+"""Space for one copy: the addresses, routes and rules of the largest cluster, and its frame on two links. Unused
+pages take no memory."""
 HEADER = struct.Struct("=QII")
 """The number of the copy, the length of its plan, and the CRC-32 of the number and the plan."""
 TABLE_BYTES = 8 * PLANS_MAX
@@ -31,8 +32,8 @@ PreparedDatagram = tuple[int, int, Destination, Ancillary, bytes]
 Calls = tuple[str, tuple[bytes, ...]]
 """The path of a D-Bus socket, and the messages to send there."""
 Plan = tuple[tuple[bytes, ...], tuple[PreparedDatagram, ...], Calls]
-"""Netlink requests that remove the addresses, the datagrams to send afterwards, and the calls that stop host
-services."""
+"""Netlink requests that remove routes, rules and addresses, the datagrams to send afterwards, and the calls that stop
+host services."""
 
 
 class ReleasePlans:

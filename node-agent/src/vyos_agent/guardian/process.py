@@ -45,8 +45,9 @@ CALL_S = 1.0
 BATCH_MAX = 64
 """Maximum number of netlink requests in one datagram. Their refusals must fit into the default receive buffer."""
 NETLINK_HEADER = struct.Struct("=IHHII")
-GONE = frozenset({errno.EADDRNOTAVAIL, errno.ENODEV})
-"""Errors that mean that the address to remove does not exist."""
+GONE = frozenset({errno.EADDRNOTAVAIL, errno.ENODEV, errno.ESRCH, errno.ENOENT, errno.EAFNOSUPPORT})
+"""Errors that mean that what was to be removed does not exist: an address, its interface, a route, a rule, or the
+kernel's support for IPv6."""
 NETWORK_CONTROL, CONTROL_PRIORITY = 0xC0, 7
 """DSCP CS6 for the queues of switches (RFC 4594 section 3.2), and TC_PRIO_CONTROL for those of this node."""
 IPV6_TRANSPARENT = 75
@@ -156,7 +157,7 @@ class Guardian:
 
 
 def remove(requests: tuple[bytes, ...]) -> bool:
-    """Remove addresses. Returns whether it is certain that the kernel no longer has any of them."""
+    """Remove addresses, routes and rules. Returns whether it is certain that the kernel no longer has any of them."""
     refusals: set[int] = set()
     try:
         with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW | socket.SOCK_NONBLOCK, socket.NETLINK_ROUTE) as sock:

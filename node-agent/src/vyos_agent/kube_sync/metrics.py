@@ -21,6 +21,8 @@ from vyos_agent.kube_sync.api.kube_client import Counts
 from vyos_agent.kube_sync.state import SharedState
 from vyos_api import control_protocol as protocol
 from vyos_api import states_and_reasons
+from vyos_api.node_config import OBJECTS_CHECK
+from vyos_api.states_and_reasons import DeviationKind
 
 logger = logging.getLogger(__name__)
 
@@ -88,6 +90,27 @@ CHECK = Series(
     "vyos_cluster_check_passes",
     "Whether a health check passes on this member; no series until this is known.",
     (*_GROUP, "check"),
+)
+REFUSED_OBJECTS = Series(
+    "vyos_cluster_routing_refused", "Routes and rules of the group that this member cannot add.", _GROUP
+)
+IN_SYNC = Series("vyos_cluster_connection_sync_in_sync", "Whether this standby has the owner's connections.", _GROUP)
+SYNC_PROBLEM = Series(
+    "vyos_cluster_connection_sync_problem",
+    "1 for each reason for which connections would not survive a failover.",
+    (*_GROUP, "reason"),
+)
+ENTRIES = Series("vyos_cluster_connection_sync_entries", "Connections of the group on its owner.", _GROUP)
+SYNC_LAG = Series(
+    "vyos_cluster_connection_sync_lag_seconds", "How far this standby, or the slowest one, is behind.", _GROUP
+)
+CHANGES = Series(
+    "vyos_cluster_connection_sync_changes_total",
+    "Entries that were sent or received, and received ones that the kernel refused.",
+    (*_GROUP, "result"),
+)
+SYNC_ERRORS = Series(
+    "vyos_cluster_connection_sync_errors_total", "Errors from which connection sync recovers.", ("reason",)
 )
 QUORUM = Series(
     "vyos_cluster_quorum",
@@ -194,4 +217,28 @@ def _families(found: protocol.Metrics) -> list[Metric]:
             for error, n in errors.items()
         ),
         GAPS.spread(clusters),
+        REFUSED_OBJECTS.of(
+            ((c.cluster, g.name), sum((d.kind, d.group) == (DeviationKind.ROUTING, g.name) for d in c.deviations))
+            for c in clusters
+            for g in c.groups
+            if OBJECTS_CHECK in g.checks
+        ),
+        *_connection_sync(found),
+    ]
+
+
+def _connection_sync(found: protocol.Metrics) -> list[Metric]:
+    groups = [((c.cluster, g.name), g, g.connections) for c in found.clusters for g in c.groups if g.connections]
+    problems = [(c.cluster, d) for c in found.clusters for d in c.deviations if d.kind == DeviationKind.CONNECTIONS]
+    return [
+        IN_SYNC.of((key, g.in_sync) for key, g, _ in groups if g.in_sync is not None),
+        SYNC_PROBLEM.of(((cluster, d.group, d.state), 1) for cluster, d in problems),
+        ENTRIES.of((key, counts.entries) for key, _, counts in groups if counts.entries is not None),
+        SYNC_LAG.of((key, counts.lag_ms / 1000) for key, _, counts in groups if counts.lag_ms is not None),
+        CHANGES.of(
+            ((*key, result), getattr(counts, result))
+            for key, _, counts in groups
+            for result in ("sent", "received", "refused")
+        ),
+        SYNC_ERRORS.of(((reason,), n) for reason, n in found.sync_errors.items()),
     ]

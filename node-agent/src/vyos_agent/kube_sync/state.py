@@ -108,10 +108,13 @@ class SharedState:
 
     @property
     def ready(self) -> bool:
-        """Whether the objects were listed, and the daemon has processed all configurations and stopped Listening."""
+        """Whether the objects were listed, and the daemon has processed all configurations and stopped Listening.
+
+        It must also have the connections, or a rollout would restart the owner before its standby has a copy.
+        """
         if self.configs is None or not self.connected or self.report is None:
             return False
         readable = {c for c, config in self.configs.items() if isinstance(config, Config)}
         answered = {c.cluster for c in self.report.clusters} | {r.cluster for r in self.report.refused}
         listening = any(g.state == State.LISTENING for c in self.report.clusters for g in c.groups)
-        return readable <= answered and not listening
+        return readable <= answered and not listening and not any(c.catching_up for c in self.report.clusters)

@@ -80,6 +80,16 @@ def check(spec: Spec | None, group: str, name: str) -> str:
     return next(paths, "spec.groups")
 
 
+def kernel_object(spec: Spec | None, group: str, text: str) -> str:
+    """Return the path of a route or a rule of a group, given by its text; spec.groups if there is none."""
+    paths = (
+        f"spec.groups[{i}].{field}[{j}]"
+        for (i, field, j), found in (spec.kernel_objects() if spec else ())
+        if spec and (spec.groups[i].name, found.text) == (group, text)
+    )
+    return next(paths, "spec.groups")
+
+
 def unit(spec: Spec | None, group: str, name: str) -> str:
     """Return the path of a host service of a group; spec.groups if there is none."""
     found = _services(spec) if spec else ()

@@ -22,12 +22,13 @@ from vyos_api.states_and_reasons import (
     ConditionType,
     DegradedReason,
     DeviationKind,
+    FailoverReason,
     ProgrammedReason,
     VerifiedReason,
 )
 from vyos_operator.key_rotation import Rotation
 from vyos_operator.spec.validation import ValidationResult
-from vyos_operator.status import deviations, wording
+from vyos_operator.status import deviations, failover, wording
 from vyos_operator.status.deviations import Reported
 from vyos_operator.status.health import Health
 
@@ -69,6 +70,8 @@ def fields(
         verified(running, health, spec),
         degraded(health, spec),
     ]
+    if running is not None and health is not None and any(group.connection_sync for group in running.groups):
+        results.append(failover_ready(running, health, status))
     results += progress(*results[:3])
     before = {c.type: c for c in status.conditions}
     found: dict[str, Any] = {
@@ -226,6 +229,14 @@ def verified(running: NodeConfig | None, health: Health | None, spec: Spec | Non
     )
 
 
+def failover_ready(running: NodeConfig, health: Health, status: Status) -> Result:
+    """Return the condition FailoverReady: whether each standby could carry the connections of its groups."""
+    kind, found = ConditionType.FAILOVER_READY, failover.problems(running, health, status)
+    if found:
+        return Result(kind, "False", found[0][0], wording.sentences(sentence for _, sentence in found))
+    return Result(kind, "True", FailoverReason.READY, "Every standby has the connections, and could carry them.")
+
+
 def degraded(health: Health | None, spec: Spec | None) -> Result:
     """Return the condition Degraded: whether there is a problem, even if the addresses are served."""
     kind = ConditionType.DEGRADED
@@ -238,7 +249,7 @@ def degraded(health: Health | None, spec: Spec | None) -> Result:
         found[DegradedReason.MEMBER_DOWN] = down
     reported: dict[DegradedReason, list[Reported]] = {}
     for deviation in health.deviations:
-        if deviation.kind not in (DeviationKind.CONFIGURATION, DeviationKind.ANSWER):
+        if deviation.kind not in (DeviationKind.CONFIGURATION, DeviationKind.ANSWER, DeviationKind.CONNECTIONS):
             reported.setdefault(deviations.reason(deviation.kind, deviation.state), []).append(deviation)
     found |= {reason: deviations.explain(each, spec) for reason, each in reported.items()}
     if not found:

@@ -10,7 +10,7 @@ from vyos_api.host_units import NOT_ALLOWED
 from vyos_api.models.status import Deviation, NodeStatus
 from vyos_api.models.v1alpha1 import Spec
 from vyos_api.node_config import Group
-from vyos_api.states_and_reasons import WITNESS_TEXTS, DegradedReason, DeviationKind, VerifiedReason
+from vyos_api.states_and_reasons import WITNESS_TEXTS, DegradedReason, DeviationKind, FailoverReason, VerifiedReason
 from vyos_operator.spec import spec_fields
 from vyos_operator.status import wording
 
@@ -19,6 +19,7 @@ OCCUPIED = (DeviationKind.ADDRESS, "Occupied")
 IN_USE = (DeviationKind.ADDRESS, "InUse")
 """Kind and state: another host on the LAN has a shared address, so the group's owner does not add it."""
 
+SYNC_NOT_RUNNING = "SyncNotRunning"
 REASONS: Mapping[str, DegradedReason] = {
     DeviationKind.HEARTBEAT: DegradedReason.NO_HEARTBEAT_LINK,
     DeviationKind.INTERFACE: DegradedReason.INTERFACE_DOWN,
@@ -26,6 +27,7 @@ REASONS: Mapping[str, DegradedReason] = {
     DeviationKind.CHECK: DegradedReason.CHECK_FAILED,
     DeviationKind.SERVICE: DegradedReason.SERVICE_FAILED,
     DeviationKind.ADDRESS: DegradedReason.ADDRESS_FAILED,
+    DeviationKind.ROUTING: DegradedReason.ROUTING_FAILED,
     DeviationKind.MULTICAST: DegradedReason.MULTICAST_LOST,
     DeviationKind.QUORUM: DegradedReason.NO_QUORUM,
     DeviationKind.FENCE: DegradedReason.FENCE_FAILED,
@@ -63,6 +65,13 @@ def reason(kind: str, state: str) -> DegradedReason:
 def keeps_unserved(kind: str, state: str) -> bool:
     """Return whether no member claims an unowned group, or adds an address, while this deviation lasts."""
     return kind in (DeviationKind.HEARTBEAT, DeviationKind.QUORUM) or (kind, state) in (OCCUPIED, IN_USE)
+
+
+def event_reason(kind: str, state: str) -> str | None:
+    """Return the reason of the Event for a deviation; None if only a condition reports it."""
+    if (kind, state) == (DeviationKind.CONNECTIONS, FailoverReason.NOT_RUNNING):
+        return SYNC_NOT_RUNNING
+    return reason(kind, state) if keeps_unserved(kind, state) or kind == DeviationKind.ROUTING else None
 
 
 def reported_by_all(
@@ -110,6 +119,14 @@ def _sentence(found: Reported, members: str, spec: Spec | None) -> str:
         return f"Monitor {name} does not answer {members}: check it and the route to it, or correct {field}."
     if kind == DeviationKind.CHECK:
         return _check(found, members, spec)
+    if kind == DeviationKind.ROUTING:
+        return (
+            f"{members} cannot add the {name} of group {found.group} ({message}): correct the node, or "
+            f"{spec_fields.kernel_object(spec, found.group, name)}. A standby tries again after force active."
+        )
+    if kind == DeviationKind.CONNECTIONS:
+        of_group = f" of group {found.group}" if found.group else ""
+        return f"Connections{of_group} would not survive a failover, as {members} reports: {message}."
     if kind == DeviationKind.QUORUM:
         return (
             f"{members} must not own a group with {message}: restore the network between the members, or start those "

@@ -7,7 +7,7 @@ pass more checks (`onFailure: Demote`), or excludes it from the candidates (`onF
 from __future__ import annotations
 
 from vyos_agent.core.events import Results
-from vyos_api.node_config import Group
+from vyos_api.node_config import OBJECTS_CHECK, Group
 
 
 class CheckResults:
@@ -15,6 +15,8 @@ class CheckResults:
 
     def __init__(self) -> None:
         self._results: Results = {}
+        self.refused: frozenset[str] = frozenset()
+        """The groups of which the kernel has refused a route or a rule. That counts as a failed check ([CHECK-8])."""
 
     def report(self, results: Results) -> None:
         """Record all results."""
@@ -23,7 +25,8 @@ class CheckResults:
     def of(self, group: Group) -> dict[str, bool | None]:
         """Return whether each check of the group passes; None: it has no result yet."""
         found = self._results.get(group.name, {})
-        return {check.name: found.get(check.name) for check in group.checks}
+        built_in = {OBJECTS_CHECK: group.name not in self.refused} if group.objects else {}
+        return {check.name: found.get(check.name) for check in group.checks} | built_in
 
     def passed(self, group: Group) -> int:
         """Return how many checks of the group have not failed. One without a result counts as passed ([CHECK-2])."""
@@ -33,13 +36,17 @@ class CheckResults:
         """Whether every check of the group has a result."""
         return None not in self.of(group).values()
 
-    def lag_ms(self, group: Group) -> int:
+    def lag_ms(self, group: Group) -> int | None:
         """Return how much later than this member others may notice the same failures ([CHECK-4]).
 
-        Another member's run may start an interval later, and last until its timeout.
+        Another member's run may start an interval later, and last until its timeout. None: only checks of links fail,
+        which need no run.
         """
         found = self.of(group)
-        return max((c.interval_ms + c.timeout_ms for c in group.checks if found[c.name] is False), default=0)
+        failed = [c for c in group.checks if found[c.name] is False]
+        if failed and all(c.immediate for c in failed):
+            return None
+        return max((c.interval_ms + c.timeout_ms for c in failed if not c.immediate), default=0)
 
     def healthy(self, group: Group) -> bool | None:
         """Return whether this member passes every check that an owner must pass; None: a result is missing."""

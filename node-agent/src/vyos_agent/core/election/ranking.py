@@ -1,8 +1,8 @@
 """The ranking of claims and of candidates. The same input gives the same result on every node.
 
 *Claims* are settled by epoch, rank and identity, as the two frames state them. *Candidates* are ranked by the checks
-that they pass, then by the monitors that they reach, then by rank. That ranking is used for takeover, monitors and
-failback alike (docs/protocol.md, sections 9 and 10).
+that they pass, then by the monitors that they reach, then by their copy of the connections, then by rank.
+That ranking is used for takeover, monitors and failback alike (docs/protocol.md, sections 9 and 10).
 """
 
 from __future__ import annotations
@@ -48,6 +48,8 @@ class Candidate(msgspec.Struct, frozen=True):
     """The hash of its lists of monitors and checks. Numbers for different lists cannot be compared."""
     checks: int = 0
     """The number of checks that it passes. A check without a result counts as passed ([CHECK-2])."""
+    in_sync: bool = False
+    """Whether it has the group's connections. This decides between candidates, but is never a reason for a move."""
 
     def passes_more(self, other: Candidate) -> bool:
         """Whether, with the same lists, this member passes more checks."""
@@ -65,7 +67,7 @@ class Candidate(msgspec.Struct, frozen=True):
         """Whether this member is ranked first. Members that are otherwise equal are ranked by identity."""
         if self.reaches_more(other) or other.reaches_more(self):
             return self.reaches_more(other)
-        return (self.rank, self.member) < (other.rank, other.member)
+        return (not self.in_sync, self.rank, self.member) < (not other.in_sync, other.rank, other.member)
 
 
 def strongest(claims: Iterable[Claim]) -> Claim | None:

@@ -32,6 +32,8 @@ class LocalHealth:
         """Addresses of the cluster that are permanently configured on this machine."""
         self.unprepared: frozenset[str] = frozenset()
         """Groups whose addresses this node cannot hold yet."""
+        self.in_sync: frozenset[str] = frozenset()
+        """Groups whose connections this node has."""
         self.monitors: Mapping[str, bool] = {}
         self.checks = CheckResults()
 
@@ -68,11 +70,11 @@ class LocalHealth:
         """Return the numbers of the heartbeat links that have a carrier."""
         return frozenset(i for i, name in enumerate(interfaces) if self.up(name))
 
-    def standing(self, me: MemberId, rank: int, group: Group) -> Candidate:
+    def standing(self, me: MemberId, rank: int, group: Group, *, in_sync: bool) -> Candidate:
         """Return this node as a candidate. A monitor without a verdict counts as reachable ([ELECT-8])."""
         reachable = sum(self.monitors.get(address) is not False for address in group.monitors)
-        lists = list_hash(group.monitors, tuple(check.name for check in group.checks))
-        return Candidate(me, rank, monitors=reachable, list_hash=lists, checks=self.checks.passed(group))
+        lists = list_hash(group.monitors, tuple(self.checks.of(group)))
+        return Candidate(me, rank, reachable, lists, self.checks.passed(group), in_sync)
 
     def judged(self, group: Group) -> bool:
         """Whether every monitor and every check of the group has a verdict."""
@@ -151,8 +153,8 @@ class GroupSnapshot:
     """This node passes every check that an owner must pass ([CHECK-3]). None: a result is missing."""
     prepared: bool
     """This node needs no more time before it can hold the addresses ([HAND-19])."""
-    check_lag_ms: int
-    """How much later than this member others may notice the same failures of checks."""
+    check_lag_ms: int | None
+    """How much later than this member others may notice the same failures of checks; None: only links have failed."""
     linked: bool
     """The interfaces of all of the group's addresses have a carrier."""
     occupied: bool
@@ -276,7 +278,7 @@ def view(peers: Peers, group: Group, reachable: frozenset[MemberId], generation:
 
 def _standing(peer: Peer, entry: wire.GroupEntry, rank: int, reachable: frozenset[MemberId]) -> Standing:
     """Combine a peer with its entry. `rank`: the stated one, or this node's if the configurations differ."""
-    candidate = Candidate(peer.id, rank, monitors=entry.monitors, list_hash=entry.list_hash, checks=entry.checks)
+    candidate = Candidate(peer.id, rank, entry.monitors, entry.list_hash, entry.checks, entry.in_sync)
     return Standing(peer, entry, candidate, peer.id in reachable)
 
 

@@ -117,6 +117,8 @@ class Peer:
     links: dict[int, tuple[int, int]] = dataclasses.field(default_factory=dict)
     """The newest sequence and its time, by link number. Only frames that arrived on the link they were sent on
     count."""
+    sources: dict[str | None, str] = dataclasses.field(default_factory=dict)
+    """The source address of its newest accepted frame on each interface; None: by unicast."""
     heard_on: frozenset[int] = frozenset()
     """The links on which its newest frame is younger than its dead interval."""
     fit_since: int = 0

@@ -30,6 +30,7 @@ from vyos_agent.core.election.ranking import Claim, strongest, wait_ms
 from vyos_agent.core.election.snapshot import GroupSnapshot, Standing
 from vyos_agent.core.model import NEVER_MS, MemberId, group_id
 from vyos_agent.core.ownership import handover
+from vyos_agent.core.ownership.connection_copy import ConnectionCopy
 from vyos_agent.core.ownership.host_services import FailureBackoff, Services
 from vyos_agent.core.ownership.move_policy import MovePolicy
 from vyos_agent.core.ownership.pending_config import PendingConfig
@@ -133,6 +134,7 @@ class GroupMachine:
         self.first_use = FirstUse()
         self.announcements = AnnouncementTimer()
         self.services = Services()
+        self.copy = ConnectionCopy()
         self.backoff = FailureBackoff()
         """After a failure on this node. While it runs, this member takes over only from an owner that died."""
         self.declined: MemberId | None = None
@@ -236,13 +238,13 @@ class GroupMachine:
         """Whether an acknowledgement alone can change a decision."""
         waits = self.unowned_ms is not None or self.link_loss is not None or bool(self.relocated)
         stated = self.state is State.OWNER and (self.status_claims.pending, self.defence.ack_floor) != (None, None)
-        waits |= self.lacks_quorum or (self.rank < 0 and self.state is State.YIELDING)
+        waits |= self.lacks_quorum or self.copy.in_doubt or (self.rank < 0 and self.state is State.YIELDING)
         return self.fast_frames or waits or stated or self.adoption is not None or self.state is State.SUSPENDED
 
     @property
     def wants_answer(self) -> bool:
         """Whether the other members should answer this node's frames at once."""
-        return self.link_loss is not None
+        return self.link_loss is not None or self.copy.in_doubt
 
     def claim(self, snap: GroupSnapshot) -> Claim:
         """Return this member's claim, or the one that it would make."""
@@ -331,6 +333,7 @@ class GroupMachine:
         last = self.owner_tracker.last
         self._claim_above(snap)
         self.first_use.begin(snap.now, first=last is None)
+        self.copy.claimed(first=last is None)
         peer = snap.name(last.owner) if last is not None else None
         self._enter(State.OWNER, self.owner_tracker.reason(snap), snap.now, peer)
         self._prepare_by_ms = None if snap.prepared else snap.now + handover.PREPARE_LIMIT_MS
@@ -339,6 +342,7 @@ class GroupMachine:
         """Claim the group, which its owner gives to this member."""
         self._claim_above(snap)
         self.first_use.begin(snap.now, first=False)
+        self.copy.claimed(first=False)
         patience_ms = handover.patience_ms(snap.node.config.keepalive_ms, giver.peer.keepalive_ms)
         reason = handover.taker_reason(giver)
         self._enter(State.OWNER, reason, snap.now, snap.name(giver.peer.id))

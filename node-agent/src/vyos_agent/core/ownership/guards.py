@@ -157,6 +157,8 @@ def _asking(m: GroupMachine, snap: GroupSnapshot) -> None:
     answer = move.answer(target, snap.node.me)
     if answer is Handover.PREPARING and target is not None:
         answer = move.await_preparation(target, snap.now)
+    elif answer is Handover.READY and target is not None and m.group.connection_sync and not target.entry.in_sync:
+        answer = move.await_copy(target, snap.now)
     late = snap.now >= move.answer_by_ms
     over = late or not m.move_policy.still(move, m.group, m.me, snap)
     # Nothing has changed before READY, so cancelling costs nothing.

@@ -148,6 +148,15 @@ class PlannedMove:
             return Handover.PREPARING
         return Handover.READY if self.hard else Handover.REFUSE
 
+    def await_copy(self, target: Standing, now: int) -> Handover:
+        """Record the answer READY of a target that is not in sync, and return what it counts as ([SYNC-3]).
+
+        Only a failback has time. The daemon has already waited before it passed on a user's request.
+        """
+        if self.reason is not Reason.HANDOVER_REQUESTED and self.await_preparation(target, now) is Handover.PREPARING:
+            return Handover.PREPARING
+        return Handover.REFUSE if self.reason is Reason.FAILBACK else Handover.READY
+
     def go(self, snap: GroupSnapshot) -> None:
         """Give the group to the target, from the next frame on."""
         self.go_ms, self.ack_floor = snap.now, snap.node.sent.newest

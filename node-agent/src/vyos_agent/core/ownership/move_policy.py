@@ -20,6 +20,9 @@ from vyos_api.states_and_reasons import Reason, State
 
 MONITORS_KEEPALIVES = 2
 """Another member must reach more monitors for twice the larger keepalive ([MOVE-1])."""
+CARRIER_MS = 200
+"""The limit of that wait if only checks of links fail here ([CHECK-7]). If a switch fails, all its members notice that
+together, and each sends a frame at once."""
 
 _CONFIGURED = frozenset({Reason.MAINTENANCE, Reason.REMOVED})
 
@@ -181,12 +184,13 @@ class MovePolicy:
             keepalive_ms = max(snap.node.config.keepalive_ms, peer.keepalive_ms)
             passes_more = candidate.passes_more(snap.mine)
             lost = Reason.CHECK_FAILED if passes_more else Reason.MONITORS_LOST
-            lag_ms = snap.check_lag_ms if passes_more else 0
+            wait_ms = MONITORS_KEEPALIVES * keepalive_ms
+            if passes_more:
+                wait_ms = min(wait_ms, CARRIER_MS) if snap.check_lag_ms is None else wait_ms + snap.check_lag_ms
             doubt_ms = 0 if snap.on_lans(candidate.member) else snap.node.config.init_dead_ms
-            waits = (
-                (lost, self._monitors, MONITORS_KEEPALIVES * keepalive_ms + lag_ms),
-                (Reason.FAILBACK, self._ranks, max(group.failback_delay_ms, doubt_ms)),
-            )
+            waits = [(lost, self._monitors, wait_ms)]
+            if candidate.in_sync or group.connection_sync is None:  # [SYNC-4]
+                waits.append((Reason.FAILBACK, self._ranks, max(group.failback_delay_ms, doubt_ms)))
             for reason, watch, wait_ms in waits:
                 since_ms = watch.since_ms(candidate.member)
                 if since_ms is not None and snap.now - since_ms >= wait_ms:

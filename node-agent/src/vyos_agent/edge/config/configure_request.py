@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import dataclasses
 import functools
+import itertools
 import logging
 from collections.abc import Mapping
 from typing import Annotated, Any, TypeVar
@@ -131,7 +132,7 @@ def validate(config: NodeConfig, keys: KeySet, claims: Mapping[str, Hint], node:
 
 
 def apart(new: DesiredCluster, other: DesiredCluster) -> None:
-    """Check that two clusters are different and share no address. Raises ConfigError."""
+    """Check that two clusters are different and share no address, route or rule. Raises ConfigError."""
     if new.core.cluster_id == other.core.cluster_id:
         raise ConfigError(f"uid: {new.uid} is listed twice (clusters {other.config.cluster} and {new.config.cluster})")
     taken = {address.scoped for group in other.core.groups for address in group.addresses}
@@ -142,16 +143,23 @@ def apart(new: DesiredCluster, other: DesiredCluster) -> None:
                 raise ConfigError(
                     f"{path}: {address.scoped} belongs to cluster {other.config.cluster} here; remove one"
                 )
+    pairs = itertools.product(new.core.objects, other.core.objects)
+    for found in (mine for mine, theirs in pairs if mine.table == theirs.table and mine.clashes(theirs)):
+        raise ConfigError(f"groups: {found.text} belongs to cluster {other.config.cluster} here; {found.CURE}")
 
 
 def shares(new: DesiredCluster, other: DesiredCluster) -> bool:
-    """Return whether two clusters are the same or have the same name, or share an address or a host service."""
+    """Return whether two clusters are the same or have the same name, or share a part of a group."""
 
-    def used(desired: DesiredCluster) -> set[str]:
+    def used(desired: DesiredCluster) -> set[object]:
         return {
             name
             for group in desired.core.groups
-            for name in (*(address.scoped for address in group.addresses), *group.units)
+            for name in (
+                *(address.scoped for address in group.addresses),
+                *group.units,
+                *(o.key for o in group.objects),
+            )
         }
 
     same = new.core.cluster_id == other.core.cluster_id or new.config.cluster == other.config.cluster

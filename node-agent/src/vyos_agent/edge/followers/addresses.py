@@ -1,4 +1,4 @@
-"""Pass the core's addresses to the address worker, and report those that this node cannot hold."""
+"""Pass addresses, routes and rules to the address worker, and report the addresses that this node cannot hold."""
 
 from __future__ import annotations
 
@@ -10,9 +10,10 @@ from vyos_agent.edge.followers.follower import Change, Follower, Member, Notice
 from vyos_agent.edge.kernel import kube_proxy
 from vyos_agent.edge.kernel.address_worker import AddressKeeper, AddressScope
 from vyos_agent.edge.kernel.node_addresses import NodeAddresses
+from vyos_agent.edge.kernel.objects import MemberPath
 from vyos_agent.edge.kernel.prepared_release import PreparedRelease
 from vyos_api.control_protocol import Deviation
-from vyos_api.node_config import Address
+from vyos_api.node_config import Address, is_link_local
 from vyos_api.states_and_reasons import DeviationKind
 
 
@@ -38,13 +39,17 @@ class AddressFollower(Follower):
 
     def perform(self, effect: Effect, at_ms: int) -> None:
         if isinstance(effect, Hold):
-            self._keeper.hold(self._scope, effect.lifetimes_ms, at_ms)
+            if effect.objects:
+                self._protect()
+            self._keeper.hold(self._scope, effect.lifetimes_ms, at_ms, effect.objects)
 
     def observe(self, notice: Notice) -> None:
         if notice is Change.NODE_ADDRESSES:
             before, event = self._occupied, self._find_occupied()
             if before != self._occupied:
                 self._member.turn(event)
+        elif notice is Change.REPORT and any(group.objects for group in self._member.desired.core.groups):
+            self._protect()
 
     def deviations(self) -> Iterator[Deviation]:
         for address in self._failed:
@@ -61,6 +66,10 @@ class AddressFollower(Follower):
 
     async def close(self, *, keep: bool) -> None:
         self._keeper.close(self._scope, keep=keep)
+
+    def _protect(self) -> None:
+        routed = (each for each in self._member.peer_addresses() if not is_link_local(each.address))
+        self._keeper.protect(self._scope, frozenset(MemberPath(p.member, p.address, p.source) for p in routed))
 
     def _named(self) -> frozenset[Address]:
         return frozenset(address for group in self._member.desired.core.groups for address in group.addresses)

@@ -43,6 +43,18 @@ class Verified:
     owner: str
 
 
+@dataclasses.dataclass(frozen=True, slots=True)
+class PeerAddress:
+    """An address from which the authentic frames of another member have come."""
+
+    member: str
+    interface: str | None
+    """None: by unicast."""
+    address: str
+    source: str | None
+    """The address from which that member gets this node's frames, if there is one."""
+
+
 class Change(enum.Enum):
     """Something that a follower may have to read again."""
 
@@ -68,6 +80,9 @@ class Member(Protocol):
 
     def may_hold(self, at_ms: int) -> bool:
         """Return whether addresses may be added, renewed and announced ([LEASE-5]). Any thread may call it."""
+
+    def peer_addresses(self) -> list[PeerAddress]:
+        """Return the addresses of the other members, in the order of the heartbeat interfaces."""
 
     def turn(self, *events: Event) -> None:
         """Report events to the core."""

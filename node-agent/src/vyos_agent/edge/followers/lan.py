@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import functools
 import logging
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Iterator, Mapping
 
 from vyos_agent.core.effects import Announce, AskLan, Decided, Effect
 from vyos_agent.core.events import LanAnswered
@@ -24,19 +24,17 @@ logger = logging.getLogger(__name__)
 class LanFollower(Follower):
     """ARP and neighbor discovery for one cluster."""
 
-    def __init__(
-        self, member: Member, prober: Prober, announcer: Announcer, source: Callable[[str, str], str | None]
-    ) -> None:
-        """`source(member, interface)` returns the address that a member's frames come from."""
+    def __init__(self, member: Member, prober: Prober, announcer: Announcer) -> None:
         self._member = member
         self._announcer = announcer
         self._in_use: dict[Address, bytes] = {}
         """Shared addresses that other hosts had at the latest check of the LAN, and the first MAC found for each."""
+        self._sources: Mapping[str, Mapping[str | None, str]] = {}
         self._verifier = Verifier(
             prober,
             announcer,
             member.desired.config.cluster,
-            beacon=source,
+            beacon=lambda name, interface: self._sources.get(name, {}).get(interface),
             on_change=member.deviations_changed,
             on_conflict=lambda address, mac: member.notify(Conflict(address, mac)),
             on_verified=lambda address, owner: member.notify(Verified(address, owner)),
@@ -52,6 +50,7 @@ class LanFollower(Follower):
     def observe(self, notice: Notice) -> None:
         core = self._member.desired.core
         if notice is Change.REPORT:
+            self._sources = self._member.node.sources()
             self._verifier.update(core, self._member.node)
         elif isinstance(notice, Decided) and notice.reason is Reason.FIRST_CLAIM and not core.asks_first:
             self._verifier.first_claim(core.addresses_of(notice.group))

@@ -1,8 +1,8 @@
 """Run the health checks of all clusters in a separate thread with its own event loop.
 
 Heartbeats never wait for a check. The heartbeat thread only passes on configurations and ownership, and receives
-changed verdicts. It also starts executables, without blocking, because its event loop has the connection to systemd.
-The core decides what a verdict means for a group.
+changed verdicts. It also starts executables and asks for units, without blocking, because its event loop has the
+connection to systemd. The core decides what a verdict means for a group.
 """
 
 from __future__ import annotations
@@ -11,15 +11,17 @@ import asyncio
 import contextlib
 import functools
 import threading
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Coroutine, Mapping
 from typing import Any
 
 from vyos_agent.core.events import Results
 from vyos_agent.edge.health import probes
 from vyos_agent.edge.health.scheduled_check import Probe, ScheduledCheck
 from vyos_agent.edge.host.hooks import Call, Hooks
+from vyos_agent.edge.host.systemd import Systemd
+from vyos_agent.edge.kernel.rtnetlink import Link
 from vyos_agent.edge.process import realtime
-from vyos_api.node_config import Check, ExecProbe, HttpProbe, NodeConfig, TcpProbe
+from vyos_api.node_config import Check, ExecProbe, HttpProbe, LinkProbe, NodeConfig, TcpProbe, UnitProbe
 
 SPREAD_S = 1.0
 """The first runs are spread over this time, or over one interval if that is shorter."""
@@ -34,8 +36,10 @@ Problems = Mapping[str, Mapping[str, str]]
 class Checks:
     """The checks of all clusters. There is one per daemon; use it in the heartbeat thread."""
 
-    def __init__(self, hooks: Hooks) -> None:
+    def __init__(self, hooks: Hooks, systemd: Callable[[], Systemd], links: Callable[[str], Link | None]) -> None:
         self.hooks = hooks
+        self.systemd = systemd
+        self.links = links
         self.heartbeats = asyncio.get_running_loop()
         self._loop: asyncio.AbstractEventLoop | None = None
         self._thread = threading.Thread(target=self._work, name="checks", daemon=True)
@@ -84,12 +88,12 @@ class ClusterChecks:
     # -- called in the heartbeat thread
 
     def set(self, config: NodeConfig, owned: frozenset[str] = frozenset()) -> None:
-        """Run exactly the checks of this configuration. Those that remain keep their verdicts.
+        """Run exactly this member's periodic checks. Those that remain keep their verdicts.
 
         `owned`: the groups that this member owns, for checks that run only on the owner.
         """
         mine = [group for group in config.groups if config.node in group.members]
-        wanted = {(group.name, check.name): check for group in mine for check in group.checks}
+        wanted = {(g.name, c.name): c for g in mine for c in g.checks if c.runs_on(config.node) and not c.immediate}
         self._checks.post(self._set, wanted, config.node, owned)
 
     def own(self, group: str, *, owns: bool) -> None:
@@ -135,12 +139,23 @@ class ClusterChecks:
                 return functools.partial(_limited, functools.partial(probes.http, spec.probe), limit_s)
             case ExecProbe(command):
                 call = Call("check", self._cluster, group, {"NODE": node, "CHECK": spec.name})
-                return functools.partial(self._execute, command, limit_s, call)
+                return functools.partial(self._in_heartbeat_thread, self._checks.hooks.check, command, limit_s, call)
+            case UnitProbe():
+                ask = functools.partial(self._in_heartbeat_thread, self._unit, spec.probe)
+                return functools.partial(_limited, ask, limit_s)
+            case LinkProbe():
+                return functools.partial(self._in_heartbeat_thread, self._link, spec.probe)
 
-    async def _execute(self, command: str, limit_s: float, call: Call) -> str | None:
-        """Run an executable from the heartbeat thread, whose event loop has the connection to systemd."""
-        run = self._checks.hooks.check(command, limit_s, call)
-        return await asyncio.wrap_future(asyncio.run_coroutine_threadsafe(run, self._checks.heartbeats))
+    async def _in_heartbeat_thread(
+        self, run: Callable[..., Coroutine[Any, Any, str | None]], *arguments: Any
+    ) -> str | None:
+        return await asyncio.wrap_future(asyncio.run_coroutine_threadsafe(run(*arguments), self._checks.heartbeats))
+
+    async def _unit(self, probe: UnitProbe) -> str:
+        return await probes.unit(probe, self._checks.systemd())
+
+    async def _link(self, probe: LinkProbe) -> str:
+        return probes.link(probe, self._checks.links)
 
     def _report(self) -> None:
         results: dict[str, dict[str, bool]] = {}

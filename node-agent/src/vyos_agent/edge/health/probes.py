@@ -1,4 +1,4 @@
-"""One run of a TCP or HTTP check. The caller limits its time, and this module the bytes that it reads.
+"""One run of a check. The caller limits its time, and this module the bytes that it reads.
 
 Servers are not trusted, so no answer may cause an unexpected exception or use much memory.
 """
@@ -12,8 +12,11 @@ import os
 import re
 import socket
 import ssl
+from collections.abc import Callable
 
-from vyos_api.node_config import HttpProbe, TcpProbe
+from vyos_agent.edge.host.systemd import Systemd, SystemdRefused, SystemdUnreachable
+from vyos_agent.edge.kernel.rtnetlink import Link
+from vyos_api.node_config import HttpProbe, LinkProbe, TcpProbe, UnitProbe
 
 LINE_MAX = 1024
 """Longest status line."""
@@ -61,6 +64,26 @@ async def http(probe: HttpProbe) -> str:
     if status == probe.expect or (probe.expect is None and 200 <= status < 400):
         return ""
     return f"status {status}, not {probe.expect or '200 to 399'}"
+
+
+def link(probe: LinkProbe, links: Callable[[str], Link | None]) -> str:
+    """Look up an interface. Returns what is wrong with it, or "" if it has a carrier."""
+    found = links(probe.interface)
+    if found is None:
+        return f"{probe.interface} does not exist"
+    return "" if found.up else f"{probe.interface} is down"
+
+
+async def unit(probe: UnitProbe, systemd: Systemd) -> str:
+    """Ask systemd for the state of a unit. Returns what is wrong with it, or "" if it is active."""
+    try:
+        await systemd.tried()
+        row = await systemd.state(probe.name, watch=False)
+    except (SystemdRefused, SystemdUnreachable) as error:
+        return f"cannot ask systemd: {error}"
+    if row.active in ("active", "reloading"):
+        return ""
+    return f"{probe.name} does not exist" if row.load == "not-found" else f"{probe.name} is {row.active}"
 
 
 def _text(error: OSError | ValueError) -> str:

@@ -3,7 +3,8 @@
 Netlink calls may wait for locks that other processes hold, so they must not run in the event loop. The newest Hold of a
 cluster replaces the previous one, and includes renewals that were not yet written. The core's gate must permit each
 addition and renewal before the call, and again after a slow call. `check` restores addresses that the kernel or another
-program removed, with no more than the rest of their lifetime.
+program removed, with no more than the rest of their lifetime. Routes and rules are added after the addresses and before
+the answer, so a group is announced only with them.
 """
 
 from __future__ import annotations
@@ -19,10 +20,12 @@ import types
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from typing import Any
 
+from vyos_agent.core.effects import Objects
 from vyos_agent.core.events import Held
 from vyos_agent.edge.kernel import address_diff
 from vyos_agent.edge.kernel.address_diff import SLIP_MS, Grant, Placing, Seen, granted
 from vyos_agent.edge.kernel.kube_proxy import without_harmless_copies
+from vyos_agent.edge.kernel.objects import GroupObjects, MemberPath, Refusals
 from vyos_agent.edge.kernel.prepared_release import PreparedRelease
 from vyos_agent.edge.kernel.rtnetlink import Entry, Kernel, Put
 from vyos_agent.edge.process import realtime
@@ -38,7 +41,7 @@ STOP_S = 2.0
 LAST_SECOND_MS = 500
 """What is assumed to remain of a lifetime in its last second, which the kernel does not resolve. Otherwise, addresses
 with a lifetime of 1 s could never be adopted. The core decides 0.4 s before the end ([ADOPT-3]), so after 0.1 s."""
-_NONE: Mapping[Address, Any] = types.MappingProxyType({})
+_NONE: Mapping[Any, Any] = types.MappingProxyType({})
 
 
 class AddressScope:
@@ -60,6 +63,9 @@ class AddressScope:
         # Protected by the keeper's lock:
         self.named = named
         self.wanted: Mapping[Address, Grant] | None = None
+        self.wanted_objects: Objects = {}
+        self.protected: frozenset[MemberPath] = frozenset()
+        """What no route or rule may divert."""
         self.level = 0
         """Increases when the set of wanted addresses changes. Answers for an older level are not delivered."""
         self.verify = True
@@ -73,6 +79,7 @@ class AddressScope:
         self.unreported: frozenset[Address] = frozenset()
         """Additions whose answers were out of date. The next answer includes them."""
         # Used by the worker thread only:
+        self.objects = GroupObjects(name, release)
         self.placed: dict[Address, Entry] = {}
         self.own: set[Entry] = set()
         self.guests: set[Address] = set()
@@ -124,7 +131,9 @@ class AddressKeeper(threading.Thread):
             if more:
                 self._wake(scope)
 
-    def hold(self, scope: AddressScope, lifetimes_ms: Mapping[Address, int], at_ms: int) -> None:
+    def hold(
+        self, scope: AddressScope, lifetimes_ms: Mapping[Address, int], at_ms: int, objects: Objects = _NONE
+    ) -> None:
         """Carry out a Hold. The cluster's `answer` is called in the event loop if the result has changed."""
         with self._lock:
             old = scope.wanted or {}
@@ -134,10 +143,10 @@ class AddressKeeper(threading.Thread):
                 address: granted(old.get(address) or forms.get(address.scoped), life_ms, at_ms)
                 for address, life_ms in lifetimes_ms.items()
             }
-            if scope.wanted is None or not same:
+            if scope.wanted is None or not same or objects != scope.wanted_objects:
                 scope.level += 1
                 scope.reported = None
-            scope.wanted = wanted
+            scope.wanted, scope.wanted_objects = wanted, objects
             self._wake(scope)
 
     def check(self, index: int | None) -> None:
@@ -149,12 +158,27 @@ class AddressKeeper(threading.Thread):
                     scope.verify = True
                     self._wake(scope)
 
+    def protect(self, scope: AddressScope, paths: frozenset[MemberPath]) -> None:
+        """Set the paths to the other members."""
+        with self._lock:
+            before, scope.protected = scope.protected, paths
+        if paths != before:
+            self.check_objects()
+
+    def check_objects(self) -> None:
+        """Add the routes and rules again that are missing."""
+        with self._lock:
+            for scope in self._scopes:
+                if scope.wanted_objects:
+                    scope.verify = True
+                    self._wake(scope)
+
     def close(self, scope: AddressScope, *, keep: bool = False) -> None:
         """Remove the cluster, and all its addresses unless `keep`. `answer` is no longer called."""
         with self._lock:
             self._scopes.remove(scope)
             scope.closed = scope.verify = True
-            scope.wanted = None if keep else {}
+            scope.wanted, scope.wanted_objects = None if keep else {}, {}
             self._wake(scope)
 
     def stop(self) -> None:
@@ -213,17 +237,20 @@ class AddressKeeper(threading.Thread):
             scope = next(iter(self._dirty))
             del self._dirty[scope]
             wanted, named, level, verify = scope.wanted, scope.named, scope.level, scope.verify
-            scope.verify = False
+            objects, protected, scope.verify = scope.wanted_objects, scope.protected, False
         if wanted is None:
             return
         renews = scope.answered == level and not verify
+        if not renews:
+            scope.objects.remove_unwanted(kernel, objects)
         try:
             failed = self._write(kernel, scope, wanted) if renews else self._apply(kernel, scope, wanted, named)
         except OSError as error:
             About(logger, scope.name).error("cannot read addresses from the kernel: %s", error.strerror)
             failed = dict.fromkeys(wanted, error.strerror or str(error))
             self._doubt(scope)
-        complete = not failed and len(scope.placed) == len(wanted)
+        refused = None if renews else self._add_objects(kernel, scope, wanted, objects, protected)
+        complete = not failed and len(scope.placed) == len(wanted) and (renews or refused is not None)
         scope.answered = level if complete else None
         if renews and complete:
             return  # the last answer is still true
@@ -239,7 +266,27 @@ class AddressKeeper(threading.Thread):
             if entry.marked and entry.left_s
         }
         added, scope.added = frozenset(scope.added), set()
-        self._call_in_loop(self._deliver, scope, level, Held(frozenset(scope.placed), failed, left_ms, added))
+        self._call_in_loop(
+            self._deliver, scope, level, Held(frozenset(scope.placed), failed, left_ms, added, refused or {})
+        )
+
+    def _add_objects(
+        self,
+        kernel: Kernel,
+        scope: AddressScope,
+        wanted: Mapping[Address, Grant],
+        objects: Objects,
+        protected: frozenset[MemberPath],
+    ) -> Refusals | None:
+        """Add the routes and rules, and return the refusals; None: they must wait for the addresses or the gate."""
+        if not objects:
+            return {}
+        if not (any(wanted[address].life_ms for address in scope.placed.keys() & wanted) and scope.gate(self._clock())):
+            return None
+        try:
+            return scope.objects.add(kernel, objects, protected)
+        except OSError as error:
+            return {group: dict.fromkeys(found, error.strerror or str(error)) for group, found in objects.items()}
 
     def _apply(
         self, kernel: Kernel, scope: AddressScope, wanted: Mapping[Address, Grant], named: frozenset[Address]
@@ -384,12 +431,13 @@ class AddressKeeper(threading.Thread):
         if scope.closed or level != scope.level:
             return
         # Lifetimes that a previous run has left matter in the first answer only.
-        held = Held(held.addresses, held.failed, held.left_ms if scope.first else {}, scope.unreported & held.addresses)
+        left_ms = held.left_ms if scope.first else {}
+        held = dataclasses.replace(held, left_ms=left_ms, added=scope.unreported & held.addresses)
         if held == scope.reported:
             return
         scope.first, scope.unreported = False, frozenset()
         for address, text in held.failed.items():
             if scope.reported is None or scope.reported.failed.get(address) != text:
                 About(logger, scope.name).warning("cannot hold %s: %s", address.text, text)
-        scope.reported = Held(held.addresses, held.failed)
+        scope.reported = Held(held.addresses, held.failed, refused=held.refused)
         scope.answer(held)

@@ -1,8 +1,8 @@
 """Track the interfaces that configurations name, and whether they have a carrier.
 
 The event loop reads only the fixed header of each netlink event: its flags show a lost carrier immediately. Everything
-else about a link is requested in a worker thread, which may wait for the kernel's RTNL lock. Events about addresses are
-passed on as hints.
+else about a link is requested in a worker thread, which may wait for the kernel's RTNL lock. Events about addresses,
+routes and rules are passed on as hints.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ from pyroute2.netlink.rtnl import (
 
 from vyos_agent.edge import socket_filter
 from vyos_agent.edge.kernel.netlink_socket import RECEIVE_BYTES, NetlinkMessage, split
-from vyos_agent.edge.kernel.rtnetlink import READY, Kernel, Link
+from vyos_agent.edge.kernel.rtnetlink import KINDS, READY, Kernel, Link
 from vyos_agent.edge.process import realtime
 
 logger = logging.getLogger(__name__)
@@ -44,6 +44,7 @@ ADDRESS = struct.Struct("=20xI")
 """Index in a message about an address (struct ifaddrmsg)."""
 PORT_AT = 12
 """The position of the port ID in a message (struct nlmsghdr)."""
+IGNORED = [checks for kind in KINDS.values() for checks in kind.IGNORED_EVENTS]
 READS_MAX = 64
 """Maximum number of datagrams read per call: a burst of events, as when pods start, must not delay heartbeats."""
 RECEIVE_BUFFER = 1 << 20
@@ -60,15 +61,20 @@ class Links:
         *,
         on_link: Callable[[str, Link | None], None],
         on_address: Callable[[int | None, int], None],
+        on_routing: Callable[[], None] = lambda: None,
         make: Callable[[], Kernel] = Kernel,
     ) -> None:
         """Create the table. `on_link(name, link)` is called for each change of a link.
 
         `on_address(index, port)` is called when an address of interface `index` was removed or set by the
         socket with that port ID. `index` is None after lost events: any address may have changed.
+
+        `on_routing()` is called when a route or a rule of ours may have disappeared, or may be accepted now. IPv4
+        routes disappear without an event of their own when their interface goes down or loses an address.
         """
         self._on_link = on_link
         self._on_address = on_address
+        self._on_routing = on_routing
         self._make = make
         self._table: dict[str, Link | None] = {}
         self._wanted: frozenset[str] = frozenset()
@@ -84,7 +90,9 @@ class Links:
         """Listen for events. Raises OSError."""
         sock = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW | socket.SOCK_NONBLOCK, socket.NETLINK_ROUTE)
         sock.setsockopt(socket.SOL_SOCKET, SO_RCVBUFFORCE, RECEIVE_BUFFER)
-        sock.bind((0, RTMGRP_LINK | RTMGRP_IPV4_IFADDR | RTMGRP_IPV6_IFADDR))
+        socket_filter.attach(sock, socket_filter.all_except(*IGNORED))
+        routing = sum(kind.EVENT_GROUPS for kind in KINDS.values())
+        sock.bind((0, RTMGRP_LINK | RTMGRP_IPV4_IFADDR | RTMGRP_IPV6_IFADDR | routing))
         self._sock = sock
         asyncio.get_running_loop().add_reader(sock.fileno(), self._readable)
 
@@ -123,7 +131,7 @@ class Links:
         assert self._sock is not None
         caused = [(socket_filter.LD_W, PORT_AT), (socket_filter.JEQ, socket.htonl(port))]
         with contextlib.suppress(OSError):  # the events are then still delivered, which is harmless
-            socket_filter.attach(self._sock, socket_filter.all_except(caused))
+            socket_filter.attach(self._sock, socket_filter.all_except(caused, *IGNORED))
 
     def get(self, name: str | None) -> Link | None:
         """Return the state of a tracked interface, or None if it does not exist or is not tracked."""
@@ -177,6 +185,7 @@ class Links:
         self._refresh_soon()
 
     def _event(self, message: NetlinkMessage) -> None:
+        self._on_routing()
         if message.kind in (RTM_NEWADDR, RTM_DELADDR):
             (index,) = ADDRESS.unpack_from(message.data)
             self._on_address(index, message.port)

@@ -1,6 +1,7 @@
 """Prepare how the guardian releases one cluster's addresses if this process dies or hangs.
 
-The event loop prepares the frames, and the address worker reports which addresses the kernel may have.
+The event loop prepares the frames, and the address worker reports which addresses, routes and rules the kernel may
+have.
 """
 
 from __future__ import annotations
@@ -9,6 +10,7 @@ import logging
 import threading
 from collections.abc import Collection, Iterable
 
+from vyos_agent.core.effects import Objects
 from vyos_agent.edge.kernel import rtnetlink
 from vyos_agent.edge.kernel.rtnetlink import Entry
 from vyos_agent.guardian.plan import Calls, PreparedDatagram, ReleasePlans
@@ -31,6 +33,8 @@ class PreparedRelease:
         # Protected by the lock:
         self._entries: frozenset[Entry] = frozenset()
         self._kept: frozenset[tuple[str, int]] = frozenset()
+        self._objects: Objects = {}
+        self._groups: Collection[str] = ()
         self._requests: tuple[bytes, ...] = ()
         self._datagrams: tuple[PreparedDatagram, ...] = ()
         self._calls: Calls = ("", ())
@@ -59,13 +63,17 @@ class PreparedRelease:
             self._plans.schedule(self._number, run_by_ms)
 
     def prepare(
-        self, datagrams: Iterable[PreparedDatagram], kept: Iterable[tuple[str, int]], calls: Calls = ("", ())
+        self,
+        datagrams: Iterable[PreparedDatagram],
+        kept: Iterable[tuple[str, int]],
+        calls: Calls = ("", ()),
+        groups: Collection[str] = (),
     ) -> None:
         """Replace what the guardian sends. `kept`: the `Entry.place` of each address that it keeps. `calls` stop host
-        services."""
+        services. `groups`: those whose routes and rules it removes."""
         with self._lock:
             self._datagrams, self._calls = tuple(datagrams), calls
-            self._choose(self._entries, frozenset(kept))
+            self._choose(self._entries, frozenset(kept), self._objects, groups)
             self._write()
 
     def cancel(self) -> None:
@@ -86,16 +94,26 @@ class PreparedRelease:
     def cover(self, entries: Collection[Entry], *, more: bool = False) -> None:
         """Set the addresses that the kernel may have. With `more`, they are about to be added to the known ones."""
         with self._lock:
-            before = self._requests
-            self._choose(self._entries.union(entries) if more else frozenset(entries), self._kept)
-            if self._requests is not before:
+            entries = self._entries.union(entries) if more else frozenset(entries)
+            if self._choose(entries, self._kept, self._objects, self._groups):
                 self._write()
 
-    def _choose(self, entries: frozenset[Entry], kept: frozenset[tuple[str, int]]) -> None:
-        """Encode the removals again after a change."""
-        if (entries, kept) != (self._entries, self._kept):
-            self._entries, self._kept = entries, kept
-            self._requests = tuple(rtnetlink.removal(e) for e in entries if e.place not in kept)
+    def cover_objects(self, objects: Objects) -> None:
+        """Set the routes and rules that the kernel may have."""
+        with self._lock:
+            if self._choose(self._entries, self._kept, objects, self._groups):
+                self._write()
+
+    def _choose(
+        self, entries: frozenset[Entry], kept: frozenset[tuple[str, int]], objects: Objects, groups: Collection[str]
+    ) -> bool:
+        """Encode the removals again after a change. Returns whether there was one."""
+        if (entries, kept, objects, groups) == (self._entries, self._kept, self._objects, self._groups):
+            return False
+        self._entries, self._kept, self._objects, self._groups = entries, kept, objects, groups
+        released = rtnetlink.object_removals(found for group in groups for found in objects.get(group, ()))
+        self._requests = (*released, *(rtnetlink.removal(e) for e in entries if e.place not in kept))
+        return True
 
     def _write(self) -> None:
         if self._number is None or not self._datagrams:

@@ -1,4 +1,4 @@
-"""Read interfaces and addresses from the kernel, and add, renew and remove addresses.
+"""Read interfaces and addresses from the kernel, and add and remove addresses, routes and rules.
 
 All calls block: another process may hold the kernel's RTNL lock for 100 ms and more. Only worker threads use this
 module, each with its own `Kernel`. `address_diff` decides which addresses an interface gets.
@@ -12,15 +12,20 @@ import functools
 import ipaddress
 import os
 import socket
-from collections.abc import Sequence
+from collections.abc import Iterable, Mapping, Sequence
 
 from pyroute2.netlink import NLA_F_NESTED, NLM_F_CREATE, NLM_F_DUMP, NLM_F_EXCL, NLM_F_REPLACE, nla, nlmsg, rtnl
 from pyroute2.netlink.rtnl.ifaddrmsg import IFA_F_DEPRECATED, IFA_F_NODAD, IFA_F_NOPREFIXROUTE, ifaddrmsg
 from pyroute2.netlink.rtnl.ifinfmsg import IFF_LOWER_UP, IFF_RUNNING, IFF_UP, ifinfmsg
 from pyroute2.netlink.rtnl.rtmsg import rtmsg
 
+from vyos_agent.edge.kernel import routes, rules
 from vyos_agent.edge.kernel.netlink_socket import NetlinkSocket, decoded, encode
-from vyos_api.node_config import Address, is_link_local
+from vyos_agent.edge.kernel.object_kind import Kind
+from vyos_api import node_config
+from vyos_api.node_config import Address, KernelObject, is_link_local
+
+KINDS: Mapping[type, Kind] = {node_config.Route: routes, node_config.RoutingRule: rules}
 
 MARK = 0x76
 """IFA_PROTO of every address that this daemon adds ('v'; the kernel itself uses 1 to 3, if_addr.h). Kernels before 5.18
@@ -85,13 +90,14 @@ class Entry:
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
-class Route:
+class Path:
     """Where the kernel sends packets to one address."""
 
     local: bool
     """Whether the kernel accepts them as its own."""
     index: int
     """The outgoing interface."""
+    gateway: str | None = None
 
 
 def place(address: Address, link: Link | None) -> tuple[str, int]:
@@ -146,10 +152,10 @@ class Kernel:
             raise
         return [entry for answer in answers if (entry := _entry(answer)) is not None and index in (0, entry.index)]
 
-    def route(self, address: str) -> Route | None:
-        """Return the route of packets to this address, or None if there is none. Raises OSError."""
+    def route(self, address: str, source: str | None = None) -> Path | None:
+        """Return the path of this node's packets to an address, or None if there is none. Raises OSError."""
         try:
-            answer = self._socket.get(_route_request(address))
+            answer = self._socket.get(_route_request(address, source))
         except OSError as error:
             if error.errno in (errno.ENETUNREACH, errno.EHOSTUNREACH, errno.EACCES, errno.EINVAL):
                 return None  # no route, or an unreachable, prohibit or blackhole route
@@ -163,6 +169,23 @@ class Kernel:
     def remove(self, entries: Sequence[Entry]) -> list[OSError | None]:
         """Remove addresses in one batch. Returns the kernel's refusal, or None, for each."""
         return self._socket.change([removal(entry) for entry in entries])
+
+    def objects(self) -> list[KernelObject]:
+        """Return the routes and rules that a daemon has added. Only their keys are complete. Raises OSError."""
+        return [found for kind in KINDS.values() for found in kind.listed(self._socket)]
+
+    def add_object(self, found: KernelObject, *, replace: bool) -> OSError | None:
+        """Add a route or a rule, or `replace` ours with the same key. Returns the kernel's refusal, or None."""
+        link = None if found.interface is None else self.link(found.interface)
+        if found.interface is not None and link is None:
+            return OSError(errno.ENODEV, f"there is no interface {found.interface}")
+        return self._socket.change([KINDS[type(found)].addition(found, link.index if link else None, replace=replace)])[
+            0
+        ]
+
+    def remove_objects(self, objects: Iterable[KernelObject]) -> list[OSError]:
+        """Remove routes and rules in one batch. Returns the kernel's refusals."""
+        return [refusal for refusal in self._socket.change(object_removals(objects)) if refusal is not None]
 
     def promote(self, index: int) -> None:
         """Set promote_secondaries on an interface. Raises OSError."""
@@ -216,16 +239,19 @@ def _addresses_request(index: int) -> bytes:
 
 
 @functools.lru_cache(maxsize=4096)
-def _route_request(address: str) -> bytes:
+def _route_request(address: str, source: str | None) -> bytes:
     ip = _ip(address)
-    fields = {"family": _family(ip), "dst_len": ip.max_prefixlen}
-    return encode(rtmsg(), rtnl.RTM_GETROUTE, 0, fields, [("RTA_DST", address)])
+    fields = {"family": _family(ip), "dst_len": ip.max_prefixlen, "src_len": ip.max_prefixlen if source else 0}
+    return encode(
+        rtmsg(), rtnl.RTM_GETROUTE, 0, fields, [("RTA_DST", address), *([("RTA_SRC", source)] if source else [])]
+    )
 
 
 @functools.lru_cache(maxsize=4096)
-def _route(answer: bytes) -> Route:
+def _route(answer: bytes) -> Path:
     with decoded(rtmsg(), answer) as route:
-        return Route(route["type"] == rtnl.rt_type["local"], route.get_attr("RTA_OIF") or 0)
+        local = route["type"] == rtnl.rt_type["local"]
+        return Path(local, route.get_attr("RTA_OIF") or 0, route.get_attr("RTA_GATEWAY"))
 
 
 def _address(kind: int, flags: int, entry: Entry, *attributes: tuple[str, object]) -> bytes:
@@ -238,6 +264,11 @@ def _address(kind: int, flags: int, entry: Entry, *attributes: tuple[str, object
 def removal(entry: Entry) -> bytes:
     """Encode the request that removes an address."""
     return _address(rtnl.RTM_DELADDR, 0, entry)
+
+
+def object_removals(objects: Iterable[KernelObject]) -> list[bytes]:
+    """Encode the requests that remove routes and rules."""
+    return [KINDS[type(found)].removal(found) for found in objects]
 
 
 @functools.lru_cache(maxsize=4096)

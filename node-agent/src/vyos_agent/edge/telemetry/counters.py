@@ -46,7 +46,9 @@ def cluster(
 
     `drops` counts refused frames by reason. `errors` counts datagrams that could not be sent, by path and error.
     """
-    groups = tuple(msgspec.structs.replace(g, members=(), resources=(), candidates=()) for g in status.groups)
+    groups = tuple(
+        msgspec.structs.replace(g, members=(), resources=(), objects=(), candidates=()) for g in status.groups
+    )
     return protocol.ClusterMetrics(
         **msgspec.structs.asdict(status) | {"groups": groups},
         transitions=transitions.moves(frozenset(group.name for group in groups)),

@@ -82,6 +82,8 @@ class ClusterReporter:
             reason=group.reason,
             addresses=tuple(address.text for address in group.addresses),
             services=units if group.services is Serving.RUNNING else (),
+            in_sync=group.in_sync,
+            connections_lost=group.connections_lost,
         )
 
     def _deviations(self, report: NodeReport, of_edge: Sequence[Deviation]) -> tuple[Deviation, ...]:

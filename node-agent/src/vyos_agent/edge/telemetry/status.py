@@ -6,7 +6,7 @@ This is not part of the report, because it changes with nearly every frame, and 
 from __future__ import annotations
 
 import ipaddress
-from collections.abc import Sequence
+from collections.abc import Iterator, Mapping, Sequence
 
 import msgspec
 
@@ -14,14 +14,15 @@ from vyos_agent.core.model import LinkName
 from vyos_agent.core.report import GroupReport, NodeReport
 from vyos_agent.edge.telemetry.report import interfaces
 from vyos_api import control_protocol as protocol
-from vyos_api.node_config import Group, NodeConfig
-from vyos_api.states_and_reasons import DeviationKind
+from vyos_api.node_config import OBJECTS_CHECK, Group, NodeConfig
+from vyos_api.states_and_reasons import DeviationKind, Force
 
 
 def cluster(
     config: NodeConfig,
     reported: protocol.ClusterReport,
     report: NodeReport,
+    connections: Mapping[str, protocol.ConnectionCounts],
 ) -> protocol.ClusterStatus:
     """Return the status of one cluster from its report, `reported`, and the core's report."""
     written, known = {group.name: group for group in config.groups}, {group.name: group for group in report.groups}
@@ -29,7 +30,9 @@ def cluster(
         cluster=config.cluster,
         generation=report.generation,
         groups=tuple(
-            _group(written[group.name], group, known[group.name], report, reported.deviations)
+            _group(
+                written[group.name], group, known[group.name], report, reported.deviations, connections.get(group.name)
+            )
             for group in reported.groups
             if group.name in written
         ),
@@ -47,8 +50,11 @@ def _group(
     group: GroupReport,
     report: NodeReport,
     deviations: Sequence[protocol.Deviation],
+    connections: protocol.ConnectionCounts | None,
 ) -> protocol.GroupStatus:
     problems = {d.name: d.message for d in deviations if (d.kind, d.group) == (DeviationKind.CHECK, group.name)}
+    refused = (d for d in deviations if (d.kind, d.group) == (DeviationKind.ROUTING, group.name))
+    problems[OBJECTS_CHECK] = "; ".join(f"{d.name}: {d.message}" for d in refused)
     return protocol.GroupStatus(
         **msgspec.structs.asdict(reported),
         members=written.members,
@@ -64,7 +70,24 @@ def _group(
         waits=tuple(_waits(group, report, deviations)),
         handover=group.handover,
         candidates=group.candidates,
+        objects=tuple(found.text for found in written.objects),
+        connections=connections,
     )
+
+
+def lacking_copies(found: protocol.ClusterStatus, me: str, command: Force, name: str | None) -> Iterator[str]:
+    """Yield a sentence for each group, or the named one, that this command would move to a member without a copy."""
+    for group in (g for g in found.groups if name in (None, g.name) and g.owner is not None):
+        if (group.owner == me) == (command is Force.ACTIVE):
+            continue
+        targets = (
+            c for c in group.candidates if (c.name == me if command is Force.ACTIVE else c.ready and c.name != me)
+        )
+        target = next(targets, None)
+        if target is not None and target.in_sync is False:
+            mine = (d for d in found.deviations if d.kind == DeviationKind.CONNECTIONS and d.group in ("", group.name))
+            why = next((d.message for d in mine if target.name == me), "its status gives the reason")
+            yield f"{target.name} does not have the connections of group {group.name} ({why})"
 
 
 def _waits(group: GroupReport, report: NodeReport, deviations: Sequence[protocol.Deviation]) -> list[str]:

@@ -11,7 +11,7 @@ import select
 import socket
 import struct
 import time
-from collections.abc import Callable, Iterable
+from collections.abc import Iterable
 
 from vyos_agent.core import wire
 from vyos_agent.core.events import Datagram
@@ -37,16 +37,15 @@ IP_PKTINFO, IP_MULTICAST_ALL, IPV6_MULTICAST_ALL = 8, 49, 29
 UDP_HEADER = 8
 """A filter of a UDP socket sees the UDP header first (udp_queue_rcv_one_skb in net/ipv4/udp.c)."""
 
-OnDatagram = Callable[[LinkName, bytes, str], None]
-"""Called with the link, the content and the sender's address of each datagram."""
 _ARRIVAL = operator.attrgetter("at_ms")
 
 
 class Reader:
     """Reads several sockets together, and dates their frames."""
 
-    def __init__(self, on_datagram: OnDatagram | None = None) -> None:
-        self._on_datagram = on_datagram
+    def __init__(
+        self,
+    ) -> None:
         self._sockets: dict[int, tuple[LinkName, socket.socket]] = {}
         self._poll = select.poll()
         self._drained_ms: int | None = None
@@ -82,11 +81,9 @@ class Reader:
                     data, control, _, address = sock.recvmsg(wire.FRAME_MAX + 1, SPACE)
                 except OSError:
                     continue  # a bad checksum, or the interface is disappearing, which a link event reports
-                if self._on_datagram is not None:
-                    self._on_datagram(link, data, address[0])
                 seconds, nanoseconds = STAMP.unpack_from(control[0][2]) if control else (0, wall_ns)
                 age_ms = (wall_ns - seconds * 1_000_000_000 - nanoseconds) // NS_PER_MS
-                frames.append(Datagram(data, link, min(now, max(floor, now - age_ms))))
+                frames.append(Datagram(data, link, min(now, max(floor, now - age_ms)), address[0].partition("%")[0]))
         frames.sort(key=_ARRIVAL)
         return tuple(frames)
 

@@ -74,7 +74,6 @@ class Heartbeats:
         """Open the sockets of these endpoints. Sockets that are no longer needed remain open until `settle`."""
         self._desired, self.endpoints = desired, endpoints
         await self._open_sockets()
-        self._multicast.expect(desired.core.members)
         nodes = endpoints.nodes if endpoints.unicast else {}
         self._unicast.configure(endpoints.port, unicast.others(desired.core.me, nodes.items()))
         self._choose_sources()
@@ -146,9 +145,12 @@ class Heartbeats:
         """Return why the kernel refuses frames on an interface, or None if no refusal is known."""
         return self._unopened.get(interface) or self._multicast.refusal(interface)
 
-    def source(self, member: str, interface: str) -> str | None:
-        """Return the address that a member's frames come from on an interface."""
-        return self._multicast.source(member, interface)
+    def source_for(self, interface: str | None, address: str) -> str | None:
+        """Return the source of the frames for a member with this address, on an interface or (None) by unicast."""
+        if interface is None:
+            return self._sources.for_member(address)
+        link = self._links.get(interface)
+        return None if link is None else self._sources.for_group(self.endpoints.group, link.index)
 
     @property
     def unicast_heard_ms(self) -> int | None:

@@ -15,6 +15,7 @@ from vyos_agent.edge.transport.endpoints import interface
 from vyos_agent.edge.transport.link_check import trouble
 from vyos_agent.edge.transport.staged_heartbeats import StagedHeartbeats
 from vyos_api.control_protocol import Deviation
+from vyos_api.node_config import LinkProbe
 
 
 class LinkStates:
@@ -111,6 +112,13 @@ class LinkStates:
         heard_ms = self._heartbeats.unicast_heard_ms
         lately = heard_ms is not None and now() - heard_ms < desired.core.dead_ms
         return lately or any(self._is_up(name) for name in desired.config.interfaces)
+
+
+def watched(desired: DesiredCluster) -> set[str]:
+    """Return the interfaces that a member uses, and those that its checks and routes name."""
+    groups = [g for g in desired.core.groups if desired.core.me in g.members]
+    checked = (c.probe.interface for g in groups for c in g.checks if isinstance(c.probe, LinkProbe))
+    return {*interfaces(desired), *checked, *(o.interface for g in groups for o in g.objects if o.interface)}
 
 
 def interfaces(desired: DesiredCluster) -> tuple[str, ...]:

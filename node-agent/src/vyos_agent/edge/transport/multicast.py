@@ -12,10 +12,10 @@ import errno
 import logging
 import socket
 import struct
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 
 from vyos_agent.core.events import Datagram
-from vyos_agent.core.model import LinkName, wire_id
+from vyos_agent.core.model import LinkName
 from vyos_agent.edge import socket_filter
 from vyos_agent.edge.transport import datagrams
 from vyos_agent.edge.transport.endpoints import Endpoints
@@ -25,8 +25,6 @@ logger = logging.getLogger(__name__)
 
 SO_BINDTOIFINDEX = 62
 """Missing in Python's socket module; from asm-generic/socket.h."""
-SENDER = slice(28, 32)
-"""The sender's position in a frame (core/wire.py). It is not authenticated here, so it is used for reports only."""
 
 
 def open_socket(endpoints: Endpoints, cluster_id: bytes, index: int) -> socket.socket:
@@ -70,13 +68,7 @@ class Multicast:
         """The interface, source address and TTL of the frames, for each socket that has a source."""
         self.failing: dict[str, str] = {}
         """The error's name, for each interface that refused the latest frame."""
-        self._reader = datagrams.Reader(self._record_source)
-        self._members: frozenset[bytes] = frozenset()
-        self._sources: dict[tuple[LinkName, bytes], str] = {}
-
-    def expect(self, members: Iterable[str]) -> None:
-        """Set the members whose addresses `source` looks up."""
-        self._members = frozenset(_sender(member) for member in members)
+        self._reader = datagrams.Reader()
 
     def address(self, source_for: Callable[[str, int], str | None], ttl: int) -> None:
         """Set the TTL of the frames, and their source, which is `source_for(group, index)` on each interface."""
@@ -167,20 +159,6 @@ class Multicast:
     def drain(self, now: int) -> tuple[Datagram, ...]:
         """Return the queued frames of one turn, oldest first, with their time of arrival. Never blocks."""
         return self._reader.frames(now)
-
-    def source(self, member: str, interface: str) -> str | None:
-        """Return the address that a member's frames come from on an interface (not authenticated)."""
-        address = self._sources.get((interface, _sender(member)))
-        return None if address is None else address.partition("%")[0]
-
-    def _record_source(self, link: LinkName, data: bytes, address: str) -> None:
-        sender = data[SENDER]
-        if sender in self._members:
-            self._sources[link, sender] = address
-
-
-def _sender(member: str) -> bytes:
-    return wire_id(member).to_bytes(4, "big")
 
 
 def _bind_v4(sock: socket.socket, endpoints: Endpoints, index: int) -> None:

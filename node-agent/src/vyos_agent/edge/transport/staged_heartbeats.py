@@ -72,7 +72,7 @@ class Former:
         here = self.endpoints.links.index(frame.interface) if frame.interface in self.endpoints.links else NO_LINK
         number = core.interfaces.index(label) if link == here else NO_LINK
         data = wire.reseal(frame.data, number, key_id, core.keyring.keys[key_id])
-        return Datagram(data, label, frame.at_ms)
+        return Datagram(data, label, frame.at_ms, frame.source)
 
     def sealed(self, data: bytes) -> bool:
         """Return whether a frame is sealed with this key."""
@@ -225,11 +225,6 @@ class StagedHeartbeats:
         """Return the sockets that send and receive frames over a link."""
         found = (each.heartbeats for each in self._former if link in map(each.label, each.endpoints.links))
         return next(found, self.current)
-
-    def source(self, member: str, interface: str) -> str | None:
-        """Return the address that a member's frames come from on an interface."""
-        found = (heartbeats.source(member, interface) for heartbeats in self._all)
-        return next((address for address in found if address is not None), None)
 
     @property
     def unicast_heard_ms(self) -> int | None:

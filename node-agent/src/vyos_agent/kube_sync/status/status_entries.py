@@ -137,6 +137,8 @@ def _group_entry(node: str, group: GroupReport, shown: Mapping[str, Any] | None)
         value["reason"] = group.reason[: limits.REASON_TEXT]
     value["addresses"] = _resources(group.addresses)
     value["services"] = _resources(group.services)
+    if group.connections_lost:
+        value["connectionsLost"] = True
     return StatusEntry(names.group_manager(group.name), "groups", value)
 
 
@@ -180,17 +182,19 @@ def _quorum(votes: Votes) -> dict[str, int | str]:
     return value
 
 
-def _memberships(groups: Sequence[GroupReport]) -> list[dict[str, str]]:
+def _memberships(groups: Sequence[GroupReport]) -> list[dict[str, str | bool]]:
     """The report also has removed groups until they are released. If there are too many, these are left out first."""
     if len(groups) > limits.GROUPS:
         groups = sorted(groups, key=lambda group: group.state == State.YIELDING)
     return [_membership(group) for group in groups[: limits.GROUPS]]
 
 
-def _membership(group: GroupReport) -> dict[str, str]:
-    value = {"name": group.name[: limits.GROUP_NAME], "state": group.state[: limits.STATE_TEXT]}
+def _membership(group: GroupReport) -> dict[str, str | bool]:
+    value: dict[str, str | bool] = {"name": group.name[: limits.GROUP_NAME], "state": group.state[: limits.STATE_TEXT]}
     if group.owner is not None:
         value["owner"] = group.owner[: limits.NODE_NAME]
+    if group.in_sync is not None:
+        value["inSync"] = group.in_sync
     return value
 
 

@@ -1,0 +1,172 @@
+"""The systems that the gateway benchmark compares. All send a heartbeat every 100 ms, and wait for three."""
+
+from __future__ import annotations
+
+import abc
+import os
+import signal
+from pathlib import Path
+
+from edge.support.gateway import INSIDE, OUTSIDE, Gateway
+from edge.support.lan import Router
+from edge.support.waiting import wait
+from testbed import netns
+
+CONNTRACKD = """Sync {{
+  Mode FTFW {{
+    DisableExternalCache {direct}
+  }}
+  UDP {{
+    IPv4_address {own}
+    IPv4_Destination_Address {other}
+    Port 3780
+    Interface eth0
+    SndSocketBuffer 16777216
+    RcvSocketBuffer 16777216
+    Checksum on
+  }}
+}}
+General {{
+  HashSize 131072
+  HashLimit 1048576
+  LockFile {directory}/conntrackd.lock
+  UNIX {{
+    Path {directory}/conntrackd.sock
+  }}
+  NetlinkBufferSize 16777216
+  NetlinkBufferSizeMaxGrowth 67108864
+  Filter From Kernelspace {{
+    Address Ignore {{
+      IPv4_address {own}
+      IPv4_address {other}
+    }}
+  }}
+}}
+"""
+KEEPALIVED = """global_defs {{
+  vrrp_version 3
+  script_user root
+}}
+vrrp_instance gateway {{
+  interface eth0
+  virtual_router_id 51
+  priority {priority}
+  advert_int 0.1
+  virtual_ipaddress {{
+    {inside}/32 dev eth0
+    {outside}/32 dev eth1
+  }}
+  notify_master {directory}/primary
+  notify_backup {directory}/backup
+}}
+"""
+SCRIPTS = {"primary": "cfRB", "backup": "tn"}
+"""The options with which conntrackd's example script primary-backup.sh calls it in each state, one after another."""
+
+
+class System(abc.ABC):
+    """A way to run the two routers."""
+
+    drops_stray = False
+    """Whether its firewall drops packets of unknown connections, instead of answering with a reset."""
+
+    def __init__(self, routers: Gateway) -> None:
+        self.routers = routers
+
+    @abc.abstractmethod
+    def start(self) -> None:
+        """Start both routers, and wait until the first one forwards."""
+
+    @abc.abstractmethod
+    def move_to(self, router: Router) -> None:
+        """Make a planned move, and wait for its end."""
+
+    @abc.abstractmethod
+    def kill(self, router: Router) -> None:
+        """Kill the process that sends a router's heartbeats."""
+
+    @abc.abstractmethod
+    def copier(self, router: Router) -> int:
+        """Return the process that copies the connections."""
+
+
+class Ours(System):
+    def start(self) -> None:
+        self.routers.spec["groups"][0]["connectionSync"] = {}
+        self.routers.start_all()
+        self.routers.await_copies()
+
+    def move_to(self, router: Router) -> None:
+        self.routers.move_to(router)
+
+    def kill(self, router: Router) -> None:
+        self.routers.kill_daemon(router)
+
+    def copier(self, router: Router) -> int:
+        return router.sync_process
+
+
+class Keepalived(System):
+    """With conntrackd as its own script sets it up: the standby keeps the entries in a cache until it takes over."""
+
+    direct = "off"
+
+    def start(self) -> None:
+        routers = self.routers
+        for router, other in zip(routers.routers, reversed(routers.routers), strict=True):
+            own, peer = (routers.own_address(each).partition("/")[0] for each in (router, other))
+            path = router.directory / "conntrackd.conf"
+            path.write_text(CONNTRACKD.format(direct=self.direct, own=own, other=peer, directory=router.directory))
+            for state, options in SCRIPTS.items():
+                (router.directory / state).write_text(
+                    "#!/bin/sh\n" + "".join(f"conntrackd -C {path} -{o}\n" for o in options)
+                )
+                (router.directory / state).chmod(0o700)
+            routers.run(router, "conntrackd", "-C", str(path))
+            wait((router.directory / "conntrackd.sock").exists, "conntrackd")
+        self._prefer(routers.routers[0])
+        for router in routers.routers:
+            files = (f"--{option}={router.directory}/{option}" for option in ("use-file", "pid", "vrrp_pid"))
+            routers.run(router, "keepalived", "--dont-fork", "--dont-respawn", "--vrrp", "--no-syslog", *files)
+        self._await(routers.routers[0])
+
+    def move_to(self, router: Router) -> None:
+        self._prefer(router)
+        for each in self.routers.routers:
+            os.kill(int((each.directory / "pid").read_text()), signal.SIGHUP)
+        self._await(router)
+
+    def kill(self, router: Router) -> None:
+        os.kill(int((router.directory / "vrrp_pid").read_text()), signal.SIGKILL)
+
+    def copier(self, router: Router) -> int:
+        pids = map(int, netns.ip("netns", "pids", router.place).split())
+        return min(pid for pid in pids if Path(f"/proc/{pid}/comm").read_text() == "conntrackd\n")
+
+    def _prefer(self, preferred: Router) -> None:
+        for router in self.routers.routers:
+            priority = 250 if router is preferred else 240  # a high one has a short skew time
+            text = KEEPALIVED.format(priority=priority, inside=INSIDE, outside=OUTSIDE, directory=router.directory)
+            (router.directory / "use-file").write_text(text)
+
+    def _await(self, owner: Router) -> None:
+        def holds(router: Router) -> bool:
+            return f"{OUTSIDE}/" in router.ip("address")
+
+        wait(
+            lambda: all(holds(r) == (r is owner) for r in self.routers.routers) and self.routers.traffic.passes(),
+            "keepalived",
+        )
+
+
+class KeepalivedAtItsBest(Keepalived):
+    """With conntrackd writing straight into the standby's kernel, and a firewall that drops stray packets."""
+
+    direct, drops_stray = "on", True
+
+
+SYSTEMS: dict[str, type[System]] = {
+    "vyoscluster": Ours,
+    "keepalived": Keepalived,
+    "keepalived-best": KeepalivedAtItsBest,
+}

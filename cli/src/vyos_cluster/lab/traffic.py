@@ -1,0 +1,244 @@
+"""TCP connections through a gateway, and which of them survive. A client and a server run in two network namespaces.
+
+Some connections are busy, and show how long a failover stalls them. The others are idle. On half of those, the server
+sends first after the failover: only then does a lost translation show even if NAT keeps the port.
+"""
+
+from __future__ import annotations
+
+import collections
+import contextlib
+import dataclasses
+import json
+import resource
+import select
+import socket
+import subprocess
+import sys
+import time
+from collections.abc import Iterator
+from typing import Any
+
+PORT = 7000
+BUSY = 50
+TICK_S = 0.02
+"""The time between two messages of a busy connection."""
+BURST = 200
+"""How many connections are opened or asked in one tick, so that no queue of the kernel overflows."""
+PATIENCE_S = 8.0
+"""How long a connection may take to open or to answer. A lost SYN is repeated after 1, 3 and 7 s."""
+INSIDE, OUTSIDE, BEAT, QUESTION = b"i", b"o", b".", b"?"
+
+
+@dataclasses.dataclass(frozen=True, slots=True)
+class Survival:
+    """The result of a check."""
+
+    opened: int
+    lost_s: list[float]
+    """When each lost connection was opened, by `time.monotonic`."""
+    stalls_s: list[float]
+    """The longest silence of each busy connection that has survived, since the last check."""
+
+    @property
+    def survived(self) -> int:
+        """The number of connections that still work."""
+        return self.opened - len(self.lost_s)
+
+    def __str__(self) -> str:
+        stall = f"; the longest stall was {max(self.stalls_s):.1f} s" if self.stalls_s else ""
+        return f"{self.survived:,} of {self.opened:,} connections survived{stall}"
+
+
+class Connections:
+    """A client and a server, until `close`. The methods raise EOFError if one of them has ended."""
+
+    def __init__(
+        self, client_namespace: str, server_namespace: str, server_address: str, port: int = PORT, via: str = ""
+    ) -> None:
+        """`via`: the address to which the client connects, if that is not the server's."""
+        self._server = _start(server_namespace, "server", server_address, port)
+        self._client = _start(client_namespace, "client", via or server_address, port)
+        _ask(self._server, "ready")
+
+    def open(self, count: int, per_second: float = BURST / TICK_S) -> None:
+        """Begin to open more connections, and return at once."""
+        _ask(self._client, "open", count, per_second)
+
+    def wait(self) -> int:
+        """Wait until each connection is open or has failed. Returns how many are open."""
+        return int(_ask(self._client, "wait"))
+
+    def check(self) -> Survival:
+        """Send a message over each connection, and wait for the answers."""
+        self.wait()
+        _ask(self._client, "prepare")
+        _ask(self._server, "ask")
+        return Survival(*_ask(self._client, "ask"))
+
+    def close(self) -> None:
+        """End both processes."""
+        for process in (self._client, self._server):
+            with contextlib.suppress(BrokenPipeError), process:
+                process.kill()
+
+
+def _start(namespace: str, *arguments: object) -> subprocess.Popen[str]:
+    command = ["ip", "netns", "exec", namespace, sys.executable, "-I", __file__, *map(str, arguments)]
+    return subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, start_new_session=True)
+
+
+def _ask(process: subprocess.Popen[str], *command: object) -> Any:
+    assert process.stdin is not None
+    assert process.stdout is not None
+    with contextlib.suppress(BrokenPipeError):
+        print(json.dumps(command), file=process.stdin, flush=True)
+    if not (answer := process.stdout.readline()):
+        raise EOFError("the traffic's client or server has ended")
+    return json.loads(answer)
+
+
+class _Peer:
+    """What client and server have in common: sockets by descriptor, and commands on the standard input."""
+
+    def __init__(self, address: str, port: int) -> None:
+        self.family, self.address = socket.AF_INET6 if ":" in address else socket.AF_INET, (address, port)
+        self.sockets: dict[int, socket.socket] = {}
+        self.to_ask: collections.deque[socket.socket] = collections.deque()
+        self.poller = select.epoll()
+        self.poller.register(sys.stdin, select.EPOLLIN)
+
+    def ticks(self) -> Iterator[list[Any] | None]:
+        """Handle the sockets until the input ends. Yield each command, and None for each tick."""
+        tick_s = 0.0
+        while True:
+            if time.monotonic() >= tick_s:
+                tick_s = time.monotonic() + TICK_S
+                for _ in range(min(BURST, len(self.to_ask))):
+                    _send(self.to_ask.popleft(), QUESTION)
+                yield None
+            for descriptor, events in self.poller.poll(max(0.0, tick_s - time.monotonic())):
+                if descriptor != sys.stdin.fileno():
+                    self.handle(descriptor, events)
+                elif line := sys.stdin.readline():
+                    yield json.loads(line)
+                else:
+                    return
+
+    def handle(self, descriptor: int, events: int) -> None:
+        raise NotImplementedError
+
+    def watch(self, sock: socket.socket, events: int) -> None:
+        sock.setblocking(False)
+        sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        self.sockets[sock.fileno()] = sock
+        self.poller.register(sock, events)
+
+    def receive(self, descriptor: int) -> bytes:
+        """Return what has arrived. A connection that has ended keeps its descriptor, which identifies it."""
+        try:
+            data = self.sockets[descriptor].recv(64)
+        except OSError:
+            data = b""
+        if not data:
+            self.poller.unregister(descriptor)
+        return data
+
+
+class _Server(_Peer):
+    def run(self) -> None:
+        self._listener = socket.create_server(self.address, family=self.family, backlog=4096)
+        self._outside: list[socket.socket] = []
+        self.poller.register(self._listener, select.EPOLLIN)
+        for command in filter(None, self.ticks()):
+            self.to_ask += self._outside if command == ["ask"] else ()
+            print("null", flush=True)
+
+    def handle(self, descriptor: int, events: int) -> None:
+        if descriptor == self._listener.fileno():
+            self.watch(self._listener.accept()[0], select.EPOLLIN)
+        elif data := self.receive(descriptor):
+            self._outside += [self.sockets[descriptor]] if OUTSIDE in data else []
+            _send(self.sockets[descriptor], data)
+
+
+class _Client(_Peer):
+    def run(self) -> None:
+        self._opened_s: dict[int, float] = {}
+        self._kinds: dict[int, bytes] = {}
+        self._opening: set[int] = set()
+        self._open: set[int] = set()
+        self._answered: set[int] = set()
+        self._heard_s: dict[int, float] = {}
+        self._stalls_s: dict[int, float] = {}
+        self._idle: list[int] = []
+        """The busy connections whose last message was answered."""
+        plan: collections.deque[float] = collections.deque()
+        pending, limit_s = "", 0.0
+        for command in self.ticks():
+            now_s = time.monotonic()
+            if command is None:
+                for _ in range(BURST):
+                    if plan and plan[0] <= now_s and len(self._opening) < 10 * BURST:
+                        self._connect(plan.popleft())
+                while self._idle:
+                    _send(self.sockets[self._idle.pop()], BEAT)
+            elif command[0] == "open":
+                plan += (now_s + number / command[2] for number in range(command[1]))
+                print("null", flush=True)
+            elif command[0] == "prepare":
+                self._answered = set()
+                print("null", flush=True)
+            else:
+                pending, limit_s = command[0], now_s + PATIENCE_S + len(self.sockets) * TICK_S / BURST
+                self.to_ask += (self.sockets[d] for d in self._open if pending == "ask" and self._kinds[d] == INSIDE)
+            limit_s = now_s + PATIENCE_S if plan and len(self._opening) < 10 * BURST else limit_s
+            busy = (plan or self._opening) if pending == "wait" else not self._answered >= self._open
+            if pending and (now_s >= limit_s or not busy):
+                print(json.dumps(len(self._open) if pending == "wait" else self._result()), flush=True)
+                pending = ""
+
+    def handle(self, descriptor: int, events: int) -> None:
+        if events & select.EPOLLOUT:
+            self.poller.modify(descriptor, select.EPOLLIN)
+            _send(self.sockets[descriptor], self._kinds[descriptor])
+            return
+        data, now_s = self.receive(descriptor), time.monotonic()
+        self._opening.discard(descriptor)
+        (self._open.add if data else self._open.discard)(descriptor)
+        if QUESTION in data:
+            self._answered.add(descriptor)
+        if descriptor in self._stalls_s and data not in (b"", QUESTION):
+            silence_s = now_s - self._heard_s.get(descriptor, now_s)
+            self._stalls_s[descriptor], self._heard_s[descriptor] = max(self._stalls_s[descriptor], silence_s), now_s
+            self._idle.append(descriptor)
+
+    def _connect(self, planned_s: float) -> None:
+        sock, number = socket.socket(self.family), len(self.sockets)
+        self.watch(sock, select.EPOLLOUT)
+        descriptor = sock.fileno()
+        self._opened_s[descriptor] = max(planned_s, time.monotonic())
+        self._kinds[descriptor] = OUTSIDE if number >= BUSY and number % 2 else INSIDE
+        self._stalls_s |= {descriptor: 0.0} if number < BUSY else {}
+        self._opening.add(descriptor)
+        sock.connect_ex(self.address)
+
+    def _result(self) -> tuple[int, list[float], list[float]]:
+        stalls_s = [stall_s for descriptor, stall_s in self._stalls_s.items() if descriptor in self._answered]
+        self._stalls_s = dict.fromkeys(self._stalls_s, 0.0)
+        return len(self.sockets), [at_s for d, at_s in self._opened_s.items() if d not in self._answered], stalls_s
+
+
+def _send(sock: socket.socket, data: bytes) -> None:
+    with contextlib.suppress(OSError):  # the connection has ended, and will not answer
+        sock.send(data)
+
+
+def _main(role: str, address: str, port: str) -> None:
+    files = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
+    resource.setrlimit(resource.RLIMIT_NOFILE, (files, files))
+    (_Server(address, int(port)) if role == "server" else _Client(address, int(port))).run()
+
+
+if __name__ == "__main__":
+    _main(*sys.argv[1:])

@@ -1,0 +1,87 @@
+"""What the heartbeat daemon and its sync process send each other: one line of JSON for each message, over pipes.
+
+Both are of the same release. Each message replaces the one before, so a slow reader needs only the newest.
+"""
+
+from __future__ import annotations
+
+import msgspec
+
+from vyos_api.control_protocol import ConnectionCounts
+
+REPORT_S = 0.5
+"""The longest time between two reports. The daemon concludes from their absence that the process hangs."""
+LINE_MAX = 1 << 24
+
+GroupKey = tuple[str, str]
+"""The ID of a cluster in hexadecimal digits, and the name of a group."""
+
+
+class Path(msgspec.Struct, frozen=True):
+    """A way to another member."""
+
+    address: str
+    source: str
+    index: int
+    """The interface of link-local addresses."""
+
+
+class GroupOrder(msgspec.Struct, frozen=True):
+    """One group of a cluster. Even one that is not copied decides to which group a connection belongs."""
+
+    name: str
+    addresses: tuple[str, ...]
+    networks: tuple[str, ...] = ()
+    members: tuple[str, ...] = ()
+    """None unless the group has connection sync, and this node is a member of it."""
+    owner: str | None = None
+    epoch: int = 0
+    paths: tuple[Path, ...] = ()
+    """To the owner, best first."""
+
+
+class ClusterOrder(msgspec.Struct, frozen=True):
+    """One cluster."""
+
+    id: str
+    node: str
+    port: int
+    keys: tuple[bytes, ...]
+    """The heartbeat keys. The first is the one for sending."""
+    peers: tuple[str, ...]
+    """The addresses of the other members."""
+    groups: tuple[GroupOrder, ...]
+
+    def __repr__(self) -> str:
+        return f"ClusterOrder({self.id})"
+
+
+class Orders(msgspec.Struct, frozen=True):
+    """From the daemon: everything that the sync process must do."""
+
+    own: tuple[str, ...]
+    """The node's own addresses."""
+    clusters: tuple[ClusterOrder, ...]
+
+
+class GroupState(msgspec.Struct, frozen=True):
+    """The sync of one group."""
+
+    key: GroupKey
+    owner: str | None
+    """The owner to which the other fields refer."""
+    in_sync: bool = False
+    problems: dict[str, str] = {}
+    """Messages for people, by FailoverReason."""
+    counts: ConnectionCounts = ConnectionCounts()
+    masqueraded: int = 0
+    """Of an owner: the connections that are not copied, because they are translated to one of its own addresses."""
+    masquerade_address: str = ""
+
+
+class SyncReport(msgspec.Struct, frozen=True):
+    """From the sync process."""
+
+    groups: tuple[GroupState, ...]
+    errors: dict[str, int]
+    """By SyncError."""

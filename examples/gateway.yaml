@@ -1,0 +1,33 @@
+# A NAT gateway with one public address, whose connections survive a failover (docs/gateway.md).
+#
+# eth0 is the LAN, and eth1 the uplink, on which the routers have no address of their own. Load gateway.nft on both.
+apiVersion: v1
+kind: Secret
+metadata:
+  name: gateway-psk
+  namespace: vyos-cluster
+stringData:
+  secret: "replace this with the output of: openssl rand -base64 32"
+---
+apiVersion: cluster.vyos.io/v1alpha1
+kind: VyosCluster
+metadata:
+  name: gateway
+spec:
+  interfaces: [eth0]
+  keepaliveInterval: 500ms
+  deadInterval: 3s
+  preSharedSecret:
+    secretKeyRef: {name: gateway-psk, key: secret}
+  groups:
+    - name: gateway
+      primary: node1
+      secondaries: [node2]
+      services:
+        - 192.168.0.254/24/eth0
+        - 203.0.113.2/30/eth1
+      routes:
+        - {to: 0.0.0.0/0, via: 203.0.113.1}
+      checks:
+        - {name: uplink, link: {interface: eth1}}
+      connectionSync: {}

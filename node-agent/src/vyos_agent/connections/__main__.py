@@ -1,0 +1,134 @@
+"""The sync process. It reads orders from its standard input, writes reports to its output, and ends with its input."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import ipaddress
+import os
+import resource
+import signal
+import sys
+import time
+from collections.abc import Iterable
+from pathlib import Path
+
+import msgspec
+
+from vyos_agent.connections import host
+from vyos_agent.connections.context import Context
+from vyos_agent.connections.listener import Listener
+from vyos_agent.connections.receiver import Receiver
+from vyos_agent.connections.sender import Sender, Tally
+from vyos_agent.connections.sweeper import Sweeper
+from vyos_agent.connections.table import Table
+from vyos_api.control_protocol import ConnectionCounts
+from vyos_api.states_and_reasons import FailoverReason
+from vyos_api.sync_protocol import LINE_MAX, REPORT_S, GroupKey, GroupState, Orders, SyncReport
+
+HEAP_MAX = 160 << 20
+"""With more, this process ends. Otherwise the container's memory limit would end the daemon, too."""
+REVIEW_S = 5.0
+"""How often the node's settings are read again."""
+FAREWELL_S = 0.2
+"""How long the last connections are sent after the daemon has ended."""
+
+
+class Sync:
+    """All parts of the process."""
+
+    def __init__(self, context: Context) -> None:
+        self._context = context
+        self._sender, self._sweeper = Sender(context, self._copy_again), Sweeper(context)
+        self._listener = Listener(context, self._sender)
+        self._receivers: dict[GroupKey, Receiver] = {}
+        self._unsupported = host.unsupported(context.table)
+        for work in (self._sweeper.run(), self._sender.run(), self._report()):
+            context.spawn(work)
+
+    def follow(self, orders: Orders) -> None:
+        """Apply new orders."""
+        context = self._context
+        context.follow(orders)
+        self._listener.follow()
+        self._sender.follow()
+        owners = {key: g.owner for key, g in context.groups.items() if g.owner is not None and not context.owns(key)}
+        for key, receiver in list(self._receivers.items()):
+            if owners.get(key) == receiver.owner:
+                receiver.follow()
+            else:
+                self._receivers.pop(key).finish()
+        for key in owners.keys() - self._receivers.keys():
+            self._receivers[key] = Receiver(context, self._sweeper, key, owners[key])
+        context.changed.set()
+
+    def _copy_again(self, groups: Iterable[GroupKey | None]) -> None:
+        for key in self._receivers.keys() & groups:
+            self._receivers[key].start_again()
+
+    async def _report(self) -> None:
+        context, review_s = self._context, 0.0
+        while True:
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(REPORT_S):
+                    await context.changed.wait()
+            context.changed.clear()
+            if time.monotonic() >= review_s or self._listener.problems:
+                review_s = time.monotonic() + REVIEW_S
+                context.host, self._unsupported = host.read(), host.unsupported(context.table)
+                self._listener.follow()
+            report = SyncReport(tuple(map(self._state, context.groups)), dict(context.errors))
+            # This blocks if the daemon hangs. Its groups move then, so the orders are out of date anyway.
+            with contextlib.suppress(BrokenPipeError):
+                sys.stdout.buffer.write(msgspec.json.encode(report) + b"\n")
+                sys.stdout.buffer.flush()
+
+    def _state(self, key: GroupKey) -> GroupState:
+        context, receiver, tally = self._context, self._receivers.get(key), self._sender.tallies.get(key)
+        problems = receiver.problems() if receiver is not None else {}
+        if self._unsupported:
+            problems[FailoverReason.KERNEL_UNSUPPORTED] = self._unsupported
+        if why := self._listener.problems.get(context.clusters[key[0]].port):
+            problems[FailoverReason.NOT_RUNNING] = why
+        entries, lag_ms = None if tally is None else max(0, tally.entries), self._sender.lag_ms(key)
+        if receiver is not None:
+            entries = None if receiver.pong is None else receiver.pong.entries
+            lag_ms = None if receiver.lag_s is None else round(receiver.lag_s * 1000)
+        counted = {field: context.counters[key, field] for field in ("sent", "received", "refused")}
+        tally = tally if tally is not None and context.owns(key) else Tally()
+        return GroupState(
+            key,
+            context.groups[key].owner,
+            in_sync=receiver is not None and FailoverReason.NOT_IN_SYNC not in problems,
+            problems=problems,
+            counts=ConnectionCounts(entries, lag_ms, **counted),
+            masqueraded=max(0, tally.masqueraded),
+            masquerade_address=str(ipaddress.ip_address(tally.address)) if tally.address else "",
+        )
+
+
+async def _run() -> None:
+    reader = asyncio.StreamReader(LINE_MAX)
+    await asyncio.get_running_loop().connect_read_pipe(lambda: asyncio.StreamReaderProtocol(reader), sys.stdin)
+    async with asyncio.TaskGroup() as tasks:
+        sync = Sync(Context(Table(), tasks))
+        while (line := await reader.readline()).endswith(b"\n"):
+            sync.follow(msgspec.json.decode(line, type=Orders))
+        await asyncio.sleep(FAREWELL_S)
+        os._exit(0)
+
+
+def main() -> None:
+    """Run until the daemon has ended."""
+    # systemd signals all processes of a service, but the daemon needs this one until it has handed over its groups.
+    for number in (signal.SIGTERM, signal.SIGINT, signal.SIGHUP):
+        signal.signal(number, signal.SIG_IGN)
+    resource.setrlimit(resource.RLIMIT_DATA, (HEAP_MAX, HEAP_MAX))
+    with contextlib.suppress(OSError):
+        Path("/proc/self/comm").write_text("connections")
+        Path("/proc/self/oom_score_adj").write_text("1000")
+    asyncio.run(_run(), debug=False)
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,255 @@
+"""Entries of the connection table as ctnetlink reports them, and the requests that copy them. Pure.
+
+This slices bytes, because pyroute2 needs 128 µs to decode an entry. The numbers are those of
+linux/netfilter/nfnetlink_conntrack.h and nf_conntrack_common.h.
+"""
+
+from __future__ import annotations
+
+import socket
+import struct
+from collections.abc import Iterator
+
+HEADER = struct.Struct("=IHHII")
+"""struct nlmsghdr: length, type, flags, sequence number, port ID. struct nfgenmsg follows, with the family first."""
+NEW, GET, DELETE, GET_STATISTICS = 0x100, 0x101, 0x102, 0x105
+REQUEST, EXCLUSIVE, DUMP, CREATE = 0x1, 0x200, 0x300, 0x400
+
+PASS_S = 100
+"""The time between two complete copies. Traffic extends the timeout of an entry without an event."""
+MARGIN_S = 250
+"""How much longer than its original a copy lives, so that it lasts until the next complete copy, even a late one."""
+ESTABLISHED_MIN_S = 7_440
+"""The least timeout of the copy of an established TCP connection (RFC 5382, REQ-5). That of the original is 300 s for
+as long as data is not acknowledged."""
+
+_ATTRIBUTE = struct.Struct("=HH")
+_START = struct.Struct("=IHH")
+_NUMBER = struct.Struct("!I")
+_NESTED, _TYPE_MASK = 0x8000, 0x3FFF
+_ORIGINAL, _REPLY, _STATUS, _PROTOINFO, _HELPER, _NAT_SOURCE, _TIMEOUT, _MARK = range(1, 9)
+_NAT_DESTINATION, _MASTER, _SEQUENCE_ORIGINAL, _SEQUENCE_REPLY, _ZONE, _LABELS, _SYNPROXY = 13, 14, 15, 16, 18, 22, 24
+_UNCHANGED = (_MARK, _HELPER, _SEQUENCE_ORIGINAL, _SEQUENCE_REPLY, _LABELS, _SYNPROXY)
+"""Attributes that are copied as they are."""
+_EXPECTED, _SEEN_REPLY, _ASSURED, _CONFIRMED, _SOURCE_NAT, _DESTINATION_NAT = 1, 2, 4, 8, 16, 32
+_TCP, _LIBERAL = 1, 8
+_ESTABLISHED, _FIN_WAIT, _CLOSE_WAIT = 3, 4, 5
+_TUPLES_AT = HEADER.size + 4
+_ADDRESS_BYTES: dict[int, int] = {socket.AF_INET: 4, socket.AF_INET6: 16}
+_ICMP = (socket.IPPROTO_ICMP, socket.IPPROTO_ICMPV6)
+_WITH_PORTS = (socket.IPPROTO_TCP, socket.IPPROTO_UDP, socket.IPPROTO_GRE, socket.IPPROTO_SCTP, socket.IPPROTO_UDPLITE)
+
+Ends = tuple[bytes, bytes, bytes, bytes]
+"""The source and the destination of a connection, and those of its replies."""
+
+
+class Malformed(ValueError):
+    """Data that neither a kernel nor a member produces."""
+
+
+def _attribute(kind: int, value: bytes) -> bytes:
+    return _ATTRIBUTE.pack(len(value) + 4, kind) + value + bytes(-len(value) % 4)
+
+
+def _nested(kind: int, *members: bytes) -> bytes:
+    return _attribute(kind | _NESTED, b"".join(members))
+
+
+_WINDOWS_IGNORED = b"".join(_attribute(direction, bytes((_LIBERAL, _LIBERAL))) for direction in (4, 5))
+_TCP_STATES = [_nested(_PROTOINFO, _nested(_TCP, _attribute(1, bytes([n])), _WINDOWS_IGNORED)) for n in range(256)]
+"""The protocol information of a copy, by TCP state. A copy cannot follow the windows, so it must not check them."""
+_MASTER_KIND = _ATTRIBUTE.pack(0, _MASTER | _NESTED)[2:]
+_STATUS_HEAD, _TIMEOUT_HEAD = (_ATTRIBUTE.pack(8, kind) for kind in (_STATUS, _TIMEOUT))
+
+
+def split(data: bytes) -> Iterator[bytes]:
+    """Yield the netlink messages in a datagram or a part of the stream. Raises Malformed."""
+    at, end = 0, len(data)
+    while at < end:
+        length = _START.unpack_from(data, at)[0] if end - at >= _TUPLES_AT else 0
+        if not _TUPLES_AT <= length <= end - at or length % 4:
+            raise Malformed("the length of an entry is wrong")
+        yield data[at : at + length]
+        at += length
+
+
+def ends(message: bytes) -> Ends:
+    """Return the addresses in a message of the kernel, whose first attributes are the two tuples."""
+    reply = _TUPLES_AT + _ATTRIBUTE.unpack_from(message, _TUPLES_AT)[0]
+    if message[HEADER.size] == socket.AF_INET:
+        return message[32:36], message[40:44], message[reply + 12 : reply + 16], message[reply + 20 : reply + 24]
+    return message[32:48], message[52:68], message[reply + 12 : reply + 28], message[reply + 32 : reply + 48]
+
+
+def change(message: bytes) -> int:
+    """Return how an event changes the number of entries: 1, 0 or -1."""
+    _, kind, flags = _START.unpack_from(message)
+    return -1 if kind == DELETE else 1 if flags & CREATE else 0
+
+
+def is_deleted_by_program(message: bytes) -> bool:
+    """Return whether an event reports that a program such as conntrack has deleted an entry."""
+    _, kind, _, _, port = HEADER.unpack_from(message)
+    return bool(kind == DELETE and port)
+
+
+def may_have_master(message: bytes) -> bool:
+    """Return whether it is worth decoding a message to look for the connection that has expected this one."""
+    return _MASTER_KIND in message
+
+
+class Entry:
+    """One event of a connection, or its entry in a dump. Raises Malformed.
+
+    Each request takes a `number`, which the kernel repeats if it refuses the request.
+    """
+
+    __slots__ = ("_attributes", "_family", "change", "key", "original", "reply")
+
+    def __init__(self, message: bytes) -> None:
+        found: dict[int, bytes] = {}
+        at, end = _TUPLES_AT, len(message)
+        while at < end:
+            length, kind = _ATTRIBUTE.unpack_from(message, at)
+            following = at + (length + 3 & ~3)
+            if length < 4 or following > end:
+                raise Malformed("the length of an attribute is wrong")
+            found[kind & _TYPE_MASK], at = message[at:following], following
+        self._attributes = found
+        self._family = message[HEADER.size : _TUPLES_AT]
+        self.change = change(message)
+        self.original, self.reply = found.get(_ORIGINAL, b""), found.get(_REPLY, b"")
+        self.key = self.original + found.get(_ZONE, b"")
+        """What identifies the connection."""
+        # A request to delete without a tuple would empty the table.
+        least = 28 + 2 * _ADDRESS_BYTES.get(self._family[0], end)
+        complete = self.change < 0 or len(found.get(_STATUS, b"")) == len(found.get(_TIMEOUT, b"")) == 8
+        tuples = self.original + self.reply
+        if not (
+            complete and least <= len(self.original) <= len(self.reply) + 8 and message.startswith(tuples, _TUPLES_AT)
+        ):
+            raise Malformed("an entry is incomplete")
+
+    def follow(self, earlier: Entry) -> None:
+        """Take over what only an earlier event of the same connection says, because an update is partial."""
+        if self.change == 0 and earlier.change >= 0 and earlier.reply == self.reply:
+            self._attributes, self.change = earlier._attributes | self._attributes, earlier.change
+
+    @property
+    def answered(self) -> bool:
+        """Whether the connection has had a reply."""
+        return bool(self._status & _SEEN_REPLY)
+
+    @property
+    def is_copy(self) -> bool:
+        """Whether this is a TCP connection whose windows are not checked, as in every copy."""
+        info = self._attributes.get(_PROTOINFO, b"")
+        return self._tcp_state is not None and len(info) >= 48 and bool(info[36] & info[44] & _LIBERAL)
+
+    def is_ahead_of(self, other: Entry) -> bool:
+        """Return whether this is a later state of the connection than another one."""
+        return (self._tcp_state or 0, self._status & 6) > (other._tcp_state or 0, other._status & 6)
+
+    # -- requests
+
+    def lookup(self, number: int) -> bytes:
+        """Encode the request for the local entry of this connection."""
+        return self._request(GET, 0, number, self.key)
+
+    def master_lookup(self, number: int) -> bytes | None:
+        """Encode the request for the connection that has expected this one, such as FTP's; None: there is none."""
+        master, zone = self._attributes.get(_MASTER), self._attributes.get(_ZONE, b"")
+        return master and self._request(GET, 0, number, _nested(_ORIGINAL, master[4:]) + zone)
+
+    def deletion(self, number: int) -> bytes:
+        """Encode the request that deletes the local entry."""
+        return self._request(DELETE, 0, number, self.key)
+
+    def update(self, number: int) -> bytes:
+        """Encode the request that updates the local entry. It names the reply, so it misses one with another NAT."""
+        return self._request(NEW, 0, number, self._reply_key + self._state(_EXPECTED))
+
+    def creation(self, number: int, *, related: bool = True) -> bytes:
+        """Encode the request that creates the entry. `related`: with the connection that has expected it, if any."""
+        master = self._attributes.get(_MASTER, b"") if related else b""
+        return self._request(NEW, CREATE | EXCLUSIVE, number, self.key + self._translation() + self._state(0) + master)
+
+    def replacement(self, number: int) -> bytes:
+        """Encode the requests that delete the entries which have one of the two tuples, and then create the entry."""
+        return self.deletion(0) + self._request(DELETE, 0, 0, self._reply_key) + self.creation(number)
+
+    def unrelated_creation(self, number: int) -> bytes:
+        """Encode the request that creates the entry although the connection that has expected it is missing."""
+        return self.creation(number, related=False)
+
+    @property
+    def _reply_key(self) -> bytes:
+        return self.reply + self._attributes.get(_ZONE, b"")
+
+    @property
+    def _status(self) -> int:
+        return int.from_bytes(self._attributes[_STATUS][4:], "big")
+
+    @property
+    def _tcp_state(self) -> int | None:
+        info = self._attributes.get(_PROTOINFO, b"")
+        return info[12] if len(info) > 12 and _ATTRIBUTE.unpack_from(info, 4)[1] == _TCP | _NESTED else None
+
+    def _request(self, kind: int, flags: int, number: int, body: bytes) -> bytes:
+        return HEADER.pack(_TUPLES_AT + len(body), kind, REQUEST | flags, number, 0) + self._family + body
+
+    def _state(self, more_status: int) -> bytes:
+        found, tcp_state = self._attributes, self._tcp_state
+        timeout_s = int.from_bytes(found[_TIMEOUT][4:], "big")
+        if tcp_state in (None, _ESTABLISHED, _FIN_WAIT, _CLOSE_WAIT):  # in other states, no traffic extends it
+            timeout_s = min(max(timeout_s + MARGIN_S, ESTABLISHED_MIN_S * (tcp_state == _ESTABLISHED)), 2**31)
+        status = self._status & (_SEEN_REPLY | _ASSURED | more_status) | _CONFIRMED
+        info = found.get(_PROTOINFO, b"") if tcp_state is None else _TCP_STATES[tcp_state]
+        rest = [found[kind] for kind in _UNCHANGED if kind in found]
+        return b"".join((_STATUS_HEAD, _NUMBER.pack(status), _TIMEOUT_HEAD, _NUMBER.pack(timeout_s), info, *rest))
+
+    def _translation(self) -> bytes:
+        """Return the reply tuple and the NAT attributes of a new entry.
+
+        The kernel translates only if it changes the reply tuple itself, so that must be the one from before the NAT.
+        It keeps the translated source port if the address changes: with the original port, the kernel would compare
+        the entry with all others of the same source socket.
+        """
+        original, reply, status = self.original, self.reply, self._status
+        if not status & (_SOURCE_NAT | _DESTINATION_NAT):
+            return reply
+        size = _ADDRESS_BYTES[self._family[0]]
+        first, second = slice(12, 12 + size), slice(16 + size, 16 + 2 * size)
+        protocol = original[second.stop + 8]
+        one, two = slice(second.stop + 16, second.stop + 18), slice(second.stop + 24, second.stop + 26)
+        before = bytearray(reply)
+        before[first], before[second] = original[second], original[first]
+        source_port = destination_port = b""
+        if protocol in _WITH_PORTS:
+            source_port, destination_port, before[one] = reply[two], reply[one], original[two]
+            if original[first] == reply[second]:
+                before[two] = original[one]
+        elif protocol in _ICMP:  # the identifier of an echo request is its source port, in both directions
+            source_port, before[one] = reply[one], original[one]
+        return b"".join(
+            (
+                before,
+                _nat(_NAT_DESTINATION, reply[first], destination_port),
+                _nat(_NAT_SOURCE, reply[second], source_port),
+            )
+        )
+
+
+_NAT_HEADS = {
+    (kind, size, ports): _ATTRIBUTE.pack(8 + size + 12 * ports, kind | _NESTED) + _ATTRIBUTE.pack(4 + size, minimum)
+    for kind in (_NAT_SOURCE, _NAT_DESTINATION)
+    for size, minimum in ((4, 1), (16, 4))
+    for ports in (False, True)
+}
+_PORT_HEAD = _ATTRIBUTE.pack(12, 3 | _NESTED) + _ATTRIBUTE.pack(6, 1)
+
+
+def _nat(kind: int, address: bytes, port: bytes) -> bytes:
+    """Return the attribute for a translation to exactly this address, and to this port if there is one."""
+    head = _NAT_HEADS[kind, len(address), bool(port)] + address
+    return head + _PORT_HEAD + port + b"\0\0" if port else head

@@ -1,0 +1,268 @@
+"""The owner's side: read the kernel's events and dumps, and send each entry to the standbys of its group."""
+
+from __future__ import annotations
+
+import asyncio
+import collections
+import contextlib
+import dataclasses
+import ipaddress
+import time
+from collections.abc import Callable, Collection, Iterable
+
+from vyos_agent.connections import entry, table
+from vyos_agent.connections.context import Context
+from vyos_agent.connections.entry import Malformed
+from vyos_agent.connections.stream import BODY_MAX, LINGER_S, Hello, Kind, Ping, Pong, Stream, decode
+from vyos_agent.edge.kernel.rtnetlink import Kernel
+from vyos_api.states_and_reasons import SyncError
+from vyos_api.sync_protocol import GroupKey
+
+BATCH_S = 0.01
+"""How long events are collected. Connections that are younger than this do not survive a loss of power."""
+PAUSE_S = 0.2
+"""The least time between two complete copies, however often standbys ask for one."""
+STALL_S = 2.0
+"""How long a complete copy waits for one standby. The changes for all others wait, too."""
+UNSENT_MAX, ALL_UNSENT_MAX = 8 << 20, 24 << 20
+"""The bytes that may wait for one standby, and for all. The first is 2 s of 20,000 changes in a second."""
+QUIET_S = 10.0
+"""A standby that sends no PING for this long is gone."""
+PINGS_MAX = 100
+"""In QUIET_S. A standby sends 20."""
+
+
+@dataclasses.dataclass(slots=True)
+class Tally:
+    """The connections of one group on this node, by the last dump and the events since."""
+
+    entries: int = 0
+    masqueraded: int = 0
+    address: bytes = b""
+    """An address of this node to which they are translated."""
+
+
+@dataclasses.dataclass(slots=True, eq=False)
+class _Standby:
+    key: GroupKey
+    member: str
+    stream: Stream
+    lag_ms: int = 0
+    waits: bool = True
+    """For a complete copy."""
+    released: bool = False
+    """Whether this node has ceased to own the group since the stream began."""
+
+
+class Sender:
+    """The streams of all groups that this node owns."""
+
+    def __init__(self, context: Context, on_deleted: Callable[[Iterable[GroupKey | None]], None]) -> None:
+        """`on_deleted(groups)` is called when another program may have deleted copies that this node has received."""
+        self._on_deleted = on_deleted
+        self.tallies: dict[GroupKey, Tally] = {}
+        """For the groups that have a stream, from their first complete copy on."""
+        self._context = context
+        self._standbys: dict[GroupKey, dict[str, _Standby]] = {}
+        self._kernel = Kernel()
+        self._wake = asyncio.Event()
+        self._refresh_s = self._pause_s = 0.0
+
+    def follow(self) -> None:
+        """Apply new orders."""
+        context = self._context
+        for tally in (tally for tally in self.tallies.values() if tally.address not in context.classifier.own):
+            tally.masqueraded = 0  # the kernel has deleted them with the address
+        for standby in self._all():
+            if standby.key not in context.groups or standby.member not in context.groups[standby.key].members:
+                standby.stream.close()
+                continue
+            standby.stream.close_unless(context.credentials[standby.key[0]].trusted)
+            standby.waits |= standby.key in context.redefined and not standby.released
+            if not (standby.released or context.owns(standby.key)):
+                standby.released, standby.waits = True, False
+                asyncio.get_running_loop().call_later(LINGER_S, standby.stream.close)
+        self._wake.set()
+
+    async def serve(self, key: GroupKey, hello: Hello, stream: Stream) -> None:
+        """Send a group's entries over a stream, until that ends. Raises what `Stream` raises."""
+        group = self._context.groups.get(key)
+        if group is None or not self._context.owns(key) or hello.owner != group.owner or hello.epoch > group.epoch:
+            return
+        if hello.member not in group.members:
+            return
+        standby, others = _Standby(key, hello.member, stream), self._standbys.setdefault(key, {})
+        if hello.member in others:
+            others[hello.member].stream.close()
+        others[hello.member] = standby
+        self._context.table.want_events(wanted=True)
+        self._wake.set()
+        try:
+            await self._answer_pings(standby)
+        finally:
+            self._forget(standby)
+
+    def lag_ms(self, key: GroupKey) -> int | None:
+        """Return the longest lag that a standby of a group has reported; None: none has a stream."""
+        return max((standby.lag_ms for standby in self._standbys.get(key, {}).values()), default=None)
+
+    async def run(self) -> None:
+        """Send events and complete copies for ever."""
+        loop, events = asyncio.get_running_loop(), self._context.table.events
+        while True:
+            if time.monotonic() >= self._refresh_s:
+                self._refresh_s = time.monotonic() + entry.PASS_S
+                self._await_copies()
+            waiting = [standby for standby in self._all() if standby.waits]
+            if waiting and time.monotonic() >= self._pause_s:
+                await self._copy(waiting)
+                self._pause_s = time.monotonic() + PAUSE_S
+                continue
+            found = self._read_events()
+            self._send_events(found)
+            await asyncio.sleep(0 if len(found) == table.EVENTS_MAX else BATCH_S)
+            if not (found or any(standby.waits for standby in self._all())):
+                self._wake.clear()
+                loop.add_reader(events, self._wake.set)
+                with contextlib.suppress(TimeoutError):
+                    async with asyncio.timeout(self._refresh_s - time.monotonic()):
+                        await self._wake.wait()
+                loop.remove_reader(events)
+
+    def _all(self) -> list[_Standby]:
+        return [standby for members in self._standbys.values() for standby in members.values()]
+
+    def _forget(self, standby: _Standby) -> None:
+        if self._standbys.get(standby.key, {}).get(standby.member) is standby:
+            del self._standbys[standby.key][standby.member]
+            if not self._standbys[standby.key]:
+                del self._standbys[standby.key]
+                self.tallies.pop(standby.key, None)
+            self._context.table.want_events(wanted=bool(self._standbys))
+
+    def _disconnect(self, standby: _Standby) -> None:
+        self._context.errors[SyncError.SLOW] += 1
+        standby.stream.close()
+        self._forget(standby)
+
+    async def _answer_pings(self, standby: _Standby) -> None:
+        times_s: collections.deque[float] = collections.deque(maxlen=PINGS_MAX)
+        while True:
+            kind, body = await standby.stream.receive(QUIET_S, body_max=1024)
+            times_s.append(time.monotonic())
+            if len(times_s) == PINGS_MAX and times_s[-1] - times_s[0] < QUIET_S:
+                raise Malformed("too many records")
+            if kind == Kind.PING:
+                standby.lag_ms = decode(body, Ping).lag_ms
+                tally = self.tallies.get(standby.key)
+                self._send(
+                    standby, Kind.PONG, Pong(None if tally is None else max(0, tally.entries), self._context.host)
+                )
+
+    def _await_copies(self) -> None:
+        for standby in self._all():
+            standby.waits = not standby.released
+
+    async def _copy(self, standbys: Collection[_Standby]) -> None:
+        """Send all entries to these standbys, and the events meanwhile to all."""
+        for standby in standbys:
+            standby.waits = False
+            self._send(standby, Kind.BEGIN)
+        tallies = {key: Tally() for key in self._standbys}
+        with contextlib.closing(table.dump()) as parts:
+            while True:
+                # The kernel has read the next part already. Events that are newer must follow it, or they would be
+                # undone. Those that are older may follow it, too, because the newer ones come after them.
+                events = self._read_events()
+                while len(events) % table.EVENTS_MAX == 0 and (more := events and self._read_events()):
+                    events += more
+                if (part := next(parts, None)) is not None:
+                    self._send_entries(standbys, self._sort(part, tallies, counts=1))
+                self._send_events(events)
+                if part is None:
+                    break
+                await self._drain(standbys)
+        self.tallies |= {key: tally for key, tally in tallies.items() if key in self._standbys}
+        for standby in standbys:
+            self._send(standby, Kind.END)
+
+    async def _drain(self, standbys: Iterable[_Standby]) -> None:
+        await asyncio.sleep(0)
+        for standby in standbys:
+            try:
+                if standby.stream.unsent_bytes:
+                    async with asyncio.timeout(STALL_S):
+                        await standby.stream.drain()
+            except TimeoutError:
+                self._disconnect(standby)
+            except OSError:
+                standby.stream.close()
+
+    def _read_events(self) -> list[bytes]:
+        try:
+            events = self._context.table.read_events()
+        except table.EventsLost:
+            self._on_deleted(() if self._standbys else self._context.groups)
+            self._context.errors[SyncError.EVENTS_LOST] += 1
+            self._await_copies()
+            for standby in self._all():
+                self._send(standby, Kind.LOST)
+            return []
+        if len(self._standbys) < len(self._context.groups):
+            self._on_deleted(
+                {self._context.classifier.group(entry.ends(e)) for e in events if entry.is_deleted_by_program(e)}
+            )
+        return events
+
+    def _send_events(self, events: list[bytes]) -> None:
+        if not (events and self._standbys):
+            return
+        found = self._sort(events + self._context.table.masters(events), self.tallies, counts=None)
+        lost: dict[bytes, bool] = {}
+        for key, messages in found.items():
+            owns = self._context.owns(key)
+            found[key] = [m for m in messages if entry.change(m) >= 0 or (owns and not self._has_lost_address(m, lost))]
+        self._send_entries(self._all(), found)
+
+    def _has_lost_address(self, message: bytes, known: dict[bytes, bool]) -> bool:
+        """Return whether an entry was translated to a shared address that is gone.
+
+        The kernel deletes masqueraded entries with their address, before this process learns that the group has moved.
+        """
+        address = entry.ends(message)[3]
+        if address in self._context.classifier.shared and address not in known:
+            path = self._kernel.route(str(ipaddress.ip_address(address)))
+            known[address] = path is None or not path.local
+        return known.get(address, False)
+
+    def _sort(
+        self, messages: list[bytes], tallies: dict[GroupKey, Tally], counts: int | None
+    ) -> dict[GroupKey, list[bytes]]:
+        """Return the messages by group, and count them: each as `counts`, or as the change of its event."""
+        classifier = self._context.classifier
+        found: dict[GroupKey, list[bytes]] = {key: [] for key in self._standbys}
+        for message in messages:
+            ends = entry.ends(message)
+            if (key := classifier.group(ends)) is not None:
+                if key in found:
+                    found[key].append(message)
+            elif (key := classifier.masqueraded(ends)) is not None and key in tallies:
+                tallies[key].masqueraded += counts or entry.change(message)
+                tallies[key].address = ends[3]
+        for key in found.keys() & tallies.keys():
+            tallies[key].entries += len(found[key]) if counts else sum(map(entry.change, found[key]))
+        return found
+
+    def _send_entries(self, standbys: Iterable[_Standby], found: dict[GroupKey, list[bytes]]) -> None:
+        step = BODY_MAX // 1024  # no message is longer than 1 KiB
+        for standby in standbys:
+            messages = found.get(standby.key, [])
+            for begin in range(0, len(messages), step):
+                self._send(standby, Kind.ENTRIES, b"".join(messages[begin : begin + step]))
+            self._context.counters[standby.key, "sent"] += len(messages)
+
+    def _send(self, standby: _Standby, kind: Kind, body: bytes | Pong = b"") -> None:
+        standby.stream.send(kind, body)
+        streams = sum(map(len, self._standbys.values())) or 1
+        if standby.stream.unsent_bytes > min(UNSENT_MAX, ALL_UNSENT_MAX // streams):
+            self._disconnect(standby)

@@ -1,0 +1,173 @@
+"""The kernel's table of tracked connections: its events, its dumps, and batches of changes. No call waits for long."""
+
+from __future__ import annotations
+
+import contextlib
+import errno
+import os
+import socket
+import struct
+from collections.abc import Callable, Collection, Generator, Iterable, Iterator, Sequence
+
+from vyos_agent.connections import entry
+from vyos_agent.connections.entry import HEADER, Entry
+from vyos_agent.edge import socket_filter
+
+BATCH_MAX = 256
+"""Entries in one datagram. Their refusals must fit into the receive buffer."""
+EVENT_BYTES = 16 << 20
+"""The buffer for events. The kernel doubles it, and then holds about 30,000."""
+EVENTS_MAX = 2_000
+"""Events that are read at a time, so that other work is not delayed."""
+
+_NETLINK_NETFILTER, _SOL_NETLINK, _CAP_ACK, _SO_SNDBUFFORCE, _SO_RCVBUFFORCE = 12, 270, 10, 32, 33
+_EVENT_GROUPS = 0b111
+"""New, updated and deleted entries."""
+_ERROR, _DONE = 2, 3
+_REFUSAL = struct.Struct("=4xH2xI4xi")
+"""The type and the sequence number of an answer, and its error if it is a refusal."""
+_PORT_AT = 12
+_DUMP_BYTES = 1 << 15
+"""The most that the kernel puts into one datagram of a dump."""
+
+Step = Callable[[Entry, int], bytes]
+_NEXT_STEP: dict[Step, Step] = {
+    Entry.update: Entry.creation,
+    Entry.creation: Entry.replacement,
+    Entry.replacement: Entry.unrelated_creation,
+}
+"""What to try if the kernel refuses a request. So no record of the local entries is needed."""
+_FIRST_STEP: dict[int, Step] = {-1: Entry.deletion, 0: Entry.update, 1: Entry.creation}
+
+
+class EventsLost(Exception):
+    """The kernel has dropped events, because they were not read in time."""
+
+
+class Table:
+    """The table of this network namespace. The constructor and all methods raise OSError."""
+
+    def __init__(self) -> None:
+        self._quiet, self._loud = _open(), _open()
+        """Changes by the first are not reported as events."""
+        # Even a standby listens: only entries that were created while somebody listened ever cause an event.
+        self.events = _open(_EVENT_GROUPS, EVENT_BYTES)
+        self.want_events(wanted=False)
+
+    def probe(self) -> None:
+        """Raise OSError if the kernel cannot be asked for connections."""
+        self._ask(HEADER.pack(20, entry.GET_STATISTICS, entry.REQUEST, 1, 0) + bytes(4))
+
+    def want_events(self, *, wanted: bool) -> None:
+        """Set whether the events that packets and timeouts cause are received. Those of other programs always are."""
+        own = [(socket_filter.LD_W, _PORT_AT), (socket_filter.JEQ, socket.htonl(self._quiet.getsockname()[0]))]
+        of_kernel = [(socket_filter.LD_W, _PORT_AT), (socket_filter.JEQ, 0)]
+        socket_filter.attach(self.events, socket_filter.all_except(own, *([] if wanted else [of_kernel])))
+
+    def read_events(self) -> list[bytes]:
+        """Return the oldest events. Raises EventsLost, and then discards the remaining ones."""
+        found: list[bytes] = []
+        try:
+            for _ in range(EVENTS_MAX):
+                found.append(self.events.recv(4096))
+        except BlockingIOError:
+            pass
+        except OSError as error:
+            if error.errno != errno.ENOBUFS:
+                raise
+            for _ in _queued(self.events):  # the kernel drops all events until the queue is empty
+                pass
+            raise EventsLost from None
+        return found
+
+    def write(self, entries: Collection[Entry], *, loud: bool = False) -> list[int]:
+        """Make the local entries match these. Returns the error number of each one that the kernel has refused.
+
+        `loud`: the changes cause events, as if packets had made them.
+        """
+        refused: list[int] = []
+        pending = [(each, _FIRST_STEP[each.change]) for each in entries]
+        while pending:
+            tried, pending = pending, []
+            for each, step, error in self._change(self._loud if loud else self._quiet, tried):
+                if step in _NEXT_STEP and error != errno.ENOMEM:
+                    pending.append((each, _NEXT_STEP[step]))
+                elif step is not Entry.deletion:
+                    refused.append(error)
+        return refused
+
+    def delete(self, entries: Iterable[Entry]) -> None:
+        """Delete the local entries of these connections."""
+        self._change(self._quiet, [(each, Entry.deletion) for each in entries])
+
+    def get(self, connection: Entry) -> Entry | None:
+        """Return the local entry of a connection."""
+        try:
+            return Entry(self._ask(connection.lookup(1)))
+        except (OSError, entry.Malformed):  # an entry without a timeout is about to be deleted
+            return None
+
+    def masters(self, events: Iterable[bytes]) -> list[bytes]:
+        """Return the entries of the connections that have expected those of these events.
+
+        A helper that rewrites an address in such a connection shifts its sequence numbers, which causes no event.
+        """
+        found = []
+        for event in filter(entry.may_have_master, events):
+            with contextlib.suppress(OSError, entry.Malformed):  # it has ended
+                if request := Entry(event).master_lookup(1):
+                    found.append(self._ask(request))
+        return found
+
+    def _ask(self, request: bytes) -> bytes:
+        self._quiet.send(request)
+        answer = self._quiet.recv(4096)
+        kind, _, error = _REFUSAL.unpack_from(answer)
+        if kind == _ERROR:
+            raise OSError(-error, os.strerror(-error))
+        return answer
+
+    @staticmethod
+    def _change(sock: socket.socket, changes: Sequence[tuple[Entry, Step]]) -> list[tuple[Entry, Step, int]]:
+        """Send requests, and return the refused ones. The kernel has answered when `send` returns."""
+        refused = []
+        for begin in range(0, len(changes), BATCH_MAX):
+            batch = changes[begin : begin + BATCH_MAX]
+            sock.send(b"".join([step(each, number) for number, (each, step) in enumerate(batch, 1)]))
+            for _, number, error in map(_REFUSAL.unpack_from, _queued(sock)):
+                if number:
+                    refused.append((*batch[number - 1], -error))
+        return refused
+
+
+def dump() -> Generator[list[bytes], None, None]:
+    """Yield all entries, about 150 at a time. The kernel reads the next ones as soon as it has delivered some."""
+    with _open() as sock:
+        sock.setblocking(True)
+        sock.send(HEADER.pack(20, entry.GET, entry.REQUEST | entry.DUMP, 0, 0) + bytes(4))
+        while True:
+            messages = list(entry.split(sock.recv(_DUMP_BYTES)))
+            kind, _, error = _REFUSAL.unpack_from(messages[-1])
+            if kind in (_ERROR, _DONE) and error:
+                raise OSError(-error, os.strerror(-error))
+            yield messages[:-1] if kind == _DONE else messages
+            if kind == _DONE:
+                return
+
+
+def _open(groups: int = 0, receive_bytes: int = 2 << 20) -> socket.socket:
+    with contextlib.ExitStack() as failed:
+        sock = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW | socket.SOCK_NONBLOCK, _NETLINK_NETFILTER)
+        failed.callback(sock.close)
+        sock.setsockopt(socket.SOL_SOCKET, _SO_RCVBUFFORCE, receive_bytes)
+        sock.setsockopt(socket.SOL_SOCKET, _SO_SNDBUFFORCE, 1 << 20)
+        sock.setsockopt(_SOL_NETLINK, _CAP_ACK, 1)
+        sock.bind((0, groups))
+        failed.pop_all()
+    return sock
+
+
+def _queued(sock: socket.socket) -> Iterator[bytes]:
+    with contextlib.suppress(BlockingIOError):
+        while True:
+            yield sock.recv(4096)

@@ -1,0 +1,39 @@
+"""What this member's frames say about its copy of a group's connections (docs/protocol.md, section 29).
+
+The copy falls behind as soon as the owner dies, long before the takeover. The other candidates must still know which
+member had a good one, so a loss counts only when the owner has been heard after it.
+"""
+
+from __future__ import annotations
+
+from vyos_agent.core.election.snapshot import GroupView
+
+
+class ConnectionCopy:
+    """This member's copy of the connections of one group."""
+
+    def __init__(self) -> None:
+        self.in_sync = False
+        """Whether it is complete and current, or was so when an owner was last heard."""
+        self.missed = False
+        """Whether this member has taken the group from another owner without being in sync."""
+        self._lost_ms: int | None = None
+
+    @property
+    def in_doubt(self) -> bool:
+        """Whether the copy has fallen behind, and the owner's next frame is awaited."""
+        return self._lost_ms is not None
+
+    def update(self, view: GroupView, now: int, *, enabled: bool, current: bool) -> None:
+        """Record whether the copy is `current`. That of an owner is, because it is the original ([SYNC-1])."""
+        if current or not enabled:
+            self.in_sync, self._lost_ms = enabled, None
+        elif self.in_sync:
+            lost_ms = self._lost_ms = now if self._lost_ms is None else self._lost_ms
+            owners = (view.standings.get(claim.owner) for claim in view.claims)
+            if any(owner is None or owner.peer.last_ms > lost_ms for owner in owners):
+                self.in_sync, self._lost_ms = False, None
+
+    def claimed(self, *, first: bool) -> None:
+        """Record that this member takes the group. `first`: it knows of no owner before."""
+        self.missed = not (first or self.in_sync)

@@ -1,0 +1,153 @@
+"""Order the sync process to copy the connections of each group from its owner, and report what it achieves."""
+
+from __future__ import annotations
+
+import asyncio
+import ipaddress
+import logging
+from collections.abc import Iterator, Sequence
+
+from vyos_agent.core.events import InSync
+from vyos_agent.core.report import GroupReport
+from vyos_agent.edge.followers.follower import Change, Follower, Member, Notice, PeerAddress
+from vyos_agent.edge.host.sync_process import SyncProcess
+from vyos_agent.edge.kernel.link_monitor import Links
+from vyos_agent.edge.process.clock import now
+from vyos_api.control_protocol import ConnectionCounts, Deviation
+from vyos_api.node_config import Group
+from vyos_api.runtime.log_format import About
+from vyos_api.states_and_reasons import OWNING, DeviationKind, FailoverReason
+from vyos_api.sync_protocol import ClusterOrder, GroupOrder, GroupState, Path
+
+logger = logging.getLogger(__name__)
+
+CATCH_UP_S = 60.0
+"""How long a member that has just started is not ready while it lacks the connections. A rollout waits for it."""
+RECOUNT_MS = 30_000
+"""How long a number in a message stays, because each new message is a write to the status."""
+
+
+class ConnectionFollower(Follower):
+    """The connection sync of one cluster."""
+
+    def __init__(self, member: Member, process: SyncProcess, links: Links) -> None:
+        self.catching_up = any(self._syncs(member, group) for group in member.desired.core.groups)
+        """Whether this member has just started, and still waits for its first copy of a group's connections."""
+        self._member = member
+        self._process = process
+        self._links = links
+        self._id = member.desired.core.cluster_id.hex()
+        self._owners: dict[str, str | None] = {}
+        """For each group whose connections this member sends or receives."""
+        self._in_sync: frozenset[str] = frozenset()
+        self._lost: frozenset[str] = frozenset()
+        self._deviations: list[Deviation] = []
+        self._masquerades: dict[str, tuple[int, str]] = {}
+        """By group: until when a message stays, and the message."""
+        self._limit = asyncio.get_running_loop().call_later(CATCH_UP_S, self._caught_up) if self.catching_up else None
+        process.listeners.add(self._review)
+
+    def observe(self, notice: Notice) -> None:
+        if notice in (Change.REPORT, Change.NODE_ADDRESSES):
+            self._order()
+            self._review()
+
+    def deviations(self) -> list[Deviation]:
+        return self._deviations
+
+    def counts(self) -> dict[str, ConnectionCounts]:
+        """Return the numbers of each group that has connection sync."""
+        return {name: state.counts if (state := self._state(name)) else ConnectionCounts() for name in self._owners}
+
+    async def close(self, *, keep: bool) -> None:
+        if self._limit is not None:
+            self._limit.cancel()
+        self._owners = {}
+        self._process.listeners.discard(self._review)
+        self._process.forget(self._id)
+
+    @staticmethod
+    def _syncs(member: Member, group: Group) -> bool:
+        return group.connection_sync is not None and member.desired.core.me in group.members
+
+    def _order(self) -> None:
+        desired, peers = self._member.desired, self._member.peer_addresses()
+        wanted = any(group.connection_sync for group in desired.core.groups)
+        reports = {group.name: group for group in self._member.node.report().groups} if wanted else {}
+        groups = tuple(self._group(group, reports.get(group.name), peers) for group in desired.core.groups)
+        self._owners = {group.name: group.owner for group in groups if group.members}
+        keys = tuple(key.secret for key in sorted(desired.keys.keys, key=lambda key: key.use != "send"))
+        order = ClusterOrder(
+            self._id, desired.core.me, desired.config.port, keys, tuple(p.address for p in peers), groups
+        )
+        self._process.order(desired.config.cluster, order)
+        before, self._lost = self._lost, frozenset(name for name, group in reports.items() if group.connections_lost)
+        for name in self._lost - before:
+            self._log(name).warning("connections may be lost, because this member was not in sync")
+
+    def _group(self, group: Group, report: GroupReport | None, peers: Sequence[PeerAddress]) -> GroupOrder:
+        sync, addresses = group.connection_sync, tuple(address.ip for address in group.addresses)
+        if sync is None or report is None:  # a member that was removed from the group has a report while it owns it
+            return GroupOrder(group.name, addresses, sync.networks if sync else ())
+        owner = self._member.desired.core.me if report.state in OWNING else report.owner
+        paths = tuple(
+            Path(peer.address, peer.source, link.index if (link := self._links.get(peer.interface)) else 0)
+            for peer in peers
+            if peer.member == owner and peer.source is not None and sync.interface in (None, peer.interface)
+        )
+        return GroupOrder(group.name, addresses, sync.networks, group.members, owner, report.epoch, paths)
+
+    def _state(self, name: str) -> GroupState | None:
+        """Return the process's report on a group, unless that refers to a former owner."""
+        state = self._process.states.get((self._id, name))
+        return state if state is not None and state.owner == self._owners[name] else None
+
+    def _review(self) -> None:
+        in_sync = frozenset(name for name in self._owners if (state := self._state(name)) and state.in_sync)
+        before, self._deviations = self._deviations, list(self._find_deviations())
+        if before != self._deviations:
+            self._member.deviations_changed()
+        for each in (each for each in self._deviations if each not in before and each.group):
+            self._log(each.group).log(
+                logging.INFO if each.state == FailoverReason.NOT_IN_SYNC else logging.WARNING,
+                "connections would not survive a failover: %s",
+                each.message,
+            )
+        for name in in_sync - self._in_sync:
+            self._log(name).info("in sync with %s", self._owners[name])
+        me = self._member.desired.core.me
+        if self.catching_up and all(name in in_sync or owner == me for name, owner in self._owners.items()):
+            self._caught_up()
+        if in_sync != self._in_sync:
+            self._in_sync = in_sync
+            self._member.turn(InSync(in_sync))
+
+    def _caught_up(self) -> None:
+        self.catching_up = False
+        self._member.deviations_changed()
+
+    def _find_deviations(self) -> Iterator[Deviation]:
+        kind, before, self._masquerades = DeviationKind.CONNECTIONS, self._masquerades, {}
+        if self._owners and self._process.problem:
+            yield Deviation(kind, "", FailoverReason.NOT_RUNNING, message=self._process.problem)
+        for group in self._member.desired.core.groups:
+            state = self._state(group.name) if group.name in self._owners else None
+            for reason, message in state.problems.items() if state else ():
+                yield Deviation(kind, "", reason, group.name, message)
+            if state is not None and state.masqueraded:
+                kept = before.get(group.name, (0, ""))
+                self._masquerades[group.name] = (
+                    kept if now() < kept[0] else (now() + RECOUNT_MS, self._advice(group, state))
+                )
+                yield Deviation(kind, "", FailoverReason.OWN_ADDRESS, group.name, self._masquerades[group.name][1])
+
+    def _advice(self, group: Group, state: GroupState) -> str:
+        own = ipaddress.ip_address(state.masquerade_address)
+        beside = (a.ip for a in group.addresses if own in ipaddress.ip_network(f"{a.ip}/{a.prefix}", strict=False))
+        shared = next(beside, None)
+        cure = f"use `snat to {shared}`" if shared else "add an address of that network to the group, and use `snat to`"
+        count = "1 connection is" if state.masqueraded == 1 else f"{state.masqueraded} connections are"
+        return f"{count} translated to {self._member.desired.core.me}'s own address {own}: {cure}"
+
+    def _log(self, group: str) -> About:
+        return About(logger, f"{self._member.desired.config.cluster}/{group}")

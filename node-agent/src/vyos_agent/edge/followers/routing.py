@@ -1,0 +1,107 @@
+"""Report the routes and rules that the kernel refuses, and let the address worker try them again.
+
+A refusal counts as a failed check, so a better member gets the group. The former owner cannot try again, and would get
+the group back only to fail again. It therefore keeps the refusal until something has changed that may cure it.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import dataclasses
+import ipaddress
+import logging
+from collections.abc import Callable, Iterator
+
+from vyos_agent.core.events import Held, Refused
+from vyos_agent.edge.followers.follower import Change, Follower, Member, Notice
+from vyos_agent.edge.kernel.link_monitor import Links
+from vyos_agent.edge.kernel.node_addresses import NodeAddresses
+from vyos_agent.edge.kernel.objects import Refusals
+from vyos_agent.edge.process.clock import now
+from vyos_api.control_protocol import Deviation
+from vyos_api.node_config import Group, KernelObject, Route
+from vyos_api.runtime.log_format import About
+from vyos_api.states_and_reasons import DeviationKind
+
+logger = logging.getLogger(__name__)
+
+GRACE_MS = 2_000
+"""How long a refusal must last before it counts. A host service of the group may still be creating the interface."""
+RETRY_S = 2.0
+
+
+@dataclasses.dataclass(frozen=True, slots=True)
+class _Refusal:
+    reasons: dict[KernelObject, str]
+    circumstances: object
+    """What the kernel's answer may depend on."""
+
+
+class RoutingFollower(Follower):
+    """The refused routes and rules of one cluster."""
+
+    def __init__(self, member: Member, links: Links, addresses: NodeAddresses, try_again: Callable[[], None]) -> None:
+        self._member = member
+        self._links = links
+        self._addresses = addresses
+        self._try_again = try_again
+        self._latest: Refusals = {}
+        self._since_ms: dict[str, int] = {}
+        """For each group that is owned here and has a refused object."""
+        self._refusals: dict[str, _Refusal] = {}
+        """Those that count, by group."""
+        self._timer: asyncio.TimerHandle | None = None
+
+    def configure(self) -> list[Refused]:
+        return [Refused(frozenset(self._refusals))] if self._judge() else []
+
+    def observe(self, notice: Notice) -> None:
+        if isinstance(notice, Held):
+            self._latest = notice.refused
+            self._since_ms = {name: self._since_ms.get(name, now()) for name, found in self._latest.items() if found}
+            if self._since_ms and self._timer is None:
+                self._timer = asyncio.get_running_loop().call_later(RETRY_S, self._retry)
+        if isinstance(notice, Held) or notice in (Change.INTERFACES, Change.NODE_ADDRESSES):
+            self._report()
+
+    def deviations(self) -> Iterator[Deviation]:
+        for group, refusal in self._refusals.items():
+            for found, why in refusal.reasons.items():
+                yield Deviation(DeviationKind.ROUTING, found.text, "Refused", group, why)
+
+    async def close(self, *, keep: bool) -> None:
+        if self._timer is not None:
+            self._timer.cancel()
+
+    def _retry(self) -> None:
+        self._timer = asyncio.get_running_loop().call_later(RETRY_S, self._retry) if self._since_ms else None
+        self._try_again()
+        self._report()
+
+    def _report(self) -> None:
+        if self._judge():
+            self._member.turn(Refused(frozenset(self._refusals)))
+
+    def _judge(self) -> bool:
+        """Decide which refusals count. Returns whether they have changed."""
+        if not (self._since_ms or self._refusals):
+            return False
+        before, self._refusals = self._refusals, {}
+        for group in self._member.desired.core.groups:
+            name, known = group.name, before.get(group.name)
+            reasons = {found: why for found, why in self._latest.get(name, {}).items() if found in group.objects}
+            if reasons and (known is not None or now() >= self._since_ms[name] + GRACE_MS - 1):
+                self._refusals[name] = _Refusal(reasons, self._circumstances(group))
+                for found in reasons.keys() - (known.reasons if known else {}).keys():
+                    log = About(logger, f"{self._member.desired.config.cluster}/{name}")
+                    log.warning("cannot add %s: %s; trying again", found.text, reasons[found])
+            elif known is not None and name not in self._latest and known.circumstances == self._circumstances(group):
+                self._refusals[name] = known
+        return self._refusals != before
+
+    def _circumstances(self, group: Group) -> object:
+        """Return the group's configuration, its interfaces, and this node's addresses beside its next routers."""
+        names = [each.interface for each in (*group.addresses, *group.objects)]
+        routers = [ipaddress.ip_address(o.via) for o in group.objects if isinstance(o, Route) and o.via]
+        beside = {e for e in self._addresses.entries if any(router in e.network for router in routers)}
+        return group.addresses, group.objects, [self._links.get(name) for name in names], beside

@@ -1,0 +1,103 @@
+"""How copies of the connections affect moves, and routes under random faults (docs/protocol.md, section 29)."""
+
+from __future__ import annotations
+
+import pytest
+
+from sim import episode
+from sim.build import check
+from sim.cluster import D, K, cluster, hand_over, moves, transcript
+from sim.scenario import GATEWAY, Scenario
+from sim.world import World
+from vyos_api.node_config import Route
+from vyos_api.states_and_reasons import Reason
+
+LIMIT_MS = 5_000
+DEFAULT = Route("0.0.0.0/0", "192.168.0.1")
+
+
+def stall(world: World, *names: str) -> None:
+    world.stalled_copies = set(names)
+    world.run(2 * K)
+
+
+def lost(world: World, name: str) -> bool:
+    node = world.hosts[name].node
+    assert node is not None
+    return node.report().groups[0].connections_lost
+
+
+@pytest.mark.rule("SYNC-1", "SYNC-2")
+def test_takeover_prefers_a_member_that_was_in_sync_while_the_owner_lived() -> None:
+    """c's copy falls behind, too, long before the dead interval ends."""
+    world = cluster("abc", syncs=True)
+    stall(world, "b")
+    since = world.now
+    world.hosts["a"].power_off()
+    world.run(D + K)
+    assert [(who, why) for _, who, why in moves(world, since)] == [("c", Reason.PEER_DEAD)], transcript(world)
+    assert not lost(world, "c")
+
+
+@pytest.mark.rule("SYNC-2")
+def test_takeover_does_not_wait_for_a_copy_and_health_comes_first() -> None:
+    world = cluster("abc", syncs=True, checks=[check()])
+    world.hosts["c"].check("g", "web", passes=False)
+    stall(world, "b")
+    world.hosts["a"].power_off()
+    world.run(D + 100)
+    assert world.holders() == {"b"}, transcript(world)
+    assert lost(world, "b")
+
+
+@pytest.mark.rule("SYNC-3")
+@pytest.mark.parametrize("motive", ["sigterm", "maintenance", "cordon", "monitors"])
+@pytest.mark.parametrize("copied_ms", [2_000, None])
+def test_move_that_must_happen_waits_for_the_copy_for_a_limited_time(motive: str, copied_ms: int | None) -> None:
+    world = cluster(syncs=True, monitors=["192.0.2.1"])
+    stall(world, "b")
+    since = world.now
+    hand_over(world, motive, gap_ms=0)
+    world.run(copied_ms or LIMIT_MS - 100)
+    assert world.holders() == {"a"}, transcript(world)
+    world.stalled_copies = set() if copied_ms else {"b"}
+    world.run(3 * K)
+    assert world.holders() == {"b"}, transcript(world)
+    assert (world.without_holder_ms(since), lost(world, "b")) == (0, copied_ms is None)
+
+
+@pytest.mark.rule("SYNC-4")
+def test_failback_waits_without_limit_and_a_lost_copy_moves_nothing() -> None:
+    world = cluster(syncs=True, auto_failback=True)
+    stall(world, "a")
+    assert moves(world, world.now - 2 * K) == []
+    hand_over(world, "force standby")
+    world.run(K)
+    since = world.now
+    world.run(20 * D)
+    assert world.holders() == {"b"}
+    assert not [d for at, d in world.hosts["b"].decisions if at > since], "it does not even ask"
+    world.quiet.may_move(None)
+    stall(world)
+    world.run(K)
+    assert [(who, why) for _, who, why in moves(world, since)] == [("a", Reason.FAILBACK)], transcript(world)
+
+
+@pytest.mark.rule("CHECK-8")
+def test_route_that_all_members_refuse_moves_the_group_once_through_all() -> None:
+    world = cluster("abc", objects=[DEFAULT])
+    since = world.now
+    for host in world.hosts.values():
+        host.kernel.refuses_objects = True
+        host.kernel.flush_objects()
+    world.quiet.may_move(None)
+    world.run(100 * D)
+    assert [who for _, who, _ in moves(world, since)] == ["b", "c"], transcript(world)
+    assert world.without_holder_ms(since) == 0
+
+
+@pytest.mark.parametrize("seed", [f"check/{number}{GATEWAY}any" for number in range(3)])
+def test_invariants_hold_for_gateways_with_random_faults(seed: str) -> None:
+    outcome = episode.play(Scenario.drawn(seed), until_ms=600_000)
+    if outcome.broken is not None:
+        raise outcome.broken
