@@ -3,59 +3,59 @@
 
 - breaks: 'spec.groups[].services[]:rule=a host service is the name of a systemd unit: letters, digits and : _ . \ @ -'
   set:
-    spec.groups[0].services[0]: '@ssh'
+    spec.groups[0].services[1]: '@ssh'
   api:
-  - 'spec.groups[0].services[0]: Invalid value: "string": a host service is the name of a systemd unit: letters, digits and : _ . \ @ -'
+  - 'spec.groups[0].services[1]: Invalid value: "string": a host service is the name of a systemd unit: letters, digits and : _ . \ @ -'
   model:
-  - 'spec.groups[0].services[0]: a host service is the name of a systemd unit: letters, digits and : _ . \ @ -'
+  - 'spec.groups[0].services[1]: a host service is the name of a systemd unit: letters, digits and : _ . \ @ -'
 
 - breaks: 'spec.groups[].services[]:rule=a host service is the name of a systemd unit: letters, digits and : _ . \ @ -'
   set:
-    spec.groups[0].services[0]: ssh;reboot
+    spec.groups[0].services[1]: ssh;reboot
   api:
-  - 'spec.groups[0].services[0]: Invalid value: "string": a host service is the name of a systemd unit: letters, digits and : _ . \ @ -'
+  - 'spec.groups[0].services[1]: Invalid value: "string": a host service is the name of a systemd unit: letters, digits and : _ . \ @ -'
   model:
-  - 'spec.groups[0].services[0]: a host service is the name of a systemd unit: letters, digits and : _ . \ @ -'
+  - 'spec.groups[0].services[1]: a host service is the name of a systemd unit: letters, digits and : _ . \ @ -'
 
 - breaks: 'spec.groups[].services[]:rule=a host service is the name of a systemd unit: letters, digits and : _ . \ @ -'
   set:
-    spec.groups[0].services[0]: 'ssh.service '
+    spec.groups[0].services[1]: 'ssh.service '
   api:
-  - 'spec.groups[0].services[0]: Invalid value: "string": a host service is the name of a systemd unit: letters, digits and : _ . \ @ -'
+  - 'spec.groups[0].services[1]: Invalid value: "string": a host service is the name of a systemd unit: letters, digits and : _ . \ @ -'
   model:
-  - 'spec.groups[0].services[0]: a host service is the name of a systemd unit: letters, digits and : _ . \ @ -'
+  - 'spec.groups[0].services[1]: a host service is the name of a systemd unit: letters, digits and : _ . \ @ -'
 
 - breaks: 'spec.groups[].services[]:rule=an IP service needs a prefix length: ADDRESS/PREFIX[/INTERFACE[/BROADCAST]]'
   set:
-    spec.groups[0].services[0]: 192.168.0.300
+    spec.groups[0].services[1]: 192.168.0.300
   api:
-  - 'spec.groups[0].services[0]: Invalid value: "string": an IP service needs a prefix length: ADDRESS/PREFIX[/INTERFACE[/BROADCAST]]'
+  - 'spec.groups[0].services[1]: Invalid value: "string": an IP service needs a prefix length: ADDRESS/PREFIX[/INTERFACE[/BROADCAST]]'
   model:
-  - 'spec.groups[0].services[0]: an IP service needs a prefix length: ADDRESS/PREFIX[/INTERFACE[/BROADCAST]]'
+  - 'spec.groups[0].services[1]: an IP service needs a prefix length: ADDRESS/PREFIX[/INTERFACE[/BROADCAST]]'
 
 - breaks: 'spec.groups[].services[]:rule=an IP service needs a prefix length: ADDRESS/PREFIX[/INTERFACE[/BROADCAST]]'
   set:
-    spec.groups[0].services[0]: 192.168.0
+    spec.groups[0].services[1]: 192.168.0
   api:
-  - 'spec.groups[0].services[0]: Invalid value: "string": an IP service needs a prefix length: ADDRESS/PREFIX[/INTERFACE[/BROADCAST]]'
+  - 'spec.groups[0].services[1]: Invalid value: "string": an IP service needs a prefix length: ADDRESS/PREFIX[/INTERFACE[/BROADCAST]]'
   model:
-  - 'spec.groups[0].services[0]: an IP service needs a prefix length: ADDRESS/PREFIX[/INTERFACE[/BROADCAST]]'
+  - 'spec.groups[0].services[1]: an IP service needs a prefix length: ADDRESS/PREFIX[/INTERFACE[/BROADCAST]]'
 
 - breaks: 'spec.groups[].services[]:rule=an IP service needs a prefix length: ADDRESS/PREFIX[/INTERFACE[/BROADCAST]]'
   set:
-    spec.groups[0].services[0]: 2001:db8::1
+    spec.groups[0].services[1]: 2001:db8::1
   api:
-  - 'spec.groups[0].services[0]: Invalid value: "string": an IP service needs a prefix length: ADDRESS/PREFIX[/INTERFACE[/BROADCAST]]'
+  - 'spec.groups[0].services[1]: Invalid value: "string": an IP service needs a prefix length: ADDRESS/PREFIX[/INTERFACE[/BROADCAST]]'
   model:
-  - 'spec.groups[0].services[0]: an IP service needs a prefix length: ADDRESS/PREFIX[/INTERFACE[/BROADCAST]]'
+  - 'spec.groups[0].services[1]: an IP service needs a prefix length: ADDRESS/PREFIX[/INTERFACE[/BROADCAST]]'
 
 - breaks: 'spec.groups[].services[]:rule=an IP service needs a prefix length: ADDRESS/PREFIX[/INTERFACE[/BROADCAST]]'
   set:
-    spec.groups[0].services[0]: fe80:::1
+    spec.groups[0].services[1]: fe80:::1
   api:
-  - 'spec.groups[0].services[0]: Invalid value: "string": an IP service needs a prefix length: ADDRESS/PREFIX[/INTERFACE[/BROADCAST]]'
+  - 'spec.groups[0].services[1]: Invalid value: "string": an IP service needs a prefix length: ADDRESS/PREFIX[/INTERFACE[/BROADCAST]]'
   model:
-  - 'spec.groups[0].services[0]: an IP service needs a prefix length: ADDRESS/PREFIX[/INTERFACE[/BROADCAST]]'
+  - 'spec.groups[0].services[1]: an IP service needs a prefix length: ADDRESS/PREFIX[/INTERFACE[/BROADCAST]]'
 
 - breaks: spec.groups[].services[]:rule=an IP service is ADDRESS/PREFIX[/INTERFACE[/BROADCAST]] and must begin with an IPv4 or IPv6 address
   set:
@@ -429,53 +429,53 @@
 
 - breaks: 'spec.interfaces[]:rule=an interface''s name is 1 to 127 printable ASCII characters without / and :'
   set:
-    spec.interfaces[0]: .
+    spec.interfaces[1]: .
   api:
-  - 'spec.interfaces[0]: Invalid value: "string": an interface''s name is 1 to 127 printable ASCII characters without / and :'
+  - 'spec.interfaces[1]: Invalid value: "string": an interface''s name is 1 to 127 printable ASCII characters without / and :'
   model:
-  - 'spec.interfaces[0]: an interface''s name is 1 to 127 printable ASCII characters without / and :'
+  - 'spec.interfaces[1]: an interface''s name is 1 to 127 printable ASCII characters without / and :'
 
 - breaks: 'spec.interfaces[]:rule=an interface''s name is 1 to 127 printable ASCII characters without / and :'
   set:
-    spec.interfaces[0]: ..
+    spec.interfaces[1]: ..
   api:
-  - 'spec.interfaces[0]: Invalid value: "string": an interface''s name is 1 to 127 printable ASCII characters without / and :'
+  - 'spec.interfaces[1]: Invalid value: "string": an interface''s name is 1 to 127 printable ASCII characters without / and :'
   model:
-  - 'spec.interfaces[0]: an interface''s name is 1 to 127 printable ASCII characters without / and :'
+  - 'spec.interfaces[1]: an interface''s name is 1 to 127 printable ASCII characters without / and :'
 
 - breaks: 'spec.interfaces[]:rule=an interface''s name is 1 to 127 printable ASCII characters without / and :'
   set:
-    spec.interfaces[0]: eth 0
+    spec.interfaces[1]: eth 0
   api:
-  - 'spec.interfaces[0]: Invalid value: "string": an interface''s name is 1 to 127 printable ASCII characters without / and :'
+  - 'spec.interfaces[1]: Invalid value: "string": an interface''s name is 1 to 127 printable ASCII characters without / and :'
   model:
-  - 'spec.interfaces[0]: an interface''s name is 1 to 127 printable ASCII characters without / and :'
+  - 'spec.interfaces[1]: an interface''s name is 1 to 127 printable ASCII characters without / and :'
 
 - breaks: 'spec.interfaces[]:rule=an interface''s name is 1 to 127 printable ASCII characters without / and :'
   set:
-    spec.interfaces[0]: eth0/1
+    spec.interfaces[1]: eth0/1
   api:
-  - 'spec.interfaces[0]: Invalid value: "string": an interface''s name is 1 to 127 printable ASCII characters without / and :'
+  - 'spec.interfaces[1]: Invalid value: "string": an interface''s name is 1 to 127 printable ASCII characters without / and :'
   model:
-  - 'spec.interfaces[0]: an interface''s name is 1 to 127 printable ASCII characters without / and :'
+  - 'spec.interfaces[1]: an interface''s name is 1 to 127 printable ASCII characters without / and :'
 
 - breaks: 'spec.interfaces[]:rule=an interface''s name is 1 to 127 printable ASCII characters without / and :'
   set:
-    spec.interfaces[0]: 'eth0
+    spec.interfaces[1]: 'eth0
 
       '
   api:
-  - 'spec.interfaces[0]: Invalid value: "string": an interface''s name is 1 to 127 printable ASCII characters without / and :'
+  - 'spec.interfaces[1]: Invalid value: "string": an interface''s name is 1 to 127 printable ASCII characters without / and :'
   model:
-  - 'spec.interfaces[0]: an interface''s name is 1 to 127 printable ASCII characters without / and :'
+  - 'spec.interfaces[1]: an interface''s name is 1 to 127 printable ASCII characters without / and :'
 
 - breaks: 'spec.interfaces[]:rule=an interface''s name is 1 to 127 printable ASCII characters without / and :'
   set:
-    spec.interfaces[0]: lanß
+    spec.interfaces[1]: lanß
   api:
-  - 'spec.interfaces[0]: Invalid value: "string": an interface''s name is 1 to 127 printable ASCII characters without / and :'
+  - 'spec.interfaces[1]: Invalid value: "string": an interface''s name is 1 to 127 printable ASCII characters without / and :'
   model:
-  - 'spec.interfaces[0]: an interface''s name is 1 to 127 printable ASCII characters without / and :'
+  - 'spec.interfaces[1]: an interface''s name is 1 to 127 printable ASCII characters without / and :'
 
 - breaks: spec.groups[].primary:rule=a node's name is lower-case letters, digits, '-' and '.', as kubectl get nodes prints it
   set:

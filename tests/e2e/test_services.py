@@ -73,13 +73,13 @@ def place(product: Product, node: str, name: str = "web") -> None:
     kubectl("wait", f"pod/{name}", "--namespace=default", *ready, timeout_s=70)
 
 
-def ask(testbed: Testbed, port: int) -> str:
+def ask(testbed: Testbed, port: int, address: str = SHARED) -> str:
     """Return the answer that the client gets on the shared address, or '' if there is none."""
     with closing(testbed.socket("client", socket.AF_INET, socket.SOCK_STREAM)) as sock:
         sock.settimeout(2)
         try:
-            sock.connect((SHARED, port))
-            sock.sendall(f"GET / HTTP/1.0\r\nHost: {SHARED}\r\n\r\n".encode())
+            sock.connect((address, port))
+            sock.sendall(f"GET / HTTP/1.0\r\nHost: {address}\r\n\r\n".encode())
             answer = http.client.HTTPResponse(sock)
             answer.begin()
             return answer.read().decode().strip()

@@ -134,7 +134,7 @@ def test_reason_why_a_member_without_votes_claims_no_group(reporter: ClusterRepo
     reported = reporter.build(values.config(), Keyring(2, {2: b"new"}), report, ())
     (group,) = status.cluster(values.config(), reported, report, {}).groups
     assert group.waits == ("it has 1 of 2 votes; the vote of the Kubernetes API is Refused",)
-    assert status.cluster(values.config(), reported, report).votes == reported.votes
+    assert status.cluster(values.config(), reported, report, {}).votes == reported.votes
 
 
 def test_host_service_that_is_not_allowed(reporter: ClusterReporter) -> None:
