@@ -55,7 +55,7 @@ def _plot(rows: Sequence[Row], systems: Sequence[str], faults: Sequence[str], pa
     panels: list[tuple[str, Sequence[Row], str, str, Sequence[object]]] = [
         (f"Connections lost, of {trials.CONNECTIONS:,}", lost, "lost", "fault", faults),
         ("Stall of the surviving ones, ms", rows, "stall_ms", "fault", faults),
-        ("CPU time per flow, µs, by flows per socket", rows, "cpu_us", "per_socket", PER_SOCKET),
+        ("CPU time per flow, µs\nby flows from one socket", rows, "cpu_us", "per_socket", PER_SOCKET),
     ]
     figure = Figure(figsize=(13, 4), layout="constrained")
     for axes, (title, found, field, key, cases) in zip(

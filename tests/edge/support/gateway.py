@@ -174,8 +174,9 @@ class Gateway:
         (self.hooks / name).chmod(0o755)
 
     def run(self, router: Router, *command: str) -> None:
-        """Run another program on a router until the network is removed."""
-        process = subprocess.Popen(["ip", "netns", "exec", router.place, *command])
+        """Run another program on a router until the network is removed. Its output is in the router's directory."""
+        with (router.directory / f"{Path(command[0]).name}.log").open("a") as log:
+            process = subprocess.Popen(["ip", "netns", "exec", router.place, *command], stdout=log, stderr=log)
         self._others.callback(process.wait)
         self._others.callback(process.kill)
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import errno
+import functools
 import os
 import socket
 import struct
@@ -31,13 +32,14 @@ _DUMP_BYTES = 1 << 15
 """The most that the kernel puts into one datagram of a dump."""
 
 Step = Callable[[Entry, int], bytes]
+_CREATION_FIRST: Step = functools.partial(Entry.creation)
 _NEXT_STEP: dict[Step, Step] = {
+    _CREATION_FIRST: Entry.update,
     Entry.update: Entry.creation,
     Entry.creation: Entry.replacement,
     Entry.replacement: Entry.unrelated_creation,
 }
 """What to try if the kernel refuses a request. So no record of the local entries is needed."""
-_FIRST_STEP: dict[int, Step] = {-1: Entry.deletion, 0: Entry.update, 1: Entry.creation}
 
 
 class EventsLost(Exception):
@@ -50,6 +52,8 @@ class Table:
     def __init__(self) -> None:
         self._quiet, self._loud = _open(), _open()
         """Changes by the first are not reported as events."""
+        self._fills = False
+        """Whether the last entries were missing here, as in a first copy. Trying an update first doubles its time."""
         # Even a standby listens: only entries that were created while somebody listened ever cause an event.
         self.events = _open(_EVENT_GROUPS, EVENT_BYTES)
         self.want_events(wanted=False)
@@ -86,14 +90,18 @@ class Table:
         `loud`: the changes cause events, as if packets had made them.
         """
         refused: list[int] = []
-        pending = [(each, _FIRST_STEP[each.change]) for each in entries]
+        guess = _CREATION_FIRST if self._fills else Entry.update
+        first_steps = {-1: Entry.deletion, 0: guess, 1: Entry.creation}
+        pending, wrong = [(each, first_steps[each.change]) for each in entries], 0
         while pending:
             tried, pending = pending, []
             for each, step, error in self._change(self._loud if loud else self._quiet, tried):
+                wrong += step is guess
                 if step in _NEXT_STEP and error != errno.ENOMEM:
                     pending.append((each, _NEXT_STEP[step]))
                 elif step is not Entry.deletion:
                     refused.append(error)
+        self._fills ^= 2 * wrong > len(entries)
         return refused
 
     def delete(self, entries: Iterable[Entry]) -> None:
