@@ -121,7 +121,12 @@ def test_connections_survive_every_kind_of_move(tmp_path: Path) -> None:
 
 @pytest.mark.rule("SYNC-8")
 def test_connections_that_are_opened_during_a_planned_move_survive(tmp_path: Path) -> None:
+    """With one range of ports, both routers could choose the same port at the same moment (docs/gateway.md)."""
     with started(tmp_path, drops_stray=True) as routers:
+        for router, ports in zip(routers.routers, ("1024-33279", "33280-65535"), strict=True):
+            router.exec(
+                "nft", f"{RULE} postrouting oif eth1 meta l4proto tcp snat ip to {OUTSIDE}:{ports} fully-random"
+            )
         connections = routers.connect(50)
         connections.open(3_000, per_second=1_000)
         for router in reversed(routers.routers):
