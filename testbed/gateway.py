@@ -28,7 +28,11 @@ def prepared() -> Iterator[Connections]:
     client, provider = layout.netns("client"), layout.netns("provider")
     with netns.named(provider), contextlib.ExitStack() as undo:
         undo.callback(quiet, "ip", "-n", LAN_NETNS, "link", "del", "provider")
-        network.ip(provider, *f"link add eth0 up type veth peer name provider netns {LAN_NETNS}".split())
+        # The routers remember the MAC address of an earlier provider.
+        network.ip(
+            provider,
+            *f"link add eth0 up address 02:00:00:00:71:01 type veth peer name provider netns {LAN_NETNS}".split(),
+        )
         network.ip(LAN_NETNS, "link", "set", "provider", "master", "br-eth1", "up")
         network.ip(provider, "address", "add", f"{PROVIDER}/30", "dev", "eth0")
         network.ip(provider, "address", "add", SERVER, "dev", "lo")
