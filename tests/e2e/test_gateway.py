@@ -108,4 +108,4 @@ def test_connections_survive_an_upgrade_with_a_large_table(
     finally:
         for router in gateway.ROUTERS:
             run(*network.inside(layout.netns(router), "sysctl", "-qw", "net.netfilter.nf_conntrack_udp_timeout=30"))
-            run(*network.inside(layout.netns(router), "conntrack", "-D", "-p", "udp"))
+            run(*network.inside(layout.netns(router), "conntrack", "-F"))
