@@ -153,7 +153,7 @@ def test_service_without_a_local_pod() -> None:
 def test_member_that_fails_a_required_check() -> None:
     rows = (row("r1", "Owner", monitors=1, checks=1), row("r2", "Standby", monitors=1, checks=0, candidate=False))
     (found,) = explained_row(seen("r1", group("r1", *rows, checks={"web": {"passes": True}}), r2="Alive"))["order"]
-    assert found.startswith("r2 is not a candidate: it fails a health check that an owner must pass")
+    assert found.startswith("r2 is not a candidate: it has lost a link of the addresses, or fails a health check")
 
 
 WAITS = ["no heartbeat link carries a frame here", "eth9: there is no such interface: correct spec.interfaces"]

@@ -98,6 +98,10 @@ class FailoverReason(enum.StrEnum):
     OTHER = "Other"
 
 
+UNFIT = frozenset({FailoverReason.NOT_IN_SYNC, FailoverReason.NOT_FORWARDING, FailoverReason.NO_NAT})
+"""A standby with one of these problems does not count as in sync: it lacks the connections, or cannot use them."""
+
+
 class SyncError(enum.StrEnum):
     """What can go wrong in connection sync. It recovers from each by itself, and counts them under these names."""
 

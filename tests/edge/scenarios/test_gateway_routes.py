@@ -161,6 +161,8 @@ def test_route_or_rule_that_diverts_the_traffic_to_a_member_is_refused(tmp_path:
         ]
         r1.exec("ping", "-c1", "-w5", "192.168.0.12")
         served_by(routers, r1, 4)
+        routers.edit(routes=[DEFAULT, routes[-1], {"to": "192.168.0.0/24", "interface": "eth0", "table": 9}])
+        wait(lambda: not refused(r1), "the rule to be accepted, because its table now leads to the LAN")
 
 
 @pytest.mark.rule("CHECK-6", "CHECK-7")

@@ -59,7 +59,7 @@ def test_frozen_or_killed_sync_process_is_reported_and_moves_nothing(tmp_path: P
             os.kill(frozen, signal.SIGKILL)
         assert refusal is not None
         assert (
-            "r2 does not have the connections of group cluster (its sync process does not respond" in refusal["error"]
+            "r2 could not carry the connections of group cluster (its sync process does not respond" in refusal["error"]
         )
         os.kill(r1.sync_process, signal.SIGKILL)
         wait(lambda: "has ended" in problems(r1).get("NotRunning", ""), "the report")
@@ -87,30 +87,31 @@ def test_lost_events_are_made_up_for(tmp_path: Path) -> None:
 
 def test_standby_restores_the_copies_that_another_program_deletes(tmp_path: Path) -> None:
     with started(tmp_path) as routers:
-        r2 = routers.routers[1]
+        r1, r2 = routers.routers
         pair(routers, routers.client, routers.server, (SERVER, 80))
         wait(lambda: entries(r2, "-p", "tcp", "--dport", "80"), "the copy")
         r2.exec("conntrack", "-F")
         wait(lambda: entries(r2, "-p", "tcp", "--dport", "80"), "another copy")
+        routers.move_to(r2)
+        routers.await_copies()
+        r1.exec("conntrack", "-F")
+        wait(lambda: entries(r1, "-p", "tcp", "--dport", "80"), "a copy on the former owner, which is still sending")
 
 
 def test_standby_says_what_it_lacks(tmp_path: Path) -> None:
     with started(tmp_path, autoFailback=True, failbackDelay=0) as routers:
         r1, r2 = routers.routers
         r1.end()
-        r1.exec("sysctl", "-qw", "net.ipv4.ip_forward=0")
-        r1.exec("nft", "delete table inet gateway")
         r2.exec("nft", "insert rule inet gateway input tcp dport 694 reject with tcp reset")
         routers.start(r1)
         wait(lambda: "allow TCP port 694" in problems(r1).get("NotInSync", ""), "the reason")
         assert (r1.state(), r1.cluster()["catchingUp"]) == ("Standby", True), "the failback and the rollout wait"
         r2.exec("nft", "flush chain inet gateway input")
         wait(lambda: r1.state() == "Owner" and not r1.cluster()["catchingUp"], "the failback")
-        r1.exec("sysctl", "-qw", "net.ipv4.ip_forward=1")
         r2.exec("sysctl", "-qw", "net.ipv4.ip_forward=0")
-        r1.exec("nft", "table ip t { chain c { type nat hook postrouting priority srcnat; }; }")
         r2.exec("nft", "delete table inet gateway")
         wait(lambda: problems(r2).keys() == {"NotForwarding", "NoNAT"}, "both reasons", 15)
+        assert r2.cluster()["groups"][0]["inSync"] is False, "another standby must be preferred, and force must fail"
 
 
 def test_sync_changes_to_another_link_and_another_key(tmp_path: Path) -> None:

@@ -104,7 +104,7 @@ def _cells(group: GroupView, member: Member) -> dict[str, str]:
         cells["in sync"] = {True: "yes", False: "no", None: "?"}[member.in_sync]
     cells["preference"] = str(_preference(group, member) or "")
     if group.node is not None:
-        cells["ready"] = "yes" if member.ready else "no"
+        cells["ready"] = "yes" if member.ready else "-" if member.name == group.owner else "no"
         cells["heard over"] = "(this router)" if member.name == group.node else " ".join(member.links)
     return cells
 

@@ -94,7 +94,7 @@ def _hindrance(group: GroupStatus, member: CandidateReport, liveness: str | None
     if member.state == State.LISTENING:
         return LISTENS
     if member.checks is not None and member.checks < len(group.checks):
-        return "it fails a health check that an owner must pass, or one of the other conditions (docs/concepts.md)"
+        return "it has lost a link of the addresses, or fails a health check that an owner must pass (docs/concepts.md)"
     return (
         "it has lost a link of the addresses, a host service failed or is missing there, its node is cordoned, or it "
         "has one of the addresses permanently"

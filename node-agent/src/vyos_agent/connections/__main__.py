@@ -23,7 +23,7 @@ from vyos_agent.connections.sender import Sender, Tally
 from vyos_agent.connections.sweeper import Sweeper
 from vyos_agent.connections.table import Table
 from vyos_api.control_protocol import ConnectionCounts
-from vyos_api.states_and_reasons import FailoverReason
+from vyos_api.states_and_reasons import UNFIT, FailoverReason
 from vyos_api.sync_protocol import LINE_MAX, REPORT_S, GroupKey, GroupState, Orders, SyncReport
 
 HEAP_MAX = 160 << 20
@@ -99,7 +99,7 @@ class Sync:
         return GroupState(
             key,
             context.groups[key].owner,
-            in_sync=receiver is not None and FailoverReason.NOT_IN_SYNC not in problems,
+            in_sync=receiver is not None and UNFIT.isdisjoint(problems),
             problems=problems,
             counts=ConnectionCounts(entries, lag_ms, **counted),
             masqueraded=max(0, tally.masqueraded),

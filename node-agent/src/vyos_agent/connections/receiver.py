@@ -128,7 +128,8 @@ class Receiver:
             return f"{self.owner} does not prove that it has the heartbeat key ({error.reason}): see the key rotation"
         except OSError as error:
             why = os.strerror(error.errno) if error.errno else "no answer"
-            return f"it cannot connect to {self.owner} ({why}): allow TCP port {cluster.port} between the members"
+            cure = f"allow TCP port {cluster.port} between the members, unless its sync process is just starting"
+            return f"it cannot connect to {self.owner} ({why}): {cure}"
         self._stream, self._ping_s, self._lag_s = secured, None, 0.0
         secured.send(Kind.HELLO, Hello(group.name, cluster.node, self.owner, group.epoch))
         pinging = self._context.spawn(self._ping(secured))

@@ -199,16 +199,17 @@ class Sender:
                 standby.stream.close()
 
     def _read_events(self) -> list[bytes]:
+        owned = list(map(self._context.owns, self._context.groups))
         try:
             events = self._context.table.read_events()
         except table.EventsLost:
-            self._on_deleted(() if self._standbys else self._context.groups)
+            self._on_deleted(() if any(owned) else self._context.groups)
             self._context.errors[SyncError.EVENTS_LOST] += 1
             self._await_copies()
             for standby in self._all():
                 self._send(standby, Kind.LOST)
             return []
-        if len(self._standbys) < len(self._context.groups):
+        if not all(owned):
             self._on_deleted(
                 {self._context.classifier.group(entry.ends(e)) for e in events if entry.is_deleted_by_program(e)}
             )

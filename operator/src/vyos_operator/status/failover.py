@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 from vyos_api.models.status import NodeStatus, Status
 from vyos_api.node_config import Group, NodeConfig
-from vyos_api.states_and_reasons import OWNING, DeviationKind, FailoverReason
+from vyos_api.states_and_reasons import OWNING, UNFIT, DeviationKind, FailoverReason
 from vyos_operator.status import deviations
 from vyos_operator.status.health import Health
 
@@ -18,9 +18,7 @@ def problems(running: NodeConfig, health: Health, status: Status) -> list[Proble
     """Return why connections would be lost in a failover. Causes come before their effects."""
     reported = [d for d in health.deviations if d.kind == DeviationKind.CONNECTIONS]
     found = [(_reason(d.state), deviations.explain([d], None)[0]) for d in reported]
-    explained = {
-        (d.member, d.group) for d in reported if d.state in (FailoverReason.NOT_IN_SYNC, FailoverReason.NOT_RUNNING)
-    }
+    explained = {(d.member, d.group) for d in reported if d.state in (*UNFIT, FailoverReason.NOT_RUNNING)}
     living = {entry.name: entry for entry in status.nodes if entry.name in health.living}
     for group in running.groups:
         if group.connection_sync is not None:

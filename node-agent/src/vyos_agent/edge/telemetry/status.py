@@ -87,7 +87,7 @@ def lacking_copies(found: protocol.ClusterStatus, me: str, command: Force, name:
         if target is not None and target.in_sync is False:
             mine = (d for d in found.deviations if d.kind == DeviationKind.CONNECTIONS and d.group in ("", group.name))
             why = next((d.message for d in mine if target.name == me), "its status gives the reason")
-            yield f"{target.name} does not have the connections of group {group.name} ({why})"
+            yield f"{target.name} could not carry the connections of group {group.name} ({why})"
 
 
 def _waits(group: GroupReport, report: NodeReport, deviations: Sequence[protocol.Deviation]) -> list[str]:
