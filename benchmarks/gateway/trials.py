@@ -58,8 +58,9 @@ def _running(name: str, *, drops_stray: bool = False) -> Iterator[System]:
 def survival(name: str, fault: str, connections: int = CONNECTIONS) -> Row:
     """Count the connections that survive a fault, and measure the median stall of the busy ones."""
     with _running(name) as system:
-        opened = system.routers.connect(connections)
-        opened.check()
+        opened = system.routers.connect(0)
+        opened.open(connections)
+        before = opened.check()
         time.sleep(REST_S)
         FAULTS[fault](system)
         time.sleep(1)
@@ -69,7 +70,7 @@ def survival(name: str, fault: str, connections: int = CONNECTIONS) -> Row:
         "trial": "survival",
         "system": name,
         "fault": fault,
-        "opened": found.opened,
+        "opened": before.survived,
         "survived": found.survived,
         "stall_ms": stall_ms,
     }
