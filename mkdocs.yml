@@ -34,6 +34,8 @@ nav:
       - Concepts: concepts.md
       - Fields: fields.md
       - Operations: operations.md
+      - Routers that boot without Kubernetes: static-pods.md
+      - Disaster recovery: recovery.md
       - Services on a shared address: kubernetes-services.md
       - GitOps: gitops.md
       - Limits: limits.md

@@ -810,6 +810,57 @@ spec:
                             reason: FieldValueInvalid
                             rule: self.matches('^[!-.0-9;-~]{1,127}$') && !(self in ['.', '..'])
                       type: object
+                    namespaceSelector:
+                      description: 'The namespaces whose Services of type LoadBalancer may use the group''s addresses. Default: none. {}: all.'
+                      properties:
+                        matchLabels:
+                          additionalProperties:
+                            maxLength: 63
+                            type: string
+                          description: Labels that must have these values.
+                          maxProperties: 8
+                          type: object
+                        matchExpressions:
+                          default: []
+                          description: Further requirements.
+                          items:
+                            description: A requirement for one label.
+                            properties:
+                              key:
+                                description: The name of the label.
+                                maxLength: 317
+                                minLength: 1
+                                type: string
+                              operator:
+                                description: How the label relates to the values.
+                                enum:
+                                - In
+                                - NotIn
+                                - Exists
+                                - DoesNotExist
+                                type: string
+                              values:
+                                default: []
+                                description: The values for In and NotIn.
+                                items:
+                                  maxLength: 63
+                                  type: string
+                                maxItems: 64
+                                type: array
+                                x-kubernetes-list-type: atomic
+                            required:
+                            - key
+                            - operator
+                            type: object
+                            x-kubernetes-validations:
+                            - fieldPath: '.values'
+                              message: In and NotIn need values, and the other operators take none
+                              reason: FieldValueInvalid
+                              rule: '(self.operator in [''In'', ''NotIn'']) == (self.values.size() > 0)'
+                          maxItems: 8
+                          type: array
+                          x-kubernetes-list-type: atomic
+                      type: object
                   required:
                   - name
                   - primary

@@ -75,6 +75,18 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: The heartbeat daemon on {{ $labels.instance }} is scheduled too late; its peers may consider it dead.
+      - alert: VyosClusterAgentWeak
+        expr: vyos_cluster_agent_weakness > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: The heartbeat daemon on {{ $labels.instance }} is less reliable ({{ $labels.reason }}); the Degraded condition shows the fix.
+      - alert: VyosClusterNotAccepted
+        expr: max(vyos_cluster_operator_clusters{condition="Accepted",status="False"}) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $value }} VyosClusters have an invalid spec or no Secret, so edits have no effect. The Accepted condition shows why.'
       - alert: VyosClusterUnavailable
         # Each operator pod reports the same clusters.
         expr: sum(max by (status) (vyos_cluster_operator_clusters{condition="Available",status!="True"})) > 0

@@ -16,6 +16,9 @@ crds:
 policy:
   # Install a ValidatingAdmissionPolicy that lets each agent change only its own node's and groups' status.
   enabled: true
+  # Install one that refuses a Service with externalIPs and the TCP port of a VyosCluster (694). Such a Service could
+  # intercept connection sync.
+  externalIPs: true
 
 remoteControl:
   # Create a ClusterRole and a Role named <name>-agent-remote-control, which allow the force, history and restart
@@ -58,11 +61,13 @@ operator:
     repository: localhost/vyos-cluster-operator
     # If empty, the appVersion of the chart.
     tag: ""
+    # Pins the image, such as sha256:0123... The tag then has no effect.
+    digest: ""
     # Always, IfNotPresent or Never.
     pullPolicy: IfNotPresent
   services:
     # Assign shared addresses to Services of type LoadBalancer (docs/kubernetes-services.md). The operator may then read
-    # all Services, write their status, and create Events in all namespaces.
+    # all Services and Namespaces, write the Services' status, and create Events in all namespaces.
     enabled: false
   # Log format: text or json.
   logFormat: text
@@ -100,8 +105,15 @@ agents:
     repository: localhost/vyos-cluster-agent
     # If empty, the appVersion of the chart.
     tag: ""
+    # Pins the image, such as sha256:0123... The tag then has no effect.
+    digest: ""
     # Always, IfNotPresent or Never.
     pullPolicy: IfNotPresent
+  # For routers that must boot without the API server.
+  staticPods:
+    # On Nodes with the label cluster.vyos.io/heartbeat=static, run only kube-sync. The kubelet must start the heartbeat
+    # daemon there as a static pod, which needs no API server (docs/static-pods.md).
+    enabled: false
   # Log level: DEBUG, INFO, WARNING or ERROR.
   logLevel: INFO
   # Log format: text or json.

@@ -75,6 +75,10 @@ def spec() -> dict[str, Any]:
                 ],
                 "rules": [{"from": "10.0.2.0/24", "to": "10.0.3.1", "mark": 7, "table": 100, "priority": 1000}],
                 "connectionSync": {"networks": ["10.0.0.0/8", "2001:db8::/32"], "interface": "eth0"},
+                "namespaceSelector": {
+                    "matchLabels": {"team": "shop"},
+                    "matchExpressions": [{"key": "stage", "operator": "NotIn", "values": ["test"]}],
+                },
                 "maintenance": ["node3"],
                 "services": ["192.168.0.123/24/eth0", "ssh"],
             },

@@ -851,3 +851,11 @@
   - 'spec.groups[0].connectionSync.interface: Invalid value: "string": an interface''s name is 1 to 127 printable ASCII characters without / and :'
   model:
   - 'spec.groups[0].connectionSync.interface: an interface''s name is 1 to 127 printable ASCII characters without / and :'
+
+- breaks: spec.groups[].namespaceSelector.matchExpressions[]:rule=In and NotIn need values, and the other operators take none
+  set:
+    spec.groups[0].namespaceSelector.matchExpressions[0].operator: Exists
+  api:
+  - 'spec.groups[0].namespaceSelector.matchExpressions[0].values: Invalid value: "object": In and NotIn need values, and the other operators take none'
+  model:
+  - 'spec.groups[0].namespaceSelector.matchExpressions[0].values: In and NotIn need values, and the other operators take none'

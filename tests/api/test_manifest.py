@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import textwrap
-import uuid
 
 import pytest
 import yaml
@@ -71,16 +70,9 @@ def test_inline_value_needs_no_secret() -> None:
     assert manifest_file.read(with_value('"S3cr#t ß"')).secret == "S3cr#t ß".encode()
 
 
-def test_uid_depends_only_on_the_name() -> None:
-    """Routers with manifests of the same name derive the same uid, and so the same key; other names differ."""
-    found = manifest_file.read(CLUSTER + SECRET).cluster.metadata
-    assert found.uid == str(uuid.uuid5(uuid.uuid5(uuid.NAMESPACE_DNS, names.GROUP), "edge"))
-    assert found.uid == "3dfc2799-c388-55ef-9f1c-3ccbe9632367"
-    assert found.generation == 1
-    other = manifest_file.read(CLUSTER.replace("name: edge}", "name: lab, generation: 5}") + SECRET).cluster.metadata
-    assert (other.uid != found.uid, other.generation) == (True, 5)
-    given = manifest_file.read(CLUSTER.replace("name: edge}", "name: edge, uid: 5e0c}") + SECRET).cluster.metadata
-    assert given.uid == "5e0c"
+def test_generation_is_one_unless_it_is_given() -> None:
+    texts = (CLUSTER, CLUSTER.replace("name: edge}", "name: lab, generation: 5}"))
+    assert [manifest_file.read(text + SECRET).cluster.metadata.generation for text in texts] == [1, 5]
 
 
 @pytest.mark.parametrize(
@@ -190,7 +182,7 @@ def test_stored_resource_is_a_valid_manifest() -> None:
     thing = objects.cluster(status=objects.status())
     thing["metadata"] |= {"uid": "5e0c", "generation": 9, "creationTimestamp": objects.SINCE, "managedFields": []}
     found = manifest_file.read(yaml.safe_dump(thing) + SECRET).cluster
-    assert (found.metadata.uid, found.metadata.generation) == ("5e0c", 9)
+    assert (found.metadata.uid, found.metadata.generation) == (names.FILE_UID, 9)
 
 
 @pytest.mark.parametrize("path", sorted((ROOT / "examples").glob("*.yaml")), ids=lambda p: p.name)

@@ -20,6 +20,7 @@ from vyos_api.node_config import (
     HttpProbe,
     LinkProbe,
     NodeConfig,
+    Requirement,
     Route,
     RoutingRule,
     TcpProbe,
@@ -86,6 +87,7 @@ def test_render_everything() -> None:
         fence="Nftables",
         quorum="Witness",
         conflict_policy="Report",
+        namespaces={"cluster": (Requirement("team", "In", ("shop",)), Requirement("stage", "NotIn", ("test",)))},
     )
     assert node_config.from_json(node_config.NodeConfig, node_config.to_json(found)) == found
 

@@ -51,8 +51,8 @@ def render(*arguments: str) -> list[Manifest]:
 
 
 def hooks(*arguments: str) -> list[Manifest]:
-    """Return the objects that helm creates temporarily, for example for `helm test`."""
-    return [found for found in _objects(*arguments) if HOOK in found["metadata"].get("annotations", {})]
+    """Return the objects that helm creates for `helm test`."""
+    return [found for found in _objects(*arguments) if found["metadata"].get("annotations", {}).get(HOOK) == "test"]
 
 
 def _objects(*arguments: str) -> list[Manifest]:

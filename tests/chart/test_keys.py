@@ -85,7 +85,7 @@ def test_agent_cannot_get_keys_of_a_foreign_cluster(apiserver: ApiServer, agents
     before = sealed()
     for node, text in before.items():
         keys = from_json(KeySet, sealed_keys.unseal(text, uid, node, PRIVATE_KEYS[node]))
-        assert keys.send.secret == heartbeat_key(SECRET.encode(), uid), "the members themselves must get the key"
+        assert keys.send.secret == heartbeat_key(SECRET.encode(), NAME), "the members themselves must get the key"
         for claimed in ("node1", *MEMBERS):
             with pytest.raises(SealedKeysError):
                 sealed_keys.unseal(text, uid, claimed, PRIVATE_KEYS["node1"])

@@ -108,6 +108,14 @@ CASES: dict[str, tuple[dict[str, str], dict[str, str]]] = {
         {'vyos_cluster_agent_loop_lag_seconds{instance="a"}': "0.2x40"},
         {'vyos_cluster_agent_loop_lag_seconds{instance="a"}': "0.02x40"},
     ),
+    "VyosClusterAgentWeak": (
+        {'vyos_cluster_agent_weakness{instance="a",reason="Throttled"}': "1x40"},
+        {'vyos_cluster_agent_up{instance="a"}': "1x40"},
+    ),
+    "VyosClusterNotAccepted": (
+        {'vyos_cluster_operator_clusters{condition="Accepted",status="False",instance="a"}': "1x40"},
+        {'vyos_cluster_operator_clusters{condition="Accepted",status="False",instance="a"}': "0x40"},
+    ),
     "VyosClusterUnavailable": (
         {
             'vyos_cluster_operator_clusters{condition="Available",status="True",instance="a"}': "3x40",

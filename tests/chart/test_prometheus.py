@@ -147,9 +147,9 @@ def _numbers(found: list[dict[str, Any]]) -> list[float]:
 
 def _forge(running: Stack) -> None:
     """Send frames for the cluster that are sealed with another key, from r2's network, so that r1 receives them."""
-    (uid,) = (c["uid"] for c in _clusters(running))
+    (name,) = (c["cluster"] for c in _clusters(running))
     beat = wire.Frame(1, 1, 1, 3000, 200, 1, False, False, 0, (), ())
-    data = wire.seal(beat, resolve.cluster_id(uid), Keyring(1, {1: bytes(32)}))
+    data = wire.seal(beat, resolve.cluster_id(name), Keyring(1, {1: bytes(32)}))
     place = running.lan["r2"].place
     with netns.within(place, lambda: socket.socket(socket.AF_INET, socket.SOCK_DGRAM)) as sender:
         sender.setsockopt(socket.IPPROTO_IP, socket.IP_MULTICAST_LOOP, 0)

@@ -106,7 +106,7 @@ def test_upgrade_uninstall_and_install_again(api: ApiServer) -> None:
     api.kubectl("create", "secret", "generic", "edge-psk", "--from-literal=secret=x", f"-n{RELEASE_NAMESPACE}")
     cluster = (CHART.parents[1] / "examples/seed.yaml").read_text().split("---\n")[-1]
     api.kubectl("create", "-f", "-", stdin=cluster)
-    helm("uninstall", NAME, f"--namespace={RELEASE_NAMESPACE}", f"--kubeconfig={api.kubeconfig}")
+    helm("uninstall", NAME, "--no-hooks", f"--namespace={RELEASE_NAMESPACE}", f"--kubeconfig={api.kubeconfig}")
     assert "edge" in api.kubectl("get", "vyosclusters")
     wait(lambda: AGENT_NAMESPACE not in namespaces(api), 30, "the agents' namespace to go")
     release(api, "install")

@@ -25,7 +25,7 @@ from vyos_cluster.connect import agent_pod as asked
 pytestmark = pytest.mark.apiserver
 POD, NAME = "remote", f"{helm.AGENT}-remote-control"
 SOCKET = "/run/vyos-cluster/control.sock"
-OPS = ("report", "force", "history", "restart")
+OPS = ("report", "status", "force", "history", "restart")
 MOVER = "mover"
 
 
@@ -111,7 +111,7 @@ def test_documented_commands_are_allowed(mover: AccountClient, name: str) -> Non
 def test_other_commands_are_refused(mover: AccountClient, apiserver: ApiServer, attempt: Try) -> None:
     answer = mover.send(attempt)
     assert answer.status_code == 403
-    assert "only the daemon's ops report, force, history and restart may be run here" in answer.text
+    assert "only the daemon's ops report, status, force, history and restart may be run here" in answer.text
     with account_client(apiserver, admin=True) as admin:  # the administrator may create pods there
         assert "only the daemon's ops" not in admin.send(attempt).text
 

@@ -176,6 +176,7 @@ def test_permissions(objects: list[dict[str, Any]]) -> None:
     }
     assert rights(render("--set=operator.services.enabled=true")) == rights(objects) | {
         ("operator", "", "services"): read,
+        ("operator", "", "namespaces"): read,
         ("operator", "", "services/status"): {"patch"},
         ("operator", "", "events"): {"create"},
     }
@@ -353,6 +354,7 @@ class TestEnvironment:
 
     def environ(self, container: dict[str, Any]) -> dict[str, str]:
         fields = {"spec.nodeName": "node1", "metadata.namespace": "from-the-pod", "metadata.name": "pod-1"}
+        fields["metadata.uid"] = "5e0c"
         return {
             e["name"]: e["value"] if "value" in e else fields[e["valueFrom"]["fieldRef"]["fieldPath"]]
             for e in container["env"]
@@ -430,7 +432,7 @@ class TestNamespaces:
         assert "kubernetes.io/metadata.name: routers" in text
         for found in yaml.load_all(text, yaml.CSafeLoader):
             for subject in (found or {}).get("subjects", []):
-                known = {("routers", "ha-agent"), ("ops", "ha-operator"), ("ops", "ha-test")}
+                known = {("routers", "ha-agent"), ("ops", "ha-operator"), ("ops", "ha-test"), ("ops", "ha-uninstall")}
                 assert (subject["namespace"], subject["name"]) in known
 
 
@@ -444,7 +446,11 @@ def test_policy_and_agent_have_the_same_maximum_epoch_step(objects: list[dict[st
 
 
 def test_policy_can_be_disabled() -> None:
-    assert not [o for o in render("--set=policy.enabled=false") if o["kind"].startswith("ValidatingAdmission")]
+    assert not [
+        o
+        for o in render("--set=policy.enabled=false,policy.externalIPs=false")
+        if o["kind"].startswith("ValidatingAdmission")
+    ]
 
 
 class TestValues:

@@ -38,7 +38,7 @@ def test_owner_is_found_after_a_handover() -> None:
     """Each member writes its own entry, so the old owner may be Standby before the new one is Owner in the status."""
     between, after = two("r1", "Standby", "Standby"), two("r2", "Standby", "Owner")
     group = between.spec.groups[0].name
-    agent, cluster = agent_pod.of_owner(Status(between, between, after), None, group)
+    agent, (cluster, _) = agent_pod.of_owner(Status(between, between, after), group)
     assert (agent.node, cluster) == ("r2", between.metadata.name)
 
 
@@ -46,16 +46,16 @@ def test_missing_owner_is_an_error_that_suggests_a_router(monkeypatch: pytest.Mo
     monkeypatch.setattr(agent_pod, "SETTLE_S", 0.3)
     between = two("r1", "Standby", "Standby")
     with pytest.raises(KubectlError, match="has no owner according to its status; give a router with --node"):
-        agent_pod.of_owner(Status(between), None, between.spec.groups[0].name)
+        agent_pod.of_owner(Status(between), between.spec.groups[0].name)
 
 
 def test_group_of_a_valid_cluster_is_found_beside_an_invalid_one(monkeypatch: pytest.MonkeyPatch) -> None:
     status = Status(two("r1", "Owner", "Standby"))
     monkeypatch.setattr(status, "clusters", lambda: (status.states, ["VyosCluster bad is invalid"]))
-    agent, _ = agent_pod.of_owner(status, "edge", "cluster")
+    agent, _ = agent_pod.of_owner(status, "edge/cluster")
     assert agent.node == "r1"
     with pytest.raises(KubectlError, match="name CLUSTER/cluster; VyosCluster bad is invalid"):
-        agent_pod.of_owner(status, None, "cluster")
+        agent_pod.of_owner(status, "cluster")
 
 
 def test_kubectl_that_gets_no_answer_is_ended(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:

@@ -13,6 +13,7 @@ from click.testing import Result
 from typer.testing import CliRunner
 
 from cli.members import Daemon, daemon
+from cli.test_member_commands import owned
 from vyos_agent.edge.telemetry.history import MoveKind, Step
 from vyos_cluster.__main__ import app
 from vyos_cluster.commands import history
@@ -112,11 +113,17 @@ def test_structured_output(desk: Daemon, form: str, load: Any) -> None:
 
 @pytest.mark.parametrize(
     ("args", "fields"),
-    [((), {}), (("cluster",), {"group": "cluster"}), (("edge/cluster",), {"cluster": "edge", "group": "cluster"})],
+    [
+        ((), {}),
+        (("edge",), {"cluster": "edge"}),
+        (("cluster",), {"group": "cluster"}),
+        (("edge/cluster",), {"cluster": "edge", "group": "cluster"}),
+    ],
 )
 def test_requests_to_the_daemon(desk: Daemon, args: tuple[str, ...], fields: dict[str, str]) -> None:
+    desk.answers["report"] = owned("R2", "Standby")
     run(desk, *args)
-    assert desk.requests == [{"op": "history", **fields}]
+    assert desk.requests[-1] == {"op": "history", **fields}
 
 
 def test_empty_history(desk: Daemon) -> None:
@@ -135,13 +142,6 @@ def test_router_without_clusters(desk: Daemon) -> None:
 @pytest.mark.parametrize(
     ("message", "shown"),
     [
-        (
-            {
-                "ok": False,
-                "error": "this node is a member of no group x of any cluster here; it is one of: edge/cluster",
-            },
-            "this node is a member of no group x of any cluster here; it is one of: edge/cluster",
-        ),
         ({"ok": False, "error": "unknown op; known are: configure"}, "unknown op; known are: configure"),
         ({"ok": True, "clusters": []}, "the daemon is from another release: Object missing required field `node`"),
         (
@@ -152,13 +152,13 @@ def test_router_without_clusters(desk: Daemon) -> None:
 )
 def test_daemon_without_support_for_history(desk: Daemon, message: dict[str, Any], shown: str) -> None:
     desk.answers["history"] = message
-    result = run(desk, "x")
+    result = run(desk)
     assert (result.exit_code, result.stdout) == (1, "")
     assert result.stderr.startswith("vyos-cluster history: ")
     assert shown in result.stderr
 
 
 def test_wrong_usage(desk: Daemon) -> None:
-    assert run(desk, "edge/").exit_code == 2
+    assert run(desk, "/cluster").exit_code == 2
     assert CliRunner().invoke(app, ["history"]).exit_code == 2
     assert desk.requests == []

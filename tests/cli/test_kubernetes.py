@@ -98,7 +98,7 @@ def test_group_is_explained(edge: str) -> None:
     assert found.exit_code == 0
     assert found.stdout.startswith("edge/cluster: r1 owns it (epoch 7, since ")
     unknown = run("explain", "lan")
-    text = "vyos-cluster explain: no VyosCluster has a group lan; it is one of: edge/cluster\n"
+    text = "vyos-cluster explain: there is no cluster or group lan; choose from edge/cluster\n"
     assert (unknown.exit_code, unknown.stderr) == (1, text)
 
 
@@ -150,11 +150,10 @@ def test_kubectl_plugin_ignores_the_socket_variable(edge: str, monkeypatch: pyte
         (("show", "status", "--socket", "/a", "--node", "r1"), "--node is for Kubernetes"),
         (("show", "status", "--all-namespaces"), "No such option"),
         (("show", "status", "-o", "xml"), "is not one of"),
-        (("show", "status", "--", "--all"), "'--all' is not a valid name"),
-        (("show", "status", ""), "'' is not a valid name"),
-        (("show", "status", "a/b"), "'a/b' is not a valid name"),
+        (("show", "status", "--", "--all"), "'--all' is neither"),
+        (("show", "status", ""), "'' is neither"),
         (("show", "status", "--node", ""), "'' is not a valid name"),
-        (("explain", "a/"), "is neither GROUP nor CLUSTER/GROUP"),
+        (("explain", "/a"), "is neither"),
     ],
 )
 def test_wrong_usage(args: tuple[str, ...], message: str) -> None:
@@ -175,7 +174,6 @@ def test_missing_source_is_an_error() -> None:
 @pytest.mark.parametrize(
     ("args", "message"),
     [
-        (("show", "status", "missing"), 'vyosclusters.cluster.vyos.io "missing" not found'),
         (("show", "status", "--context", "missing"), "missing"),
         (("explain", "--kubeconfig", "/missing"), "/missing"),
     ],

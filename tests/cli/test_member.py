@@ -119,7 +119,7 @@ def test_force_moves_a_group_or_explains_why_it_stays(routers: Lan) -> None:
     routers.held_by("r1")
     unknown = run(routers, "r1", "force", "active", "lan")
     assert (unknown.returncode, unknown.stdout) == (1, "")
-    assert "this node is a member of no group lan of any cluster here" in unknown.stderr
+    assert "r1 is not a member of lan" in unknown.stderr
     routers["r2"].end(signal.SIGKILL)
     wait(lambda: "r2 is not a candidate: it is no longer heard.\n" in run(routers, "r1", "explain").stdout, "its death")
     refused = run(routers, "r1", "force", "standby", "--wait", "1")

@@ -16,6 +16,8 @@ from typer.testing import CliRunner
 from cli.members import Daemon, daemon, group, row, status
 from vyos_api.control_protocol import ClusterReport, Count, GroupReport, Report, ReportAnswer
 from vyos_cluster.__main__ import app
+from vyos_cluster.connect.target import Selection, select
+from vyos_cluster.output.diagnostics import CommandError
 
 GOLDEN = Path(__file__).parent / "status"
 GROUP = group("R1", row("R1", "Owner", monitors=1), row("R2", "Standby", monitors=0))
@@ -111,6 +113,7 @@ def test_explanation_of_one_group(desk: Daemon) -> None:
     assert result.exit_code == 0
     assert result.stdout.startswith("edge/cluster: R1 owns it (epoch 7).\n")
     assert result.stdout == run(desk, "explain").stdout == run(desk, "explain", "edge/cluster").stdout
+    assert result.stdout == run(desk, "explain", "edge").stdout
 
 
 @pytest.mark.parametrize(("form", "load"), [("json", json.loads), ("yaml", yaml.safe_load)])
@@ -126,7 +129,7 @@ def test_structured_explanation(desk: Daemon, form: str, load: Any) -> None:
 @pytest.mark.parametrize("name", ["lan", "other/cluster"])
 def test_unknown_group(desk: Daemon, name: str) -> None:
     result = run(desk, "explain", name)
-    text = f"vyos-cluster explain: this router is a member of no group {name}; it is one of: edge/cluster\n"
+    text = f"vyos-cluster explain: R1 is not a member of {name}; choose from edge/cluster\n"
     assert (result.exit_code, result.stderr) == (1, text)
 
 
@@ -156,38 +159,60 @@ FORCED = {"ok": True, "clusters": ["edge"]}
 )
 @pytest.mark.parametrize(
     ("name", "fields"),
-    [(None, {}), ("cluster", {"group": "cluster"}), ("edge/cluster", {"cluster": "edge", "group": "cluster"})],
+    [
+        (None, {}),
+        ("edge", {"cluster": "edge"}),
+        ("cluster", {"group": "cluster"}),
+        ("edge/cluster", {"cluster": "edge", "group": "cluster"}),
+    ],
 )
 def test_force_prints_the_messages_of_vyos(
     desk: Daemon, command: str, to: str, expected: str, name: str | None, fields: dict[str, str]
 ) -> None:
     desk.answers |= {"report": owned("R2", "Standby"), "force": FORCED}
-    result = run(desk, "force", command, *([name] if name else []))
+    result = run(desk, "force", command, *([name] if name else []), "--wait=0")
     assert (result.exit_code, result.stdout) == (0, expected)
     assert desk.requests[-1] == {"op": "force", "to": to, **fields}
+
+
+def test_force_fails_at_once_with_the_reason_if_no_member_can_take_the_group(desk: Daemon) -> None:
+    alone = status("R1", group("R1", row("R1", "Owner"), row("R2", None)), R2="Dead")
+    desk.answers |= {"report": owned("R1", "Owner"), "force": FORCED, "status": alone}
+    result = run(desk, "force", "standby")
+    assert result.exit_code == 3
+    assert result.stderr.startswith("vyos-cluster force: edge/cluster has not moved: R2 cannot take it, because ")
+    assert len(desk.requests) == 4
+
+
+def test_name_of_both_a_cluster_and_a_group_is_refused_if_that_matters() -> None:
+    assert select("gw", [("gw", "gw")], None) == Selection("gw")
+    both = [("gw", "gw"), ("gw", "lan")]
+    assert (select("gw/", both, None), select("gw/gw", both, None)) == (Selection("gw"), Selection("gw", "gw"))
+    with pytest.raises(CommandError, match="write gw/ or CLUSTER/gw"):
+        select("gw", both, None)
 
 
 def test_force_on_a_router_without_clusters(desk: Daemon) -> None:
     desk.answers["report"] = reported()
     result = run(desk, "force", "active")
-    assert (result.exit_code, result.stderr) == (1, "vyos-cluster force: Clustering is not configured\n")
+    assert (result.exit_code, result.stderr) == (1, "vyos-cluster force: Clustering is not configured on R1\n")
     assert [requests["op"] for requests in desk.requests] == ["report"]
 
 
 def test_force_refused_by_the_daemon(desk: Daemon) -> None:
-    refused = "this node is a member of no group lan of any cluster here"
+    refused = "R1 could not carry the connections"
     desk.answers |= {"report": owned("R2", "Standby"), "force": {"ok": False, "error": refused}}
-    result = run(desk, "force", "active", "lan")
+    result = run(desk, "force", "active", "edge")
     assert (result.exit_code, result.stdout) == (1, "")
     assert refused in result.stderr
 
 
-@pytest.mark.parametrize("name", ["", "/cluster", "edge/"])
+@pytest.mark.parametrize("name", ["", "/cluster", "a/b/c"])
 @pytest.mark.parametrize("command", [("force", "standby"), ("explain",)])
 def test_empty_group_name_is_refused(desk: Daemon, command: tuple[str, ...], name: str) -> None:
     result = run(desk, *command, name)
     assert result.exit_code == 2
-    assert "is neither GROUP nor CLUSTER/GROUP" in result.stderr
+    assert "is neither CLUSTER" in result.stderr
     assert "force" not in [requests["op"] for requests in desk.requests]
 
 

@@ -251,7 +251,7 @@ def test_service_without_a_local_pod_is_a_failed_check() -> None:
     nodes = [entry("r1", "Standby", "r2", failed, checks="0/1"), entry("r2", "Owner", "r2", checks="1/1")]
     found = cluster([spec("r1", "r2")], groups=[record("r2")], nodes=nodes)
     text = explained(found)
-    assert "r1 comes after r2: it passes fewer health checks (0 of 1, not 1)." in text
+    assert "r1 comes after r2: it has ready pods of fewer Services." in text
     assert "  Check Service default/web: Fails (status 503, not 200 to 399)\n" in shown(found, "r1")
     assert "  Check Service default/web: Passes\n" in shown(found, "r2")
 

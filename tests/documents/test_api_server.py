@@ -54,7 +54,14 @@ def api() -> Iterator[ApiServer]:
 def bare(api: ApiServer) -> Iterator[ApiServer]:
     """Return an API server without the chart, and remove everything of the chart after the test."""
     yield api
-    helm("uninstall", NAME, f"--namespace={NAMESPACE}", f"--kubeconfig={api.kubeconfig}", "--ignore-not-found")
+    helm(
+        "uninstall",
+        NAME,
+        "--no-hooks",
+        f"--namespace={NAMESPACE}",
+        f"--kubeconfig={api.kubeconfig}",
+        "--ignore-not-found",
+    )
     api.kubectl("delete", "crd", f"{names.PLURAL}.{names.GROUP}", "--ignore-not-found")
     api.kubectl("delete", "namespace", NAMESPACE, AGENTS_NAMESPACE, "--ignore-not-found")
 

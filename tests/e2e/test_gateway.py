@@ -31,6 +31,7 @@ GREEN = {"Accepted": "True", "Programmed": "True", "Available": "True", "Failove
 @pytest.fixture
 def connections(product: Product) -> Iterator[Connections]:
     secret, cluster = yaml.safe_load_all((ROOT / gateway.EXAMPLE).read_text())
+    cluster["spec"]["groups"][0]["namespaceSelector"] = {}
     product.apply(secret)
     with gateway.prepared() as found, product.cluster(cluster):
         product.wait_condition(NAME, "FailoverReady")

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import base64
 import json
 import os
 import subprocess
 import sys
+import tarfile
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -13,6 +15,7 @@ import pytest
 
 from testbed.product import AGENT, AGENTS_NAMESPACE, Product, group, manifest
 from testbed.programs.bins import bins
+from vyos_api.keys.heartbeat_key import heartbeat_key
 
 pytestmark = pytest.mark.e2e
 SHARED = "192.168.0.123"
@@ -58,7 +61,7 @@ def mover(product: Product) -> Iterator[Path]:
 def test_kubectl_plugin_moves_groups(product: Product) -> None:
     with product.cluster(manifest("remote", group("g", ("node1", "node2"), f"{SHARED}/24/eth0"))):
         product.wait_owner("remote", "g", "node1")
-        given = run(product, "force", "standby", "g", "--wait", "20")
+        given = run(product, "force", "standby", "remote")
         assert (given.returncode, given.stdout, given.stderr) == (
             0,
             "Attempting to release cluster resources\nremote/g: node1 -> node2\n",
@@ -66,7 +69,7 @@ def test_kubectl_plugin_moves_groups(product: Product) -> None:
         )
         assert product.testbed.wait_holder(SHARED) == "node2"
         product.wait_owner("remote", "g", "node2")
-        assert "Active on secondary node2" in run(product, "show", "status", "remote").stdout
+        assert "Active on secondary node2" in run(product, "status", "remote/g").stdout
         taken = run(product, "force", "active", "remote/g", "--node", "node1", "--wait", "20")
         assert (taken.returncode, taken.stdout) == (
             0,
@@ -78,17 +81,16 @@ def test_kubectl_plugin_moves_groups(product: Product) -> None:
         assert text.startswith("=== Status report on secondary node node2 ===")
         refused = run(product, "force", "active", "missing", "--node", "node1")
         assert (refused.returncode, refused.stdout) == (1, "")
-        assert "this node is a member of no group missing of any cluster here" in refused.stderr
-        no_agent = run(product, "force", "active", "g", "--node", "missing")
-        assert (no_agent.returncode, no_agent.stderr) == (
+        assert "there is no cluster or group missing; choose from remote/g" in refused.stderr
+        stranger = run(product, "force", "active", "g", "--node", "node3")
+        assert (stranger.returncode, stranger.stderr) == (
             1,
-            f"vyos-cluster force: node missing has no running agent in namespace {AGENTS_NAMESPACE}; "
-            "-n selects another namespace\n",
+            "vyos-cluster force: node3 is not a member of g: give --node with one of node1, node2\n",
         )
-        moves = json.loads(run(product, "history", "g", "-o", "json").stdout)
+        moves = json.loads(run(product, "history", "remote", "-o", "json").stdout)
         assert [(m["node"], m["kind"], m["reason"]) for m in moves[:1]] == [("node1", "Taken", "HandoverRequested")]
         assert "remote: the last moves of node2" in run(product, "history", "--node", "node2").stdout
-        assert json.loads(run(product, "explain", "g", "-o", "json").stdout)[0]["owner"] == "node1"
+        assert json.loads(run(product, "explain", "remote", "-o", "json").stdout)[0]["owner"] == "node1"
 
 
 def test_kubectl_plugin_restarts_a_daemon(product: Product) -> None:
@@ -131,3 +133,28 @@ def test_remote_control_roles_allow_only_moving_groups(product: Product, mover: 
             done = kubectl(mover, *words, f"-n{AGENTS_NAMESPACE}")
             assert done.returncode != 0
             assert "Forbidden" in done.stderr
+
+
+@pytest.mark.e2e_long
+def test_commands_explain_a_router_that_is_off(product: Product, tmp_path: Path) -> None:
+    spec = manifest("remote", group("g", ("node1", "node2"), f"{SHARED}/24/eth0"))
+    with product.cluster(spec):
+        product.testbed.fault.power_off("node2")
+        product.wait_condition("remote", "Degraded", reason="MemberDown")
+        alone = run(product, "force", "standby", "remote")
+        assert (alone.returncode, "g has not moved: node2 cannot take it" in alone.stderr) == (3, True), alone.stderr
+        off = run(product, "history", "--node", "node2")
+        assert off.stderr.startswith("vyos-cluster history: the API server cannot reach node2: "), off.stderr
+        done = run(product, "support-bundle", f"--file={tmp_path}/bundle.tar.gz")
+        assert done.returncode == 0, done.stderr
+    with tarfile.open(tmp_path / "bundle.tar.gz") as archive:
+        files = {e.name.partition("/")[2]: file.read().decode() for e in archive if (file := archive.extractfile(e))}
+    assert SHARED in files["nodes/node1/network.json"]
+    assert "FirstClaim" in files["nodes/node1/history.json"]
+    assert "FirstClaim" in files["events.json"]
+    assert any(name.startswith("logs/node1/") and "FirstClaim" in text for name, text in files.items())
+    assert [line for line in files["errors.txt"].splitlines() if "node2" not in line] == []
+    secret = spec["spec"]["preSharedSecret"]["value"].encode()
+    for value in (secret, heartbeat_key(secret, "remote")):
+        forms = (value.decode("latin1"), value.hex(), base64.b64encode(value).decode())
+        assert [name for name, text in files.items() if any(form in text for form in forms)] == []

@@ -64,8 +64,7 @@ def test_secrets_do_not_leak_into_logs_objects_or_command_lines(product: Product
             testbed.fault.kill("node2", "heartbeat")
             testbed.wait(lambda: restarts(product, "node2") > before, 60, "the kubelet to start heartbeat again")
             product.wait_rollout()
-            uid = testbed.get("vyoscluster", "hidden")["metadata"]["uid"]
-            derived = [heartbeat_key(s.encode(), uid) for s in SECRETS]
+            derived = [heartbeat_key(s.encode(), "hidden") for s in SECRETS]
             places = {**objects(product), **logs(product), **command_lines(), "node2's former log": killed.encode()}
             secrets = testbed.get("secrets", f"-n{AGENTS_NAMESPACE}")
             data = [base64.b64decode(v) for item in secrets["items"] for v in item.get("data", {}).values()]

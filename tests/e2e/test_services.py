@@ -146,14 +146,12 @@ def test_service_answers_on_the_shared_address_before_and_after_failover(
 ) -> None:
     testbed = product.testbed
     try:
-        follow(SERVICES, product, tmp_path / "page")
-        # kube-proxy answers on any node that an earlier test left in the client's neighbour table
-        testbed.client_forgets(SHARED)
-        assert [ask(testbed, port) for port in PORTS.values()] == ["", ""]  # no node has the address yet
         begin(product, tmp_path / "start")
+        assert [ask(testbed, port) for port in PORTS.values()] == ["", ""]
+        follow(SERVICES, product, tmp_path / "page")
         assert testbed.holders(SHARED) == {"node1"}
         wait_answers(testbed)
-        assert ingress(testbed) == [{"ip": SHARED, "ipMode": "VIP"}]
+        assert ingress(testbed) == [{"ip": SHARED, "ipMode": "VIP", "ports": [{"port": 80, "protocol": "TCP"}]}]
         testbed.fault.power_off("node1")
         assert testbed.wait_holder(SHARED, 15, other_than="node1") == "node2"
         wait_answers(testbed)

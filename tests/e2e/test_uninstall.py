@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import pytest
 
+from e2e.watch import Holders
 from testbed.product import AGENTS_NAMESPACE, NAME, NAMESPACE, Product, group, manifest
 
 pytestmark = pytest.mark.e2e
@@ -22,7 +23,7 @@ def cluster(name: str, address: str) -> dict[str, object]:
     return manifest(name, group("g", ("node1", "node2"), f"{address}/24/eth0"))
 
 
-def test_uninstall_removes_addresses_and_reinstall_restores_them(product: Product) -> None:
+def test_uninstall_removes_addresses_and_reinstall_restores_them(product: Product, holders: Holders) -> None:
     """An uninstallation removes the addresses, and an installation restores those of the clusters that still exist.
 
     A cluster that was deleted in between, while no operator ran, stays deleted.
@@ -35,6 +36,9 @@ def test_uninstall_removes_addresses_and_reinstall_restores_them(product: Produc
         testbed.wait(
             lambda: not testbed.read("/api/v1/namespaces", fieldSelector=named)["items"], 90, "the agents to go"
         )
+        (left,) = product.status(name)["conditions"]
+        assert (left["status"], left["reason"], product.status(name).get("owners")) == ("Unknown", "NotInstalled", None)
+        holders.watch(SECOND)
         product.delete(dropped)  # fails if a finalizer blocks the deletion while no operator runs
         assert testbed.kubectl("get", "vyosclusters", "-oname").split() == [f"vyoscluster.cluster.vyos.io/{name}"]
         product.install()
@@ -42,7 +46,9 @@ def test_uninstall_removes_addresses_and_reinstall_restores_them(product: Produc
         product.wait_condition(name, "Available")
         product.delete(name)
         testbed.wait(lambda: not testbed.holders(SHARED), 10, f"{SHARED} to go")
-        assert not testbed.holders(SECOND)
+        assert holders.history(SECOND) == ["0 ms: -"], "the state directory must not revive a deleted cluster"
+        state = ("sh", "-c", "cat /var/lib/vyos-cluster/*")
+        testbed.wait(lambda: '"keys"' not in testbed.exec("node1", *state), 10, "the keys to be deleted")
 
 
 def test_uninstall_after_deleting_all_clusters_leaves_nothing(product: Product) -> None:

@@ -148,7 +148,7 @@ async def test_cluster_without_keys_keeps_its_configuration(desk: Desk) -> None:
 
 async def test_cluster_without_keys_that_waits_to_start_is_retried(desk: Desk) -> None:
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as other:
-        other.bind(f"\0vyos-cluster/{values.UID}")
+        other.bind("\0vyos-cluster/edge")
         for request in (first(), first() | {"keys": None}):
             (refused,) = await desk.configure(request)
             assert "another heartbeat daemon" in refused
@@ -158,7 +158,7 @@ async def test_cluster_without_keys_that_waits_to_start_is_retried(desk: Desk) -
 @pytest.mark.rule("ADOPT-4")
 async def test_only_one_daemon_per_cluster(desk: Desk) -> None:
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as other:
-        other.bind(f"\0vyos-cluster/{values.UID}")
+        other.bind("\0vyos-cluster/edge")
         (refused,) = await desk.configure(first(), second())
         assert refused == "edge@1: another heartbeat daemon in this network namespace serves this cluster; stop it"
         assert list(await desk.clusters()) == ["second"]
@@ -363,7 +363,7 @@ async def test_interface_that_is_found_before_a_cluster_is_tried_again(desk: Des
     veth("lan0", "lan1")
     unnamed = values.group("g", addresses=(Address("10.7.0.9", 24),))
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as other:
-        other.bind(f"\0vyos-cluster/{values.UID}")
+        other.bind("\0vyos-cluster/edge")
         await desk.configure(values.entry(values.config("r1", unnamed, **ALONE)))
         ip("addr", "add", "10.7.0.1/24", "dev", "lan0")
     await desk.owns("edge")
@@ -416,14 +416,14 @@ async def test_address_that_the_node_has_permanently(desk: Desk) -> None:
         ("configure", {}, "clusters: must be a list of objects"),
         ("force", {"to": "active"}, "to: must be Active or Standby"),
         ("force", {"to": "Active", "group": 7}, "group: Expected `str | null`, got `int`"),
-        ("force", {"to": "Active"}, "this node is a member of no group of any cluster here"),
-        ("force", {"to": "Active", "cluster": "x", "group": "g"}, "this node is a member of no group g of cluster x"),
+        ("force", {"to": "Active"}, "r1 is not a member of any group"),
+        ("force", {"to": "Active", "cluster": "x", "group": "g"}, "r1 is not a member of x/g"),
         ("status", {"after": -1}, "after: Expected `int` >= 0"),
         ("history", {"group": 7}, "group: Expected `str | null`, got `int`"),
         (
             "history",
             {"cluster": "x", "group": "g"},
-            "this node is a member of no group g of cluster x; it is one of: none",
+            "r1 is not a member of x/g",
         ),
         ("report", {"after": -1}, "after: Expected `int` >= 0"),
         ("report", {"after": True}, "after: Expected `int | null`, got `bool`"),
@@ -517,7 +517,7 @@ async def test_history_answer(desk: Desk) -> None:
     ]
     assert all(c["sinceMs"] <= m["atMs"] for c in both for m in c["moves"])
     assert [c["cluster"] for c in (await desk.ask("history", cluster="edge"))["clusters"]] == ["edge"]
-    with pytest.raises(RequestError, match=r"no group x of any cluster here; it is one of: edge/cluster, second/g2$"):
+    with pytest.raises(RequestError, match=r"not a member of x; its groups are edge/cluster, second/g2$"):
         await desk.ask("history", group="x")
     with pytest.raises(RequestError, match=r"no group g2 of cluster edge; it is one of: edge/cluster, second/g2$"):
         await desk.ask("history", cluster="edge", group="g2")

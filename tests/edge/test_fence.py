@@ -88,7 +88,7 @@ class Desk:
         self.executor = ChildProcesses()
         self.ruleset = Ruleset(asyncio.to_thread)
         self.ruleset.start()
-        self.fence = Fence("uid-1", "edge", self.executor, self.ruleset, self.look, self._changed)
+        self.fence = Fence("edge", self.executor, self.ruleset, self.look, self._changed)
 
     def look(self, name: str) -> Link | None:
         return self.link if name == "eth0" else self.other_links.get(name)
@@ -285,7 +285,7 @@ async def test_renewal_is_not_repeated_after_the_address_is_released(monkeypatch
             return ""
 
     ruleset = mock.Mock(listeners=set(), tables=mock.AsyncMock(return_value=mock.Mock()))
-    fence = Fence("uid-1", "edge", Slow(), ruleset, lambda name: None, lambda: None, lambda: now_ms[0])  # type: ignore[arg-type]
+    fence = Fence("edge", Slow(), ruleset, lambda name: None, lambda: None, lambda: now_ms[0])  # type: ignore[arg-type]
     monkeypatch.setattr(fence, "_send", sent.append)
     fence.configure(core())
     await until(applied)

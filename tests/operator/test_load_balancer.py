@@ -2,16 +2,18 @@
 
 from __future__ import annotations
 
+import dataclasses
 import datetime
 from typing import Any
 
 import pytest
 
 from vyos_api import names
+from vyos_api.node_config import Requirement
 from vyos_operator import load_balancer
 from vyos_operator.kube import resources
 from vyos_operator.kube.cache import SERVICES, Store
-from vyos_operator.load_balancer import Assignment, Groups
+from vyos_operator.load_balancer import Assignment, Groups, Offer
 from vyos_operator.settings import Settings
 
 from .kube.test_store import body, child, news
@@ -20,10 +22,15 @@ Json = dict[str, Any]
 NOW = datetime.datetime(2026, 11, 24, 12, 0, 0, tzinfo=datetime.UTC)
 V4, V4B, V6 = "192.168.0.123", "192.168.0.124", "2001:db8::1"
 CLUSTERS: dict[str, Groups | None] = {
-    "edge": {"cluster": (V4, V4B, V6), "v4": ("10.0.0.1",), "units": ()},
+    "edge": {"cluster": Offer((V4, V4B, V6), ()), "v4": Offer(("10.0.0.1",), ()), "units": Offer((), ())},
+    "closed": {"cluster": Offer((V4,), None)},
     "new": None,
 }
 DUAL = ("IPv4", "IPv6")
+
+
+def granted(address: str) -> Json:
+    return {"ip": address, "ipMode": "VIP", "ports": [{"port": 80, "protocol": "TCP"}]}
 
 
 def service(
@@ -56,7 +63,7 @@ def service(
             "ports": [{"port": port, "protocol": protocol} for port, protocol in ports],
         }
         | spec,
-        "status": {"loadBalancer": {"ingress": [{"ip": ip, "ipMode": "VIP"} for ip in ingress]} if ingress else {}},
+        "status": {"loadBalancer": {"ingress": [granted(ip) for ip in ingress]} if ingress else {}},
     }
 
 
@@ -99,6 +106,12 @@ GROUP, ADDRESS = (f"metadata.annotations[{name}]" for name in (names.ANNOTATION_
             service(group="edge/x"),
             "GroupNotFound",
             f"{GROUP}: VyosCluster edge has no group 'x': use one of cluster, v4 and units.",
+        ),
+        (
+            service(group="closed/cluster"),
+            "NotAllowed",
+            f"{GROUP}: namespace shop may not use closed/cluster: an administrator must add to the group: "
+            "namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: shop}}",
         ),
         (service(address="web"), "InvalidAnnotation", f"{ADDRESS}: 'web' is not an IP address: "),
         (service(address=f"{V4},"), "InvalidAnnotation", f"{ADDRESS}: '' is not an IP address: "),
@@ -149,7 +162,28 @@ def test_older_service_has_precedence(young: Json, refused: bool) -> None:
     if refusal is not None:
         assert found["old"].addresses == (V4,)
         assert refusal.reason == "PortConflict"
-        assert refusal.message.startswith(f"spec.ports: the older Service shop/old has {V4} port 80/TCP: use another")
+        assert refusal.message.startswith(f"spec.ports: the Service shop/old has {V4} port 80/TCP: use another")
+
+
+@pytest.mark.parametrize("older", [service("older", address=V4), service("older", address=V4, ingress=(V4,))])
+def test_service_keeps_its_ports_against_an_older_one(older: Json) -> None:
+    """The older one has become a LoadBalancer, or has had only another port of the address until now."""
+    for entry in older["status"]["loadBalancer"].get("ingress", ()):
+        entry["ports"] = [{"port": 81, "protocol": "TCP"}]
+    found = assigned(older, service("running", created=2, address=V4, ingress=(V4,)))
+    assert (found["running"].addresses, found["older"].addresses) == ((V4,), ())
+
+
+@pytest.mark.parametrize(
+    ("operator", "allowed"), [("In", "a"), ("NotIn", "b-"), ("Exists", "ab"), ("DoesNotExist", "-")]
+)
+def test_selector_decides_by_the_labels_of_the_namespace(operator: Any, allowed: str) -> None:
+    clusters = {"edge": {"cluster": Offer((V4,), (Requirement("team", operator, ("a",)),))}}
+    found = load_balancer.of_body(service())
+    assert found is not None
+    for team in "ab-":
+        labeled = dataclasses.replace(found, namespace_labels={} if team == "-" else {"team": team})
+        assert bool(load_balancer.assign([labeled], clusters)[0].addresses) == (team in allowed)
 
 
 def test_refused_service_does_not_reserve_its_port() -> None:
@@ -175,7 +209,7 @@ def test_only_differences_are_written_and_removals_come_first() -> None:
     done = plan(gains, loses, service("same", address=V4, ingress=(V4,)), service("never", "edge/x"))
     assert [(a.service.name, list(a.ingress)) for a in done.writes] == [
         ("loses", []),
-        ("gains", [{"ip": V4B, "ipMode": "VIP"}]),
+        ("gains", [granted(V4B)]),
     ]
 
 
@@ -207,14 +241,17 @@ class TestStore:
 
     @pytest.fixture
     def store(self, marked: list[str]) -> Store:
-        return Store(Settings("release", "agents", services=True), marked.append)
+        found = Store(Settings("release", "agents", services=True), marked.append)
+        found.put(resources.NAMESPACES, {"metadata": {"name": "shop", "uid": "n", "resourceVersion": "1"}})
+        marked.clear()
+        return found
 
     @staticmethod
     def addresses(store: Store) -> list[tuple[str, ...]]:
         return [a.addresses for a in store.services_plan(NOW).writes]
 
     def test_service_follows_the_creation_and_removal_of_its_group(self, store: Store, marked: list[str]) -> None:
-        edge = body("edge")
+        edge = body("edge", {**body("x")["spec"]["groups"][0], "namespaceSelector": {}})
         store.put(resources.SERVICES, service())
         assert news(marked) == {SERVICES}
         assert [e["reason"] for e in store.services_plan(NOW).events] == ["GroupNotFound"]
@@ -231,7 +268,11 @@ class TestStore:
         assert [e["reason"] for e in store.services_plan(NOW).events] == ["GroupNotFound"]
 
     def test_newest_configuration_of_the_members_is_used(self, store: Store) -> None:
-        new = body("edge", {**body("x")["spec"]["groups"][0], "services": [f"{V4B}/24/eth0"]}, generation=4)
+        new = body(
+            "edge",
+            {**body("x")["spec"]["groups"][0], "services": [f"{V4B}/24/eth0"], "namespaceSelector": {}},
+            generation=4,
+        )
         store.put(resources.SERVICES, service())
         store.put(resources.CLUSTERS, new)
         store.put(resources.CONFIG_MAPS, child(new, "node1"))
@@ -246,4 +287,7 @@ class TestStore:
         off.put(resources.CLUSTERS, body("edge"))
         assert news(marked) == {"edge"}
         assert None not in resources.watches(Settings("release", "agents"))
-        assert [str(w) for w in resources.watches(Settings("release", "agents", services=True))[None]] == ["services"]
+        assert [str(w) for w in resources.watches(Settings("release", "agents", services=True))[None]] == [
+            "services",
+            "namespaces",
+        ]

@@ -133,3 +133,21 @@ def test_target_reports_the_failed_check_as_reason() -> None:
     lab.run(10)
     assert lab.state() is State.OWNER
     assert lab.decided()[-1].reason is Reason.CHECK_FAILED
+
+
+SERVICE = check("Service shop/web")
+
+
+@pytest.mark.rule("CHECK-9")
+@pytest.mark.parametrize(("checks", "monitors", "moves"), [(2, 2, True), (2, 1, False), (1, 2, False)])
+def test_service_moves_a_group_only_to_a_member_that_is_as_healthy(checks: int, monitors: int, moves: bool) -> None:
+    lab, (peer,) = owning(config_=checked(WEB, DNS, SERVICE))
+    lab.feed(Monitored(dict.fromkeys(ADDRESSES, True)))
+    lab.feed(Checked({"g": {"web": True, "dns": True, SERVICE.name: False}}))
+    assert (lab.entry().checks, lab.entry().unserved, lab.entry().list_hash) == (2, 1, LIST)
+    reaches(peer, checks, monitors).send_frame()
+    asked = False
+    for _ in range(100):
+        lab.run(K // 2)
+        asked |= lab.state() is State.ASKING
+    assert asked is moves

@@ -78,10 +78,25 @@ app.kubernetes.io/part-of: vyos-cluster
 {{- end }}
 {{- end }}
 
-{{/* The image reference, repository:tag. Call with (list . image). */}}
+{{/* The affinity of a DaemonSet: that of the values, and whether the Node has a static pod. Call with (list . static). */}}
+{{- define "vyos-cluster.agentAffinity" -}}
+{{- $agents := (index . 0).Values.agents }}
+{{- $affinity := deepCopy ($agents.affinity | default dict) }}
+{{- if $agents.staticPods.enabled }}
+{{- $label := dict "key" "cluster.vyos.io/heartbeat" "operator" (ternary "In" "NotIn" (index . 1)) "values" (list "static") }}
+{{- $terms := dig "nodeAffinity" "requiredDuringSchedulingIgnoredDuringExecution" "nodeSelectorTerms" (list dict) $affinity }}
+{{- range $terms }}
+{{- $_ := set . "matchExpressions" (append (.matchExpressions | default list) $label) }}
+{{- end }}
+{{- $_ := mergeOverwrite $affinity (dict "nodeAffinity" (dict "requiredDuringSchedulingIgnoredDuringExecution" (dict "nodeSelectorTerms" $terms))) }}
+{{- end }}
+{{- toYaml $affinity }}
+{{- end }}
+
+{{/* The image reference, repository:tag or repository:tag@digest. Call with (list . image). */}}
 {{- define "vyos-cluster.image" -}}
 {{- $image := index . 1 -}}
-{{ printf "%s:%s" $image.repository (default (index . 0).Chart.AppVersion $image.tag) | quote }}
+{{ printf "%s:%s%s" $image.repository (default (index . 0).Chart.AppVersion $image.tag) (empty $image.digest | ternary "" (printf "@%s" $image.digest)) | quote }}
 {{- end }}
 
 {{/* The number of operator pods. Without access to the cluster, as in `helm template`, lookup finds no Node. */}}

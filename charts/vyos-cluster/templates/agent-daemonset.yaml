@@ -1,7 +1,12 @@
+{{- /* With static pods, a second DaemonSet runs only kube-sync, on the Nodes that have the label. */}}
+{{- range $heartbeat := ternary (list "daemonset" "static") (list "daemonset") .Values.agents.staticPods.enabled }}
+{{- $static := eq $heartbeat "static" }}
+{{- with $ }}
+---
 apiVersion: apps/v1
 kind: DaemonSet
 metadata:
-  name: {{ include "vyos-cluster.agentName" . }}
+  name: {{ include "vyos-cluster.agentName" . }}{{ if $static }}-sync{{ end }}
   namespace: {{ include "vyos-cluster.agentsNamespace" . }}
   labels:
     {{- include "vyos-cluster.labels" (list . "agent") | nindent 4 }}
@@ -9,6 +14,7 @@ spec:
   selector:
     matchLabels:
       {{- include "vyos-cluster.selectorLabels" (list . "agent") | nindent 6 }}
+      cluster.vyos.io/heartbeat: {{ $heartbeat }}
   updateStrategy:
     type: RollingUpdate
     rollingUpdate:
@@ -17,8 +23,9 @@ spec:
     metadata:
       labels:
         {{- include "vyos-cluster.podLabels" (list . "agent") | nindent 8 }}
+        cluster.vyos.io/heartbeat: {{ $heartbeat }}
       annotations:
-        kubectl.kubernetes.io/default-container: heartbeat
+        kubectl.kubernetes.io/default-container: {{ ternary "kube-sync" "heartbeat" $static }}
         {{- with .Values.agents.podAnnotations }}
         {{- toYaml . | nindent 8 }}
         {{- end }}
@@ -42,7 +49,7 @@ spec:
       tolerations:
         {{- toYaml . | nindent 8 }}
       {{- end }}
-      {{- with .Values.agents.affinity }}
+      {{- with include "vyos-cluster.agentAffinity" (list . $static) | fromYaml }}
       affinity:
         {{- toYaml . | nindent 8 }}
       {{- end }}
@@ -55,6 +62,7 @@ spec:
           {{- toYaml . | nindent 10 }}
         {{- end }}
       containers:
+        {{- if not $static }}
         # Heartbeat can change the host's network, and has no access to the API.
         - name: heartbeat
           image: {{ include "vyos-cluster.image" (list . .Values.agents.image) }}
@@ -65,6 +73,7 @@ spec:
             - --control={{ .Values.agents.paths.run }}/control.sock
             - --control-gid=65532
             - --state={{ .Values.agents.paths.state }}
+            - --pod=$(POD_UID)
             - {{ printf "--host-services=%s" (include "vyos-cluster.hostUnits" .) | quote }}
             {{- if eq (include "vyos-cluster.hostServices" .) "true" }}
             - --hooks={{ .Values.agents.paths.hooks }}
@@ -72,6 +81,8 @@ spec:
           env:
             - name: NODE_NAME
               valueFrom: {fieldRef: {fieldPath: spec.nodeName}}
+            - name: POD_UID
+              valueFrom: {fieldRef: {fieldPath: metadata.uid}}
             - {name: LOG_LEVEL, value: {{ .Values.agents.logLevel | quote }}}
             - {name: LOG_FORMAT, value: {{ .Values.agents.logFormat | quote }}}
           # Restarts a daemon that hangs. Its guardian has already removed its addresses.
@@ -115,6 +126,7 @@ spec:
             # Heartbeat lists the hooks here; the node's systemd runs them.
             - {name: hooks, mountPath: {{ .Values.agents.paths.hooks | quote }}, readOnly: true}
             {{- end }}
+        {{- end }}
         # kube-sync uses the API, and cannot change anything on the host.
         - name: kube-sync
           image: {{ include "vyos-cluster.image" (list . .Values.agents.image) }}
@@ -177,6 +189,7 @@ spec:
       volumes:
         - name: run
           hostPath: {path: {{ .Values.agents.paths.run | quote }}, type: DirectoryOrCreate}
+        {{- if not $static }}
         - name: state
           hostPath: {path: {{ .Values.agents.paths.state | quote }}, type: DirectoryOrCreate}
         {{- if eq (include "vyos-cluster.hostServices" .) "true" }}
@@ -184,6 +197,7 @@ spec:
           hostPath: {path: /run/dbus, type: DirectoryOrCreate}
         - name: hooks
           hostPath: {path: {{ .Values.agents.paths.hooks | quote }}, type: DirectoryOrCreate}
+        {{- end }}
         {{- end }}
         - name: token
           projected:
@@ -196,3 +210,5 @@ spec:
                   items: [{key: ca.crt, path: ca.crt}]
               - downwardAPI:
                   items: [{path: namespace, fieldRef: {fieldPath: metadata.namespace}}]
+{{- end }}
+{{- end }}

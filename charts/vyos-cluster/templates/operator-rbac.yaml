@@ -21,7 +21,7 @@ rules:
   {{- if .Values.operator.services.enabled }}
   # To assign shared addresses to Services of type LoadBalancer. Events about a Service are in its namespace.
   - apiGroups: [""]
-    resources: [services]
+    resources: [services, namespaces]
     verbs: [get, list, watch]
   - apiGroups: [""]
     resources: [services/status]

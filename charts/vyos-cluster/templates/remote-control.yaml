@@ -54,9 +54,9 @@ spec:
   validations:
     - expression: >-
         has(object.container) && object.container == 'heartbeat' && has(object.command) && object.command in
-        ['report', 'force', 'history', 'restart'].map(op, ['python3', '-I', '-m', 'vyos_agent.control_client',
+        ['report', 'status', 'force', 'history', 'restart'].map(op, ['python3', '-I', '-m', 'vyos_agent.control_client',
         {{ printf "%s/control.sock" .Values.agents.paths.run | squote }}, op, '-'])
-      message: only the daemon's ops report, force, history and restart may be run here (kubectl vyos-cluster)
+      message: only the daemon's ops report, status, force, history and restart may be run here (kubectl vyos-cluster)
       reason: Forbidden
 ---
 apiVersion: admissionregistration.k8s.io/v1

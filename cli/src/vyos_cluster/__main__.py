@@ -8,7 +8,19 @@ from typing import Annotated
 import typer
 
 from vyos_api import __version__
-from vyos_cluster.commands import convert, explain, force, history, lint, restart, show, simulate, watch
+from vyos_cluster.commands import (
+    convert,
+    explain,
+    force,
+    history,
+    lint,
+    manifest,
+    restart,
+    show,
+    simulate,
+    support_bundle,
+    watch,
+)
 from vyos_cluster.lab.commands import app as lab
 
 app = typer.Typer(
@@ -21,12 +33,15 @@ app = typer.Typer(
 app.add_typer(lab, name="lab")
 app.add_typer(show.app, name="show")
 app.add_typer(force.app, name="force")
+app.add_typer(manifest.app, name="manifest")
 app.command("convert")(convert.command)
 app.command("explain")(explain.command)
 app.command("history")(history.command)
 app.command("lint")(lint.command)
 app.command("restart")(restart.command)
 app.command("simulate")(simulate.command)
+app.command("status")(show.status)
+app.command("support-bundle")(support_bundle.command)
 app.command("watch")(watch.command)
 
 

@@ -184,6 +184,8 @@ class Report(Message, frozen=True):
     clusters: tuple[ClusterReport, ...]
     refused: tuple[Refusal, ...]
     process: Process | None = None
+    weaknesses: tuple[Deviation, ...] = ()
+    """Deviations of the kind Agent. Their `name` is the affected cluster, or empty for all."""
 
 
 class ReportRequest(Request, frozen=True, tag="report"):
@@ -297,6 +299,8 @@ class CandidateReport(Message, frozen=True):
     """The number of health checks that it passes; None as for `monitors`."""
     in_sync: bool | None = None
     """Whether it has the group's connections; None without connection sync."""
+    unserved: int = 0
+    """How many of its failed checks are those of Kubernetes Services. They count less than monitors."""
 
 
 class HandoverReport(Message, frozen=True):
@@ -398,6 +402,7 @@ class StatusAnswer(Answer, frozen=True):
     """The revision of the report."""
     clusters: tuple[ClusterStatus, ...]
     refused: tuple[Refusal, ...]
+    weaknesses: tuple[Deviation, ...] = ()
 
 
 # -- history
@@ -490,6 +495,7 @@ class Metrics(Message, frozen=True):
     clusters: tuple[ClusterMetrics, ...]
     sync_errors: dict[str, int] = {}
     """How often connection sync has refused a peer, lost events or ended, by reason."""
+    weaknesses: tuple[Deviation, ...] = ()
 
 
 class MetricsRequest(Request, frozen=True, tag="metrics"):

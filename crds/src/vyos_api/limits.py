@@ -30,6 +30,10 @@ RULES = 16
 NETWORKS = 32
 NETWORK_TEXT = 49
 """ADDRESS_TEXT and "/128"."""
+REQUIREMENTS, LABEL_VALUES = 8, 64
+"""Of a label selector."""
+LABEL_KEY, LABEL_VALUE = 317, 63
+"""The limits of Kubernetes."""
 CHECKS = 8
 """Checks of one group in a spec."""
 CHECK_NAME = 63

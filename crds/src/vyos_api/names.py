@@ -36,6 +36,11 @@ ANNOTATION_GROUP = f"{GROUP}/group"
 ANNOTATION_ADDRESS = f"{GROUP}/address"
 """Optional annotation of such a Service: the addresses of the group that it gets, separated by commas."""
 
+FILE_UID = "file"
+"""The UID of a cluster that was read from a file, and not from Kubernetes."""
+LABEL_HEARTBEAT = f"{GROUP}/heartbeat"
+"""Label of a Node and of agents' pods. With the value "static", the heartbeat daemon runs in a static pod."""
+
 CONFIG_KEY = "config.json"
 """Key of the NodeConfig in a member's ConfigMap."""
 SEALED_KEYS_KEY = "keys.sealed.json"

@@ -18,7 +18,7 @@ from typing import Annotated, Any, ClassVar, Literal, TypeVar
 import msgspec
 from msgspec import Meta
 
-from vyos_api import limits
+from vyos_api import limits, service_checks
 from vyos_api.control_protocol import problem
 
 VERSION = 1
@@ -235,6 +235,11 @@ class Check(msgspec.Struct, frozen=True, rename="camel"):
     members: tuple[str, ...] = ()
     """The members that run it; none: all."""
 
+    @property
+    def of_service(self) -> bool:
+        """Whether a Kubernetes Service has caused this check, and not the administrator."""
+        return self.name.startswith(service_checks.PREFIX)
+
     def runs_on(self, member: str) -> bool:
         """Return whether a member runs this check. It counts as passed on the others."""
         return not self.members or member in self.members
@@ -276,6 +281,19 @@ class Announcements(msgspec.Struct, frozen=True, rename="camel"):
     refresh_ms: Positive = 60_000
 
 
+class Requirement(msgspec.Struct, frozen=True):
+    """A requirement of a label selector, as in Kubernetes."""
+
+    key: str
+    operator: Literal["In", "NotIn", "Exists", "DoesNotExist"]
+    values: tuple[str, ...] = ()
+
+    def is_met(self, labels: Mapping[str, str]) -> bool:
+        """Return whether an object with these labels meets it."""
+        found = labels.get(self.key) in self.values if self.operator in ("In", "NotIn") else self.key in labels
+        return found == (self.operator in ("In", "Exists"))
+
+
 class NodeConfig(msgspec.Struct, frozen=True, rename="camel", tag_field="version", tag=VERSION):
     """The configuration of one member for one cluster."""
 
@@ -301,6 +319,8 @@ class NodeConfig(msgspec.Struct, frozen=True, rename="camel", tag_field="version
     """Node addresses of the members, which also receive frames if `unicast` is set."""
     standby: bool = False
     """Whether the node is cordoned and onCordon is Standby."""
+    namespaces: Mapping[str, tuple[Requirement, ...]] = {}
+    """The namespaceSelector of each group that has one. The operator reads it here while a newer spec is refused."""
 
     def __post_init__(self) -> None:
         if self.dead_ms <= 2 * self.keepalive_ms:

@@ -66,6 +66,7 @@ def render(
         conflict_policy=spec.conflict_policy,
         nodes=_nodes(spec, (*members(spec), *departing), addresses or {}) if spec.unicast else {},
         standby=spec.on_cordon == "Standby" and node in cordoned,
+        namespaces={g.name: g.namespace_selector.rendered() for g in spec.groups if g.namespace_selector is not None},
     )
 
 

@@ -66,6 +66,7 @@ class AvailableReason(enum.StrEnum):
     SPLIT_BRAIN = "SplitBrain"
     DISAGREEMENT = "Disagreement"
     NO_AGENTS = "NoAgents"
+    NOT_INSTALLED = "NotInstalled"
 
 
 class VerifiedReason(enum.StrEnum):
@@ -139,6 +140,10 @@ class DegradedReason(enum.StrEnum):
     MULTICAST_LOST = "MulticastLost"
     NO_QUORUM = "NoQuorum"
     FENCE_FAILED = "FenceFailed"
+    STATE_NOT_SAVED = "StateNotSaved"
+    THROTTLED = "Throttled"
+    NOT_REAL_TIME = "NotRealTime"
+    DAEMON_OUTDATED = "DaemonOutdated"
     SPLIT_BRAIN = "SplitBrain"
     PEER_UNHEARD = "PeerUnheard"
     OTHER = "Other"
@@ -154,8 +159,10 @@ class ServiceReason(enum.StrEnum):
     """There is no such VyosCluster or group."""
     NO_ADDRESS = "NoAddress"
     """The group does not have the selected address, or none of the Service's IP family."""
+    NOT_ALLOWED = "NotAllowed"
+    """The group's namespaceSelector does not select the Service's namespace."""
     PORT_CONFLICT = "PortConflict"
-    """An older Service has the same address, port and protocol."""
+    """Another Service has the same address, port and protocol."""
 
 
 ConditionReason = AcceptedReason | ProgrammedReason | AvailableReason | VerifiedReason | FailoverReason | DegradedReason
@@ -319,6 +326,8 @@ class DeviationKind(enum.StrEnum):
     """A health check fails."""
     SERVICE = "Service"
     """A host service is not in the state that it should have."""
+    AGENT = "Agent"
+    """Something weakens the daemon as a whole. The state is a DegradedReason."""
     CONFIGURATION = "Configuration"
     """The agent refuses a configuration."""
 

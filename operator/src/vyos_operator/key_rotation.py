@@ -83,12 +83,12 @@ Entries = Mapping[str, NodeStatus | None]
 """The status entry of each member; None if it has not reported."""
 
 
-def rotate(secret: bytes, running: KeySet | None, uid: str, members: Entries) -> Rotation:
+def rotate(secret: bytes, running: KeySet | None, cluster: str, uid: str, members: Entries) -> Rotation:
     """Return the next step towards the key derived from `secret`. `members`: the members to wait for.
 
     Do not include members whose heartbeats do not arrive: they get the new keys when they return.
     """
-    wanted = heartbeat_key(secret, uid)
+    wanted = heartbeat_key(secret, cluster)
     if running is None:
         return Rotation(KeySet(uid, (Key(_newest(members), "send", wanted),)))
     begins = len(running.keys) == 1  # accepting one more key is harmless, even before all members have read it

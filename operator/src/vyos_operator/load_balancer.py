@@ -12,7 +12,7 @@ from collections.abc import Iterable, Mapping
 from typing import Any, NamedTuple
 
 from vyos_api import limits, names
-from vyos_api.node_config import NodeConfig
+from vyos_api.node_config import NodeConfig, Requirement
 from vyos_api.schema import cel_rules
 from vyos_api.states_and_reasons import ServiceReason
 from vyos_operator import manifests
@@ -26,8 +26,17 @@ GROUP_TEXT = limits.GROUP_NAME + 1 + limits.GROUP_NAME
 ADDRESSES_TEXT = limits.SERVICES * (limits.ADDRESS_TEXT + 2)
 """Length of a list with every address that a group can have."""
 
-Groups = Mapping[str, tuple[str, ...]]
-"""The shared addresses of each group of a cluster, in canonical spelling."""
+
+class Offer(NamedTuple):
+    """What a group offers to Services."""
+
+    addresses: tuple[str, ...]
+    """In canonical spelling."""
+    namespaces: tuple[Requirement, ...] | None
+    """What the labels of a Service's namespace must meet; None: no namespace may use the group."""
+
+
+Groups = Mapping[str, Offer]
 
 
 class Port(NamedTuple):
@@ -57,6 +66,15 @@ class Service:
     """Where kube-proxy reports whether a node has a ready pod; 0 unless externalTrafficPolicy is Local."""
     ingress: tuple[Mapping[str, Any], ...]
     """The current status."""
+    namespace_labels: Mapping[str, str] = dataclasses.field(default_factory=dict)
+
+    @property
+    def granted(self) -> set[tuple[str, Port]]:
+        """The addresses and ports that it has, and still asks for. Its users can change its spec, but not its
+        status."""
+        found = ((each.get("ip", ""), port) for each in self.ingress for port in each.get("ports") or ())
+        pairs = ((ip, Port(port["port"], port["protocol"])) for ip, port in found)
+        return {(ip, port) for ip, port in pairs if port in self.ports}
 
     @property
     def path(self) -> str:
@@ -88,7 +106,8 @@ class Assignment:
     @property
     def ingress(self) -> tuple[Mapping[str, Any], ...]:
         """The wanted status."""
-        return tuple({"ip": address, "ipMode": "VIP"} for address in self.addresses)
+        ports = [{"port": port.number, "protocol": port.protocol} for port in sorted(self.service.ports)]
+        return tuple({"ip": address, "ipMode": "VIP", "ports": ports} for address in self.addresses)
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -112,15 +131,21 @@ def plan(
 
 
 def assign(services: Iterable[Service], clusters: Mapping[str, Groups | None]) -> tuple[Assignment, ...]:
-    """Return the addresses of each Service. The oldest Service is first, and has precedence.
+    """Return the addresses of each Service, oldest first. A Service keeps what it has; of others, the oldest wins.
 
     `clusters` has the groups of each VyosCluster, or None while its members have no configuration. The conditions and
     Events of the VyosCluster give the reason for that, so it is not a refusal.
     """
-    taken: dict[tuple[str, Port], Service] = {}
+    wishes = [(s, _addresses(s, clusters)) for s in sorted(services, key=lambda s: (s.created, s.namespace, s.name))]
+    taken = {
+        pair: service
+        for service, wish in reversed(wishes)
+        for pair in service.granted
+        if not isinstance(wish, ServiceRefusal) and pair[0] in wish
+    }
     found = []
-    for service in sorted(services, key=lambda s: (s.created, s.namespace, s.name)):
-        result = _addresses(service, clusters)
+    for service, wish in wishes:
+        result = wish
         if not isinstance(result, ServiceRefusal):
             result = _conflict(service, result, taken) or result
         if isinstance(result, ServiceRefusal):
@@ -167,8 +192,11 @@ def of_body(body: Body) -> Service | None:
 def groups(config: NodeConfig) -> Groups:
     """Return the addresses of each group that clients outside the link can use."""
     return {
-        group.name: tuple(
-            dict.fromkeys(str(ip) for a in group.addresses if not (ip := ipaddress.ip_address(a.ip)).is_link_local)
+        group.name: Offer(
+            tuple(
+                dict.fromkeys(str(ip) for a in group.addresses if not (ip := ipaddress.ip_address(a.ip)).is_link_local)
+            ),
+            config.namespaces.get(group.name),
         )
         for group in config.groups
     }
@@ -205,7 +233,15 @@ def _addresses(service: Service, clusters: Mapping[str, Groups | None]) -> tuple
     if group not in known:
         message = f"{field}: VyosCluster {cluster} has no group {group!r}: use one of {wording.names(known)}."
         return ServiceRefusal(ServiceReason.GROUP_NOT_FOUND, message)
-    selected = _selected(service, known[group])
+    requirements = known[group].namespaces
+    if requirements is None or not all(each.is_met(service.namespace_labels) for each in requirements):
+        line = f"namespaceSelector: {{matchLabels: {{kubernetes.io/metadata.name: {service.namespace}}}}}"
+        fix = (
+            f"add to the group: {line}" if requirements is None else "label it, or extend the group's namespaceSelector"
+        )
+        message = f"{field}: namespace {service.namespace} may not use {service.group}: an administrator must {fix}"
+        return ServiceRefusal(ServiceReason.NOT_ALLOWED, message)
+    selected = _selected(service, known[group].addresses)
     return selected if isinstance(selected, ServiceRefusal) else _of_families(service, selected)
 
 
@@ -258,9 +294,9 @@ def _conflict(
     for address in addresses:
         for port in sorted(service.ports):
             other = taken.get((address, port))
-            if other is not None:
+            if other is not None and other is not service:
                 message = (
-                    f"spec.ports: the older Service {other.path} has {address} port {port.number}/{port.protocol}: "
+                    f"spec.ports: the Service {other.path} has {address} port {port.number}/{port.protocol}: "
                     f"use another port, or select another address with the annotation {names.ANNOTATION_ADDRESS}."
                 )
                 return ServiceRefusal(ServiceReason.PORT_CONFLICT, message)

@@ -116,11 +116,11 @@ def _rotation(world: World, verdict: ValidationResult, known: Status, state: hea
     """Return the keys that the members should use now; None while the spec is not applied."""
     if not verdict.applied or state is None:
         return None
-    uid = world.cluster["metadata"]["uid"]
+    name, uid = world.cluster["metadata"]["name"], world.cluster["metadata"]["uid"]
     entries = {entry.name: entry for entry in known.nodes}
     # Wait also for a member that only Kubernetes reports as missing: its peers may still receive its heartbeats
     members = {m: entries.get(m) for m in state.members if m not in state.away}
-    return rotate(verdict.secret, key_rotation.running(world, uid), uid, members)
+    return rotate(verdict.secret, key_rotation.running(world, uid), name, uid, members)
 
 
 def _children(
@@ -129,7 +129,7 @@ def _children(
     """Return the wanted objects, each with the existing one, in the order in which they are needed.
 
     The Lease is kept if `quorum` changes, because agents with the previous configuration may still need it. If the spec
-    is not applied, the existing ConfigMaps are kept, except that a restarted agent gets the heartbeat keys again.
+    is not applied, the existing ConfigMaps are kept, except for `maintenance`, and for the keys of a restarted agent.
     """
     wanted: list[tuple[Body, Body | None]] = []
     if verdict.configs and verdict.configs[0].quorum == "Witness":
@@ -146,7 +146,9 @@ def _children(
             wanted.append((sealing.add(body, there), there))
         wanted = [(manifests.inherit(body, world.cluster), there) for body, there in wanted]
     else:
-        wanted += [(sealing.add(body, body), body) for body in world.config_maps if _ours(body["metadata"])]
+        edited = (manifests.config_map(config, world.agent_namespace) for config in last_known.with_maintenance(world))
+        kept = found | {body["metadata"]["name"]: manifests.inherit(body, world.cluster) for body in edited}
+        wanted += [(sealing.add(kept[name], there), there) for name, there in found.items() if _ours(there["metadata"])]
     return tuple(wanted)
 
 

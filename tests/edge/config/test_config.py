@@ -1,7 +1,5 @@
 """Conversion of a NodeConfig to the core's Config: what is accepted, and the messages for what is refused."""
 
-import uuid
-
 import pytest
 
 from edge.support import values
@@ -29,10 +27,9 @@ def test_link_local_address_on_two_interfaces() -> None:
     assert [g.addresses[0].interface for g in configs.resolve(config, values.keys()).groups] == ["eth0", "eth1"]
 
 
-def test_cluster_id_is_the_uid() -> None:
-    assert configs.cluster_id(values.UID) == uuid.UUID(values.UID).bytes
-    assert len(configs.cluster_id("not-a-uuid")) == 16
-    assert configs.cluster_id("not-a-uuid") != configs.cluster_id("another-invalid-uuid")
+def test_cluster_id_depends_only_on_the_name() -> None:
+    first, restored, other = (values.desired(**each) for each in ({}, {"uid": "another"}, {"cluster": "other"}))  # type: ignore[arg-type]
+    assert first.core.cluster_id == restored.core.cluster_id != other.core.cluster_id
 
 
 def test_two_members_with_the_same_id(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -29,7 +29,9 @@ def test_valid_request_is_accepted() -> None:
 
 def test_cluster_without_keys_is_kept() -> None:
     found = read({"config": {"cluster": "edge", "uid": values.UID}, "keys": None})
-    assert found == configure_request.DesiredClusters((), (), frozenset({values.UID}))
+    assert found == configure_request.DesiredClusters(
+        (), (), frozenset({configure_request.Identity(values.UID, "edge")})
+    )
 
 
 def second(**changes: Any) -> dict[str, Any]:
@@ -79,14 +81,14 @@ def test_unreadable_entry_is_reported_with_the_known_fields() -> None:
     assert read({}).refused[0].report.cluster == ""
 
 
-def test_two_clusters_with_the_same_address_or_uid() -> None:
+def test_two_clusters_with_the_same_address_or_name() -> None:
     found = read(values.entry(values.config()), second(address="192.168.0.123/24/eth1"))
     assert found.refused[0].message == (
         "groups[0].addresses[0]: 192.168.0.123 belongs to cluster edge here; remove one"
     )
-    twice = msgspec.structs.replace(values.config(), cluster="twin")
+    twice = msgspec.structs.replace(values.config(), uid="twin")
     found = read(values.entry(values.config()), values.entry(twice))
-    assert "is listed twice (clusters edge and twin)" in found.refused[0].message
+    assert "edge is listed twice" in found.refused[0].message
 
 
 def test_two_clusters_with_the_same_link_local_address() -> None:

@@ -24,7 +24,6 @@ from vyos_agent.edge.config.manifest_reader import FileError
 from vyos_agent.edge.daemon import Daemon
 from vyos_agent.guardian.plan import ReleasePlans
 from vyos_api.keys import heartbeat_key
-from vyos_api.manifests import manifest_file
 
 MANIFEST = """\
 apiVersion: cluster.vyos.io/v1alpha1
@@ -58,8 +57,7 @@ def test_two_members_share_one_configuration_file(file: Path) -> None:
     assert (first.core.me, second.core.me) == ("r1", "r2")
     assert first.core.cluster_id == second.core.cluster_id
     assert first.core.keyring == second.core.keyring
-    uid = manifest_file.read(MANIFEST).cluster.metadata.uid
-    assert first.core.keyring.keys == {1: heartbeat_key.heartbeat_key(b"S3cr#t", uid)}, (
+    assert first.core.keyring.keys == {1: heartbeat_key.heartbeat_key(b"S3cr#t", "edge")}, (
         "the key must equal the one that the operator derives"
     )
     assert first.config.dead_ms == 20_000
@@ -239,7 +237,7 @@ def test_os_error_at_runtime_is_logged_with_its_traceback(
 ) -> None:
     """An OSError at the start is reported in one line. A later OSError is a bug, and is logged with its traceback."""
 
-    async def broken(_: Daemon) -> None:
+    async def broken(*_: object) -> None:
         raise OSError("of no socket in particular")
 
     monkeypatch.setattr(Daemon, "resume", broken)

@@ -106,7 +106,7 @@ async def test_without_allowed_units_systemd_is_not_contacted(tmp_path: Path, ca
     services = HostServices(address=f"unix:path={tmp_path}/nothing", times=TIMES, allowed=HostUnits([]))
     reports: list[Served] = []
     changes: list[None] = []
-    slot = services.open("edge", "uid-1", reports.append, lambda error: None, lambda: changes.append(None))
+    slot = services.open("edge", reports.append, lambda error: None, lambda: changes.append(None))
     slot.configure(config("a.service"))
     slot.serve({"cluster": ("a.service",)})
     await until(lambda: bool(reports))

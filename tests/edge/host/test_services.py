@@ -307,7 +307,7 @@ async def test_services_are_checked_when_this_member_joins_the_group() -> None:
     """The core requests no change then, because it wants none of the services before and after."""
     reports: list[Served] = []
     services = HostServices(allowed=HostUnits(()))  # it needs no systemd
-    slot = services.open("edge", "uid-1", reports.append, lambda error: None)
+    slot = services.open("edge", reports.append, lambda error: None)
     core = config("a.service")
     slot.configure(dataclasses.replace(core, me="r3"))
     slot.serve({"cluster": ()})

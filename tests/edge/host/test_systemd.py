@@ -184,7 +184,7 @@ async def test_missing_bus(tmp_path: Path) -> None:
 
 async def test_refused_lease_is_reported_once(desk: Desk, caplog: pytest.LogCaptureFixture) -> None:
     desk.fake.refuses["StartTransientUnit"] = "org.freedesktop.DBus.Error.AccessDenied"
-    lease = ServiceLease(desk.systemd, "edge", "uid", "cluster")
+    lease = ServiceLease(desk.systemd, "edge", "cluster")
     for _ in range(3):
         await lease.arm(("a.service",), 1500, 0)
     lease.renew(10_000, 500)
@@ -215,7 +215,7 @@ async def test_guardian_ends_a_lease_without_the_daemon(tmp_path: Path) -> None:
         client = Systemd(machine.address, lambda _: None, lambda _: None)
         client.start()
         await client.tried()
-        lease = ServiceLease(client, "edge", "uid-1", "cluster")
+        lease = ServiceLease(client, "edge", "cluster")
         await lease.arm((unit,), 60_000, 0)
         assert lease.unit is not None
         assert machine.active(unit) == "active"

@@ -138,7 +138,7 @@ def connect(routers: Gateway, source: Router, key: bytes | None) -> socket.socke
     """Connect to the owner as a standby does, with this heartbeat key; None: without a certificate."""
     sock = tcp(routers, source)
     sock.connect(("192.168.0.11", 694))
-    sock.sendall(stream.MAGIC + cluster_id(routers.routers[0].cluster()["uid"]))
+    sock.sendall(stream.MAGIC + cluster_id("edge"))
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT) if key is None else Credentials([key]).client
     context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
     secured = routers.keep(context.wrap_socket(sock, do_handshake_on_connect=False))
@@ -164,7 +164,7 @@ def rest(routers: Gateway, source: Router, key: bytes | None, data: bytes) -> by
 def test_only_the_key_opens_the_stream_and_garbage_ends_it(tmp_path: Path) -> None:
     with started(tmp_path) as routers:
         r1, r2 = routers.routers
-        key, hello = heartbeat_key(b"only for tests", r1.cluster()["uid"]), record(stream.Kind.HELLO, HELLO)
+        key, hello = heartbeat_key(b"only for tests", "edge"), record(stream.Kind.HELLO, HELLO)
         stranger = tcp(routers, routers.client)
         stranger.connect(("192.168.0.11", 694))
         assert stranger.recv(1) == b""

@@ -148,6 +148,7 @@ GROUPS = [
         of_group(0, routes=[{"to": "10.9.0.0/16", "type": "blackhole"}], rules=[{"mark": 1, "table": 9}]),
     ),
     Edit("connectionSync", of_group(0, connectionSync={}), late="r1"),
+    Edit("namespaceSelector", of_group(0, namespaceSelector={})),
     Edit("maintenance of the owner", of_group(1, maintenance=["r2"]), moves=True),
     Edit("maintenance of the owner, which learns of it late", of_group(1, maintenance=["r2"]), late="r2", moves=True),
     Edit("maintenance of the owner, the next one late", of_group(1, maintenance=["r2"]), late="r1", moves=True),
@@ -225,7 +226,7 @@ class Members:
 
     def configure(self, name: str, spec: Spec) -> None:
         secret = manifest_file.read(text_of(spec)).secret
-        key = heartbeat_key.heartbeat_key(secret, values.UID)
+        key = heartbeat_key.heartbeat_key(secret, "edge")
         config = self.config(spec, name)
         self.lan[name].configure(values.entry(config, KeySet(values.UID, (Key(1, "send", key),))))
 

@@ -33,7 +33,7 @@ class Desk:
         self.crashes: list[Exception] = []
         self.reports: list[Served] = []
         self.services = HostServices(address=host.address, times=times, allowed=HostUnits(allow))
-        self.slot = self.open("edge", "uid-1")
+        self.slot = self.open("edge")
         self.slot.configure(config(*units, **changes))
         self.alive = True
         """While this is true, the service lease is renewed, as by a daemon that sends heartbeats."""
@@ -51,8 +51,8 @@ class Desk:
         await self.services.close()
         assert self.crashes == []
 
-    def open(self, name: str, uid: str) -> ClusterServices:
-        return self.services.open(name, uid, self.reports.append, self.crashes.append)
+    def open(self, name: str) -> ClusterServices:
+        return self.services.open(name, self.reports.append, self.crashes.append)
 
     def serve(self, *units: str, group: str = "cluster") -> None:
         self.slot.serve({group: units})

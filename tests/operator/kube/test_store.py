@@ -203,7 +203,7 @@ def test_agent_pod_change_reconciles_the_clusters_of_its_node(store: Store, mark
     store.put(resources.PODS, first | {"spec": {}})
     assert (news(marked), agents()) == (set(), {}), "a pod without a node must change nothing"
     store.put(resources.PODS, first)
-    assert (news(marked), agents()) == ({"edge"}, {"node1": None})
+    assert (news(marked), agents()) == ({"edge", "other"}, {"node1": None}), "the first agent changes the advice"
     store.put(resources.PODS, first | {"status": {**first["status"], "podIP": "10.0.0.1"}})
     assert news(marked) == set()
     store.put(resources.PODS, second | {"status": {}})
@@ -218,7 +218,7 @@ def test_agent_pod_change_reconciles_the_clusters_of_its_node(store: Store, mark
         "a new pod of the same name on another node must affect both nodes' clusters"
     )
     store.drop(resources.PODS, "agents", "second", "uid-of-second")
-    assert (news(marked), agents()) == ({"other"}, {})
+    assert (news(marked), agents()) == ({"edge", "other"}, {})
 
 
 def test_nothing_is_kept_about_a_deleted_node(store: Store) -> None:

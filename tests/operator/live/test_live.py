@@ -51,7 +51,7 @@ def test_new_cluster_gets_config_maps_a_key_and_conditions(api: Api, running: Op
     assert secret["type"] == "cluster.vyos.io/heartbeat-key"
     assert secret["metadata"]["ownerReferences"] == [owner]
     key_set = json.loads(base64.b64decode(secret["data"]["keys.json"]))
-    assert base64.b64decode(key_set["keys"][0]["key"]) == heartbeat_key.heartbeat_key(harness.SECRET.encode(), uid)
+    assert base64.b64decode(key_set["keys"][0]["key"]) == heartbeat_key.heartbeat_key(harness.SECRET.encode(), "edge")
     # there must be no traces of kopf: no annotation, finalizer or field manager
     assert sorted(body["metadata"]) == [
         *("creationTimestamp", "generation", "managedFields", "name", "resourceVersion", "uid"),
@@ -292,7 +292,7 @@ def test_secrets_are_in_no_object_or_log(api: Api, running: Operator, make: Make
     for secret in (harness.SECRET, "good-secret-of-late", "another-secret-of-late"):
         assert secret not in text
         assert base64.b64encode(secret.encode()).decode() not in text
-    derived = base64.b64encode(heartbeat_key.heartbeat_key(harness.SECRET.encode(), body["metadata"]["uid"])).decode()
+    derived = base64.b64encode(heartbeat_key.heartbeat_key(harness.SECRET.encode(), body["metadata"]["name"])).decode()
     assert derived not in text
     assert "annotations" not in body["metadata"]
     assert running.health() == (200, "ok\n")

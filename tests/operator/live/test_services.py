@@ -27,7 +27,7 @@ items:
   kind: ClusterRole
   metadata: {{name: {harness.ACCOUNT}-services}}
   rules:
-  - {{apiGroups: [""], resources: [services], verbs: [get, list, watch]}}
+  - {{apiGroups: [""], resources: [services, namespaces], verbs: [get, list, watch]}}
   - {{apiGroups: [""], resources: [services/status], verbs: [patch]}}
   - {{apiGroups: [events.k8s.io], resources: [events], verbs: [create]}}
 - apiVersion: rbac.authorization.k8s.io/v1
@@ -78,6 +78,12 @@ def serve(api: Api, operator: Operator) -> Iterator[Callable[..., None]]:
         api.request("DELETE", f"{PATH}/{name}")
 
 
+def offering(selector: Json | None = None, **changes: Any) -> Json:
+    found = spec(**changes)
+    found["groups"][0]["namespaceSelector"] = selector or {}
+    return found
+
+
 def ingress(api: Api, name: str) -> list[Json]:
     found: list[Json] = api.request("GET", f"{PATH}/{name}")["status"]["loadBalancer"].get("ingress", [])
     return found
@@ -85,8 +91,7 @@ def ingress(api: Api, name: str) -> list[Json]:
 
 def has(api: Api, name: str, *addresses: str) -> None:
     """Wait until a Service has these addresses, and no others."""
-    wanted = [{"ip": address, "ipMode": "VIP"} for address in addresses]
-    until(lambda: ingress(api, name) == wanted, f"{name} to have {addresses}")
+    until(lambda: tuple(each["ip"] for each in ingress(api, name)) == addresses, f"{name} to have {addresses}")
 
 
 def edit(api: Api, name: str, body: Json, sub: str = "") -> None:
@@ -110,10 +115,10 @@ def test_service_follows_its_group(api: Api, make: Make, serve: Callable[..., No
     serve("web", "edge/cluster")
     assert "there is no VyosCluster 'edge'" in refused(api, "web", "GroupNotFound")["note"]
     assert 'vyos_cluster_operator_services{state="Refused"} 1.0' in operator.metrics()
-    make("edge")
+    make("edge", offering())
     has(api, "web", SHARED)
     assert 'vyos_cluster_operator_services{state="Served"} 1.0' in operator.metrics()
-    make("edge", spec(address=f"{OTHER}/24/eth0"))
+    make("edge", offering(address=f"{OTHER}/24/eth0"))
     has(api, "web", OTHER)
     edit(api, "web", {"status": {"loadBalancer": {"ingress": [{"ip": "192.0.2.1"}]}}}, "/status")
     has(api, "web", OTHER)
@@ -131,7 +136,7 @@ def test_service_with_local_traffic_policy_gets_a_health_check(
     api: Api, make: Make, serve: Callable[..., None]
 ) -> None:
     """The API server chooses the port on which kube-proxy answers."""
-    make("edge")
+    make("edge", offering())
     serve("web", "edge/cluster", externalTrafficPolicy="Local")
     has(api, "web", SHARED)
 
@@ -148,7 +153,7 @@ def test_service_with_local_traffic_policy_gets_a_health_check(
 
 
 def test_newer_service_waits_for_a_port_in_use(api: Api, make: Make, serve: Callable[..., None]) -> None:
-    make("edge")
+    make("edge", offering())
     serve("b-old", "edge/cluster")
     has(api, "b-old", SHARED)
     until(lambda: harness.ago(0) > api.request("GET", f"{PATH}/b-old")["metadata"]["creationTimestamp"], "a second")
@@ -160,8 +165,17 @@ def test_newer_service_waits_for_a_port_in_use(api: Api, make: Make, serve: Call
     has(api, "b-old", SHARED)
 
 
+def test_service_follows_the_labels_of_its_namespace(api: Api, make: Make, serve: Callable[..., None]) -> None:
+    make("edge", offering({"matchLabels": {"edge": "yes"}}))
+    serve("web", "edge/cluster")
+    refused(api, "web", "NotAllowed")
+    for value, addresses in (("yes", [SHARED]), ("no", [])):
+        api.server.kubectl("label", "namespace", NAMESPACE, "--overwrite", f"edge={value}")
+        has(api, "web", *addresses)
+
+
 def test_service_that_changes_its_type_loses_its_address(api: Api, make: Make, serve: Callable[..., None]) -> None:
-    make("edge")
+    make("edge", offering())
     serve("web", "edge/cluster")
     has(api, "web", SHARED)
     edit(api, "web", {"spec": {"type": "ClusterIP", "loadBalancerClass": None, "allocateLoadBalancerNodePorts": None}})

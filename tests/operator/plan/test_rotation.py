@@ -10,7 +10,7 @@ from vyos_api.node_config import Key, KeySet
 from vyos_operator.key_rotation import Rotation, rotate
 
 UID = "11111111-2222-3333-4444-555555555555"
-OLD, NEW, THIRD = (heartbeat_key(secret, UID) for secret in (b"old", b"new", b"third"))
+OLD, NEW, THIRD = (heartbeat_key(secret, "edge") for secret in (b"old", b"new", b"third"))
 
 
 def keys(send: tuple[int, bytes], *accept: tuple[int, bytes]) -> KeySet:
@@ -99,7 +99,7 @@ def same(one: KeySet, other: KeySet) -> bool:
 def test_rotation_step(
     running: KeySet | None, entries: list[NodeStatus], wanted: KeySet, stage: str, awaited: tuple[str, ...]
 ) -> None:
-    found = rotate(b"new", running, UID, {e.name: e for e in entries})
+    found = rotate(b"new", running, "edge", UID, {e.name: e for e in entries})
     assert same(found.keys, wanted)
     assert found.stage.startswith(stage)
     assert bool(found.stage) is bool(stage)
@@ -118,7 +118,7 @@ def test_every_member_accepts_the_sending_key_at_every_step(secrets: list[bytes]
     for moment in range(60):
         secret = secrets[min(moment // 7, len(secrets) - 1)]
         entries = [says(f"node{i}", k.send.id, *(key.id for key in k.keys)) for i, k in enumerate(has)]
-        running = rotate(secret, running, UID, {e.name: e for e in entries}).keys
+        running = rotate(secret, running, "edge", UID, {e.name: e for e in entries}).keys
         if moment % 3 != slow:
             has[moment % 3] = running
         elif moment % 9 == slow:
@@ -126,13 +126,13 @@ def test_every_member_accepts_the_sending_key_at_every_step(secrets: list[bytes]
         for sender in has:
             for receiver in has:
                 assert (sender.send.id, sender.send.secret) in {(k.id, k.secret) for k in receiver.keys}
-    assert {k.send.secret for k in has} == {heartbeat_key(secrets[-1], UID)}
+    assert {k.send.secret for k in has} == {heartbeat_key(secrets[-1], "edge")}
     assert all(len(k.keys) == 1 for k in has)
 
 
 def test_rotation_waits_for_a_member_that_has_not_reported() -> None:
     running = keys((1, OLD), (2, NEW))
-    found = rotate(b"new", running, UID, {"node1": says("node1", 1, 1, 2), "node2": None})
+    found = rotate(b"new", running, "edge", UID, {"node1": says("node1", 1, 1, 2), "node2": None})
     assert (found.keys, found.awaited) == (running, ("node2",))
 
 
@@ -141,7 +141,7 @@ def test_rotation_waits_for_a_member_that_has_not_reported() -> None:
     [([], 1), (both(2, 2), 2), (both(1, 1, 2), 2), (both(2, 1, 2), 2), (both(255, 255, 1), 1), (both(255, 255), 255)],
 )
 def test_lost_keys_are_restored_with_the_number_that_members_know(entries: list[NodeStatus], number: int) -> None:
-    found = rotate(b"new", None, UID, {e.name: e for e in entries})
+    found = rotate(b"new", None, "edge", UID, {e.name: e for e in entries})
     assert found == Rotation(keys((number, NEW)))
 
 

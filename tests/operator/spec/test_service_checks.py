@@ -90,7 +90,8 @@ def test_the_checks_of_the_spec_come_first() -> None:
 def test_service_change_reconciles_its_cluster_only(policy: str) -> None:
     marked: list[str] = []
     store = Store(Settings("release", "agents", services=True), marked.append)
-    edge = body("edge")
+    store.put(resources.NAMESPACES, {"metadata": {"name": "shop", "uid": "n", "resourceVersion": "1"}})
+    edge = body("edge", {**body("x")["spec"]["groups"][0], "namespaceSelector": {}})
     for other in (edge, body("other")):
         store.put(resources.CLUSTERS, other)
     store.put(resources.CONFIG_MAPS, child(edge, "node1"))

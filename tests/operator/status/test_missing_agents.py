@@ -143,7 +143,7 @@ def test_new_cluster_without_agents_reports_them_immediately() -> None:
         ),
         pytest.param(
             [OWNER, *STANDBYS],
-            {},
+            {"node9": None},
             ("Unknown", "NoAgents"),
             "0/3",
             f"node1 {NO_POD.format('primary')} node2 {NO_POD.format('secondaries[0]')} "

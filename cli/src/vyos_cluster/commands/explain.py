@@ -6,10 +6,11 @@ from pathlib import Path
 
 from vyos_api.control_protocol import StatusAnswer, StatusRequest
 from vyos_cluster.commands.show import NOT_CONFIGURED, end
-from vyos_cluster.connect.daemon import Target, ask, refusals, split
+from vyos_cluster.connect.agent_pod import ask
+from vyos_cluster.connect.daemon import refusals
 from vyos_cluster.connect.kubectl import Kubectl
 from vyos_cluster.connect.options import selects_target
-from vyos_cluster.output.diagnostics import CommandError
+from vyos_cluster.connect.target import Target, select
 from vyos_cluster.output.formats import Form, Output, show
 from vyos_cluster.views import explanation, from_daemon, from_resource
 
@@ -28,20 +29,16 @@ def command(
     Exit codes: 0 if every listed group has an owner, 3 if one has none, 1 if the daemon or Kubernetes cannot be queried
     or the group does not exist, 2 for wrong usage.
     """
-    cluster, group = split(target)
     errors: list[str] = []
+    node = None
     with refusals("explain"):
         if isinstance(where, Kubectl):
             clusters, errors = where.clusters()
             everything = [view.group() for view in from_resource.views(clusters, None)]
-            missing = "no VyosCluster has"
         else:
-            everything = from_daemon.groups(ask(where, StatusRequest(), StatusAnswer))
-            missing = "this router is a member of no"
-        found = [g for g in everything if g.cluster == (cluster or g.cluster) and g.name == (group or g.name)]
-        if target is not None and not found:
-            known = ", ".join(f"{g.cluster}/{g.name}" for g in everything)
-            what = "a group" if isinstance(where, Kubectl) else "group"
-            raise CommandError("; ".join([f"{missing} {what} {target}; it is one of: {known or 'none'}", *errors]))
+            answer = ask(where, StatusRequest(), StatusAnswer)
+            everything, node = from_daemon.groups(answer), answer.node
+        selection = select(target, [(g.cluster, g.name) for g in everything], node, errors)
+        found = [g for g in everything if selection.has(g.cluster, g.name)]
     show(output, "".join(map(explanation.text, found)) or NOT_CONFIGURED, [explanation.row(g) for g in found])
     end("explain", errors if target is None else [], (g.owner for g in found))

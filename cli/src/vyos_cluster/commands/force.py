@@ -13,18 +13,31 @@ from typing import Annotated
 import typer
 
 from vyos_agent import control_client
-from vyos_api.control_protocol import ForceAnswer, ForceRequest, GroupReport, Report, ReportAnswer, ReportRequest
+from vyos_api.control_protocol import (
+    ForceAnswer,
+    ForceRequest,
+    GroupReport,
+    Report,
+    ReportAnswer,
+    ReportRequest,
+    StatusAnswer,
+    StatusRequest,
+)
 from vyos_api.states_and_reasons import Force, State
 from vyos_cluster.commands.show import NOT_CONFIGURED
 from vyos_cluster.connect import agent_pod
-from vyos_cluster.connect.agent_pod import AgentPod
-from vyos_cluster.connect.daemon import Target, ask, refusals, split
+from vyos_cluster.connect.agent_pod import AgentPod, ask
+from vyos_cluster.connect.daemon import refusals
 from vyos_cluster.connect.kubectl import Kubectl
 from vyos_cluster.connect.options import node_of, selects_target
+from vyos_cluster.connect.target import Selection, Target
+from vyos_cluster.views import from_daemon
 from vyos_cluster.views.failover_forecast import PredictedMove
+from vyos_cluster.views.group_view import GroupView
 
 NOT_MOVED = 3
 """Exit code: a group has not moved as requested within the time limit."""
+WAIT_S = 30.0
 CONFIRMATION = {
     Force.ACTIVE: "Requesting to take over cluster resources",
     Force.STANDBY: "Attempting to release cluster resources",
@@ -36,7 +49,7 @@ MOVING = frozenset({State.GIVING, State.YIELDING})
 Groups = dict[tuple[str, str], GroupReport]
 """Groups by cluster and name."""
 Wait = Annotated[
-    float | None, typer.Option("--wait", min=0, max=3600, metavar="SECONDS", help="Wait for the moves, and print them.")
+    float, typer.Option("--wait", min=0, max=3600, metavar="SECONDS", help="How long to wait for the moves; 0: not.")
 ]
 Insist = Annotated[bool, typer.Option("--insist", help="Move a group even if its connections are lost.")]
 app = typer.Typer(no_args_is_help=True)
@@ -49,8 +62,8 @@ def _about() -> None:
     On a router, the command goes to its own daemon. Over Kubernetes, it goes to the given router or to the group's
     owner. This needs the permission to exec in the agents' pods.
 
-    Exit codes: 0 if the daemon accepted the command, and with --wait if the groups have moved; 3 with --wait if they
-    have not; 1 if the daemon or Kubernetes cannot be queried, the group or router does not exist, or with connection
+    Exit codes: 0 if the groups have moved, or with --wait 0 if the daemon accepted the command; 3 if they have not
+    moved; 1 if the daemon or Kubernetes cannot be queried, the group or router does not exist, or with connection
     sync the target is not in sync within 5 s; 2 for wrong usage.
     """
 
@@ -64,12 +77,11 @@ def active(
     node: Annotated[
         str | None, typer.Option("--node", metavar="NODE", help="Over Kubernetes: the router that takes the group.")
     ] = None,
-    wait: Wait = None,
+    wait: Wait = WAIT_S,
     insist: Insist = False,
 ) -> None:
     """Take a group, or all groups, from the owner: VyOS's `force cluster active`."""
     node_of(where, node)
-    split(target)
     if not isinstance(where, Path) and node is None:
         raise typer.BadParameter("give the router that takes the group with --node")
     _force(Force.ACTIVE, where, node, target, wait, insist=insist)
@@ -89,7 +101,7 @@ def standby(
             help="Over Kubernetes: the router that gives the group away. The default is the owner.",
         ),
     ] = None,
-    wait: Wait = None,
+    wait: Wait = WAIT_S,
     insist: Insist = False,
 ) -> None:
     """Give a group, or all groups, to the best other member: VyOS's `force cluster standby`.
@@ -97,49 +109,53 @@ def standby(
     If no other member can take a group, it does not move.
     """
     node_of(where, node)
-    split(target)
     if not isinstance(where, Path) and (node, target) == (None, None):
-        raise typer.BadParameter("give GROUP, or a router with --node")
+        raise typer.BadParameter("give a cluster or group, or a router with --node")
     _force(Force.STANDBY, where, node, target, wait, insist=insist)
 
 
 def _force(
-    to: Force, where: Path | Kubectl, node: str | None, target: str | None, wait_s: float | None, *, insist: bool
+    to: Force, where: Path | Kubectl, node: str | None, target: str | None, wait_s: float, *, insist: bool
 ) -> None:
     with refusals("force"):
-        cluster, group = split(target)
-        daemon, cluster = agent_pod.chosen(where, node, cluster, group)
-        before = _groups(ask(daemon, ReportRequest(), ReportAnswer).report, cluster, group)
-        if target is None and not before:
-            raise control_client.ControlError(NOT_CONFIGURED.strip())
-        ask(daemon, ForceRequest(to, cluster, group, insist), ForceAnswer)
+        daemon, selection = agent_pod.chosen(where, node, target)
+        report = ask(daemon, ReportRequest(), ReportAnswer).report
+        if target is None and not report.clusters:
+            raise control_client.ControlError(f"{NOT_CONFIGURED.strip()} on {report.node}")
+        ask(daemon, ForceRequest(to, *selection, insist), ForceAnswer)
         typer.echo(CONFIRMATION[to])
-        moved = wait_s is None or _followed(to, daemon, (cluster, group), before, wait_s)
-    if not moved:
+        reasons = _follow(to, daemon, selection, _groups(report, selection), wait_s) if wait_s else []
+    for reason in reasons:
+        typer.echo(f"vyos-cluster force: {reason}", err=True)
+    if reasons:
         raise typer.Exit(NOT_MOVED)
 
 
-def _followed(
-    to: Force,
-    where: Path | AgentPod,
-    target: tuple[str | None, str | None],
-    before: Groups,
-    wait_s: float,
-) -> bool:
-    """Wait until the groups have moved, and print where each one is. Return whether all of them have moved."""
+def _follow(to: Force, where: Path | AgentPod, selection: Selection, before: Groups, wait_s: float) -> list[str]:
+    """Wait until each group has moved or cannot, and print where it is. Returns why some have not moved."""
     end_s = time.monotonic() + wait_s
     revision: int | None = None
     while True:
         left_ms = max(0, min(30_000, int(1000 * (end_s - time.monotonic()))))
         report = ask(where, ReportRequest(revision, left_ms), ReportAnswer).report
-        revision, now = report.revision, _groups(report, *target)
-        there = bool(now) and all(_there(to, report.node, group) for group in now.values())
-        if there or time.monotonic() >= end_s:
+        revision, now = report.revision, _groups(report, selection)
+        left = [key for key in before if key not in now or not _there(to, report.node, now[key])]
+        views = from_daemon.groups(ask(where, StatusRequest(), StatusAnswer)) if left else []
+        hindered = {(view.cluster, view.name): _hindrance(to, view) for view in views}
+        if all(hindered.get(key) for key in left) or time.monotonic() >= end_s:
             break
     for key, group in now.items():
-        owner = before[key].owner if key in before else None
-        typer.echo(PredictedMove(*key, owner, group.owner).line())
-    return there
+        typer.echo(PredictedMove(*key, before[key].owner if key in before else None, group.owner).line())
+    late = f"no member was ready within {wait_s:g} s; vyos-cluster explain shows why"
+    return [f"{'/'.join(key)} has not moved: {hindered.get(key) or late}" for key in left]
+
+
+def _hindrance(to: Force, group: GroupView) -> str:
+    """Return why no member can take a group as requested; "" if one can."""
+    targets = [m for m in group.members if (m.name == group.node) == (to is Force.ACTIVE)]
+    if any(m.eligible or m.name == group.owner for m in targets):
+        return ""
+    return "; ".join(f"{m.name} cannot take it, because {' and '.join(m.hindrances)}" for m in targets)
 
 
 def _there(to: Force, node: str, group: GroupReport) -> bool:
@@ -148,10 +164,5 @@ def _there(to: Force, node: str, group: GroupReport) -> bool:
     return group.owner not in (None, node) and group.state not in MOVING
 
 
-def _groups(report: Report, cluster: str | None, group: str | None) -> Groups:
-    return {
-        (c.cluster, g.name): g
-        for c in report.clusters
-        for g in c.groups
-        if cluster in (None, c.cluster) and group in (None, g.name)
-    }
+def _groups(report: Report, selection: Selection) -> Groups:
+    return {(c.cluster, g.name): g for c in report.clusters for g in c.groups if selection.has(c.cluster, g.name)}

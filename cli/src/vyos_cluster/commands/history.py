@@ -14,9 +14,11 @@ from vyos_api.control_protocol import HistoryAnswer, HistoryRequest, Move
 from vyos_api.states_and_reasons import reason_text
 from vyos_cluster.commands.show import NOT_CONFIGURED
 from vyos_cluster.connect import agent_pod
-from vyos_cluster.connect.daemon import Target, ask, refusals, split
+from vyos_cluster.connect.agent_pod import ask
+from vyos_cluster.connect.daemon import refusals
 from vyos_cluster.connect.kubectl import Kubectl
 from vyos_cluster.connect.options import node_of, selects_target
+from vyos_cluster.connect.target import Target
 from vyos_cluster.output.formats import Form, Output, columns, show
 
 HEAD = ("decided", "group", "move", "reason", "epoch", "ms from the decision")
@@ -43,9 +45,7 @@ def command(
     where: Path | Kubectl,
     node: Annotated[
         str | None,
-        typer.Option(
-            "--node", metavar="NODE", help="Over Kubernetes: the router to query. The default is GROUP's owner."
-        ),
+        typer.Option("--node", metavar="NODE", help="Over Kubernetes: the router to query. The default is the owner."),
     ] = None,
     output: Form = Output.TEXT,
 ) -> None:
@@ -58,12 +58,11 @@ def command(
     router is a member of no such group; 2 for wrong usage.
     """
     node_of(where, node)
-    cluster, group = split(target)
     if isinstance(where, Kubectl) and (target, node) == (None, None):
-        raise typer.BadParameter("give a router with --node, or GROUP to query its owner")
+        raise typer.BadParameter("give a router with --node, or a cluster or group to query its owner")
     with refusals("history"):
-        daemon, cluster = agent_pod.chosen(where, node, cluster, group)
-        answer = ask(daemon, HistoryRequest(cluster, group), HistoryAnswer)
+        daemon, selection = agent_pod.chosen(where, node, target)
+        answer = ask(daemon, HistoryRequest(*selection), HistoryAnswer)
     show(output, text(answer), rows(answer))
 
 

@@ -14,8 +14,8 @@ import typer
 from vyos_agent import control_client
 from vyos_api.control_protocol import Report, ReportAnswer, ReportRequest, RestartAnswer, RestartRequest
 from vyos_cluster.connect import agent_pod
-from vyos_cluster.connect.agent_pod import AgentPod
-from vyos_cluster.connect.daemon import ask, refusals
+from vyos_cluster.connect.agent_pod import AgentPod, ask
+from vyos_cluster.connect.daemon import refusals
 from vyos_cluster.connect.kubectl import Kubectl, KubectlError
 from vyos_cluster.connect.options import node_of, selects_target
 

@@ -13,9 +13,11 @@ from vyos_api.control_protocol import Deviation, StatusAnswer, StatusRequest
 from vyos_api.models.status import Deviation as StatusDeviation
 from vyos_api.models.v1alpha1 import VyosCluster
 from vyos_api.states_and_reasons import DeviationKind
-from vyos_cluster.connect.daemon import ask, refusals
+from vyos_cluster.connect.agent_pod import ask
+from vyos_cluster.connect.daemon import refusals
 from vyos_cluster.connect.kubectl import Kubectl
-from vyos_cluster.connect.options import named, node_of, selects_target
+from vyos_cluster.connect.options import node_of, selects_target
+from vyos_cluster.connect.target import Selection, Target, select
 from vyos_cluster.output.diagnostics import CommandError
 from vyos_cluster.output.formats import Form, Output, show
 from vyos_cluster.views import from_daemon, from_resource, status_report
@@ -46,9 +48,7 @@ def _about() -> None:
 @app.command()
 @selects_target
 def status(
-    cluster: Annotated[
-        str | None, typer.Argument(metavar="NAME", help="Name of a cluster. The default is all clusters.")
-    ] = None,
+    target: Target = None,
     *,
     where: Path | Kubectl,
     node: Node = None,
@@ -64,13 +64,14 @@ def status(
     errors: list[str] = []
     with refusals("show"):
         if isinstance(where, Kubectl):
-            clusters, errors = where.clusters(named(cluster, "NAME"))
-            groups, data, below = _from_kubernetes(clusters, node)
+            clusters, errors = where.clusters()
+            known = [(c.metadata.name, g.name) for c in clusters for g in c.spec.groups]
+            groups, data, below = _from_kubernetes(clusters, node, select(target, known, None, errors))
         else:
-            groups, data, below = _from_daemon(where, named(cluster, "NAME"))
+            groups, data, below = _from_daemon(where, target)
         text = status_report.text(groups) + below
     show(output, text or NOT_CONFIGURED, data)
-    end("show", errors, (group.owner for group in groups))
+    end("show", errors if target is None else [], (group.owner for group in groups))
 
 
 def end(command: str, errors: Sequence[str], owners: Iterable[str | None]) -> None:
@@ -82,15 +83,17 @@ def end(command: str, errors: Sequence[str], owners: Iterable[str | None]) -> No
         raise typer.Exit(OWNERLESS)
 
 
-def _from_daemon(socket: Path, cluster: str | None) -> Result:
+def _from_daemon(socket: Path, target: str | None) -> Result:
     answer = ask(socket, StatusRequest(), StatusAnswer)
-    clusters = [c for c in answer.clusters if cluster in (None, c.cluster)]
-    if cluster is not None and not clusters:
-        served = ", ".join(c.cluster for c in answer.clusters) or "none"
-        raise CommandError(f"this router serves no cluster {cluster}; it serves: {served}")
-    groups = [group for group in from_daemon.groups(answer) if cluster in (None, group.cluster)]
-    deviations = [(c.cluster, d) for c in clusters for d in c.deviations if d.kind not in LINES]
-    refusing = [r for r in answer.refused if cluster in (None, r.cluster)]
+    selection = select(target, [(c.cluster, g.name) for c in answer.clusters for g in c.groups], answer.node)
+    groups = [group for group in from_daemon.groups(answer) if selection.has(group.cluster, group.name)]
+    deviations = [
+        (c.cluster, d)
+        for c in answer.clusters
+        for d in (*(each for each in answer.weaknesses if each.name in ("", c.cluster)), *c.deviations)
+        if selection.has(c.cluster, d.group or None) and d.kind not in LINES
+    ]
+    refusing = [r for r in answer.refused if selection.has(r.cluster)]
     data = {
         "node": answer.node,
         "groups": status_report.rows(groups),
@@ -103,8 +106,11 @@ def _from_daemon(socket: Path, cluster: str | None) -> Result:
     return groups, data, below
 
 
-def _from_kubernetes(clusters: Sequence[VyosCluster], node: str | None) -> Result:
-    groups = [view.group() for view in from_resource.views(clusters, node)]
+def _from_kubernetes(clusters: Sequence[VyosCluster], node: str | None, selection: Selection) -> Result:
+    views = from_resource.views([c for c in clusters if selection.has(c.metadata.name)], node)
+    groups = [view.group() for view in views if selection.has(view.cluster.metadata.name, view.spec.name)]
+    if selection.group is not None and not groups:
+        raise CommandError(f"{node} is not a member of group {selection.group}")
     rows = status_report.rows(groups)  # first, because it raises CommandError if NODE is not a member
     concerned = {group.cluster for group in groups}
     problems = [

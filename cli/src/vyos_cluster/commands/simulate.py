@@ -11,7 +11,9 @@ from vyos_api import names
 from vyos_api.control_protocol import StatusAnswer, StatusRequest
 from vyos_api.models.v1alpha1 import VyosCluster, parse
 from vyos_api.schema.validation_errors import InvalidObject
-from vyos_cluster.connect.daemon import OptionalSocket, ask, refusals
+from vyos_cluster.connect.agent_pod import ask
+from vyos_cluster.connect.daemon import OptionalSocket, refusals
+from vyos_cluster.connect.target import Target, select
 from vyos_cluster.output import reading
 from vyos_cluster.output.diagnostics import Refused
 from vyos_cluster.output.formats import Form, Output, show
@@ -23,6 +25,7 @@ LEFT_ALONE = 3
 
 
 def command(
+    target: Target = None,
     down: Annotated[
         str | None, typer.Option("--down", metavar="NODE", help="The node whose loss is simulated.")
     ] = None,
@@ -46,7 +49,7 @@ def command(
     if (down is None) == (cut is None):
         raise typer.BadParameter("give either --down or --cut")
     if cut is not None:
-        _partition(cut, file, output)
+        _partition(cut, file, target, output)
         return
     assert down is not None
     with refusals("simulate"):
@@ -56,18 +59,22 @@ def command(
             moves = failover_forecast.without(ask(socket, StatusRequest(), StatusAnswer), down)
         else:
             raise typer.BadParameter("give --socket (or VYOS_CLUSTER_SOCKET) on a router, or --file")
+        selection = select(target, [(m.cluster, m.group) for m in moves], None)
+        moves = [m for m in moves if selection.has(m.cluster, m.group)]
     rows = [{"cluster": m.cluster, "group": m.group, "owner": m.owner, "then": m.then} for m in moves]
     show(output, "".join(f"{move.line()}\n" for move in moves), rows)
     if any(move.then is None for move in moves):
         raise typer.Exit(LEFT_ALONE)
 
 
-def _partition(cut: str, file: str | None, output: Form) -> None:
+def _partition(cut: str, file: str | None, target: str | None, output: Form) -> None:
     """Show the owners on both sides of a partition."""
     if file is None:
         raise typer.BadParameter("--cut needs --file, because no router knows what the others would do")
     with refusals("simulate"):
         found = partition_forecast.of_manifest(_clusters(file), cut.split(","))
+        selection = select(target, [(each.cluster, each.group) for each in found], None)
+        found = [each for each in found if selection.has(each.cluster, each.group)]
     show(output, "".join(f"{group.line()}\n" for group in found), [dataclasses.asdict(group) for group in found])
     if any(all(side.owner is None for side in group.sides) for group in found):
         raise typer.Exit(LEFT_ALONE)

@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import Annotated
 
 import typer
+from msgspec.structs import replace
 from rich.console import Console, Group, RenderableType
 from rich.live import Live
 from rich.text import Text
@@ -21,6 +22,7 @@ from vyos_api.states_and_reasons import Liveness
 from vyos_cluster.connect.daemon import refusals
 from vyos_cluster.connect.kubectl import Kubectl, KubectlError
 from vyos_cluster.connect.options import selects_target
+from vyos_cluster.connect.target import Target, select
 from vyos_cluster.output.formats import table
 from vyos_cluster.views import connection_sync, from_daemon, live_table, member_votes
 
@@ -76,6 +78,7 @@ def picture(answer: StatusAnswer) -> RenderableType:
 
 @selects_target
 def command(
+    target: Target = None,
     *,
     where: Path | Kubectl,
     once: Annotated[bool, typer.Option("--once", help="Show the current state, and exit.")] = False,
@@ -89,15 +92,22 @@ def command(
     console = Console()
     if not console.is_terminal:
         console.width = PIPE_WIDTH
-    query = _Router(where).query if isinstance(where, Path) else lambda: live_table.picture(*where.clusters())
+    query = _Router(where, target).query if isinstance(where, Path) else lambda: _of_kubernetes(where, target)
     if once:
         with refusals("watch"):
             console.print(query())
         return
     try:
-        _follow(console, query, INTERVAL_S if isinstance(where, Path) else API_INTERVAL_S)
+        with refusals("watch"):
+            _follow(console, query, INTERVAL_S if isinstance(where, Path) else API_INTERVAL_S)
     except KeyboardInterrupt:
         return
+
+
+def _of_kubernetes(kubectl: Kubectl, target: str | None) -> RenderableType:
+    clusters, errors = kubectl.clusters()
+    selection = select(target, [(c.metadata.name, g.name) for c in clusters for g in c.spec.groups], None, errors)
+    return live_table.picture(clusters, errors if target is None else (), selection)
 
 
 def _follow(console: Console, query: Callable[[], RenderableType], interval_s: float) -> None:
@@ -128,7 +138,8 @@ def _query_or_wait(query: Callable[[], RenderableType]) -> RenderableType:
 class _Router:
     """The daemon of this router, queried over one connection, and only once per POLL_MS while nothing changes."""
 
-    def __init__(self, socket: Path) -> None:
+    def __init__(self, socket: Path, target: str | None) -> None:
+        self._target = target
         self._session = control_client.Session(socket, ANSWER_S)
         self._revision: int | None = None
 
@@ -137,4 +148,10 @@ class _Router:
         after, self._revision = self._revision, None
         answer = self._session.ask(StatusRequest(after, POLL_MS), StatusAnswer)
         self._revision = answer.revision
-        return picture(answer)
+        if not answer.clusters:  # the daemon may have just started
+            return picture(answer)
+        selection = select(self._target, [(c.cluster, g.name) for c in answer.clusters for g in c.groups], answer.node)
+        narrowed = (
+            replace(c, groups=tuple(g for g in c.groups if selection.has(c.cluster, g.name))) for c in answer.clusters
+        )
+        return picture(replace(answer, clusters=tuple(c for c in narrowed if c.groups or self._target is None)))

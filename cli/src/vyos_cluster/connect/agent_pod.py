@@ -6,6 +6,7 @@ RBAC decides who may do this. The chart has roles for it, and a policy that allo
 
 from __future__ import annotations
 
+import contextlib
 import dataclasses
 import json
 import time
@@ -15,8 +16,10 @@ from typing import TypeVar
 import msgspec
 
 from vyos_agent import control_client
-from vyos_api.control_protocol import Answer, Request
+from vyos_api.control_protocol import Answer, ReportAnswer, ReportRequest, Request
 from vyos_cluster.connect.kubectl import Kubectl, KubectlError
+from vyos_cluster.connect.target import Selection, select
+from vyos_cluster.output.diagnostics import CommandError
 from vyos_cluster.views import from_resource
 
 SELECTOR = "app.kubernetes.io/part-of=vyos-cluster,app.kubernetes.io/component=agent"
@@ -25,6 +28,8 @@ CONTAINER = "heartbeat"
 PROGRAM = ("python3", "-I", "-m", "vyos_agent.control_client")
 SOCKET = "--control="
 """Option of the heartbeat daemon with the path of its control socket."""
+UNREACHABLE = ("error dialing backend", "error sending request")
+"""What the API server says if a kubelet does not answer. A long URL follows."""
 SETTLE_S = 5.0
 """How long to wait for the new owner's report after a handover; it usually takes less than a second."""
 POLL_S = 0.2
@@ -46,26 +51,52 @@ class AgentPod:
 
     def ask(self, request: Request, kind: type[A]) -> A:
         """Send a request, and return its answer of this type. Raises KubectlError, and ControlError for a refusal."""
-        where = ("exec", "--stdin", f"--namespace={self.kubectl.namespace}", self.pod, f"--container={CONTAINER}", "--")
         fields = msgspec.to_builtins(request)
-        done = self.kubectl.done(*where, *PROGRAM, self.socket, fields.pop("op"), "-", stdin=json.dumps(fields))
-        if not done.text.startswith("{"):
-            raise KubectlError(done.words or f"{self} did not return JSON")
-        return control_client.decode(self, done.text, kind)
+        text = self.run(*PROGRAM, self.socket, fields.pop("op"), "-", stdin=json.dumps(fields))
+        return control_client.decode(self, text, kind)
+
+    def run(self, *command: str, stdin: str = "") -> str:
+        """Run a program in the daemon's container, and return the JSON object that it prints. Raises KubectlError."""
+        where = ("exec", "--stdin", f"--namespace={self.kubectl.namespace}", self.pod, f"--container={CONTAINER}", "--")
+        done = self.kubectl.done(*where, *command, stdin=stdin)
+        if done.text.startswith("{"):
+            return done.text
+        if any(text in done.words for text in UNREACHABLE):
+            cure = "check whether it is on (kubectl get nodes), or use --socket there"
+            raise KubectlError(f"the API server cannot reach {self.node}: {cure}")
+        raise KubectlError(done.words or f"{self} did not return JSON")
 
 
-def chosen(
-    where: Path | Kubectl, node: str | None, cluster: str | None = None, group: str | None = None
-) -> tuple[Path | AgentPod, str | None]:
-    """Return the daemon to query, and the name of the cluster if it is known.
+def chosen(where: Path | Kubectl, node: str | None, target: str | None = None) -> tuple[Path | AgentPod, Selection]:
+    """Return the daemon to query, and the selected groups. Raises CommandError and ControlError.
 
-    The daemon is the one of this router, of `node`, or of the group's owner. Raises KubectlError.
+    The daemon is the one of this router, of `node`, or of the owner of the groups.
     """
-    if isinstance(where, Path):
-        return where, cluster
-    if node is not None:
-        return of_node(where, node), cluster
-    return of_owner(where, cluster, group)
+    if isinstance(where, Kubectl) and node is None:
+        return of_owner(where, target)
+    daemon = where if isinstance(where, Path) else of_node(where, str(node))
+    if target is None:
+        return daemon, Selection()
+    report = ask(daemon, ReportRequest(), ReportAnswer).report  # a spec may be invalid, or not applied yet
+    try:
+        return daemon, select(target, [(c.cluster, g.name) for c in report.clusters for g in c.groups], report.node)
+    except CommandError:
+        views = _views(where, target)[1] if isinstance(where, Kubectl) else []
+        members = dict.fromkeys(member for view in views for member in view.spec.members)
+        if not members or node in members:
+            raise
+    raise KubectlError(f"{node} is not a member of {target}: give --node with one of {', '.join(members)}")
+
+
+def ask(where: Path | AgentPod, request: Request, kind: type[A]) -> A:
+    """Send a request to the daemon of this router or to an agent, and return its answer of this type.
+
+    Raises ControlError, which includes refusals by the daemon, and KubectlError.
+    """
+    if isinstance(where, AgentPod):
+        return where.ask(request, kind)
+    with contextlib.closing(control_client.Session(where)) as session:
+        return session.ask(request, kind)
 
 
 def of_node(kubectl: Kubectl, node: str) -> AgentPod:
@@ -74,51 +105,42 @@ def of_node(kubectl: Kubectl, node: str) -> AgentPod:
     where = (f"--namespace={namespace}", f"--selector={SELECTOR}", f"--field-selector=spec.nodeName={node}")
     pods = kubectl.get("pods", *where)["items"]
     living = [p for p in pods if "deletionTimestamp" not in p["metadata"] and p["status"].get("phase") == "Running"]
-    if not living:
-        raise KubectlError(f"node {node} has no running agent in namespace {namespace}; -n selects another namespace")
-    for container in living[0]["spec"]["containers"]:
+    for pod, container in ((p, c) for p in living for c in p["spec"]["containers"]):
         sockets = [a.removeprefix(SOCKET) for a in container.get("args", ()) if a.startswith(SOCKET)]
         if container["name"] == CONTAINER and sockets:
-            return AgentPod(kubectl, node, living[0]["metadata"]["name"], sockets[0])
-    raise KubectlError(
-        f"the pod {living[0]['metadata']['name']} of {node} is not an agent of this release: it has no {SOCKET}"
-    )
+            return AgentPod(kubectl, node, pod["metadata"]["name"], sockets[0])
+    raise KubectlError(f"node {node} has no running agent in namespace {namespace}; -n selects another namespace")
 
 
-def of_owner(kubectl: Kubectl, cluster: str | None, group: str | None) -> tuple[AgentPod, str]:
-    """Return the agent of the owner according to the status, and the name of the group's cluster. Raises KubectlError.
+def of_owner(kubectl: Kubectl, target: str | None) -> tuple[AgentPod, Selection]:
+    """Return the agent of the owner according to the status, and the selected groups. Raises CommandError.
 
     After a handover, the status has no owner until the new one has reported. Wait for this report up to SETTLE_S.
     """
     end = time.monotonic() + SETTLE_S
-    view = _view(kubectl, cluster, group)
-    while (
-        view.owner is None and view.record is not None and view.record.owner in view.living and time.monotonic() < end
-    ):
+    selection, views = _views(kubectl, target)
+    while time.monotonic() < end and any(v.owner is None and v.record and v.record.owner in v.living for v in views):
         time.sleep(POLL_S)
-        view = _view(kubectl, cluster, group)
-    name = view.cluster.metadata.name
-    if view.owner is None:
-        raise KubectlError(f"{name}/{view.spec.name} has no owner according to its status; give a router with --node")
-    return of_node(kubectl, view.owner), name
+        selection, views = _views(kubectl, target)
+    owners = {f"{view.cluster.metadata.name}/{view.spec.name}": view.owner for view in views}
+    for name in (name for name, owner in owners.items() if owner is None):
+        raise KubectlError(f"{name} has no owner according to its status; give a router with --node")
+    if len(set(owners.values())) > 1:
+        each = ", ".join(f"{name} is on {owner}" for name, owner in owners.items())
+        raise KubectlError(f"{each}: name one group, or give a router with --node")
+    return of_node(kubectl, str(views[0].owner)), selection
 
 
-def _view(kubectl: Kubectl, cluster: str | None, group: str | None) -> from_resource.ReportedGroup:
-    """Return what the status says about the group. Raises KubectlError if no group or several groups have this name."""
+def _views(kubectl: Kubectl, target: str | None) -> tuple[Selection, list[from_resource.ReportedGroup]]:
+    """Return what the status says about the groups of one cluster. Raises CommandError if several could be meant."""
     clusters, errors = kubectl.clusters()
-    if errors and cluster is None:
-        raise KubectlError(f"another cluster may also have a group {group}: name CLUSTER/{group}; {'; '.join(errors)}")
-    views = from_resource.views(clusters, None)
-    found = [v for v in views if v.spec.name == group and cluster in (None, v.cluster.metadata.name)]
-    if not found:
-        known = ", ".join(f"{v.cluster.metadata.name}/{v.spec.name}" for v in views)
-        missing = f"no VyosCluster has a group {_name(cluster, group)}; it is one of: {known or 'none'}"
-        raise KubectlError("; ".join([missing, *errors]))
-    if len(found) > 1:
-        names = ", ".join(f"{v.cluster.metadata.name}/{v.spec.name}" for v in found)
-        raise KubectlError(f"there are several groups {group}: name one of {names}")
-    return found[0]
-
-
-def _name(cluster: str | None, group: str | None) -> str:
-    return f"{cluster}/{group}" if cluster else str(group)
+    views = {(v.cluster.metadata.name, v.spec.name): v for v in from_resource.views(clusters, None)}
+    selection = select(target, views, None, errors)
+    found = [pair for pair in views if selection.has(*pair)]
+    if errors and selection.cluster is None:
+        raise KubectlError(
+            f"another cluster may also have a group {target}: name CLUSTER/{target}; {'; '.join(errors)}"
+        )
+    if len({cluster for cluster, _ in found}) > 1:
+        raise KubectlError(f"there are several groups {target}: name one of {', '.join(map('/'.join, found))}")
+    return Selection(found[0][0], selection.group), [views[pair] for pair in found]

@@ -51,6 +51,8 @@ class Kubectl:
     kubeconfig: Path | None = None
     namespace: str = AGENTS
     """The namespace of the agents."""
+    limit_s: float | None = None
+    """None: LIMIT_S."""
 
     def done(self, *words: str, stdin: str | None = None) -> Done:
         """Run kubectl, and return its result even if it fails. Raises KubectlError if it gives none."""
@@ -65,10 +67,12 @@ class Kubectl:
                 text=True,
                 check=False,
                 errors="replace",
-                timeout=LIMIT_S,
+                timeout=self.limit_s or LIMIT_S,
             )
         except subprocess.TimeoutExpired:
-            message = f"{PROGRAM} got no answer within {LIMIT_S:g} s; --socket queries a router directly"
+            message = (
+                f"{PROGRAM} got no answer within {self.limit_s or LIMIT_S:g} s; --socket queries a router directly"
+            )
             raise KubectlError(message) from None
         except FileNotFoundError:
             raise KubectlError(f"there is no {PROGRAM} in PATH, which is needed to query Kubernetes") from None
@@ -94,14 +98,13 @@ class Kubectl:
             raise KubectlError(f"{PROGRAM} get did not return a JSON object")
         return found
 
-    def clusters(self, name: str | None = None) -> tuple[list[VyosCluster], list[str]]:
-        """Return all VyosClusters, or only the one with this name, and an error for each that is invalid.
+    def clusters(self) -> tuple[list[VyosCluster], list[str]]:
+        """Return all VyosClusters, and an error for each that is invalid.
 
         The API server accepts some errors that only the operator finds. Raises KubectlError, also if all are invalid.
         """
-        found = self.get(RESOURCE, *([] if name is None else [name]))
         clusters, errors = [], []
-        for item in found.get("items", []) if name is None else [found]:
+        for item in self.get(RESOURCE).get("items", []):
             try:
                 clusters.append(v1alpha1.parse(item))
             except InvalidObject as error:

@@ -1,9 +1,9 @@
 """The output of `explain`: sentences, and a table of the members.
 
 The daemon ranks the members with the same order for takeovers, failbacks, checks and monitors: candidates first, then
-those that pass more of the same health checks, then those that reach more of the same monitors, then those that are in
-sync, then by preference. This module only explains that order. A view without a `node` is from the status of the
-resource, which has fewer details.
+those that pass more of the same health checks, then those that reach more of the same monitors, then those with the
+pods of more Services, then those that are in sync, then by preference. This module only explains that order. A view
+without a `node` is from the status of the resource, which has fewer details.
 """
 
 from __future__ import annotations
@@ -193,10 +193,12 @@ def _stays(group: GroupView, owner: str) -> Iterator[str]:
         return
     if found is None or not found.eligible:
         yield f"{best.name} would be the next owner."
-    elif _is_more(best.checks, found.checks):
+    elif _is_more(best.own_checks, found.own_checks):
         yield f"{best.name} passes more health checks than {owner}: a move follows when that lasts."
     elif _is_more(best.monitors, found.monitors):
         yield f"{best.name} reaches more monitors than {owner}: a move follows when that lasts."
+    elif best.unserved < found.unserved:
+        yield f"{best.name} has pods of more Services than {owner}: a move follows when that lasts."
     elif group.failback_ms is None:
         yield f"{best.name} comes first, but autoFailback is off: it stays until somebody moves it."
     else:
@@ -218,10 +220,12 @@ def _order(group: GroupView) -> Iterator[str]:
 
 
 def _disadvantage(group: GroupView, before: Member, after: Member) -> str:
-    if _is_more(before.checks, after.checks):
+    if _is_more(before.own_checks, after.own_checks):
         return f"it passes fewer health checks ({after.checks} of {len(group.checks)}, not {before.checks})"
     if _is_more(before.monitors, after.monitors):
         return f"it reaches fewer monitors ({after.monitors} of {len(group.monitors)}, not {before.monitors})"
+    if before.unserved < after.unserved:
+        return "it has ready pods of fewer Services"
     if before.in_sync and after.in_sync is False:
         return "it does not have the connections"
     if group.node is not None:  # in the status, a count is also unknown while a result is undecided

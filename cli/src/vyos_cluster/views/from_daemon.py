@@ -82,6 +82,7 @@ def _member(node: str, cluster: ClusterStatus, group: GroupStatus, found: Candid
         ready=found.ready,
         links=peer.links if peer else (),
         in_sync=found.in_sync,
+        unserved=found.unserved,
     )
 
 

@@ -245,6 +245,7 @@ class ReportedGroup:
             checks=len(self.checks) - len(failed) if self.has_results(name, DeviationKind.CHECK) else None,
             maintenance=name in self.spec.maintenance,
             candidate=not hindrances,
+            unserved=sum(check.startswith(service_checks.PREFIX) for check in failed),
             hindrances=(*inactive, *hindrances, *(f"it has only {text}" for text in votes)),
             in_sync=None
             if state is None or not self.spec.connection_sync
@@ -287,11 +288,11 @@ def abnormal_conditions(cluster: VyosCluster) -> list[Condition]:
 def _ranking(members: Sequence[Member]) -> tuple[Member, ...]:
     """Sort members as the daemon does. A count is compared only if it is known for all candidates."""
     candidates = [m for m in members if m.eligible]
-    candidates.sort(key=lambda m: m.in_sync is False)
+    candidates.sort(key=lambda m: (m.unserved, m.in_sync is False))
     if all(m.monitors is not None for m in candidates):
         candidates.sort(key=lambda m: -(m.monitors or 0))
     if all(m.checks is not None for m in candidates):
-        candidates.sort(key=lambda m: -(m.checks or 0))
+        candidates.sort(key=lambda m: -(m.own_checks or 0))
     return (*candidates, *(m for m in members if not m.eligible))
 
 

@@ -56,6 +56,13 @@ class Member:
     """The links over which it is heard."""
     in_sync: bool | None = None
     """Whether it has the group's connections; None if that is unknown, or without connection sync."""
+    unserved: int = 0
+    """How many of its failed checks are those of Kubernetes Services. They count less than monitors."""
+
+    @property
+    def own_checks(self) -> int | None:
+        """`checks`, as if those of Services passed."""
+        return None if self.checks is None else self.checks + self.unserved
 
     @property
     def eligible(self) -> bool:

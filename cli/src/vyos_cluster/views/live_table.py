@@ -11,6 +11,7 @@ from rich.console import Group, RenderableType
 from rich.text import Text
 
 from vyos_api.models.v1alpha1 import VyosCluster
+from vyos_cluster.connect.target import ALL, Selection
 from vyos_cluster.output.diagnostics import printable
 from vyos_cluster.output.formats import table
 from vyos_cluster.views import connection_sync, from_resource, member_votes
@@ -24,13 +25,14 @@ LIFE = {
 }
 
 
-def picture(clusters: Sequence[VyosCluster], errors: Sequence[str] = ()) -> RenderableType:
-    """Return the tables and the conditions that need attention, for all clusters. `errors` are shown first."""
+def picture(clusters: Sequence[VyosCluster], errors: Sequence[str] = (), selection: Selection = ALL) -> RenderableType:
+    """Return the tables and the conditions that need attention, for the selected groups. `errors` are shown first."""
     groups = table("Groups", "group", "owner", "epoch", "why", "since", "resources")
     members = table("Members", "cluster", "member", "is", "here", "peers", "links", "monitors")
     notes: list[Text] = []
+    clusters = [c for c in clusters if any(selection.has(c.metadata.name, g.name) for g in c.spec.groups)]
     for cluster in clusters:
-        views = from_resource.views([cluster], None)
+        views = [v for v in from_resource.views([cluster], None) if selection.has(cluster.metadata.name, v.spec.name)]
         for view in views:
             groups.add_row(*_group(view))
             if view.spec.connection_sync:

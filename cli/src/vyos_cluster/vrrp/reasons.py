@@ -8,7 +8,7 @@ from __future__ import annotations
 NO_OPTION = "not carried: a VyosCluster has no such option"
 DEFAULT = "not needed: a VyosCluster always does this"
 NOT_VRRP = "not carried: heartbeats are not VRRP"
-VRID = "not carried: heartbeats contain the cluster's UID instead"
+VRID = "not carried: heartbeats contain the cluster's name instead"
 PASSWORD = "not carried: VRRP sends it unencrypted, so do not use it again; create a new pre-shared secret"  # noqa: S105
 VIRTUAL_MAC = (
     "not carried: addresses use the MAC address of the interface, and gratuitous ARP informs the neighbors; delete "

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import base64
 import dataclasses
-import uuid
 from collections.abc import Mapping
 from typing import Any
 
@@ -18,9 +17,6 @@ from vyos_api.models import v1alpha1
 from vyos_api.models.v1alpha1 import VyosCluster
 from vyos_api.schema import validation_errors
 
-UID_NAMESPACE = uuid.uuid5(uuid.NAMESPACE_DNS, names.GROUP)
-"""A cluster from a file has the UID uuid5(UID_NAMESPACE, metadata.name), unless the file contains one. All routers of a
-cluster therefore use the same UID, and clusters with different names have different ones."""
 FIRST_GENERATION = 1
 
 
@@ -48,7 +44,7 @@ def read(text: str) -> Manifest:
     named = cluster.metadata
     metadata = named.model_copy(
         update={
-            "uid": named.uid or str(uuid.uuid5(UID_NAMESPACE, named.name)),
+            "uid": names.FILE_UID,
             "generation": named.generation or FIRST_GENERATION,
         }
     )

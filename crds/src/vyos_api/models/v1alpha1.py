@@ -21,6 +21,7 @@ from vyos_api.models.announcements import Announcements
 from vyos_api.models.connection_sync import ConnectionSync
 from vyos_api.models.health_checks import Check
 from vyos_api.models.routing import Route, RoutingRule
+from vyos_api.models.selector import LabelSelector
 from vyos_api.models.status import Status
 from vyos_api.node_config import Address, KernelObject, is_link_local
 from vyos_api.schema import validation_errors
@@ -157,6 +158,8 @@ class Group(ApiModel):
     """Rules of policy routing that the owner adds after the routes, and removes with the addresses."""
     connection_sync: ConnectionSync | None = None
     """Keeps connections through the owner alive when the group moves, including their NAT. {} turns it on."""
+    namespace_selector: LabelSelector | None = None
+    """The namespaces whose Services of type LoadBalancer may use the group's addresses. Default: none. {}: all."""
 
     rules: ClassVar[tuple[Rule, ...]] = (
         Rule(

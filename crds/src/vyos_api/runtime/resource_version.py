@@ -3,6 +3,11 @@
 from __future__ import annotations
 
 
+def is_older(version: str, known: str) -> bool:
+    """Return whether a resourceVersion is certainly older than a known one of the same resource."""
+    return version.isdecimal() and known.isdecimal() and int(version) < int(known)
+
+
 def is_newer(version: str, known: str) -> bool:
     """Return whether a resourceVersion may be newer than a known one of the same resource.
 

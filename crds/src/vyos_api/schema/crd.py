@@ -41,9 +41,10 @@ _OBJECT = {
     "metadata": {"type": "object"},
 }
 """Fields that the API server defines. A CRD's schema must not restrict them further."""
-_NOT_KUBERNETES = ("title", "additionalProperties", "writeOnly", "$defs")
-"""Keywords of JSON schema that a structural schema does not allow, or that have no effect because the API server
-removes unknown fields."""
+_NOT_KUBERNETES = ("title", "writeOnly", "$defs")
+"""Keywords of JSON schema that a structural schema does not allow."""
+_NO_EFFECT = (("additionalProperties", False), ("format", "password"))
+"""The API server removes unknown fields anyway, and hides nothing."""
 
 
 class _Schema(GenerateJsonSchema):
@@ -134,7 +135,7 @@ def _structural(node: Any, definitions: dict[str, Any]) -> Any:
         elif key in ("default", "enum", "required"):
             if value is not None:
                 found[key] = value
-        elif key not in _NOT_KUBERNETES and not (key == "format" and value == "password"):
+        elif key not in _NOT_KUBERNETES and (key, value) not in _NO_EFFECT:
             found[key] = _structural(value, definitions)
     return found
 

@@ -153,18 +153,26 @@ def _candidates(machine: GroupMachine, snap: GroupSnapshot) -> tuple[CandidateRe
     order = sorted(ranked, key=lambda c: (not rows[c][1], ranking.position(ranked, c), c.rank))
     names = {member: name for name, member, _ in members}
     syncs = machine.group.connection_sync is not None
-    found = [_row(names[c.member], c, rows[c], mine, c.in_sync if syncs else None) for c in order]
+    services = sum(check.of_service for check in machine.group.checks)
+    found = [_row(names[c.member], c, rows[c], mine, c.in_sync if syncs else None, services) for c in order]
     unknown = [CandidateReport(n, None, rank, False, False, None) for n, m, rank in members if m not in known]
     return (*found, *unknown)
 
 
 def _row(
-    name: str, candidate: Candidate, reported: tuple[State, bool, bool], mine: Candidate, in_sync: bool | None
+    name: str,
+    candidate: Candidate,
+    reported: tuple[State, bool, bool],
+    mine: Candidate,
+    in_sync: bool | None,
+    services: int,
 ) -> CandidateReport:
     state, able, ready = reported
     if candidate.list_hash != mine.list_hash:
         return CandidateReport(name, state, candidate.rank, able, ready, None, None, in_sync)
-    return CandidateReport(name, state, candidate.rank, able, ready, candidate.monitors, candidate.checks, in_sync)
+    unserved = min(candidate.unserved, services)
+    checks = candidate.checks + services - unserved
+    return CandidateReport(name, state, candidate.rank, able, ready, candidate.monitors, checks, in_sync, unserved)
 
 
 def _peer(name: str, peer: Peer, interfaces: tuple[LinkName, ...]) -> PeerReport:

@@ -126,6 +126,8 @@ class GroupEntry(msgspec.Struct, frozen=True, cache_hash=True):
     in_sync: bool = False
     """Whether the sender has the group's connections ([SYNC-1])."""
     checks: int = 0
+    unserved: int = 0
+    """[CHECK-9]. It shares a byte with `checks`, so each is at most 15."""
     monitors: int = 0
     list_hash: int = 0
     handover: Handover = Handover.NONE
@@ -398,7 +400,7 @@ def _pack_group(g: GroupEntry) -> bytes:
         _STATE_NUMBERS[g.state],
         g.rank,
         flags,
-        g.checks,
+        g.unserved << 4 | g.checks,
         g.monitors,
         g.list_hash,
         g.handover,
@@ -429,7 +431,8 @@ def _unpack_group(data: bytes) -> GroupEntry | None:
         services_stopped=bool(flags & _STOPPED),
         occupied=bool(flags & _OCCUPIED),
         in_sync=bool(flags & _IN_SYNC),
-        checks=checks,
+        checks=checks & 15,
+        unserved=checks >> 4,
         monitors=monitors,
         list_hash=list_hash,
         handover=_HANDOVERS.get(handover, Handover.UNKNOWN),

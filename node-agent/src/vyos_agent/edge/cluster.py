@@ -123,7 +123,7 @@ class Cluster:
         """When this object was created."""
         self._shared = shared
         self._on_change, self._on_crash, self._on_end = on_change, on_crash, on_end
-        self._lock = cluster_lock.lock(desired.uid)
+        self._lock = cluster_lock.lock(desired.config.cluster)
         self._heartbeats = StagedHeartbeats(desired, shared.links, shared.addresses, shared.unicast, self.turn)
         self._link_states = LinkStates(shared.links, shared.addresses, self._heartbeats, self.turn)
         self._release = PreparedRelease(shared.plans, desired.config.cluster)

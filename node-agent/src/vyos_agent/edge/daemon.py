@@ -8,6 +8,7 @@ ones are not interrupted. A cluster whose new configuration is refused keeps the
 from __future__ import annotations
 
 import asyncio
+import dataclasses
 import logging
 import uuid
 from collections.abc import Callable, Collection, Coroutine, Iterable, Sequence
@@ -43,6 +44,7 @@ from vyos_agent.edge.supervisor import DaemonPorts, Supervisor
 from vyos_agent.edge.telemetry.revision import ReportRevision
 from vyos_agent.edge.transport.link_state import watched
 from vyos_agent.edge.transport.unicast import Unicast
+from vyos_agent.edge.weaknesses import Weaknesses
 from vyos_agent.edge.witness import WitnessQueue
 from vyos_agent.guardian.plan import PLANS_MAX, ReleasePlans
 from vyos_api import __version__
@@ -55,6 +57,8 @@ logger = logging.getLogger(__name__)
 
 CLUSTERS_MAX = PLANS_MAX
 """The guardian has a plan for each cluster."""
+CONFIRM_S = 30.0
+"""How long the daemon in a new pod waits for kube-sync before it serves the clusters in its state directory."""
 T = TypeVar("T")
 
 
@@ -82,6 +86,9 @@ class Daemon:
         self.tuning = ProcessTuning()
         self.witness = WitnessQueue()
         self._state = state
+        self._weaknesses = Weaknesses(state, self.tuning)
+        self._saved: tuple[DesiredCluster, ...] = ()
+        """The clusters in the state directory, while they wait for kube-sync's word."""
         self._keep_configs = keep_configs
         self.instance = str(uuid.uuid4())
         """Identifies this run of the daemon."""
@@ -142,15 +149,51 @@ class Daemon:
         self._keeper.start()
         self._shared.hooks.start()
 
-    async def resume(self) -> None:
-        """Serve the clusters in the state directory until they are configured again."""
+    def watch_itself(self) -> None:
+        """Begin to report the weaknesses of this process."""
+        changed = self._report_revision.compare_soon
+        self._spawn(self._weaknesses.watch(lambda: [each.desired.config for each in self._running()], changed))
+
+    async def resume(self, pod: str | None = None) -> None:
+        """Serve the clusters in the state directory until they are configured again.
+
+        `pod`: the UID of this pod, if the API server has created it. A new pod may belong to a new installation, so it
+        serves only the clusters that kube-sync confirms, unless that takes too long.
+        """
         wanted = []
         for saved in self._state.clusters():
             try:
                 wanted.append(configure_request.validate(saved.config, saved.keys, {}, self.node))
             except ConfigError as error:
                 About(logger, saved.config.cluster).error("its saved state is ignored: %s", error)
-        await self.configure(DesiredClusters(tuple(wanted), ()))
+        if pod is not None and self._state.is_new_pod(pod):
+            self._saved = tuple(wanted)
+            self._spawn(self._resume_unconfirmed())
+        else:
+            await self.configure(DesiredClusters(tuple(wanted), ()))
+
+    async def _resume_unconfirmed(self) -> None:
+        await asyncio.sleep(CONFIRM_S)
+        if self._saved:
+            logger.warning("kube-sync has sent nothing for %.0f s: serving the saved clusters", CONFIRM_S)
+            await self.configure(DesiredClusters(self._saved, ()))
+
+    def _with_saved(self, request: DesiredClusters) -> DesiredClusters:
+        """Add the saved clusters that the first request confirms but does not configure, and forget the others."""
+        saved, self._saved = self._saved, ()
+        known = {each.uid for each in request.unchanged} | {each.uid for each in request.refused}
+        listed = {each.uid for each in request.clusters}
+        for desired in (each for each in saved if each.uid not in known | listed):
+            self._state.forget(desired.core.cluster_id)
+        confirmed = (each for each in saved if each.uid in known - listed)
+        return dataclasses.replace(request, clusters=(*request.clusters, *confirmed))
+
+    def takes_file(self, desired: DesiredCluster) -> bool:
+        """Return whether the manifest of a cluster still applies: Kubernetes has never configured it here."""
+        cluster_id = desired.core.cluster_id
+        if cluster_id in self._supervisors and not self._supervisors[cluster_id].desired.from_file:
+            self._state.adopt(cluster_id)
+        return not self._state.is_adopted(cluster_id)
 
     async def stop(self) -> None:
         """Leave all clusters and end every thread, within a bounded time."""
@@ -180,9 +223,10 @@ class Daemon:
     async def configure(self, request: DesiredClusters) -> tuple[Refusal, ...]:
         """Serve exactly these clusters. Returns those that were refused, or that do not run as requested."""
         async with self._lock:
+            request = self._with_saved(request)
             former = {i: each.desired for i, each in self._supervisors.items()}
-            self._finder.keep({desired.uid for desired in (*request.clusters, *former.values())})
-            unchanged = {i: desired for i, desired in former.items() if desired.uid in request.unchanged}
+            self._finder.keep({desired.config.cluster for desired in (*request.clusters, *former.values())})
+            unchanged = {i: former[i] for i in self._staying() if request.keeps(former[i])}
             wanted = unchanged | {desired.core.cluster_id: desired for desired in await self._located(request.clusters)}
             gone = self._staying().keys() - wanted.keys()
             spared = {i: former[i] for i in gone if _may_concern(request.refused, former[i])}
@@ -199,6 +243,9 @@ class Daemon:
                     continue
                 if cluster_id not in self._supervisors:
                     self._supervisors[cluster_id] = Supervisor(desired, self._shared, self._ports)
+                elif former[cluster_id].from_file and not desired.from_file:
+                    About(logger, desired.config.cluster).info("Kubernetes has taken over: the file no longer applies")
+                    self._state.adopt(cluster_id)
                 await self._supervisors[cluster_id].configure(desired)
             await self._track()
             self._align()
@@ -234,7 +281,7 @@ class Daemon:
             each.call(Cluster.align, phase_ms)
 
     def _save(self, desired: DesiredCluster) -> None:
-        if self._keep_configs:
+        if self._keep_configs and not desired.from_file:
             self._state.save(desired.core.cluster_id, desired.config, desired.keys)
 
     async def _leave(self, cluster_id: bytes) -> None:
@@ -335,11 +382,12 @@ class Daemon:
             clusters=self._query("report", _report_with_drops),
             refused=tuple(refusal.report for refusal in self._refusals()),
             process=self.tuning.report(),
+            weaknesses=self._weaknesses.found,
         )
 
     def _shown(self) -> object:
         """Return the part of the report whose changes create a new revision: everything except the counters."""
-        return self._query("revision", Cluster.report), self._refusals()
+        return self._query("revision", Cluster.report), self._refusals(), self._weaknesses.found
 
     async def status(self, after: int | None, timeout_s: float) -> protocol.StatusAnswer:
         """Return the state of all clusters and what explains it. Waits like `report`."""
@@ -349,6 +397,7 @@ class Daemon:
             revision=self._report_revision.revision,
             clusters=self._query("status", Cluster.status),
             refused=tuple(refusal.report for refusal in self._refusals()),
+            weaknesses=self._weaknesses.found,
         )
 
     def history(self, cluster: str | None) -> tuple[protocol.ClusterHistory, ...]:
@@ -364,6 +413,7 @@ class Daemon:
             process=self.tuning.report(),
             clusters=self._query("metrics", Cluster.metrics),
             sync_errors=self._shared.sync.errors,
+            weaknesses=self._weaknesses.found,
         )
 
     async def await_copies(self, command: Force, cluster: str | None, group: str | None) -> list[str]:

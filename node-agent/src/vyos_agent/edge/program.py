@@ -1,17 +1,19 @@
 """The heartbeat daemon's signals and lifecycle. `vyos_agent.heartbeat` starts it and its guardian.
 
 The daemon gets its configuration from kube-sync over the control socket, and keeps it in the state directory. On a
-router without Kubernetes, it reads one manifest instead.
+router without Kubernetes, it reads one manifest instead. A static pod may begin with a manifest, until kube-sync runs.
 """
 
 from __future__ import annotations
 
 import argparse
 import asyncio
+import contextlib
 import enum
 import logging
 import os
 import signal
+import socket
 import sys
 from collections.abc import Awaitable, Callable, Sequence
 
@@ -97,11 +99,15 @@ async def _run(options: argparse.Namespace, desired: DesiredCluster | None, plan
         if control is not None:
             await _listen(control)
         if desired is None:
-            await daemon.resume()
+            await daemon.resume(options.pod)
+            if options.initial_config is not None:
+                await _apply_file(options, daemon)
         else:
-            await daemon.configure(DesiredClusters((desired,), ()))
+            await daemon.configure(DesiredClusters((desired,), (), from_file=True))
         reloading = loop.create_task(_reload(options, daemon, reload_asked))
         daemon.tuning.started()
+        daemon.watch_itself()
+        _notify_systemd(b"READY=1")
         await asyncio.wait([leaving.asked, daemon.broken], return_when=asyncio.FIRST_COMPLETED)
         if daemon.broken.done():
             logger.critical(
@@ -172,21 +178,37 @@ class _Leaving:
 
 
 async def _reload(options: argparse.Namespace, daemon: Daemon, asked: asyncio.Event) -> None:
-    """Read the manifest again whenever `asked` is set. An invalid one changes nothing."""
+    """Read the manifest again whenever `asked` is set."""
     while await asked.wait():
         asked.clear()
-        try:
-            desired = await asyncio.to_thread(_load, options)
-            if desired is None:
-                logger.info("SIGHUP: there is no file to read again")
-                continue
-            if not _is_member(desired):
-                logger.warning("%s no longer names %s: handing over its groups", options.config, desired.config.node)
-            await daemon.configure(DesiredClusters((desired,), ()))
-        except manifest_reader.FileError as error:
-            logger.error("the file is invalid; the current configuration stays in use:\n%s", error)
-        except Exception:
-            logger.exception("internal error: the configuration was not applied completely")
+        if not await _apply_file(options, daemon):
+            logger.info("SIGHUP: there is no file to read again")
+
+
+async def _apply_file(options: argparse.Namespace, daemon: Daemon) -> bool:
+    """Serve the cluster in the manifest. An invalid one changes nothing. Returns whether there is one."""
+    path = options.config or options.initial_config
+    try:
+        if (desired := await asyncio.to_thread(_load, options)) is None:
+            return False
+        if options.config is None and not daemon.takes_file(desired):
+            logger.warning("%s is ignored, because Kubernetes has taken over its cluster: delete it", path)
+            return True
+        if not _is_member(desired):
+            logger.warning("%s no longer names %s: handing over its groups", path, desired.config.node)
+        await daemon.configure(DesiredClusters((desired,), (), from_file=True))
+    except manifest_reader.FileError as error:
+        logger.error("the file is invalid; the current configuration stays in use:\n%s", error)
+    except Exception:
+        logger.exception("internal error: the configuration was not applied completely")
+    return True
+
+
+def _notify_systemd(message: bytes) -> None:
+    """Send a message to the service manager, if there is one (sd_notify(3))."""
+    if path := os.environ.get("NOTIFY_SOCKET"):
+        with contextlib.suppress(OSError), socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as sock:
+            sock.sendto(message, socket.MSG_DONTWAIT, f"\0{path[1:]}" if path.startswith("@") else path)
 
 
 async def _restart(options: argparse.Namespace, leaving: _Leaving) -> None:
@@ -202,8 +224,8 @@ async def _restart(options: argparse.Namespace, leaving: _Leaving) -> None:
 
 
 def _load_as_member(options: argparse.Namespace) -> DesiredCluster | None:
-    """Read the manifest, if there is one. Raises ValueError if it is invalid or does not name this node as a member."""
-    desired = _load(options)
+    """Read --config, if it is given. Raises ValueError if it is invalid or does not name this node as a member."""
+    desired = None if options.config is None else _load(options)
     if desired is not None and not _is_member(desired):
         config = desired.config
         text = f"{config.node} is not a member of {config.cluster} (members: {', '.join(config.members)})"
@@ -217,12 +239,13 @@ def _is_member(desired: DesiredCluster) -> bool:
 
 def _load(options: argparse.Namespace) -> DesiredCluster | None:
     """Read the manifest, if there is one. Raises FileError, which is a ValueError."""
-    if options.config is None:
+    path = options.config or options.initial_config
+    if options.config is None and not (path and path.exists()):
         return None
     peers: dict[str, list[str]] = {}
     for name, address in options.peer:
         peers.setdefault(name, []).append(address)
-    return manifest_reader.load(options.config, options.node, peers)
+    return manifest_reader.load(path, options.node, peers)
 
 
 def _control(

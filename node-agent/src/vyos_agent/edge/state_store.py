@@ -27,6 +27,9 @@ logger = logging.getLogger(__name__)
 TITLE = "vyos-cluster"
 VERSION = 1
 CONFIG, EPOCHS, ENDPOINTS = ".config", ".epochs", ".endpoints"
+ADOPTED = ".adopted"
+"""A marker: Kubernetes has taken this cluster over from a manifest. It outlives the cluster."""
+POD = "pod"
 FILE_MAX = 4 << 20
 """More than the largest configuration needs."""
 RETRY_S = 30.0
@@ -51,6 +54,10 @@ class _SavedEpochs(msgspec.Struct, frozen=True):
     epochs: Mapping[str, Annotated[int, msgspec.Meta(ge=0)]]
 
 
+class _Pod(msgspec.Struct, frozen=True):
+    uid: str = ""
+
+
 class _SavedEndpoints(msgspec.Struct, frozen=True):
     endpoints: tuple[Endpoints, ...]
 
@@ -66,7 +73,8 @@ class StateStore:
         self._ready = threading.Condition()
         self._todo: dict[Path, bytes | None] = {}
         self._stopping = False
-        self._failing: set[Path] = set()
+        self._failing: dict[Path, str] = {}
+        self._adopted: set[bytes] = set()
         self._configs: dict[bytes, Saved] = {}
         self._endpoints: dict[bytes, tuple[Endpoints, ...]] = {}
         self._thread = threading.Thread(target=self._run, name="state", daemon=True)
@@ -76,6 +84,7 @@ class StateStore:
         if self._directory is not None:
             self._directory.mkdir(mode=0o700, parents=True, exist_ok=True)
             self._endpoints = {i: saved.endpoints for i, saved in self._read_all(ENDPOINTS, _SavedEndpoints).items()}
+            self._adopted = {bytes.fromhex(path.stem) for path in self._files(ADOPTED)}
             self._thread.start()
 
     def stop(self) -> None:
@@ -86,7 +95,26 @@ class StateStore:
         if self._thread.is_alive():
             self._thread.join(STOP_S)
 
+    @property
+    def problem(self) -> str:
+        """Why a file cannot be written; "" if all can."""
+        return next((f"cannot write to {path.parent}: {why}" for path, why in self._failing.copy().items()), "")
+
     # -- reading at start-up
+
+    def is_new_pod(self, pod: str) -> bool:
+        """Return whether another pod has used the directory last, and record this one. Call it once."""
+        if self._directory is None:
+            return False
+        path, before = self._directory / POD, ""
+        with contextlib.suppress(OSError, StateError):
+            before = _read(path, _Pod).uid
+        self._write(path, _Pod(pod))
+        return before != pod
+
+    def is_adopted(self, cluster_id: bytes) -> bool:
+        """Return whether Kubernetes has ever configured a cluster that a manifest on this node also describes."""
+        return cluster_id in self._adopted
 
     def clusters(self) -> list[Saved]:
         """Return all valid configurations, and report the others."""
@@ -138,6 +166,11 @@ class StateStore:
         self._endpoints[cluster_id] = endpoints
         self._write(self._path(cluster_id, ENDPOINTS), _SavedEndpoints(endpoints))
 
+    def adopt(self, cluster_id: bytes) -> None:
+        """Record that the manifest of a cluster is out of date, so that it does not revive a deleted cluster."""
+        self._adopted.add(cluster_id)
+        self._write(self._path(cluster_id, ADOPTED), _Pod())
+
     def forget(self, cluster_id: bytes) -> None:
         """Delete the files of a cluster that this node no longer serves."""
         self._endpoints.pop(cluster_id, None)
@@ -167,12 +200,12 @@ class StateStore:
                 path, text = self._todo.popitem()
             try:
                 _remove(path) if text is None else _replace(path, text)
-                self._failing.discard(path)
+                self._failing.pop(path, None)
                 failed.pop(path, None)
             except OSError as error:
                 failed[path] = text
                 if path not in self._failing:
-                    self._failing.add(path)
+                    self._failing[path] = error.strerror or ""
                     logger.error("state: cannot write %s: %s (logged once)", path, error.strerror)
 
     def _path(self, cluster_id: bytes, kind: str) -> Path | None:

@@ -55,7 +55,9 @@ class KubeSync:
         mark_active = activity.add("publish", idle_ms)
         self._publisher = Publisher(self.world, self._clusters, node, public_key, settings.relist_s, mark_active)
         mark_active = activity.add(WatchedKind.CONFIG_MAP.value, idle_ms)
-        self._follower = Follower(api, WatchedKind.CONFIG_MAP, settings.relist_s, self._config_maps, mark_active)
+        self._follower = Follower(
+            api, WatchedKind.CONFIG_MAP, settings.relist_s, self._config_maps, mark_active, self._read_again
+        )
         self._witness = WitnessClient(
             self.world, api, node, socket, settings.relist_s, lambda name: activity.add(name, idle_ms)
         )
@@ -104,6 +106,11 @@ class KubeSync:
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(LAST_WRITE_MS / 1000):
                 await self._publisher.caught_up(self.world.changed.version)
+
+    def _read_again(self) -> None:
+        """Compare the status with the report again: the API server may have been restored from a backup."""
+        self._clusters.outdate(self.world.configs or ())
+        self.world.changed.notify()
 
     def _config_maps(self, objects: Mapping[str, WatchedObject]) -> None:
         node = self._settings.node

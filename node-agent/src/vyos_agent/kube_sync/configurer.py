@@ -17,6 +17,7 @@ from vyos_agent.kube_sync.api.kube_client import ApiProblem
 from vyos_agent.kube_sync.http_server import MarkActive
 from vyos_agent.kube_sync.state import Attempts, SharedState, now_ms
 from vyos_agent.kube_sync.status import status_entries
+from vyos_api import names
 from vyos_api.control_protocol import ConfigureAnswer, ConfigureRequest, Refusal, Report
 from vyos_api.runtime.log_format import About
 
@@ -84,7 +85,7 @@ class Configurer:
         return await self._ask(want.ask)
 
     def _known(self, current: Report) -> dict[str, desired.Known]:
-        known = {c.cluster: desired.Known(c.uid, None) for c in current.clusters}
+        known = {c.cluster: desired.Known(c.uid, None) for c in current.clusters if c.uid != names.FILE_UID}
         for cluster, entry in self._sent.items():
             # Until the daemon's first report after a restart, assume that it restored the last configuration from disk.
             known[cluster] = desired.Known(entry.config.uid, entry)
@@ -125,7 +126,7 @@ class Configurer:
         for question in sorted(questions):
             if self._stays.get(question, 0) > now_ms():
                 continue
-            match await self._clusters.judge(*question):
+            match await self._clusters.judge(question[0]):
                 case OrphanVerdict.GONE:
                     log = About(logger, question[0])
                     log.info("deleted, or this node is no longer a member: releasing it")

@@ -19,6 +19,7 @@ from prometheus_client.registry import Collector
 from vyos_agent import control_client
 from vyos_agent.kube_sync.api.kube_client import Counts
 from vyos_agent.kube_sync.state import SharedState
+from vyos_agent.kube_sync.status import status_entries
 from vyos_api import control_protocol as protocol
 from vyos_api import states_and_reasons
 from vyos_api.node_config import OBJECTS_CHECK
@@ -67,6 +68,7 @@ INFO = Series("vyos_cluster_agent_info", "Always 1. The label has the daemon's v
 REFUSED = Series("vyos_cluster_agent_refused_configurations", "Number of configurations that the daemon refused.")
 LOCKED = Series("vyos_cluster_agent_memory_locked", "Whether the daemon's memory is locked.")
 REAL_TIME = Series("vyos_cluster_agent_real_time", "Whether the daemon runs with real-time scheduling.")
+WEAK = Series("vyos_cluster_agent_weakness", "1 for each reason for which the daemon is less reliable.", ("reason",))
 LAG = Series("vyos_cluster_agent_loop_lag_seconds", "Longest delay of the daemon's event loop in the last minute.")
 LATE = Series("vyos_cluster_agent_loop_late_total", "How often the daemon's event loop was at least 20 ms late.")
 COLLECT = Series("vyos_cluster_agent_collection_max_seconds", "The daemon's longest garbage collection.")
@@ -188,6 +190,7 @@ def _families(found: protocol.Metrics) -> list[Metric]:
         REFUSED.of([((), found.refused)]),
         LOCKED.of([((), process.memory_locked)]),
         REAL_TIME.of([((), process.real_time)]),
+        WEAK.of(((reason,), 1) for reason in sorted({each.state for each in status_entries.weaknesses(found)})),
         LAG.of([((), process.loop_lag_ms / 1000)]),
         LATE.of([((), process.loop_late)]),
         COLLECT.of([((), process.collect_ms / 1000)]),

@@ -179,14 +179,19 @@ class Store:
 
     def _services(self) -> tuple[list[load_balancer.Service], dict[str, load_balancer.Groups | None]]:
         """Return the Services of this load balancer, and the groups of the clusters that they name."""
-        found = (body["service"] for body in self._objects[resources.SERVICES].values())
-        services = [service for service in found if service is not None]
+        services = self._labeled(self._objects[resources.SERVICES].values())
         wanted = {service.cluster for service in services} & self._known.keys()
         return services, {name: self._groups(name) for name in wanted}
 
     def _local_services(self, name: str) -> LocalServices:
-        mine = [body["service"] for body in self._belonging(resources.SERVICES, name)]
+        mine = self._labeled(self._belonging(resources.SERVICES, name))
         return load_balancer.local_services(load_balancer.assign(mine, {name: self._groups(name)})) if mine else {}
+
+    def _labeled(self, bodies: Iterable[Body]) -> list[load_balancer.Service]:
+        """Return the Services of this load balancer with the labels of their namespaces, as soon as these are known."""
+        found = (body["service"] for body in bodies if body["service"] is not None)
+        pairs = ((each, _labels(self._objects[resources.NAMESPACES].get(("", each.namespace)))) for each in found)
+        return [dataclasses.replace(each, namespace_labels=labels) for each, labels in pairs if labels is not None]
 
     def _groups(self, name: str) -> load_balancer.Groups | None:
         """Return the groups in the newest configuration of a cluster's members; None if there is none."""
@@ -240,6 +245,10 @@ class Store:
             if before is None or after is None or before["service"] != after["service"]:
                 self._mark_services()
                 self._mark_all(related)
+        elif kind is resources.NAMESPACES:
+            if _labels(before) != _labels(after):
+                self._mark_services()
+                self._mark_all(b["of"] for (at, _), b in self._objects[resources.SERVICES].items() if at == name)
         else:
             self._secret_changed(namespace, name)
 
@@ -263,11 +272,15 @@ class Store:
         self._mark_services()
 
     def _agent_changed(self, node: str) -> None:
-        pods = [pod["absence"] for pod in self._belonging(resources.PODS, node)]
+        pods = agent_pods.agents([(pod["half"], pod["absence"]) for pod in self._belonging(resources.PODS, node)])
+        had_any = bool(self._agents)
         old, new = self._agents.pop(node, agent_pods.NO_POD), agent_pods.of_node(pods)
         if pods:
             self._agents[node] = new
-        if new != old or not pods:
+        if had_any != bool(self._agents):
+            self._shared = None
+            self._mark_all(self._known)
+        elif new != old or not pods:
             self._shared = None
             self._mark_members(node)
 
@@ -340,7 +353,7 @@ def _trimmed(kind: ResourceKind, body: Body, services: bool) -> Body:
         }
     if kind is resources.PODS:
         node = (body.get("spec") or {}).get("nodeName") or ""
-        return {"metadata": meta, "of": node or None, "absence": agent_pods.of_pod(body)}
+        return {"metadata": meta, "of": node or None, "absence": agent_pods.of_pod(body), "half": agent_pods.half(body)}
     if kind is resources.CONFIG_MAPS:
         config = _config(body)
         groups = (config.uid, config.generation, load_balancer.groups(config)) if config and services else None
@@ -384,6 +397,10 @@ def _used_addresses(nodes: Iterable[Body], api: str) -> UsedAddresses:
             addresses.setdefault(found.address, f"the {found.type} of {name}")
         networks |= {ipaddress.ip_network(text): name for text in facts["networks"]}
     return UsedAddresses(addresses, networks)
+
+
+def _labels(body: Body | None) -> Mapping[str, str] | None:
+    return None if body is None else body["metadata"].get("labels") or {}
 
 
 def _owned(node: Body) -> set[str]:

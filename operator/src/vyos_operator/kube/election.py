@@ -21,6 +21,9 @@ from kubernetes.aio.leaderelection.leaderelection import LeaderElection
 from kubernetes.aio.leaderelection.leaderelectionrecord import LeaderElectionRecord
 from kubernetes.aio.leaderelection.resourcelock.leaselock import LeaseLock
 
+from vyos_api.runtime.resource_version import is_older
+from vyos_operator.kube import restore
+
 logger = logging.getLogger(__name__)
 
 LEASE = "vyos-cluster-operator"
@@ -36,6 +39,17 @@ ATTEMPT_S = 3
 
 
 class _Lock(LeaseLock):
+    _version = ""
+
+    async def get(self, name: str, namespace: str) -> Any:
+        """Read the Lease. It changes every 2 s, so it is the first object that shows a restored etcd."""
+        found = await super().get(name, namespace)
+        if found[0] and self.lease_reference is not None and self.lease_reference.metadata is not None:
+            before, self._version = self._version, self.lease_reference.metadata.resource_version or ""
+            if is_older(self._version, before):
+                restore.start_again(f"the Lease {name}")
+        return found
+
     async def create(self, name: str, namespace: str, election_record: LeaderElectionRecord) -> bool:
         """Create the Lease with PUT: RBAC can restrict that to one name, unlike POST."""
         self.lease_reference = client.V1Lease(metadata=client.V1ObjectMeta(name=name, namespace=namespace))

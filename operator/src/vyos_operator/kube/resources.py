@@ -57,9 +57,10 @@ PODS = ResourceKind(
 )
 """The agents' pods, by the labels of the chart."""
 SERVICES = ResourceKind("v1", "Service", "services", namespaced=True, field_selector="spec.type=LoadBalancer")
+NAMESPACES = ResourceKind("v1", "Namespace", "namespaces", namespaced=False)
 EVENTS = ResourceKind("events.k8s.io/v1", "Event", "events", namespaced=True)
 
-WATCHED = (CLUSTERS, NODES, CONFIG_MAPS, SECRETS, LEASES, PODS, SERVICES)
+WATCHED = (CLUSTERS, NODES, CONFIG_MAPS, SECRETS, LEASES, PODS, SERVICES, NAMESPACES)
 WRITTEN = {kind.name: kind for kind in (CONFIG_MAPS, SECRETS, LEASES, EVENTS)}
 
 
@@ -85,12 +86,12 @@ def watches(settings: Settings) -> dict[str | None, tuple[ResourceWatch, ...]]:
     the agents' namespace also watches cluster-scoped resources.
     """
     agents, own = settings.agent_namespace, settings.operator_namespace
-    kinds = (kind for kind in WATCHED if kind is not SERVICES)
+    kinds = (kind for kind in WATCHED if kind not in (SERVICES, NAMESPACES))
     found: dict[str | None, tuple[ResourceWatch, ...]] = {
         agents: tuple(ResourceWatch(kind, agents if kind.namespaced else None) for kind in kinds)
     }
     if own != agents:
         found[own] = (ResourceWatch(SECRETS, own),)
     if settings.services:
-        found[None] = (ResourceWatch(SERVICES, None),)
+        found[None] = (ResourceWatch(SERVICES, None), ResourceWatch(NAMESPACES, None))
     return found

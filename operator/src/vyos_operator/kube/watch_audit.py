@@ -14,7 +14,9 @@ import dataclasses
 import logging
 from collections.abc import Iterable, Mapping
 
+from vyos_api.runtime.resource_version import is_older
 from vyos_operator.http_server import ProcessHealth
+from vyos_operator.kube import restore
 from vyos_operator.kube.cache import Store, Version
 from vyos_operator.kube.kube_client import KubeClient
 from vyos_operator.kube.resources import ResourceWatch
@@ -115,7 +117,10 @@ class WatchAudit:
         """Compare one watch with the API server's list, and again after GRACE_S if they differ."""
         topic = f"watch of {watch}"
         try:
-            before = compare(await self._cluster.versions(watch), self._store.versions(watch))
+            shown, listed = self._store.versions(watch), await self._cluster.versions(watch)
+            for name in (name for name in listed.keys() & shown.keys() if is_older(listed[name][1], shown[name][1])):
+                restore.start_again(f"{name} ({watch})")
+            before = compare(listed, self._store.versions(watch))
             if before:
                 await asyncio.sleep(GRACE_S)
                 after = compare(await self._cluster.versions(watch), self._store.versions(watch))

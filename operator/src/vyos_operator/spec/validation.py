@@ -142,11 +142,12 @@ def unknown_nodes(world: World, spec: Spec) -> Finding | None:
 def nodes_without_agent(world: World, spec: Spec, reported: Collection[str]) -> Finding | None:
     """Find members without an agent that have never reported. A member that loses its agent later is Degraded."""
     absent = agent_pods.absences(members(spec), world)
-    bare = [member for member, absence in absent.items() if absence == agent_pods.NO_POD and member not in reported]
+    podless = (agent_pods.NO_POD, agent_pods.NO_DAEMON_SET)
+    bare = [member for member, absence in absent.items() if absence in podless and member not in reported]
     if not bare:
         return None
     message = (
-        f"{spec_fields.members(spec, bare)}: there is no agent pod on {wording.names(bare)}: check the nodeSelector "
-        "and tolerations of the agents' DaemonSet, or name another Node. The other members run the cluster."
+        f"{spec_fields.members(spec, bare)}: there is no agent pod on {wording.names(bare)}: "
+        f"{absent[bare[0]].fix}.{' The other members run the cluster.' if world.agents else ''}"
     )
     return Finding(AcceptedReason.NO_AGENT, message)

@@ -10,6 +10,7 @@ from __future__ import annotations
 import datetime
 from collections.abc import Collection, Iterable, Mapping
 
+from vyos_api import names
 from vyos_operator.observed import Absence, Body, World
 
 HEARTBEAT = "heartbeat"
@@ -28,6 +29,34 @@ NO_POD = Absence(
     "check the nodeSelector and tolerations of the agents' DaemonSet, or name another Node",
     dead=True,
 )
+NO_DAEMON_SET = Absence(
+    "has no agent pod, and neither has any other Node",
+    "check whether the agents' namespace and DaemonSet exist; helm upgrade restores them",
+    dead=True,
+)
+MISSING_HALF = {
+    HEARTBEAT: Absence("has no static pod with the daemon", "put its file into the kubelet's directory", dead=False),
+    KUBE_SYNC: Absence(
+        "has a static pod, but no kube-sync",
+        f"set agents.staticPods.enabled in the chart, and label the Node {names.LABEL_HEARTBEAT}=static",
+        dead=False,
+    ),
+}
+
+
+def half(pod: Body) -> str | None:
+    """Return the only container of a static pod, or of the pod beside it; None for a whole agent."""
+    found = [container.get("name") for container in (pod.get("spec") or {}).get("containers") or ()]
+    return next((name for name in MISSING_HALF if name in found and not MISSING_HALF.keys() <= set(found)), None)
+
+
+def agents(pods: Collection[tuple[str | None, Absence | None]]) -> list[Absence | None]:
+    """Return the absence of each agent on a Node, from the `half` and the absence of its pods. Two halves are one."""
+    whole = [absence for part, absence in pods if part is None]
+    if len(whole) == len(pods):
+        return whole
+    halves = (of_node([a for part, a in pods if part == name] or [missing]) for name, missing in MISSING_HALF.items())
+    return [*whole, next(filter(None, halves), None)]
 
 
 def of_pod(pod: Body) -> Absence | None:
@@ -39,7 +68,7 @@ def of_pod(pod: Body) -> Absence | None:
         return Absence(why, CHECK_POD, dead=True)
     containers = {c.get("name"): c for c in status.get("containerStatuses") or ()}
     restarts = "deletionTimestamp" not in pod["metadata"]
-    for container in (HEARTBEAT, KUBE_SYNC):
+    for container in [only] if (only := half(pod)) else [HEARTBEAT, KUBE_SYNC]:
         found = containers.get(container, {})
         state = found.get("state") or {}
         if container == KUBE_SYNC and restarts and (end := _crash(found)) is not None:
@@ -66,7 +95,7 @@ def absences(members: Iterable[str], world: World) -> dict[str, Absence]:
             found[member] = NO_NODE
         elif member in world.lost:
             found[member] = SILENT_NODE
-        elif absence := world.agents.get(member, NO_POD):
+        elif absence := world.agents.get(member, NO_POD if world.agents else NO_DAEMON_SET):
             found[member] = absence
     return found
 

@@ -14,7 +14,7 @@ from typing import Any
 from vyos_api import limits
 from vyos_api.models.status import Condition, Status
 from vyos_api.models.v1alpha1 import Spec
-from vyos_api.node_config import NodeConfig
+from vyos_api.node_config import Group, NodeConfig
 from vyos_api.states_and_reasons import (
     AcceptedReason,
     AvailableReason,
@@ -191,6 +191,8 @@ def available(running: NodeConfig | None, health: Health | None, spec: Spec | No
             groups = wording.names(name for name, found in blocked.items() if found)
             message = f"{_explain(causes, spec)} Until then, no member claims group {groups}."
             return Result(kind, "False", reason, message)
+    if resting := [text for group in ownerless if (text := _all_in_maintenance(group, health))]:
+        return Result(kind, "False", reasons.NO_OWNER, wording.sentences(resting))
     if health.ownerless:
         return Result(kind, "False", reasons.NO_OWNER, f"{wording.sentences(health.ownerless.values())} {IF_IT_LASTS}")
     if in_use := [d for d in health.deviations if (d.kind, d.state) == deviations.IN_USE]:
@@ -275,6 +277,17 @@ def progress(accepted: Result, programmed: Result, available: Result) -> list[Re
 def timestamp(now: datetime.datetime) -> str:
     """Format a time as metav1.Time."""
     return now.astimezone(datetime.UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
+
+
+def _all_in_maintenance(group: Group, health: Health) -> str:
+    """Return the sentence for a group whose living members are all in maintenance; "" for another."""
+    living = [member for member in group.members if member in health.living]
+    if not living or not set(living) <= set(group.maintenance):
+        return ""
+    return (
+        f"Group {group.name} has no owner, because each living member ({wording.names(living)}) is in maintenance: "
+        "remove one from the group's maintenance."
+    )
 
 
 def _explain(found: list[Reported], spec: Spec | None) -> str:

@@ -59,6 +59,8 @@ def reason(kind: str, state: str) -> DegradedReason:
     """Return the reason under which Degraded lists a deviation."""
     if (kind, state) in (OCCUPIED, IN_USE):
         return DegradedReason.ADDRESS_OCCUPIED
+    if kind == DeviationKind.AGENT:
+        return next((each for each in DegradedReason if each == state), DegradedReason.OTHER)
     return DegradedReason.SERVICE_NOT_ALLOWED if state == NOT_ALLOWED else REASONS.get(kind, DegradedReason.OTHER)
 
 
@@ -127,6 +129,8 @@ def _sentence(found: Reported, members: str, spec: Spec | None) -> str:
     if kind == DeviationKind.CONNECTIONS:
         of_group = f" of group {found.group}" if found.group else ""
         return f"Connections{of_group} would not survive a failover, as {members} reports: {message}."
+    if kind == DeviationKind.AGENT:
+        return f"On {members}, {message}."
     if kind == DeviationKind.QUORUM:
         return (
             f"{members} must not own a group with {message}: restore the network between the members, or start those "

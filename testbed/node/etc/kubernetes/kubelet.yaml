@@ -10,6 +10,8 @@ authentication: {anonymous: {enabled: false}, webhook: {enabled: true}, x509: {c
 authorization: {mode: Webhook}
 tlsCertFile: /etc/kubernetes/kubelet-serving.crt
 tlsPrivateKeyFile: /etc/kubernetes/kubelet-serving.key
+staticPodPath: /etc/kubernetes/manifests
+fileCheckFrequency: 2s
 resolvConf: /etc/resolv.conf
 imageGCHighThresholdPercent: 100  # never delete images: they cannot be pulled again
 evictionHard: {memory.available: 100Mi, nodefs.available: 1%, imagefs.available: 1%, nodefs.inodesFree: 1%}

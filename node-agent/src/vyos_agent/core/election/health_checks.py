@@ -28,13 +28,23 @@ class CheckResults:
         built_in = {OBJECTS_CHECK: group.name not in self.refused} if group.objects else {}
         return {check.name: found.get(check.name) for check in group.checks} | built_in
 
+    def own(self, group: Group) -> dict[str, bool | None]:
+        """Return the results without those of Kubernetes Services, which tenants control ([CHECK-9])."""
+        of_services = {check.name for check in group.checks if check.of_service}
+        return {name: passes for name, passes in self.of(group).items() if name not in of_services}
+
     def passed(self, group: Group) -> int:
-        """Return how many checks of the group have not failed. One without a result counts as passed ([CHECK-2])."""
-        return sum(passes is not False for passes in self.of(group).values())
+        """Return how many of its own checks have not failed. One without a result counts as passed ([CHECK-2])."""
+        return sum(passes is not False for passes in self.own(group).values())
+
+    def unserved(self, group: Group) -> int:
+        """Return how many checks of Services have not passed."""
+        found = self._results.get(group.name, {})
+        return sum(check.of_service and not found.get(check.name) for check in group.checks)
 
     def judged(self, group: Group) -> bool:
-        """Whether every check of the group has a result."""
-        return None not in self.of(group).values()
+        """Whether each of the group's own checks has a result."""
+        return None not in self.own(group).values()
 
     def lag_ms(self, group: Group) -> int | None:
         """Return how much later than this member others may notice the same failures ([CHECK-4]).
@@ -43,7 +53,7 @@ class CheckResults:
         which need no run.
         """
         found = self.of(group)
-        failed = [c for c in group.checks if found[c.name] is False]
+        failed = [c for c in group.checks if found[c.name] is False and not c.of_service]
         if failed and all(c.immediate for c in failed):
             return None
         return max((c.interval_ms + c.timeout_ms for c in failed if not c.immediate), default=0)

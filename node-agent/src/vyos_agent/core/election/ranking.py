@@ -1,8 +1,9 @@
 """The ranking of claims and of candidates. The same input gives the same result on every node.
 
 *Claims* are settled by epoch, rank and identity, as the two frames state them. *Candidates* are ranked by the checks
-that they pass, then by the monitors that they reach, then by their copy of the connections, then by rank.
-That ranking is used for takeover, monitors and failback alike (docs/protocol.md, sections 9 and 10).
+that they pass, then by the monitors that they reach, then by the Services that they serve, then by their copy of the
+connections, then by rank. That ranking is used for takeover, monitors and failback alike (docs/protocol.md, sections 9
+and 10).
 """
 
 from __future__ import annotations
@@ -50,14 +51,17 @@ class Candidate(msgspec.Struct, frozen=True):
     """The number of checks that it passes. A check without a result counts as passed ([CHECK-2])."""
     in_sync: bool = False
     """Whether it has the group's connections. This decides between candidates, but is never a reason for a move."""
+    unserved: int = 0
+    """The number of Kubernetes Services that need a pod on it, and have none."""
 
     def passes_more(self, other: Candidate) -> bool:
         """Whether, with the same lists, this member passes more checks."""
         return self.list_hash == other.list_hash and self.checks > other.checks
 
     def reaches_more(self, other: Candidate) -> bool:
-        """Whether, with the same lists, this member passes more checks, or as many and reaches more monitors."""
-        return self.list_hash == other.list_hash and (self.checks, self.monitors) > (other.checks, other.monitors)
+        """Whether, with the same lists, this member is healthier: by checks, then by monitors, then by Services."""
+        mine, theirs = ((each.checks, each.monitors, -each.unserved) for each in (self, other))
+        return self.list_hash == other.list_hash and mine > theirs
 
     def outranks(self, other: Candidate) -> bool:
         """Whether this member has a better rank, and the other does not reach more monitors."""

@@ -73,8 +73,8 @@ class LocalHealth:
     def standing(self, me: MemberId, rank: int, group: Group, *, in_sync: bool) -> Candidate:
         """Return this node as a candidate. A monitor without a verdict counts as reachable ([ELECT-8])."""
         reachable = sum(self.monitors.get(address) is not False for address in group.monitors)
-        lists = list_hash(group.monitors, tuple(self.checks.of(group)))
-        return Candidate(me, rank, reachable, lists, self.checks.passed(group), in_sync)
+        lists = list_hash(group.monitors, tuple(self.checks.own(group)))
+        return Candidate(me, rank, reachable, lists, self.checks.passed(group), in_sync, self.checks.unserved(group))
 
     def judged(self, group: Group) -> bool:
         """Whether every monitor and every check of the group has a verdict."""
@@ -278,7 +278,7 @@ def view(peers: Peers, group: Group, reachable: frozenset[MemberId], generation:
 
 def _standing(peer: Peer, entry: wire.GroupEntry, rank: int, reachable: frozenset[MemberId]) -> Standing:
     """Combine a peer with its entry. `rank`: the stated one, or this node's if the configurations differ."""
-    candidate = Candidate(peer.id, rank, entry.monitors, entry.list_hash, entry.checks, entry.in_sync)
+    candidate = Candidate(peer.id, rank, entry.monitors, entry.list_hash, entry.checks, entry.in_sync, entry.unserved)
     return Standing(peer, entry, candidate, peer.id in reachable)
 
 

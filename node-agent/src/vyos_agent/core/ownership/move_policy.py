@@ -187,9 +187,14 @@ class MovePolicy:
             wait_ms = MONITORS_KEEPALIVES * keepalive_ms
             if passes_more:
                 wait_ms = min(wait_ms, CARRIER_MS) if snap.check_lag_ms is None else wait_ms + snap.check_lag_ms
+            in_sync = candidate.in_sync or group.connection_sync is None
+            for_service = not passes_more and candidate.monitors == snap.mine.monitors
+            if for_service:  # [CHECK-9]
+                lags_ms = (check.interval_ms + check.timeout_ms for check in group.checks if check.of_service)
+                lost, wait_ms = Reason.CHECK_FAILED, wait_ms + max(lags_ms, default=0)
             doubt_ms = 0 if snap.on_lans(candidate.member) else snap.node.config.init_dead_ms
-            waits = [(lost, self._monitors, wait_ms)]
-            if candidate.in_sync or group.connection_sync is None:  # [SYNC-4]
+            waits = [(lost, self._monitors, wait_ms)] if in_sync or not for_service else []
+            if in_sync:  # [SYNC-4]
                 waits.append((Reason.FAILBACK, self._ranks, max(group.failback_delay_ms, doubt_ms)))
             for reason, watch, wait_ms in waits:
                 since_ms = watch.since_ms(candidate.member)

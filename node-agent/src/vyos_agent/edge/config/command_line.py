@@ -30,7 +30,7 @@ def _parser() -> argparse.ArgumentParser:
     parser = argparse.ArgumentParser(
         prog="vyos-cluster-heartbeat",
         description="Holds the shared addresses of VyosClusters on this router.",
-        epilog="Signals: SIGTERM and SIGINT leave all clusters and end; SIGHUP reads --config again.",
+        epilog="Signals: SIGTERM and SIGINT leave all clusters and end; SIGHUP reads the manifest again.",
         allow_abbrev=False,
     )
     add = parser.add_argument
@@ -39,8 +39,12 @@ def _parser() -> argparse.ArgumentParser:
     add("--control", type=Path, metavar="SOCKET", help="answer requests there (docs/control-socket.md)")
     add("--control-gid", type=int, metavar="GID", help="let this group use the control socket; default: only root")
     add("--state", type=Path, metavar="DIR", help="remember configurations and epochs there")
-    add("--config", type=Path, metavar="FILE", help="serve the VyosCluster in this manifest, without Kubernetes")
-    text = "with --config and unicast: an address of another member; once for each"
+    add("--pod", metavar="UID", help="if another pod has saved the state, wait up to 30 s for kube-sync to confirm it")
+    add_file = parser.add_mutually_exclusive_group().add_argument
+    add_file("--config", type=Path, metavar="FILE", help="serve the VyosCluster in this manifest, without Kubernetes")
+    text = "serve the VyosCluster in this manifest, if the file exists, until kube-sync configures one of that name"
+    add_file("--initial-config", type=Path, metavar="FILE", help=text)
+    text = "with a manifest and unicast: an address of another member; once for each"
     add("--peer", type=_peer, action="append", default=[], metavar="NAME=ADDRESS", help=text)
     add("--hooks", type=Path, metavar="DIR", help="run the executables there when groups move (docs/hooks.md)")
     text = "host units that a group may name, as globs (ssh,openvpn@*); default: all that a node does not need"

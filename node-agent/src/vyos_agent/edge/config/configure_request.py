@@ -14,7 +14,7 @@ import msgspec
 from vyos_agent.core.events import Hint
 from vyos_agent.core.model import Config
 from vyos_agent.edge.config import resolve as configs
-from vyos_api import control_protocol, node_config
+from vyos_api import control_protocol, names, node_config
 from vyos_api.limits import EPOCH_MAX
 from vyos_api.node_config import ConfigError, File, KeySet, NodeConfig
 
@@ -69,6 +69,11 @@ class DesiredCluster:
         """The UID of the VyosCluster. A cluster that is created again under the same name has another."""
         return self.config.uid
 
+    @property
+    def from_file(self) -> bool:
+        """Whether the configuration is from a file, and not from Kubernetes."""
+        return self.config.uid == names.FILE_UID
+
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Refusal:
@@ -96,8 +101,15 @@ class DesiredClusters:
 
     clusters: tuple[DesiredCluster, ...]
     refused: tuple[Refusal, ...]
-    unchanged: frozenset[str] = frozenset()
-    """The UIDs of clusters that stay as they are, because there is no complete configuration for them yet."""
+    unchanged: frozenset[Identity] = frozenset()
+    """The clusters that stay as they are, because there is no complete configuration for them yet."""
+    from_file: bool = False
+    """Whether these are from a file, and not from Kubernetes. Neither source removes the clusters of the other."""
+
+    def keeps(self, running: DesiredCluster) -> bool:
+        """Return whether a running cluster stays as it is, unless `clusters` has one of its name."""
+        named = any(each.cluster == running.config.cluster for each in self.unchanged)
+        return named or running.from_file != self.from_file
 
 
 def read(raw: object, node: str) -> DesiredClusters:
@@ -106,12 +118,12 @@ def read(raw: object, node: str) -> DesiredClusters:
         raise InvalidClusters("clusters: must be a list of objects")
     clusters: list[DesiredCluster] = []
     refused: list[Refusal] = []
-    unchanged: set[str] = set()
+    unchanged: set[Identity] = set()
     for fields in raw:
         try:
             entry = _convert(fields, Entry)
             if entry.keys is None:
-                unchanged.add(_convert(entry.config, Identity).uid)
+                unchanged.add(_convert(entry.config, Identity))
                 continue
             claims = {group: Hint(claim.epoch, claim.owner) for group, claim in (entry.claims or {}).items()}
             desired = validate(_file(NodeConfig, entry.config), _file(KeySet, entry.keys), claims, node)
@@ -134,7 +146,7 @@ def validate(config: NodeConfig, keys: KeySet, claims: Mapping[str, Hint], node:
 def apart(new: DesiredCluster, other: DesiredCluster) -> None:
     """Check that two clusters are different and share no address, route or rule. Raises ConfigError."""
     if new.core.cluster_id == other.core.cluster_id:
-        raise ConfigError(f"uid: {new.uid} is listed twice (clusters {other.config.cluster} and {new.config.cluster})")
+        raise ConfigError(f"cluster: {new.config.cluster} is listed twice")
     taken = {address.scoped for group in other.core.groups for address in group.addresses}
     for i, group in enumerate(new.core.groups):
         for j, address in enumerate(group.addresses):
@@ -149,7 +161,7 @@ def apart(new: DesiredCluster, other: DesiredCluster) -> None:
 
 
 def shares(new: DesiredCluster, other: DesiredCluster) -> bool:
-    """Return whether two clusters are the same or have the same name, or share a part of a group."""
+    """Return whether two clusters are the same, or share a part of a group."""
 
     def used(desired: DesiredCluster) -> set[object]:
         return {
@@ -162,8 +174,7 @@ def shares(new: DesiredCluster, other: DesiredCluster) -> bool:
             )
         }
 
-    same = new.core.cluster_id == other.core.cluster_id or new.config.cluster == other.config.cluster
-    return same or not used(new).isdisjoint(used(other))
+    return new.core.cluster_id == other.core.cluster_id or not used(new).isdisjoint(used(other))
 
 
 def _convert(raw: object, shape: type[T]) -> T:

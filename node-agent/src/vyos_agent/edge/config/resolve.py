@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import hashlib
 import ipaddress
-import uuid
 from collections.abc import Iterable
 
 import msgspec
@@ -36,7 +35,7 @@ def resolve(config: NodeConfig, keys: KeySet) -> Config:
     groups = tuple(_group(f"groups[{i}]", g) for i, g in enumerate(config.groups))
     _distinct(groups)
     return Config(
-        cluster_id=cluster_id(config.uid),
+        cluster_id=cluster_id(config.cluster),
         generation=config.generation,
         me=config.node,
         interfaces=(*config.interfaces, *([UNICAST] if config.unicast else [])),
@@ -61,12 +60,9 @@ def sought(config: NodeConfig) -> frozenset[str]:
     return frozenset(str(ipaddress.ip_address(text)) for text in unnamed)
 
 
-def cluster_id(uid: str) -> bytes:
-    """Return the 16 bytes that identify a cluster in frames: its UUID, or a digest of a UID in another form."""
-    try:
-        return uuid.UUID(uid).bytes
-    except ValueError:
-        return hashlib.sha256(uid.encode()).digest()[:16]
+def cluster_id(name: str) -> bytes:
+    """Return the 16 bytes that identify a cluster in frames. A file and a restored backup have the same name."""
+    return hashlib.sha256(name.encode()).digest()[:16]
 
 
 def _names(path: str, what: str, names: Iterable[str]) -> None:

@@ -45,8 +45,7 @@ def load(path: Path, node: str, peers: Mapping[str, Sequence[str]] | None = None
         if config.quorum == "Witness":
             text = "Witness needs the Kubernetes API, which a file cannot name; use Majority or None"
             raise FileError(_lines(path, [f"spec.quorum: {text}"]))
-        uid = config.uid
-        key_set = KeySet(uid, (Key(KEY_ID, "send", heartbeat_key.heartbeat_key(found.secret, uid)),))
+        key_set = KeySet(config.uid, (Key(KEY_ID, "send", heartbeat_key.heartbeat_key(found.secret, config.cluster)),))
         return configure_request.validate(config, key_set, {}, node)
     except FileError:
         raise

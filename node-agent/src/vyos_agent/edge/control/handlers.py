@@ -39,8 +39,7 @@ def handlers(daemon: Daemon, *, file: str | None, restart: Callable[[], Awaitabl
         cluster, group = request.cluster, request.group
         found = tuple(_of_group(c, group) for c in daemon.history(cluster) if group in (None, *c.groups))
         if not found and (cluster, group) != (None, None):
-            known = ", ".join(f"{c.cluster}/{g}" for c in daemon.history(None) for g in c.groups)
-            raise RequestError(f"{_nowhere(cluster, group)}; it is one of: {known or 'none'}")
+            raise RequestError(_nowhere(daemon, cluster, group))
         return protocol.HistoryAnswer(daemon.node, found)
 
     async def metrics(request: protocol.MetricsRequest) -> protocol.MetricsAnswer:
@@ -54,7 +53,7 @@ def handlers(daemon: Daemon, *, file: str | None, restart: Callable[[], Awaitabl
             raise RequestError(f"{'; '.join(why)}. Nothing has moved: try again later, or lose them with --insist")
         concerned = daemon.force(Force(request.to), request.cluster, request.group)
         if not concerned:
-            raise RequestError(_nowhere(request.cluster, request.group))
+            raise RequestError(_nowhere(daemon, request.cluster, request.group))
         return protocol.ForceAnswer(tuple(concerned))
 
     async def witness(request: protocol.WitnessRequest) -> protocol.WitnessQuestions:
@@ -85,7 +84,7 @@ def _of_group(cluster: protocol.ClusterHistory, group: str | None) -> protocol.C
     return msgspec.structs.replace(cluster, groups=(group,), moves=moves)
 
 
-def _nowhere(cluster: str | None, group: str | None) -> str:
-    what = f"group {group}" if group is not None else "group"
-    where = f"cluster {cluster}" if cluster is not None else "any cluster here"
-    return f"this node is a member of no {what} of {where}"
+def _nowhere(daemon: Daemon, cluster: str | None, group: str | None) -> str:
+    known = ", ".join(f"{c.cluster}/{g}" for c in daemon.history(None) for g in c.groups)
+    what = "/".join(filter(None, (cluster, group))) or "any group"
+    return f"{daemon.node} is not a member of {what}{f'; its groups are {known}' if known else ''}"

@@ -92,8 +92,8 @@ class FenceFollower(Follower):
         find_link: Callable[[str | None], Link | None],
     ) -> None:
         self._member = member
-        uid, name = member.desired.uid, member.desired.config.cluster
-        self._fence = Fence(uid, name, executor, ruleset, find_link, member.deviations_changed)
+        name = member.desired.config.cluster
+        self._fence = Fence(name, executor, ruleset, find_link, member.deviations_changed)
 
     def configure(self) -> tuple[()]:
         self._fence.configure(self._member.desired.core)
@@ -123,7 +123,6 @@ class Fence:
 
     def __init__(
         self,
-        uid: str,
         name: str,
         executor: Executor,
         ruleset: Ruleset,
@@ -134,7 +133,7 @@ class Fence:
         self.problem = ""
         """Why the fence is missing although it is configured; "" if it is not missing."""
         self._name = name
-        self._table = f"{PREFIX}cluster-{hashlib.sha256(uid.encode()).hexdigest()[:12]}"
+        self._table = f"{PREFIX}cluster-{hashlib.sha256(name.encode()).hexdigest()[:12]}"
         self._executor = executor
         self._ruleset = ruleset
         self._find_link = find_link

@@ -18,8 +18,8 @@ class ServiceFollower(Follower):
 
     def __init__(self, member: Member, services: HostServices) -> None:
         self._member = member
-        name, uid = member.desired.config.cluster, member.desired.uid
-        self.units = services.open(name, uid, member.turn, member.crashed, member.deviations_changed)
+        name = member.desired.config.cluster
+        self.units = services.open(name, member.turn, member.crashed, member.deviations_changed)
         """Their leases depend on the frames, so the cluster renews them itself."""
 
     def configure(self) -> list[Served]:

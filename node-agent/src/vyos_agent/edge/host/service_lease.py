@@ -49,10 +49,10 @@ def life_ms(*, dead_ms: int, keepalive_ms: int) -> int:
 class ServiceLease:
     """The lease of one group. Use it in the event loop's thread."""
 
-    def __init__(self, systemd: Systemd, cluster: str, uid: str, group: str) -> None:
+    def __init__(self, systemd: Systemd, cluster: str, group: str) -> None:
         self._systemd = systemd
         self._group = f"{cluster}/{group}"
-        self._name = f"{cluster}-{group}-{_digest(uid, group)}"
+        self._name = f"{cluster}-{group}-{_digest(cluster, group)}"
         self._units: tuple[str, ...] = ()
         self._life_ms = 0
         self._armed: str | None = None

@@ -35,13 +35,11 @@ class ClusterServices:
         self,
         services: HostServices,
         name: str,
-        uid: str,
         answer: Callable[[Served], None],
         on_crash: Callable[[Exception], None],
         on_change: Callable[[], None],
     ) -> None:
         self.name = name
-        self.uid = uid
         self.on_crash = on_crash
         self._on_change = on_change
         self._refused: dict[str, Mapping[str, str]] = {}
@@ -171,13 +169,12 @@ class HostServices:
     def open(
         self,
         name: str,
-        uid: str,
         answer: Callable[[Served], None],
         on_crash: Callable[[Exception], None],
         on_change: Callable[[], None] = lambda: None,
     ) -> ClusterServices:
         """Add a cluster. `on_change` is called when the refused units change."""
-        cluster = ClusterServices(self, name, uid, answer, on_crash, on_change)
+        cluster = ClusterServices(self, name, answer, on_crash, on_change)
         self._clusters.append(cluster)
         return cluster
 
@@ -210,7 +207,7 @@ class HostServices:
         started = UnitGroup(
             f"{cluster.name}/{group}",
             connection,
-            service_lease.ServiceLease(connection, cluster.name, cluster.uid, group),
+            service_lease.ServiceLease(connection, cluster.name, group),
             functools.partial(cluster.report, group),
             self._times or Times(),
             self._allowed,

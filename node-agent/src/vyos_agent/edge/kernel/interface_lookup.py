@@ -52,15 +52,15 @@ class Finder:
             return desired
         found: dict[str, str] = {}
         for address in desired.sought:
-            key = (desired.uid, address)
+            key = (desired.config.cluster, address)
             here = find(address, subnets, desired.config.interfaces) or self._found.get(key)
             if here is not None:
                 found[address] = self._found[key] = here
         return dataclasses.replace(desired, core=_with(desired.core, {a: found.get(a) for a in desired.sought}))
 
-    def keep(self, uids: Collection[str]) -> None:
+    def keep(self, clusters: Collection[str]) -> None:
         """Forget all clusters except these."""
-        self._found = {key: name for key, name in self._found.items() if key[0] in uids}
+        self._found = {key: name for key, name in self._found.items() if key[0] in clusters}
 
 
 def _with(core: Config, interfaces: Mapping[str, str | None]) -> Config:

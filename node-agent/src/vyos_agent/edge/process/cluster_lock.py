@@ -11,11 +11,11 @@ class ClusterLocked(Exception):
     """Another process in this network namespace serves the cluster."""
 
 
-def lock(uid: str) -> socket.socket:
+def lock(cluster: str) -> socket.socket:
     """Lock a cluster until the socket is closed or the process ends. Raises ClusterLocked."""
     sock = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM | socket.SOCK_CLOEXEC)
     try:
-        sock.bind(f"\0vyos-cluster/{uid}")
+        sock.bind(f"\0vyos-cluster/{cluster}")
     except OSError as error:
         with contextlib.closing(sock):
             if error.errno != errno.EADDRINUSE:

@@ -80,8 +80,11 @@ class Clusters:
             self._views.pop(cluster, None)
             return None
 
-    async def judge(self, cluster: str, uid: str) -> OrphanVerdict:
-        """Check whether the cluster with this uid exists and has this node as a member. Raises ApiProblem."""
+    async def judge(self, cluster: str) -> OrphanVerdict:
+        """Check whether a cluster exists and has this node as a member. Raises ApiProblem.
+
+        Its UID does not matter: a restored backup has another one.
+        """
         try:
             view = self._keep(cluster, await self._api.cluster(cluster))
         except NoSuchCluster:
@@ -92,7 +95,7 @@ class Clusters:
                 self._no_type_since_ms = now_ms()
             return OrphanVerdict.GONE if now_ms() - self._no_type_since_ms >= NO_TYPE_MS else OrphanVerdict.UNSURE
         self._no_type_since_ms = None
-        stays = view.uid == uid and not view.deleting and self._node in view.members
+        stays = not view.deleting and self._node in view.members
         return OrphanVerdict.STAYS if stays else OrphanVerdict.GONE
 
     def _keep(self, cluster: str, found: Mapping[str, Any]) -> status_entries.NodeView:

@@ -33,7 +33,10 @@ class Follower:
         relist_s: int,
         publish: Callable[[Mapping[str, WatchedObject]], None],
         mark_active: MarkActive,
+        on_recovery: Callable[[], None] = lambda: None,
     ) -> None:
+        """`on_recovery` is called after an outage of the API server."""
+        self._on_recovery = on_recovery
         self._api = api
         self._kind = kind
         self._relist_s = relist_s
@@ -50,6 +53,7 @@ class Follower:
                 version, objects = await self._api.list(self._kind)
                 if self._attempts.worked():
                     logger.info("%s: listed again, %d objects", self._kind.value, len(objects))
+                    self._on_recovery()
                 if is_newer(newest, version):  # the API server was restored from a backup, so versions start again
                     self._publish({})
                 newest = version

@@ -12,14 +12,15 @@ from __future__ import annotations
 import dataclasses
 import datetime
 import itertools
+import re
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
 import msgspec
 
-from vyos_api import limits, names
-from vyos_api.control_protocol import ClusterReport, Deviation, GroupReport, Refusal, Report, Votes
-from vyos_api.states_and_reasons import OWNING, DeviationKind, State
+from vyos_api import __version__, limits, names
+from vyos_api.control_protocol import ClusterReport, Deviation, GroupReport, Metrics, Refusal, Report, Votes
+from vyos_api.states_and_reasons import OWNING, DegradedReason, DeviationKind, State
 
 EPOCH_STEP_MAX = 1000
 """By how much an epoch may rise in one write, at most (ValidatingAdmissionPolicy of the chart)."""
@@ -114,6 +115,15 @@ def unknown_claims(node: str, report: ClusterReport | None, shown: NodeView) -> 
     return claims
 
 
+def weaknesses(daemon: Report | Metrics) -> tuple[Deviation, ...]:
+    """Return what weakens a daemon, including that it is older than this process: Helm upgrades no static pod."""
+    theirs, mine = (tuple(map(int, re.findall(r"\d+", text)[:3])) for text in (daemon.agent_version, __version__))
+    if theirs >= mine:
+        return daemon.weaknesses
+    text = f"the daemon has version {daemon.agent_version}, and kube-sync {__version__}: replace its static pod's file"
+    return (*daemon.weaknesses, Deviation(DeviationKind.AGENT, "", DegradedReason.DAEMON_OUTDATED, message=text))
+
+
 def timestamp(epoch_ms: int) -> str:
     """Format a time as Kubernetes does: RFC 3339 in UTC with whole seconds."""
     return datetime.datetime.fromtimestamp(epoch_ms // 1000, datetime.UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
@@ -156,12 +166,13 @@ def _node_entry(node: str, public_key: str, whole: Report, cluster: ClusterRepor
     }
     if not cluster.generation and not refused:  # the operator does not count this as a report
         return StatusEntry(names.node_manager(node), "nodes", value)
+    weak = (each for each in weaknesses(whole) if each.name in ("", cluster.cluster))
     value |= {
         "groups": _memberships(cluster.groups),
         "peers": cluster.peers.text,
         "monitors": cluster.monitors.text,
         "interfaces": cluster.interfaces.text,
-        "deviations": _deviations((*refused, *cluster.deviations), len(shown.members)),
+        "deviations": _deviations((*refused, *weak, *cluster.deviations), len(shown.members)),
     }
     if cluster.checks is not None:
         value["checks"] = cluster.checks.text

@@ -19,6 +19,7 @@ from vyos_agent.kube_sync.desired import Config, Keys
 from vyos_agent.kube_sync.http_server import MarkActive
 from vyos_agent.kube_sync.state import Attempts, SharedState, Signal, now_ms, retry_delays
 from vyos_agent.kube_sync.status import status_entries
+from vyos_api import names
 from vyos_api.control_protocol import ClusterReport, Report
 from vyos_api.runtime.backoff import Backoff
 from vyos_api.runtime.log_format import About
@@ -103,7 +104,7 @@ class Publisher:
         current = self._world.report
         if current is None or current.node != self._node:
             return self._review_ms
-        clusters = (*current.clusters, *self._unserved(current))
+        clusters = (*(c for c in current.clusters if c.uid != names.FILE_UID), *self._unserved(current))
         self._forget({c.cluster for c in clusters})
         soonest_ms = self._review_ms
         for cluster in clusters:
@@ -113,14 +114,14 @@ class Publisher:
     def _unserved(self, current: Report) -> list[ClusterReport]:
         """Return reports for the clusters that the daemon does not serve: it has refused them, or their keys are still
         missing, because the operator does not know this agent's public key yet."""
-        served = {c.cluster for c in current.clusters}
+        served = {(c.cluster, c.uid) for c in current.clusters}
         unserved = {r.cluster for r in current.refused} | {
             c for c, keys in self._world.keys.items() if not isinstance(keys, Keys)
         }
         return [
             ClusterReport.unserved(c, config.uid)
             for c, config in (self._world.configs or {}).items()
-            if c in unserved - served and isinstance(config, Config)
+            if c in unserved and isinstance(config, Config) and (c, config.uid) not in served
         ]
 
     async def _publish(self, current: Report, cluster: ClusterReport) -> int:

@@ -1,0 +1,73 @@
+{{- if or .Values.crds.keep (not .Values.crds.enabled) }}
+{{- /* `helm uninstall` runs this Job last. Without it, the VyosClusters would still say that they are available. */}}
+{{- $name := printf "%s-uninstall" (include "vyos-cluster.fullname" .) }}
+{{- $hook := dict "helm.sh/hook" "post-delete" "helm.sh/hook-delete-policy" "before-hook-creation,hook-succeeded" }}
+{{- $meta := dict "name" $name "labels" (include "vyos-cluster.labels" (list . "uninstall") | fromYaml) "annotations" $hook }}
+apiVersion: v1
+kind: ServiceAccount
+metadata:
+  namespace: {{ .Release.Namespace }}
+  {{- toYaml $meta | nindent 2 }}
+automountServiceAccountToken: false
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  {{- toYaml $meta | nindent 2 }}
+rules:
+  - apiGroups: [cluster.vyos.io]
+    resources: [vyosclusters]
+    verbs: [list]
+  - apiGroups: [cluster.vyos.io]
+    resources: [vyosclusters/status]
+    verbs: [patch]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRoleBinding
+metadata:
+  {{- toYaml $meta | nindent 2 }}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: {{ $name }}}
+subjects:
+  - {kind: ServiceAccount, name: {{ $name }}, namespace: {{ .Release.Namespace }}}
+---
+apiVersion: batch/v1
+kind: Job
+metadata:
+  namespace: {{ .Release.Namespace }}
+  {{- toYaml (merge (dict "annotations" (dict "helm.sh/hook-weight" "1")) $meta) | nindent 2 }}
+spec:
+  activeDeadlineSeconds: 120
+  template:
+    spec:
+      restartPolicy: OnFailure
+      serviceAccountName: {{ $name }}
+      automountServiceAccountToken: true
+      enableServiceLinks: false
+      {{- with .Values.imagePullSecrets }}
+      imagePullSecrets:
+        {{- toYaml . | nindent 8 }}
+      {{- end }}
+      {{- range $field := list "nodeSelector" "tolerations" }}
+      {{- with get $.Values.operator $field }}
+      {{ $field }}:
+        {{- toYaml . | nindent 8 }}
+      {{- end }}
+      {{- end }}
+      securityContext:
+        runAsNonRoot: true
+        runAsUser: 65532
+        runAsGroup: 65532
+        seccompProfile: {type: RuntimeDefault}
+      containers:
+        - name: uninstall
+          image: {{ include "vyos-cluster.image" (list . .Values.operator.image) }}
+          imagePullPolicy: {{ .Values.operator.image.pullPolicy }}
+          command: [python3, -I, -m, vyos_operator.uninstall]
+          resources:
+            {{- toYaml .Values.operator.resources | nindent 12 }}
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities:
+              drop: [ALL]
+{{- end }}

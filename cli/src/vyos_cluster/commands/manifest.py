@@ -1,0 +1,158 @@
+"""`vyos-cluster manifest`: the files with which a router starts the heartbeat daemon by itself."""
+
+from __future__ import annotations
+
+import shlex
+import sys
+from pathlib import Path
+from typing import Annotated, Any
+
+import typer
+
+from vyos_api import __version__, names
+from vyos_api.manifests import yaml_writer
+from vyos_cluster.connect.kubectl import AGENTS
+
+RUN, STATE, CONFIG = "/run/vyos-cluster", "/var/lib/vyos-cluster", "/etc/vyos-cluster"
+"""The chart's defaults, so that the daemon of a static pod continues with the state of an agent."""
+KUBE_SYNC_GID = 65532
+CAPABILITIES = ("NET_ADMIN", "NET_RAW", "NET_BIND_SERVICE", "SYS_NICE")
+UNIT = """\
+[Unit]
+Description=VyosCluster heartbeat daemon
+Wants=network-online.target
+After=network-online.target
+
+[Service]
+Type=notify
+# The main process is the guardian. The daemon, its child, reports when it serves the cluster.
+NotifyAccess=all
+ExecStart={command}
+ExecReload=/bin/sh -c 'kill -HUP $MAINPID'
+# Only the guardian gets SIGTERM, and passes it on. Hooks must run until the groups are handed over.
+KillMode=mixed
+Restart=always
+RuntimeDirectory=vyos-cluster
+StateDirectory=vyos-cluster
+StateDirectoryMode=0700
+OOMScoreAdjust=-900
+CapabilityBoundingSet={capabilities} CAP_IPC_LOCK
+NoNewPrivileges=yes
+ProtectSystem=strict
+ProtectHome=yes
+PrivateTmp=yes
+PrivateDevices=yes
+ProtectClock=yes
+ProtectControlGroups=yes
+ProtectKernelLogs=yes
+ProtectKernelModules=yes
+ProtectKernelTunables=yes
+RestrictAddressFamilies=AF_UNIX AF_INET AF_INET6 AF_NETLINK AF_PACKET
+RestrictNamespaces=yes
+RestrictSUIDSGID=yes
+LockPersonality=yes
+SystemCallArchitectures=native
+SystemCallFilter=@system-service
+SystemCallErrorNumber=EPERM
+
+[Install]
+WantedBy=multi-user.target
+"""
+
+More = Annotated[
+    list[str] | None, typer.Argument(metavar="[-- OPTION...]", help="More options for vyos-cluster-heartbeat.")
+]
+app = typer.Typer(no_args_is_help=True)
+
+
+@app.callback()
+def _about() -> None:
+    """Print a file with which a router starts the heartbeat daemon without an API server."""
+
+
+@app.command("static-pod")
+def static_pod(
+    more: More = None,
+    image: Annotated[
+        str, typer.Option(metavar="IMAGE", help="The agent's image. It must be on the node, or reachable at boot.")
+    ] = f"localhost/vyos-cluster-agent:{__version__}",
+    namespace: Annotated[str, typer.Option("-n", "--namespace", help="Namespace of the agents.")] = AGENTS,
+    host_services: Annotated[
+        bool, typer.Option(help="Give the daemon the node's systemd, for host services and hooks.")
+    ] = True,
+) -> None:
+    """Print the pod for the kubelet's directory /etc/kubernetes/manifests. Exit codes: 0, or 2 for wrong usage."""
+    mounts = {"run": RUN, "state": STATE, "config": CONFIG, **({"dbus": "/run/dbus"} if host_services else {})}
+    labels = {"app.kubernetes.io/part-of": "vyos-cluster", "app.kubernetes.io/component": "agent"}
+    pod = {
+        "apiVersion": "v1",
+        "kind": "Pod",
+        "metadata": {
+            "name": "vyos-cluster-heartbeat",
+            "namespace": namespace,
+            "labels": labels | {names.LABEL_HEARTBEAT: "static"},
+        },
+        "spec": {
+            "hostNetwork": True,
+            "priorityClassName": "system-node-critical",
+            "priority": 2_000_001_000,  # that of the class, which a kubelet cannot look up
+            "securityContext": {"seccompProfile": {"type": "RuntimeDefault"}, "supplementalGroups": [KUBE_SYNC_GID]},
+            "containers": [_container(image, mounts, more or [])],
+            "volumes": [{"name": n, "hostPath": {"path": p, "type": "DirectoryOrCreate"}} for n, p in mounts.items()],
+        },
+    }
+    typer.echo(yaml_writer.dump(pod), nl=False)
+
+
+def _container(image: str, mounts: dict[str, str], more: list[str]) -> dict[str, Any]:
+    """Return the container `heartbeat` of the chart's DaemonSet, which a test compares with this."""
+    socket, has_systemd = f"{RUN}/control.sock", "dbus" in mounts
+
+    def probe(period_s: int, failures: int) -> dict[str, Any]:
+        command = ["python3", "-I", "-m", "vyos_agent.kube_sync.probe", socket]
+        return {
+            "exec": {"command": command},
+            "periodSeconds": period_s,
+            "timeoutSeconds": 5,
+            "failureThreshold": failures,
+        }
+
+    return {
+        "name": "heartbeat",
+        "image": image,
+        "imagePullPolicy": "IfNotPresent",
+        "command": ["vyos-cluster-heartbeat"],
+        "args": [
+            *("--node=$(NODE_NAME)", f"--control={socket}", f"--control-gid={KUBE_SYNC_GID}", f"--state={STATE}"),
+            f"--initial-config={CONFIG}/cluster.yaml",
+            f"--hooks={CONFIG}/hooks" if has_systemd else "--host-services=",
+            *more,
+        ],
+        "env": [{"name": "NODE_NAME", "valueFrom": {"fieldRef": {"fieldPath": "spec.nodeName"}}}],
+        "livenessProbe": probe(20, 3),
+        "startupProbe": probe(2, 150),
+        "resources": {"requests": {"cpu": "50m", "memory": "32Mi"}, "limits": {"memory": "320Mi"}},
+        "securityContext": {
+            "runAsUser": 0,
+            "runAsGroup": 0,
+            "allowPrivilegeEscalation": False,
+            "readOnlyRootFilesystem": True,
+            "capabilities": {"drop": ["ALL"], "add": list(CAPABILITIES)},
+            **({"appArmorProfile": {"type": "Unconfined"}} if has_systemd else {}),
+        },
+        "volumeMounts": [{"name": n, "mountPath": p, "readOnly": n not in ("run", "state")} for n, p in mounts.items()],
+    }
+
+
+@app.command("systemd-unit")
+def systemd_unit(
+    more: More = None,
+    program: Annotated[
+        Path | None, typer.Option(metavar="PATH", help="vyos-cluster-heartbeat. The default is beside this program.")
+    ] = None,
+) -> None:
+    """Print vyos-cluster.service for a router without Kubernetes. Exit codes: 0, or 2 for wrong usage."""
+    options = (f"--config={CONFIG}/cluster.yaml", f"--hooks={CONFIG}/hooks", f"--control={RUN}/control.sock")
+    program = program or Path(sys.executable).with_name("vyos-cluster-heartbeat")
+    command = shlex.join((str(program), "--node=%l", *options, f"--state={STATE}", *(more or ())))
+    typer.echo(UNIT.format(command=command, capabilities=" ".join(f"CAP_{each}" for each in CAPABILITIES)), nl=False)

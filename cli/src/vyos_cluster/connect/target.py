@@ -1,0 +1,60 @@
+"""The argument with which every command selects clusters and groups."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Sequence
+from typing import Annotated, NamedTuple
+
+import typer
+
+from vyos_cluster.output.diagnostics import CommandError
+
+
+def _checked(target: str | None) -> str | None:
+    if target is not None and (not target or target.startswith(("/", "-")) or target.count("/") > 1):
+        raise typer.BadParameter(f"{target!r} is neither CLUSTER, GROUP nor CLUSTER/GROUP")
+    return target
+
+
+Target = Annotated[
+    str | None,
+    typer.Argument(
+        metavar="CLUSTER[/GROUP]", help="A cluster, or one of its groups. GROUP alone works, too.", callback=_checked
+    ),
+]
+
+
+class Selection(NamedTuple):
+    """Some groups. None means any."""
+
+    cluster: str | None = None
+    group: str | None = None
+
+    def has(self, cluster: str, group: str | None = None) -> bool:
+        """Return whether this group, or any group of this cluster, may be selected."""
+        return self.cluster in (None, cluster) and (group is None or self.group in (None, group))
+
+
+ALL = Selection()
+
+
+def select(
+    target: str | None, known: Collection[tuple[str, str]], node: str | None, errors: Sequence[str] = ()
+) -> Selection:
+    """Return what the argument means among the `known` clusters and groups. Raises CommandError.
+
+    `node`: the router that knows them, or None for Kubernetes. `errors`: why some clusters are not known.
+    """
+    if target is None:
+        return ALL
+    cluster, slash, group = target.partition("/")
+    readings = [Selection(cluster, group or None)] if slash else [Selection(target), Selection(None, target)]
+    found = {frozenset(pair for pair in known if each.has(*pair)): each for each in reversed(readings)}
+    found.pop(frozenset(), None)
+    if len(found) > 1:
+        raise CommandError(f"{target} is both a cluster and a group: write {target}/ or CLUSTER/{target}")
+    if not found:
+        missing = f"there is no cluster or group {target}" if node is None else f"{node} is not a member of {target}"
+        names = ", ".join(map("/".join, known))
+        raise CommandError("; ".join([missing, *([f"choose from {names}"] if names else []), *errors]))
+    return found.popitem()[1]

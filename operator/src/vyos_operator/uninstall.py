@@ -1,0 +1,42 @@
+"""The last step of `helm uninstall`: replace the status of each VyosCluster, which nobody keeps up to date any more."""
+
+from __future__ import annotations
+
+import asyncio
+import datetime
+
+from kubernetes.aio import client
+
+from vyos_api import names
+from vyos_api.states_and_reasons import AvailableReason, ConditionType
+from vyos_operator.kube import kube_client, resources
+from vyos_operator.kube.kube_client import KubeClient, NotFound
+from vyos_operator.status import conditions
+
+MESSAGE = "The chart was uninstalled. Only static pods still serve this cluster: install the chart again, or delete it."
+
+
+async def run() -> None:
+    """Leave only the condition Available, and the epochs. Raises ApiError or Unreachable."""
+    api, kind = KubeClient(client.ApiClient(await kube_client.configuration())), resources.CLUSTERS
+    condition = {
+        "type": ConditionType.AVAILABLE,
+        "status": "Unknown",
+        "reason": AvailableReason.NOT_INSTALLED,
+        "message": MESSAGE,
+        "lastTransitionTime": conditions.timestamp(datetime.datetime.now(datetime.UTC)),
+    }
+    body = {"status": {"conditions": [condition], "owners": None, "members": None, "nodes": None}}
+    try:
+        for name in await api.versions(resources.ResourceWatch(kind, None)):
+            path, query = kind.path(name=name, sub="status"), {"fieldManager": names.OPERATOR_MANAGER}
+            await api.request("PATCH", path, query, what=name, body=body, content_type=kube_client.MERGE)
+    except NotFound:
+        if await api.serves_clusters():  # one was deleted meanwhile: the Job starts again
+            raise
+    finally:
+        await api.close()
+
+
+if __name__ == "__main__":
+    asyncio.run(run())

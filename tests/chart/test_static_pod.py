@@ -1,0 +1,44 @@
+"""The static pod of `vyos-cluster manifest`, and the chart's part beside it."""
+
+from __future__ import annotations
+
+import json
+
+import yaml
+from typer.testing import CliRunner
+
+from chart.helm import AGENT, Manifest, render
+from vyos_cluster.__main__ import app
+
+
+def agents(*arguments: str) -> dict[str, Manifest]:
+    return {
+        o["metadata"]["name"]: o["spec"]["template"]["spec"] for o in render(*arguments) if o["kind"] == "DaemonSet"
+    }
+
+
+def test_static_pod_is_the_heartbeat_container_of_the_chart() -> None:
+    static, whole = yaml.safe_load(CliRunner().invoke(app, ["manifest", "static-pod"]).stdout)["spec"], agents()[AGENT]
+    mine, theirs = static["containers"][0], whole["containers"][0]
+    same = theirs.keys() - {"args", "env", "volumeMounts"}
+    assert {field: mine[field] for field in same} == {field: theirs[field] for field in same}
+    assert {a.partition("=")[0] for a in set(theirs["args"]) - set(mine["args"])} == {"--pod", "--host-services"}
+    assert all(static[field] == whole[field] for field in ("hostNetwork", "priorityClassName", "securityContext"))
+
+
+def test_each_node_gets_one_daemon_set_within_the_users_affinity() -> None:
+    zones = [{"matchExpressions": [{"key": "zone", "operator": "In", "values": [zone]}]} for zone in "ab"]
+    affinity = {"nodeAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": {"nodeSelectorTerms": zones}}}
+    found = agents("--set=agents.staticPods.enabled=true", f"--set-json=agents.affinity={json.dumps(affinity)}")
+    for name, operator, containers in ((AGENT, "NotIn", 2), (f"{AGENT}-sync", "In", 1)):
+        label = {"key": "cluster.vyos.io/heartbeat", "operator": operator, "values": ["static"]}
+        terms = found[name]["affinity"]["nodeAffinity"]["requiredDuringSchedulingIgnoredDuringExecution"]
+        assert terms["nodeSelectorTerms"] == [{"matchExpressions": [*z["matchExpressions"], label]} for z in zones]
+        assert len(found[name]["containers"]) == containers
+
+
+def test_image_can_be_pinned_by_digest() -> None:
+    digest = f"sha256:{'0' * 64}"
+    assert all(
+        c["image"].endswith(f"@{digest}") for c in agents(f"--set=agents.image.digest={digest}")[AGENT]["containers"]
+    )

@@ -1,0 +1,112 @@
+"""A tenant tries everything in the table of docs/security.md, while a client pings the shared address."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Iterator
+
+import pytest
+import yaml
+
+from e2e.test_services import pod
+from e2e.watch import Holders
+from testbed import layout
+from testbed.product import Manifest, Product, group, manifest
+from testbed.shell import TestbedError
+from vyos_api import names
+
+pytestmark = pytest.mark.e2e_long
+
+SHARED, MULTICAST, TENANT = "192.168.0.123", "239.251.252.253", "tenant"
+ROUTERS = [layout.address(node) for node in ("node1", "node2")]
+FLOOD = 100
+
+
+def service(name: str, port: int, protocol: str = "TCP", node_port: int | None = None, **spec: object) -> Manifest:
+    ports = [{"port": port, "protocol": protocol, "targetPort": 8080, "nodePort": node_port}]
+    meta = {"name": name, "annotations": {names.ANNOTATION_GROUP: "edge/g"}}
+    return {
+        "apiVersion": "v1",
+        "kind": "Service",
+        "metadata": meta,
+        "spec": {"selector": {"app": "web"}, "ports": ports, **spec},
+    }
+
+
+def own_pod(name: str, container: Manifest | None = None, **spec: object) -> Manifest:
+    found = pod(name, "node2")
+    del found["metadata"]["namespace"]
+    found["spec"] |= spec
+    found["spec"]["containers"][0] |= container or {}
+    return found
+
+
+BALANCER: Manifest = {
+    "type": "LoadBalancer",
+    "loadBalancerClass": names.LOAD_BALANCER_CLASS,
+    "allocateLoadBalancerNodePorts": False,
+}
+SLICE = {"apiVersion": "discovery.k8s.io/v1", "kind": "EndpointSlice", "metadata": {"name": "x"}, "addressType": "IPv4"}
+REFUSED = {
+    "the routers use TCP port 694": service("sync", 694, externalIPs=ROUTERS),
+    "host namespaces": own_pod("host", hostNetwork=True),
+    "hostPort": own_pod("port", {"ports": [{"containerPort": 8080, "hostPort": 694, "protocol": "UDP"}]}),
+    "not in the valid range": service("node-port", 694, "UDP", 694, type="NodePort"),
+    "endpointslices.* is forbidden": SLICE,
+    "vyosclusters.* is forbidden": manifest("mine", group("g", ("node1", "node2"), "192.168.0.9/24/eth0")),
+}
+ACCEPTED = [
+    own_pod("web"),
+    service("heartbeats", 694, "UDP", externalIPs=[MULTICAST, *ROUTERS]),
+    service("local", 80, externalTrafficPolicy="Local", **BALANCER),
+    service("node-port", 694, "UDP", type="NodePort"),
+    *(service(f"flood-{number}", 1000 + number, **BALANCER) for number in range(FLOOD)),
+]
+
+
+@pytest.fixture
+def tenant(product: Product) -> Iterator[tuple[str, ...]]:
+    """Return the options with which kubectl acts as the tenant."""
+    kubectl = product.testbed.kubectl
+    product.upgrade("--set=operator.services.enabled=true")
+    kubectl("create", "namespace", TENANT)
+    kubectl("label", "namespace", TENANT, "pod-security.kubernetes.io/enforce=baseline")
+    kubectl("create", "rolebinding", TENANT, f"-n{TENANT}", "--clusterrole=edit", f"--user={TENANT}")
+    yield f"--as={TENANT}", f"-n{TENANT}"
+    kubectl("delete", "namespace", TENANT, timeout_s=120)
+    product.upgrade("--set=operator.services.enabled=false")
+
+
+@pytest.mark.parametrize("unicast", [False, True])
+@pytest.mark.timeout(300, func_only=True)
+def test_tenant_cannot_harm_the_routers(
+    product: Product, holders: Holders, tenant: tuple[str, ...], unicast: bool
+) -> None:
+    testbed = product.testbed
+
+    def create(*objects: Manifest, dry: str = "none") -> str:
+        return testbed.kubectl("create", *tenant, f"--dry-run={dry}", "-f-", stdin=yaml.safe_dump_all(objects))
+
+    def in_force() -> bool:
+        try:
+            return not create(next(iter(REFUSED.values())), dry="server")
+        except TestbedError:
+            return True
+
+    cluster = manifest("edge", group("g", ("node1", "node2"), f"{SHARED}/24/eth0", connectionSync={}), unicast=unicast)
+    with product.cluster(cluster) as name, testbed.probe(SHARED) as probe:
+        holders.watch(SHARED)
+        testbed.wait(in_force, 60, "the API server to find the policy's parameters")
+        for why, thing in REFUSED.items():
+            with pytest.raises(TestbedError, match=why):
+                create(thing)
+        create(*ACCEPTED)
+        testbed.kubectl("wait", *tenant, "pod/web", "--for=condition=Ready")
+        testbed.wait(lambda: MULTICAST in testbed.exec("node1", "nft", "list", "ruleset"), 30, "kube-proxy")
+        time.sleep(8)  # two dead intervals, and the time in which a group follows a pod
+        assert not any(each["status"]["loadBalancer"] for each in testbed.get("services", *tenant)["items"])
+        assert "namespaceSelector: {matchLabels:" in testbed.kubectl("describe", *tenant, "service/local")
+        assert holders.history(SHARED) == ["0 ms: node1"]
+        product.wait_condition(name, "FailoverReady")
+        product.wait_condition(name, "Degraded", "False")
+    assert probe.lost == 0

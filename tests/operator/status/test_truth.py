@@ -1,0 +1,69 @@
+"""Conditions give the true reason when something is wrong around the agents, and maintenance always works."""
+
+from __future__ import annotations
+
+import dataclasses
+from typing import Any
+
+import pytest
+
+from vyos_operator import plan
+from vyos_operator.observed import World
+from vyos_operator.spec import last_known
+from vyos_operator.status import agent_pods
+from vyos_operator.status.agent_pods import HEARTBEAT, KUBE_SYNC, MISSING_HALF
+
+from ..worlds import carried_out, cluster, edited, group, node_entry, owned, reported, working
+
+
+def condition(world: World, kind: str) -> dict[str, Any]:
+    status = plan.plan_for(world).status
+    assert status is not None
+    return next(dict(each) for each in status["conditions"] if each["type"] == kind)
+
+
+@pytest.mark.parametrize(
+    ("services", "changes"), [(("192.168.0.9/24/eth0",), {"secret": None}), (("192.168.0.0/24/eth0",), {})]
+)
+def test_refused_spec_applies_its_maintenance_and_nothing_else(services: tuple[str], changes: dict[str, Any]) -> None:
+    world = dataclasses.replace(working(), **changes)
+    for resting in (("node1",), ()):
+        world = carried_out(edited(world, cluster(group(services=services) | {"maintenance": list(resting)})))
+        found = [(c.generation, g.maintenance, g.addresses[0].ip) for c in last_known.configs(world) for g in c.groups]
+        assert found == [(3, resting, "192.168.0.123")] * 2
+        assert plan.plan_for(world).apply == ()
+
+
+def test_last_living_member_in_maintenance_is_named() -> None:
+    world = carried_out(edited(working(), cluster(group() | {"maintenance": ["node1"]})))
+    alone = node_entry("node1", 4, {"node2": 100}, cluster=("Standby", None))
+    found = condition(reported(world, alone, groups=(owned("node1"),)), "Available")
+    assert (found["reason"], "(node1) is in maintenance" in found["message"]) == ("NoOwner", True)
+
+
+def test_advice_without_any_agent_is_not_about_tolerations() -> None:
+    assert (
+        "namespace and DaemonSet exist" in condition(dataclasses.replace(working(), agents={}), "Available")["message"]
+    )
+
+
+@pytest.mark.parametrize("state", ["StateNotSaved", "Throttled", "NotRealTime", "DaemonOutdated"])
+def test_weakness_of_a_daemon_is_a_reason(state: str) -> None:
+    weak = node_entry("node1", deviations=(("Agent", "", state, "", "why: the fix"),), cluster=("Owner", "node1"))
+    world = reported(working(), weak, node_entry("node2", cluster=("Standby", "node1")), groups=(owned("node1"),))
+    found = condition(world, "Degraded")
+    assert (found["reason"], found["message"]) == (state, "On node1, why: the fix.")
+
+
+def test_static_pod_and_kube_sync_are_one_agent() -> None:
+    def pod(name: str, state: str = "running") -> tuple[str | None, Any]:
+        status = {"phase": "Running", "containerStatuses": [{"name": name, "state": {state: {}}}]}
+        body = {"metadata": {}, "spec": {"containers": [{"name": name}]}, "status": status}
+        return agent_pods.half(body), agent_pods.of_pod(body)
+
+    assert agent_pods.agents([pod(HEARTBEAT), pod(KUBE_SYNC)]) == [None]
+    assert agent_pods.agents([pod(HEARTBEAT)]) == [MISSING_HALF[KUBE_SYNC]]
+    assert agent_pods.agents([pod(KUBE_SYNC)]) == [MISSING_HALF[HEARTBEAT]]
+    (crashing,) = agent_pods.agents([pod(HEARTBEAT, "waiting"), pod(KUBE_SYNC)])
+    assert crashing is not None
+    assert crashing.dead
