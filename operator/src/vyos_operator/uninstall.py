@@ -13,7 +13,10 @@ from vyos_operator.kube import kube_client, resources
 from vyos_operator.kube.kube_client import KubeClient, NotFound
 from vyos_operator.status import conditions
 
-MESSAGE = "The chart was uninstalled. Only static pods still serve this cluster: install the chart again, or delete it."
+MESSAGE = (
+    "The chart was uninstalled, so the state is unknown: install it again. Static pods serve this cluster until their "
+    "files are removed."
+)
 
 
 async def run() -> None:

@@ -55,6 +55,14 @@ def test_weakness_of_a_daemon_is_a_reason(state: str) -> None:
     assert (found["reason"], found["message"]) == (state, "On node1, why: the fix.")
 
 
+def test_last_report_of_a_missing_static_pod_is_no_second_owner() -> None:
+    former = node_entry("node1", cluster=("Owner", "node1"))
+    owner = node_entry("node2", deviations=(("Peer", "node1", "Left"),), cluster=("Owner", "node2"))
+    agents = {"node1": MISSING_HALF[HEARTBEAT], "node2": None}
+    world = reported(working(), former, owner, groups=(owned("node2"),), agents=agents)
+    assert (condition(world, "Available")["status"], condition(world, "Degraded")["reason"]) == ("True", "MemberDown")
+
+
 def test_static_pod_and_kube_sync_are_one_agent() -> None:
     def pod(name: str, state: str = "running") -> tuple[str | None, Any]:
         status = {"phase": "Running", "containerStatuses": [{"name": name, "state": {state: {}}}]}

@@ -74,14 +74,14 @@ def chosen(where: Path | Kubectl, node: str | None, target: str | None = None) -
     """
     if isinstance(where, Kubectl) and node is None:
         return of_owner(where, target)
-    daemon = where if isinstance(where, Path) else of_node(where, str(node))
-    if target is None:
-        return daemon, Selection()
-    report = ask(daemon, ReportRequest(), ReportAnswer).report  # a spec may be invalid, or not applied yet
     try:
+        daemon = where if isinstance(where, Path) else of_node(where, str(node))
+        if target is None:
+            return daemon, Selection()
+        report = ask(daemon, ReportRequest(), ReportAnswer).report  # a spec may be invalid, or not applied yet
         return daemon, select(target, [(c.cluster, g.name) for c in report.clusters for g in c.groups], report.node)
     except CommandError:
-        views = _views(where, target)[1] if isinstance(where, Kubectl) else []
+        views = _views(where, target)[1] if isinstance(where, Kubectl) and target is not None else []
         members = dict.fromkeys(member for view in views for member in view.spec.members)
         if not members or node in members:
             raise
@@ -109,7 +109,8 @@ def of_node(kubectl: Kubectl, node: str) -> AgentPod:
         sockets = [a.removeprefix(SOCKET) for a in container.get("args", ()) if a.startswith(SOCKET)]
         if container["name"] == CONTAINER and sockets:
             return AgentPod(kubectl, node, pod["metadata"]["name"], sockets[0])
-    raise KubectlError(f"node {node} has no running agent in namespace {namespace}; -n selects another namespace")
+    cure = "check its static pod" if living else "check the name, or select another namespace with -n"
+    raise KubectlError(f"node {node} has no running daemon in namespace {namespace}: {cure}")
 
 
 def of_owner(kubectl: Kubectl, target: str | None) -> tuple[AgentPod, Selection]:

@@ -17,6 +17,7 @@ from vyos_api import names
 from vyos_api.models import v1alpha1
 from vyos_api.models.v1alpha1 import VyosCluster
 from vyos_api.schema.validation_errors import InvalidObject
+from vyos_api.states_and_reasons import AvailableReason
 from vyos_cluster.output.diagnostics import CommandError, printable
 
 PROGRAM = "kubectl"
@@ -99,18 +100,23 @@ class Kubectl:
         return found
 
     def clusters(self) -> tuple[list[VyosCluster], list[str]]:
-        """Return all VyosClusters, and an error for each that is invalid.
+        """Return all VyosClusters, and an error for each that is invalid, or whose state nobody reports.
 
         The API server accepts some errors that only the operator finds. Raises KubectlError, also if all are invalid.
         """
         clusters, errors = [], []
         for item in self.get(RESOURCE).get("items", []):
             try:
-                clusters.append(v1alpha1.parse(item))
+                cluster = v1alpha1.parse(item)
             except InvalidObject as error:
                 title = item.get("metadata", {}).get("name", "?")
                 text = f"VyosCluster {title} is invalid or from another release: {error}"
                 errors.append(printable(f"{text}; kubectl describe vyoscluster {title} shows its status"))
+                continue
+            if left := [c.message for c in cluster.status.conditions if c.reason == AvailableReason.NOT_INSTALLED]:
+                errors.append(printable(f"VyosCluster {cluster.metadata.name}: {left[0]}"))
+            else:
+                clusters.append(cluster)
         if errors and not clusters:
             raise KubectlError("; ".join(errors))
         return clusters, errors

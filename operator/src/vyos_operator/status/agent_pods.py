@@ -35,7 +35,7 @@ NO_DAEMON_SET = Absence(
     dead=True,
 )
 MISSING_HALF = {
-    HEARTBEAT: Absence("has no static pod with the daemon", "put its file into the kubelet's directory", dead=False),
+    HEARTBEAT: Absence("has no static pod with the daemon", "put its file into the kubelet's directory", dead=True),
     KUBE_SYNC: Absence(
         "has a static pod, but no kube-sync",
         f"set agents.staticPods.enabled in the chart, and label the Node {names.LABEL_HEARTBEAT}=static",
