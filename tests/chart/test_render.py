@@ -375,7 +375,7 @@ class TestEnvironment:
         arguments = [a.replace("$(NODE_NAME)", environ["NODE_NAME"]) for a in containers["heartbeat"]["args"]]
         found = command_line.parse(arguments)
         assert (found.node, found.control_gid) == ("node1", 65532)
-        assert environ.keys() == {"NODE_NAME", "LOG_LEVEL", "LOG_FORMAT"}
+        assert environ.keys() == {"NODE_NAME", "POD_UID", "LOG_LEVEL", "LOG_FORMAT"}
 
     def test_both_containers_use_the_same_control_socket(
         self, containers: dict[str, Any], pods: dict[str, Any]

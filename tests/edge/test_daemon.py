@@ -519,7 +519,7 @@ async def test_history_answer(desk: Desk) -> None:
     assert [c["cluster"] for c in (await desk.ask("history", cluster="edge"))["clusters"]] == ["edge"]
     with pytest.raises(RequestError, match=r"not a member of x; its groups are edge/cluster, second/g2$"):
         await desk.ask("history", group="x")
-    with pytest.raises(RequestError, match=r"no group g2 of cluster edge; it is one of: edge/cluster, second/g2$"):
+    with pytest.raises(RequestError, match=r"not a member of edge/g2; its groups are edge/cluster, second/g2$"):
         await desk.ask("history", cluster="edge", group="g2")
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import dataclasses
 import errno
+import functools
 import os
 import re
 import shutil
@@ -12,6 +13,7 @@ import socket
 import subprocess
 import time
 from collections.abc import AsyncIterator, Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 from unittest import mock
 
@@ -86,7 +88,8 @@ class Desk:
         kernel.close()
         self.other_links: dict[str, Link | None] = {}
         self.executor = ChildProcesses()
-        self.ruleset = Ruleset(asyncio.to_thread)
+        # One thread, as in the daemon: two would read each other's answers from the netlink socket.
+        self.ruleset = Ruleset(functools.partial(asyncio.get_running_loop().run_in_executor, ThreadPoolExecutor(1)))
         self.ruleset.start()
         self.fence = Fence("edge", self.executor, self.ruleset, self.look, self._changed)
 

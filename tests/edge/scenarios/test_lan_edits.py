@@ -18,6 +18,7 @@ from collections.abc import Callable, Iterator, Mapping
 from pathlib import Path
 from typing import Any
 
+import msgspec
 import pytest
 
 from edge.support import hosts, values
@@ -221,8 +222,9 @@ class Members:
 
     def config(self, spec: Spec, node: str) -> NodeConfig:
         """Return the node's configuration as the operator renders it. That of a former member has no group with it."""
-        cluster = manifest_file.read(text_of(spec, uid=values.UID, generation=self.generation)).cluster
-        return node_config_render.render(cluster, node, NODES, departing=self.lan.routers)
+        cluster = manifest_file.read(text_of(spec, generation=self.generation)).cluster
+        found = node_config_render.render(cluster, node, NODES, departing=self.lan.routers)
+        return msgspec.structs.replace(found, uid=values.UID)
 
     def configure(self, name: str, spec: Spec) -> None:
         secret = manifest_file.read(text_of(spec)).secret

@@ -116,7 +116,7 @@ def test_history_of_a_handover_and_a_takeover(routers: Lan) -> None:
     assert "taken FirstClaim" in lines[2]
     unknown = subprocess.run([*command, "lan"], capture_output=True, text=True, check=False, timeout=60)
     assert (unknown.returncode, unknown.stdout) == (1, "")
-    assert "this node is a member of no group lan of any cluster here; it is one of: edge/cluster" in unknown.stderr
+    assert "r1 is not a member of lan; choose from edge/cluster" in unknown.stderr
 
 
 def test_history_of_an_adoption(tmp_path: Path) -> None:

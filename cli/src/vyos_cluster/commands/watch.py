@@ -5,6 +5,8 @@ On a terminal, one table is updated in place. In a pipe, or if TERM is "dumb", e
 
 from __future__ import annotations
 
+import contextlib
+import functools
 import time
 from collections.abc import Callable
 from pathlib import Path
@@ -92,16 +94,18 @@ def command(
     console = Console()
     if not console.is_terminal:
         console.width = PIPE_WIDTH
-    query = _Router(where, target).query if isinstance(where, Path) else lambda: _of_kubernetes(where, target)
-    if once:
-        with refusals("watch"):
+    with refusals("watch"), contextlib.ExitStack() as stack:
+        query: Callable[[], RenderableType]
+        if isinstance(where, Path):
+            session = stack.enter_context(contextlib.closing(control_client.Session(where, ANSWER_S)))
+            query = _Router(session, target).query
+        else:
+            query = functools.partial(_of_kubernetes, where, target)
+        if once:
             console.print(query())
-        return
-    try:
-        with refusals("watch"):
+            return
+        with contextlib.suppress(KeyboardInterrupt):
             _follow(console, query, INTERVAL_S if isinstance(where, Path) else API_INTERVAL_S)
-    except KeyboardInterrupt:
-        return
 
 
 def _of_kubernetes(kubectl: Kubectl, target: str | None) -> RenderableType:
@@ -138,9 +142,9 @@ def _query_or_wait(query: Callable[[], RenderableType]) -> RenderableType:
 class _Router:
     """The daemon of this router, queried over one connection, and only once per POLL_MS while nothing changes."""
 
-    def __init__(self, socket: Path, target: str | None) -> None:
+    def __init__(self, session: control_client.Session, target: str | None) -> None:
         self._target = target
-        self._session = control_client.Session(socket, ANSWER_S)
+        self._session = session
         self._revision: int | None = None
 
     def query(self) -> RenderableType:

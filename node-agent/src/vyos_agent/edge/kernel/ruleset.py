@@ -73,7 +73,7 @@ class Ruleset:
     """The daemon's view of nftables. There is one per daemon, in the event loop's thread."""
 
     def __init__(self, run: Callable[[Callable[[], Any]], Awaitable[Any]]) -> None:
-        """`run(work)` calls a function in a worker thread: a firewall that loads its rules holds a lock meanwhile."""
+        """`run(work)` calls a function in one worker thread: a firewall that loads its rules holds a lock meanwhile."""
         self.listeners: set[Callable[[Tables], None]] = set()
         """Called after each change of the ruleset."""
         self.latest: Tables = {}
