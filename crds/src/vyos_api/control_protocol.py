@@ -324,7 +324,8 @@ class ConnectionCounts(Message, frozen=True):
     """The connection sync of one group on this node."""
 
     entries: int | None = None
-    """How many connections the group has on its owner; None while no copy is made."""
+    """How many connections the group has on its owner; None while no copy is made. Some that end during a complete
+    copy are counted until the next one."""
     lag_ms: int | None = None
     """How long a change takes into the kernel of this standby, or of the slowest one, plus the way back."""
     sent: int = 0

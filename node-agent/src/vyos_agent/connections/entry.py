@@ -81,6 +81,11 @@ def ends(message: bytes) -> Ends:
     return message[32:48], message[52:68], message[reply + 12 : reply + 28], message[reply + 32 : reply + 48]
 
 
+def original(message: bytes) -> bytes:
+    """Return the original tuple in a message of the kernel, encoded."""
+    return message[_TUPLES_AT : _TUPLES_AT + _ATTRIBUTE.unpack_from(message, _TUPLES_AT)[0]]
+
+
 def change(message: bytes) -> int:
     """Return how an event changes the number of entries: 1, 0 or -1."""
     _, kind, flags = _START.unpack_from(message)

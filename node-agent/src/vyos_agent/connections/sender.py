@@ -20,6 +20,8 @@ from vyos_api.sync_protocol import GroupKey
 
 BATCH_S = 0.01
 """How long events are collected. Connections that are younger than this do not survive a loss of power."""
+UNDUMPED_MAX = 10_000
+"""How many connections that begin during a complete copy are counted before the next one. Bounds their memory."""
 PAUSE_S = 0.2
 """The least time between two complete copies, however often standbys ask for one."""
 STALL_S = 2.0
@@ -169,6 +171,7 @@ class Sender:
             standby.waits = False
             self._send(standby, Kind.BEGIN)
         tallies = {key: Tally() for key in self._standbys}
+        undumped: dict[bytes, bytes] = {}  # new entries, which the dump misses if it has passed their place
         with contextlib.closing(table.dump()) as parts:
             while True:
                 # The kernel has read the next part already. Events that are newer must follow it, or they would be
@@ -176,12 +179,18 @@ class Sender:
                 events = self._read_events()
                 while len(events) % table.EVENTS_MAX == 0 and (more := events and self._read_events()):
                     events += more
+                if len(undumped) < UNDUMPED_MAX:
+                    undumped |= {entry.original(each): each for each in events if entry.change(each) > 0}
                 if (part := next(parts, None)) is not None:
                     self._send_entries(standbys, self._sort(part, tallies, counts=1))
+                if undumped:
+                    for each in (*(part or ()), *(event for event in events if entry.change(event) < 0)):
+                        undumped.pop(entry.original(each), None)
                 self._send_events(events)
                 if part is None:
                     break
                 await self._drain(standbys)
+        self._sort(list(undumped.values()), tallies, counts=1)
         self.tallies |= {key: tally for key, tally in tallies.items() if key in self._standbys}
         for standby in standbys:
             self._send(standby, Kind.END)
