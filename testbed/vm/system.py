@@ -37,6 +37,7 @@ _MODULES = [
     "ext4",
     "bonding",
     "8021q",
+    "macvlan",
     "bridge",
     "vrf",
     "nf_tables",

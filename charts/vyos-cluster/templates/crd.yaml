@@ -230,6 +230,46 @@ spec:
                 default: false
                 description: Whether heartbeats are also sent by unicast to the members' node addresses, for networks that drop multicast.
                 type: boolean
+              unicastAddresses:
+                default: []
+                description: The members' own addresses on heartbeat interfaces. An interface that is listed here carries heartbeats by unicast between these addresses, instead of by multicast.
+                items:
+                  description: The own address of one member on one heartbeat interface.
+                  properties:
+                    node:
+                      description: The member.
+                      maxLength: 253
+                      minLength: 1
+                      type: string
+                      x-kubernetes-validations:
+                      - message: a node's name is lower-case letters, digits, '-' and '.', as kubectl get nodes prints it
+                        reason: FieldValueInvalid
+                        rule: self.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$')
+                    interface:
+                      description: One of spec.interfaces.
+                      maxLength: 127
+                      minLength: 1
+                      type: string
+                      x-kubernetes-validations:
+                      - message: 'an interface''s name is 1 to 127 printable ASCII characters without / and :'
+                        reason: FieldValueInvalid
+                        rule: self.matches('^[!-.0-9;-~]{1,127}$') && !(self in ['.', '..'])
+                    address:
+                      description: The member sends its heartbeats from this address, and receives those of the others at it.
+                      maxLength: 45
+                      type: string
+                      x-kubernetes-validations:
+                      - message: address must be a member's own IPv4 or IPv6 address, without prefix length, and not link-local
+                        reason: FieldValueInvalid
+                        rule: isIP(self) && ip(self).isGlobalUnicast()
+                  required:
+                  - node
+                  - interface
+                  - address
+                  type: object
+                maxItems: 512
+                type: array
+                x-kubernetes-list-type: atomic
               fence:
                 description: 'What stops an owner from answering for its addresses if both processes of its agent die, as in a killed container. None: nothing, until the agent restarts, or for at most 30 s. Lifetime: the addresses expire before another member takes over; their frequent renewals disturb daemons such as ntpd and radvd. Nftables: the node drops packets for the addresses. Default: None without a quorum, and Lifetime with one.'
                 enum:
@@ -817,6 +857,30 @@ spec:
                             reason: FieldValueInvalid
                             rule: self.matches('^[!-.0-9;-~]{1,127}$') && !(self in ['.', '..'])
                       type: object
+                    virtualMAC:
+                      description: Gives the group's addresses a MAC address that moves with them. {} derives one from the names of the cluster and the group. Firewall rules must then also name the new interface (docs/virtual-mac.md).
+                      properties:
+                        vrid:
+                          description: 'Use the MAC addresses of this VRRP virtual router (RFC 9568): one for IPv4, and one for IPv6.'
+                          maximum: 255
+                          minimum: 1
+                          type: integer
+                        address:
+                          description: Use this MAC address, such as one that a provider has assigned.
+                          maxLength: 17
+                          type: string
+                          x-kubernetes-validations:
+                          - message: address must be a unicast MAC address, such as 02:00:00:12:34:56
+                            reason: FieldValueInvalid
+                            rule: self.matches('^[0-9a-fA-F][02468aceACE](:[0-9a-fA-F]{2}){5}$')
+                          - message: address must not be all zeros
+                            reason: FieldValueInvalid
+                            rule: self != '00:00:00:00:00:00'
+                      type: object
+                      x-kubernetes-validations:
+                      - message: at most one of vrid and address can be set
+                        reason: FieldValueInvalid
+                        rule: '!has(self.vrid) || !has(self.address)'
                     namespaceSelector:
                       description: 'The namespaces whose Services of type LoadBalancer may use the group''s addresses. Default: none. {}: all.'
                       properties:
@@ -886,9 +950,9 @@ spec:
                     reason: FieldValueInvalid
                     rule: self.maintenance.all(m, m == self.primary || m in self.secondaries)
                   - fieldPath: '.services'
-                    message: 'routes, rules and connectionSync follow the group''s addresses: add an address to services'
+                    message: 'routes, rules, connectionSync and virtualMAC follow the addresses: add an address to services'
                     reason: FieldValueInvalid
-                    rule: self.services.exists(s, s.contains('/')) || (self.routes.size() == 0 && self.rules.size() == 0 && !has(self.connectionSync))
+                    rule: self.services.exists(s, s.contains('/')) || (self.routes.size() == 0 && self.rules.size() == 0 && !has(self.connectionSync) && !has(self.virtualMAC))
                 maxItems: 32
                 minItems: 1
                 type: array
@@ -916,6 +980,10 @@ spec:
               messageExpression: '''initDeadInterval ('' + string(self.initDeadInterval) + '') must not be less than deadInterval ('' + string(self.deadInterval) + '')'''
               reason: FieldValueInvalid
               rule: '!(type(self.initDeadInterval) == int ? self.initDeadInterval >= 0 && self.initDeadInterval <= 86400000 : self.initDeadInterval.size() <= 20 && self.initDeadInterval.matches(''^(\\d{1,6}(\\.\\d+)?[smh]|\\d{1,8}ms)+$'')) || !(type(self.deadInterval) == int ? self.deadInterval >= 0 && self.deadInterval <= 86400000 : self.deadInterval.size() <= 20 && self.deadInterval.matches(''^(\\d{1,6}(\\.\\d+)?[smh]|\\d{1,8}ms)+$'')) || (type(self.initDeadInterval) == int ? duration(string(self.initDeadInterval) + ''ms'') : duration(self.initDeadInterval)) >= (type(self.deadInterval) == int ? duration(string(self.deadInterval) + ''ms'') : duration(self.deadInterval))'
+            - fieldPath: '.unicast'
+              message: 'unicastAddresses replaces the node addresses: remove unicast'
+              reason: FieldValueInvalid
+              rule: '!self.unicast || self.unicastAddresses.size() == 0'
             - fieldPath: '.deadInterval'
               message: with a quorum, deadInterval must be at least twice keepaliveInterval plus 3s
               reason: FieldValueInvalid

@@ -12,7 +12,7 @@ from __future__ import annotations
 import dataclasses
 import ipaddress
 import json
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from typing import Annotated, Any, ClassVar, Literal, TypeVar
 
 import msgspec
@@ -46,8 +46,14 @@ HTTP_HOST = r"^[-a-zA-Z0-9_.:\[\]]+$"
 TcpPort = Annotated[int, Meta(ge=1, le=65_535)]
 MAIN_TABLE = 254
 """RT_TABLE_MAIN in linux/rtnetlink.h."""
-OBJECTS_CHECK = "routes and rules"
-"""The name of the health check that fails while the kernel refuses a route or a rule. No spec can have this name."""
+OBJECTS_CHECK = "kernel objects"
+"""The name of the health check that fails while the kernel refuses a route, a rule or a macvlan. No spec can have this
+name."""
+Mac = Annotated[str, Meta(pattern="^[0-9a-f]{2}(:[0-9a-f]{2}){5}$")]
+VRRP_MACS = {4: "00:00:5e:00:01:", 6: "00:00:5e:00:02:"}
+"""The MAC addresses of VRRP by IP version, without the VRID (RFC 9568 section 7.3)."""
+NAME_BYTES = 15
+"""IFNAMSIZ without its NUL: a longer name of an interface can only be an alternative one."""
 
 
 def is_link_local(address: str) -> bool:
@@ -60,6 +66,26 @@ class ConfigError(ValueError):
 
 
 @dataclasses.dataclass(frozen=True, slots=True, order=True)
+class Macvlan:
+    """The interface that has a virtual MAC address on top of a real `interface`."""
+
+    interface: str
+    mac: str
+
+    @property
+    def name(self) -> str:
+        """Its name: eth0v51v4 for a VRID, as in VyOS, and otherwise eth0v3fa2, with the end of the address."""
+        version = next((version for version, start in VRRP_MACS.items() if self.mac.startswith(start)), None)
+        end = f"{int(self.mac[-2:], 16)}v{version}" if version else self.mac[-5:].replace(":", "")
+        return f"{self.interface}v{end}"[-NAME_BYTES:]
+
+    @property
+    def text(self) -> str:
+        """The macvlan in messages."""
+        return f"virtual MAC {self.mac} on {self.name}"
+
+
+@dataclasses.dataclass(frozen=True, slots=True, order=True)
 class Address:
     """A shared address. If `interface` is None, it is on the interface whose subnet contains the address."""
 
@@ -67,6 +93,31 @@ class Address:
     prefix: int
     interface: Interface | None = None
     broadcast: str | None = None
+    mac: Mac | None = None
+    """The virtual MAC address. The kernel then has the address on a macvlan, but the carrier of `interface` counts."""
+
+    @property
+    def macvlan(self) -> Macvlan | None:
+        """The macvlan for the address, if it has a virtual MAC address and its interface is known."""
+        return Macvlan(self.interface, self.mac) if self.interface and self.mac else None
+
+    @property
+    def device(self) -> str | None:
+        """The name of the interface on which the kernel has the address."""
+        return self.interface if self.macvlan is None else self.macvlan.name
+
+    def clash(self, other: Address, *, same_group: bool = False) -> str:
+        """Return why a node cannot have the virtual MAC addresses of both addresses, or ""."""
+        if self.mac is None or other.mac is None:
+            return ""
+        if self.mac == other.mac and not same_group:
+            if self.interface is None or other.interface is None:
+                return f"both have {self.mac}: change one, or name different interfaces in their addresses"
+            if self.interface == other.interface:
+                return f"both have {self.mac} on {self.interface}: change one, or join the groups"
+        if self.macvlan and other.macvlan and self.macvlan != other.macvlan and self.device == other.device:
+            return f"two virtual MAC addresses would need the interface name {self.device}: set another vrid or address"
+        return ""
 
     @property
     def text(self) -> str:
@@ -92,6 +143,8 @@ class Route(msgspec.Struct, frozen=True, rename="camel", tag_field="kind", tag="
     table: Positive = MAIN_TABLE
     type: Literal["unicast", "blackhole", "unreachable", "prohibit"] = "unicast"
     on_link: bool = False
+    mac: Mac | None = None
+    """The group's virtual MAC address. The route may use the macvlan on `interface` instead."""
 
     def __post_init__(self) -> None:
         _check_version(ipaddress.ip_network(self.to).version, self.via, self.source)
@@ -272,6 +325,22 @@ class Group(msgspec.Struct, frozen=True, rename="camel"):
         if len({check.name for check in self.checks}) != len(self.checks):
             raise ValueError("checks: two checks have the same name")
 
+    @property
+    def macvlans(self) -> frozenset[Macvlan]:
+        """What each member needs for the group's virtual MAC addresses."""
+        return frozenset(found for address in self.addresses if (found := address.macvlan))
+
+    @property
+    def has_objects(self) -> bool:
+        """Whether the group needs anything in the kernel besides its addresses."""
+        return bool(self.objects) or any(address.mac for address in self.addresses)
+
+
+def object_texts(addresses: Iterable[Address], objects: Iterable[KernelObject]) -> tuple[str, ...]:
+    """Return the virtual MAC addresses, routes and rules of a group, for people."""
+    macs = (a.macvlan.text if a.macvlan else f"virtual MAC {a.mac}" for a in addresses if a.mac)
+    return (*dict.fromkeys(macs), *(found.text for found in objects))
+
 
 class Announcements(msgspec.Struct, frozen=True, rename="camel"):
     """Gratuitous ARP and unsolicited neighbor advertisements."""
@@ -317,6 +386,8 @@ class NodeConfig(msgspec.Struct, frozen=True, rename="camel", tag_field="version
     conflict_policy: Literal["Refuse", "Report"] = "Refuse"
     nodes: Mapping[str, tuple[str, ...]] = {}
     """Node addresses of the members, which also receive frames if `unicast` is set."""
+    unicast_addresses: Mapping[str, Mapping[str, str]] = {}
+    """For each interface that carries frames by unicast: the address of each node."""
     standby: bool = False
     """Whether the node is cordoned and onCordon is Standby."""
     namespaces: Mapping[str, tuple[Requirement, ...]] = {}

@@ -9,8 +9,10 @@ from __future__ import annotations
 import ipaddress
 from collections.abc import Collection, Iterable, Mapping, Sequence
 
+import msgspec
+
 from vyos_api import host_units, limits, node_config, placement
-from vyos_api.models import health_checks, services, v1alpha1
+from vyos_api.models import health_checks, services, unicast, v1alpha1
 from vyos_api.node_config import KernelObject, NodeConfig
 
 
@@ -59,12 +61,15 @@ def render(
             interval_ms=spec.announcements.interval.ms,
             refresh_ms=spec.announcements.refresh.ms,
         ),
-        groups=tuple(_group(spec, g, [o for at, o in objects if at[0] == i]) for i, g in enumerate(spec.groups)),
+        groups=tuple(
+            _group(metadata.name, spec, g, [o for at, o in objects if at[0] == i]) for i, g in enumerate(spec.groups)
+        ),
         unicast=spec.unicast,
         fence=spec.effective_fence,
         quorum=spec.quorum,
         conflict_policy=spec.conflict_policy,
         nodes=_nodes(spec, (*members(spec), *departing), addresses or {}) if spec.unicast else {},
+        unicast_addresses=unicast.by_interface(spec.unicast_addresses),
         standby=spec.on_cordon == "Standby" and node in cordoned,
         namespaces={g.name: g.namespace_selector.rendered() for g in spec.groups if g.namespace_selector is not None},
     )
@@ -79,7 +84,9 @@ def _nodes(
     return {name: own[: limits.NODE_ADDRESSES] for name, own in found.items() if own}
 
 
-def _group(spec: v1alpha1.Spec, group: v1alpha1.Group, objects: Iterable[KernelObject]) -> node_config.Group:
+def _group(
+    cluster: str, spec: v1alpha1.Spec, group: v1alpha1.Group, objects: Iterable[KernelObject]
+) -> node_config.Group:
     found = [services.parse(text) for text in group.services]
     delay = spec.dead_interval if group.failback_delay is None else group.failback_delay
     return node_config.Group(
@@ -87,12 +94,15 @@ def _group(spec: v1alpha1.Spec, group: v1alpha1.Group, objects: Iterable[KernelO
         members=group.members,
         auto_failback=group.auto_failback,
         failback_delay_ms=delay.ms,
-        addresses=group.addresses,
+        addresses=group.rendered_addresses(cluster),
         units=tuple(s.name for s in found if isinstance(s, services.Unit)),
         monitors=group.monitors,
         maintenance=group.maintenance,
         checks=tuple(_check(check) for check in group.checks),
-        objects=tuple(objects),
+        objects=tuple(
+            msgspec.structs.replace(o, mac=group.mac(cluster, o.to)) if isinstance(o, node_config.Route) else o
+            for o in objects
+        ),
         connection_sync=connection_sync(group),
     )
 

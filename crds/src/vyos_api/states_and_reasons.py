@@ -77,6 +77,7 @@ class VerifiedReason(enum.StrEnum):
     NO_ANSWER = "NoAnswer"
     WRONG_MAC = "WrongMAC"
     TWO_MACS = "TwoMACs"
+    VIRTUAL_MAC_DROPPED = "VirtualMACDropped"
     OTHER = "Other"
 
 
@@ -313,7 +314,7 @@ class DeviationKind(enum.StrEnum):
     ADDRESS = "Address"
     """This member cannot add a shared address."""
     ROUTING = "Routing"
-    """This member cannot add a route or a rule."""
+    """This member cannot add a route, a rule or a virtual MAC address."""
     CONNECTIONS = "Connections"
     """Connections would not survive a failover. The state is a FailoverReason."""
     FENCE = "Fence"

@@ -224,6 +224,9 @@ class Netlink:
     def route(self, ip: str, source: str | None = None) -> Path | None:
         return Path(local=True, index=0) if ip in self._kernel.occupied else None
 
+    def macvlans(self) -> list[Link]:
+        return []
+
     def objects(self) -> list[KernelObject]:
         return list(self._kernel.tables.objects.values())
 

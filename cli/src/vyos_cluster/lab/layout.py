@@ -112,6 +112,8 @@ def plan(text: str, *, fast: bool = False) -> Layout:
         wide.sort(key=lambda n: n.version)
         lans.append(_lan(name, routers, wide, taken, [m for g in spec.groups for m in g.monitors]))
         routes += [(a.ip, name) for a in here if not any(ipaddress.ip_address(a.ip) in n for n in wide)]
+    if spec.unicast_addresses:
+        notes.append("unicastAddresses is left out: the routers of a lab have other addresses, and use multicast")
     reached = {str(i.ip) for lan in lans for i in lan.client}
     for monitor in dict.fromkeys(m for g in spec.groups for m in g.monitors):
         if str(ipaddress.ip_address(monitor)) not in reached:
@@ -186,7 +188,11 @@ def _lan(
 def _manifest(found: manifest_file.Manifest, *, fast: bool) -> str:
     cluster = found.cluster
     spec: dict[str, Any] = cluster.spec.model_dump(
-        mode="json", by_alias=True, exclude_none=True, exclude_unset=True, exclude={"pre_shared_secret"}
+        mode="json",
+        by_alias=True,
+        exclude_none=True,
+        exclude_unset=True,
+        exclude={"pre_shared_secret", "unicast_addresses"},
     )
     for group in spec["groups"]:
         group["services"] = [s for s in group["services"] if isinstance(services.parse(s), Address)]

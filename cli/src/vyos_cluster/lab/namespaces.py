@@ -34,7 +34,7 @@ FIREWALL = """table inet lab {{
   chain forward {{
     type filter hook forward priority filter; policy drop
     ct state established,related accept
-    iifname "{inside.interface}" tcp flags & (syn | ack) == syn accept
+    ip saddr {inside.host.ip} tcp flags & (syn | ack) == syn accept
   }}
   chain postrouting {{
     type nat hook postrouting priority srcnat

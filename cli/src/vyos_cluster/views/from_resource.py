@@ -17,7 +17,7 @@ from vyos_api.models import services
 from vyos_api.models.status import Condition, Deviation, GroupStatus, NodeStatus
 from vyos_api.models.v1alpha1 import Group as GroupSpec
 from vyos_api.models.v1alpha1 import VyosCluster
-from vyos_api.node_config import OBJECTS_CHECK, Address
+from vyos_api.node_config import OBJECTS_CHECK, Address, object_texts
 from vyos_api.states_and_reasons import OWNING, DeviationKind, Liveness, Serving, State
 from vyos_cluster.views.from_daemon import UNIT
 from vyos_cluster.views.group_view import FLUX, IN_MAINTENANCE, LISTENS, SILENT, GroupView, Member, Presence
@@ -137,9 +137,10 @@ class ReportedGroup:
 
     @property
     def objects(self) -> tuple[str, ...]:
-        """The group's routes and rules."""
+        """The group's virtual MAC addresses, routes and rules."""
         spec = self.cluster.spec
-        return tuple(found.text for at, found in spec.kernel_objects() if spec.groups[at[0]].name == self.spec.name)
+        objects = (found for at, found in spec.kernel_objects() if spec.groups[at[0]].name == self.spec.name)
+        return object_texts(self.spec.rendered_addresses(self.cluster.metadata.name), objects)
 
     def hindrances(self, member: str) -> list[str]:
         """Return why a member cannot take the group, as far as its entry shows. Cordons, for example, are not in it."""

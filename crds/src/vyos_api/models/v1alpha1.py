@@ -6,6 +6,7 @@ description in `kubectl explain`. The configuration of the agents is in `node_co
 
 from __future__ import annotations
 
+import dataclasses
 import itertools
 import re
 from collections.abc import Iterator
@@ -16,13 +17,15 @@ from pydantic.fields import FieldInfo
 
 from vyos_api import limits, names
 from vyos_api.lease_timing import QUORUM_REST_MS, min_quorum_dead_ms
-from vyos_api.models import services
+from vyos_api.models import services, unicast
 from vyos_api.models.announcements import Announcements
 from vyos_api.models.connection_sync import ConnectionSync
 from vyos_api.models.health_checks import Check
 from vyos_api.models.routing import Route, RoutingRule
 from vyos_api.models.selector import LabelSelector
 from vyos_api.models.status import Status
+from vyos_api.models.unicast import UnicastAddress
+from vyos_api.models.virtual_mac import VirtualMac
 from vyos_api.node_config import Address, KernelObject, is_link_local
 from vyos_api.schema import validation_errors
 from vyos_api.schema.cel_rules import Rule, unique
@@ -158,6 +161,9 @@ class Group(ApiModel):
     """Rules of policy routing that the owner adds after the routes, and removes with the addresses."""
     connection_sync: ConnectionSync | None = None
     """Keeps connections through the owner alive when the group moves, including their NAT. {} turns it on."""
+    virtual_mac: VirtualMac | None = Field(None, alias="virtualMAC")
+    """Gives the group's addresses a MAC address that moves with them. {} derives one from the names of the cluster and
+    the group. Firewall rules must then also name the new interface (docs/virtual-mac.md)."""
     namespace_selector: LabelSelector | None = None
     """The namespaces whose Services of type LoadBalancer may use the group's addresses. Default: none. {}: all."""
 
@@ -184,10 +190,12 @@ class Group(ApiModel):
         ),
         Rule(
             cel="self.services.exists(s, s.contains('/')) || "
-            "(self.routes.size() == 0 && self.rules.size() == 0 && !has(self.connectionSync))",
-            message="routes, rules and connectionSync follow the group's addresses: add an address to services",
+            "(self.routes.size() == 0 && self.rules.size() == 0 && !has(self.connectionSync) && !has(self.virtualMAC))",
+            message="routes, rules, connectionSync and virtualMAC follow the addresses: add an address to services",
             at=".services",
-            holds=lambda g: bool(g.addresses) or not (g.routes or g.routing_rules or g.connection_sync),
+            holds=lambda g: (
+                bool(g.addresses) or not (g.routes or g.routing_rules or g.connection_sync or g.virtual_mac)
+            ),
         ),
     )
 
@@ -202,6 +210,14 @@ class Group(ApiModel):
     def addresses(self) -> tuple[Address, ...]:
         """The addresses among the services."""
         return tuple(found for text in self.services if isinstance(found := services.parse(text), Address))
+
+    def mac(self, cluster: str, ip: str) -> str | None:
+        """Return the virtual MAC address for an address or a network, if the group has one."""
+        return None if self.virtual_mac is None else self.virtual_mac.rendered(cluster, self.name, ip)
+
+    def rendered_addresses(self, cluster: str) -> tuple[Address, ...]:
+        """Return the addresses with their virtual MAC addresses."""
+        return tuple(dataclasses.replace(address, mac=self.mac(cluster, address.ip)) for address in self.addresses)
 
     @property
     def members(self) -> tuple[str, ...]:
@@ -244,6 +260,11 @@ class Spec(ApiModel):
     """What a cordoned node does with its groups. Ignore: it keeps them. Standby: it hands them over."""
     unicast: bool = False
     """Whether heartbeats are also sent by unicast to the members' node addresses, for networks that drop multicast."""
+    unicast_addresses: Annotated[
+        Many[UnicastAddress], Field(max_length=limits.MEMBERS * limits.INTERFACES), Ordered
+    ] = ()
+    """The members' own addresses on heartbeat interfaces. An interface that is listed here carries heartbeats by
+    unicast between these addresses, instead of by multicast."""
     fence: Literal["None", "Lifetime", "Nftables"] | None = None
     """What stops an owner from answering for its addresses if both processes of its agent die, as in a killed
     container. None: nothing, until the agent restarts, or for at most 30 s. Lifetime: the addresses expire before
@@ -283,6 +304,12 @@ class Spec(ApiModel):
             at=".initDeadInterval",
             holds=lambda s: s.init_dead_interval.ms >= s.dead_interval.ms,
         ),
+        Rule(
+            cel="!self.unicast || self.unicastAddresses.size() == 0",
+            message="unicastAddresses replaces the node addresses: remove unicast",
+            at=".unicast",
+            holds=lambda s: not (s.unicast and s.unicast_addresses),
+        ),
         _QUORUM_SLOW,
         _QUORUM_OF_TWO,
         Rule(
@@ -319,6 +346,9 @@ class Spec(ApiModel):
                 how = f", or once on each interface if all are named: {services.FORM}" if is_link_local(what) else ""
                 raise blame((loc, f"{what} is already held by {seen[what]}; one cluster holds it once{how}"))
             seen[what] = validation_errors.path(("spec", *loc))
+        shared = {address.ip for group in self.groups for address in group.addresses}
+        for loc, message in unicast.problems(self.unicast_addresses, self.interfaces, members, shared):
+            raise blame((("unicastAddresses", *loc), message))
         return self
 
     @model_validator(mode="after")
@@ -396,6 +426,17 @@ class VyosCluster(ApiModel):
             holds=None,
         ),
     )
+
+    @model_validator(mode="after")
+    def _macs_differ(self) -> Self:
+        """Refuse a virtual MAC address that could have two owners on one LAN."""
+        groups = enumerate(self.spec.groups)
+        found = [(i, a) for i, g in groups if g.virtual_mac for a in g.rendered_addresses(self.metadata.name)]
+        distinct = {(i, address.interface, address.mac): (i, address) for i, address in found}
+        for (i, one), (j, other) in itertools.combinations(distinct.values(), 2):
+            if why := one.clash(other, same_group=i == j):
+                raise blame((("spec", "groups", j, "virtualMAC"), f"conflicts with spec.groups[{i}]: {why}"))
+        return self
 
 
 def parse(raw: object) -> VyosCluster:

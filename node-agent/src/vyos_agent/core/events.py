@@ -8,7 +8,7 @@ from collections.abc import Mapping
 import msgspec
 
 from vyos_agent.core.model import Config, LinkName
-from vyos_api.node_config import Address, KernelObject
+from vyos_api.node_config import Address, KernelObject, Macvlan
 from vyos_api.states_and_reasons import Force, Serving, WitnessAnswer
 
 Results = Mapping[str, Mapping[str, bool]]
@@ -60,6 +60,8 @@ class Held:
     """The addresses that were added since the last answer. Another program may have removed them in between."""
     refused: Mapping[str, Mapping[KernelObject, str]] = dataclasses.field(default_factory=dict)
     """For each group whose routes and rules were tried: why the kernel has refused some of them."""
+    without_macvlan: Mapping[Macvlan, str] = dataclasses.field(default_factory=dict)
+    """The macvlans that cannot be used, and why. Their addresses get the real MAC address instead."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)

@@ -13,7 +13,7 @@ import hashlib
 from typing import NewType
 
 from vyos_api.lease_timing import is_quiet
-from vyos_api.node_config import Address, Group, KernelObject
+from vyos_api.node_config import Address, Group, KernelObject, Macvlan
 from vyos_api.states_and_reasons import Fence, Quorum
 
 Millis = NewType("Millis", int)
@@ -129,6 +129,11 @@ class Config:
     def objects(self) -> tuple[KernelObject, ...]:
         """Every route and rule that this member may have to add."""
         return tuple(found for g in self.groups if self.me in g.members for found in g.objects)
+
+    @property
+    def macvlans(self) -> frozenset[Macvlan]:
+        """Every macvlan that this member needs."""
+        return frozenset(found for g in self.groups if self.me in g.members for found in g.macvlans)
 
     def address_links(self, group: Group) -> tuple[int, ...]:
         """Return the numbers of the heartbeat links whose interfaces carry addresses of this group."""

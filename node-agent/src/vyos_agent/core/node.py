@@ -210,7 +210,7 @@ class Node:
             checks={
                 g.name: self._health.checks.of(g)
                 for g in self.config.groups
-                if (g.checks or g.objects) and self.config.me in g.members
+                if (g.checks or g.has_objects) and self.config.me in g.members
             },
             quorum=self._quorum.shown,
         )
@@ -355,7 +355,7 @@ class Node:
         if self._graceful_leave.begun:
             self._groups.stop(now, at_once=False)
         # The guardian and the fence count from the last frame. With new limits, it may be too old already ([SKEW-13]).
-        # Edited routes and rules follow the next frame, too.
+        # Edited kernel objects follow the next frame, too.
         if _lease_settings(config) != _lease_settings(before) or _objects(config) != _objects(before):
             self._next_frame_ms = now
 
@@ -646,4 +646,4 @@ def _lease_settings(config: Config) -> tuple[object, ...]:
 
 
 def _objects(config: Config) -> dict[str, object]:
-    return {group.name: group.objects for group in config.groups if group.objects}
+    return {group.name: (group.objects, group.macvlans) for group in config.groups if group.has_objects}

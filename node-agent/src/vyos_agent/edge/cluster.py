@@ -396,6 +396,8 @@ class Cluster:
         if leave is None:
             self._release.cancel()
             return
-        kept = [rtnetlink.place(address, self._shared.links.get(address.interface)) for address in leave.kept]
+        kept = [
+            rtnetlink.place(v, self._shared.links.get(name)) for v in leave.kept for name in {v.interface, v.device}
+        ]
         calls = self._services.units.prepared_end(leave.groups)
         self._release.prepare(self._heartbeats.prepared(leave.datagrams), kept, calls, leave.groups)

@@ -257,10 +257,11 @@ class Daemon:
             return self._refusals()
 
     async def _sweep(self) -> None:
-        """After the first configuration, remove the routes and rules that no cluster names. They have no lifetime."""
+        """After the first configuration, remove the kernel objects that no cluster names. They have no lifetime."""
         if not self._swept:
-            self._swept, named = True, [found for each in self._running() for found in each.desired.core.objects]
-            await self._links.run(lambda: objects.sweep(named))
+            self._swept, configs = True, [each.desired.core for each in self._running()]
+            named, macvlans = [o for c in configs for o in c.objects], [m for c in configs for m in c.macvlans]
+            await self._links.run(lambda: objects.sweep(named, macvlans))
 
     def _staying(self) -> dict[bytes, Supervisor]:
         return {i: each for i, each in self._supervisors.items() if i not in self._leaving}

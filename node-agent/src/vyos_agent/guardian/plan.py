@@ -32,8 +32,8 @@ PreparedDatagram = tuple[int, int, Destination, Ancillary, bytes]
 Calls = tuple[str, tuple[bytes, ...]]
 """The path of a D-Bus socket, and the messages to send there."""
 Plan = tuple[tuple[bytes, ...], tuple[PreparedDatagram, ...], Calls]
-"""Netlink requests that remove routes, rules and addresses, the datagrams to send afterwards, and the calls that stop
-host services."""
+"""Netlink requests that remove routes, rules and addresses and set macvlans down, the datagrams to send afterwards, and
+the calls that stop host services."""
 
 
 class ReleasePlans:

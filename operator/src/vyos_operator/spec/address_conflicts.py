@@ -46,11 +46,11 @@ class Conflict:
 
 
 def places(config: NodeConfig) -> frozenset[AddressOnNode]:
-    """Return every address on every member that may hold it."""
+    """Return every address and every macvlan on every member that may hold it."""
     return frozenset(
-        AddressOnNode(member, address.scoped)
+        AddressOnNode(member, name)
         for group in config.groups
-        for address in group.addresses
+        for name in (*(address.scoped for address in group.addresses), *(each.text for each in group.macvlans))
         for member in group.members
     )
 

@@ -81,7 +81,11 @@ def check(spec: Spec | None, group: str, name: str) -> str:
 
 
 def kernel_object(spec: Spec | None, group: str, text: str) -> str:
-    """Return the path of a route or a rule of a group, given by its text; spec.groups if there is none."""
+    """Return the path of a kernel object of a group, given by its text; spec.groups if there is none."""
+    if spec is not None and text.startswith("virtual MAC"):
+        return next(
+            (f"spec.groups[{i}].virtualMAC" for i, g in enumerate(spec.groups) if g.name == group), "spec.groups"
+        )
     paths = (
         f"spec.groups[{i}].{field}[{j}]"
         for (i, field, j), found in (spec.kernel_objects() if spec else ())

@@ -94,6 +94,9 @@ def addresses_free(world: World, rendering: Rendering, cluster: VyosCluster) -> 
         key = (conflict.place.address, conflict.winner, conflict.held)
         by_winner.setdefault(key, []).append(conflict.place.node)
     fields = {address.scoped: field_ for field_, address in spec_fields.shared_addresses(cluster.spec)}
+    for i, group in enumerate(cluster.spec.groups):
+        macvlans = (address.macvlan for address in group.rendered_addresses(cluster.metadata.name))
+        fields |= {each.text: f"spec.groups[{i}].virtualMAC" for each in macvlans if each}
     parts = [
         f"{fields[address]}: {address} on {wording.names(nodes)} is {'held' if held else 'claimed'} by the "
         f"{'' if held else 'older '}VyosCluster {winner}: remove it from one of the two."

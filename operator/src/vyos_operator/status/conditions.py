@@ -217,7 +217,7 @@ def verified(running: NodeConfig | None, health: Health | None, spec: Spec | Non
         return Result(kind, "Unknown", reasons.NOT_CHECKED, NOTHING_RUNS)
     found = [d for d in health.deviations if d.kind == DeviationKind.ANSWER]
     if found:
-        gravest = (reasons.TWO_MACS, reasons.WRONG_MAC, reasons.NO_ANSWER)
+        gravest = (reasons.TWO_MACS, reasons.WRONG_MAC, reasons.VIRTUAL_MAC_DROPPED, reasons.NO_ANSWER)
         reason = next((r for r in gravest if r in {d.state for d in found}), reasons.OTHER)
         return Result(kind, "False", reason, _explain(found, spec))
     alone = [g.name for g in running.groups if g.addresses and len(health.living.intersection(g.members)) < 2]

@@ -107,7 +107,7 @@ def _sentence(found: Reported, members: str, spec: Spec | None) -> str:
     if kind == DeviationKind.SERVICE:
         return _service(found, members, spec)
     if kind == DeviationKind.ANSWER:
-        return _answer(name, state, members)
+        return _answer(name, state, found.cause, members)
     if kind == DeviationKind.PEER:
         cure = "check the network between them, and that the firewalls allow spec.port and IGMP or MLD"
         return f"Heartbeats from {name} do not reach {members}: {cure}."
@@ -161,6 +161,8 @@ def _interface(found: Reported, members: str, spec: Spec | None) -> str:
         return f"{interface} does not exist on {members}: correct {field}, or create the interface."
     if state == "Down":
         return f"{interface} is down on {members}: connect it and set it up, or correct {field}."
+    if state == "NoAddress" and found.cause:
+        return f"{members} does not have {found.cause}: add it to {interface}, or correct spec.unicastAddresses."
     if state == "NoAddress":
         group = f" {spec.mcast_group}" if spec else ""
         return (
@@ -202,9 +204,15 @@ def _service(found: Reported, members: str, spec: Spec | None) -> str:
     )
 
 
-def _answer(address: str, state: str, members: str) -> str:
+def _answer(address: str, state: str, mac: str, members: str) -> str:
     if state == VerifiedReason.NO_ANSWER:
-        return f"{address} does not answer {members}: check the owner's firewall and the network between them."
+        also = f", which must permit the virtual MAC {mac}" if mac else ""
+        return f"{address} does not answer {members}: check the owner's firewall and the network between them{also}."
+    if state == VerifiedReason.VIRTUAL_MAC_DROPPED:
+        return (
+            f"The owner of {address} answers {members}, but not at the virtual MAC {mac}: let the switch or the "
+            "hypervisor permit a second MAC address on the members' ports, or remove virtualMAC."
+        )
     if state == VerifiedReason.WRONG_MAC:
         return f"A machine that is not the owner answers for {address}, as {members} found: remove the address there."
     if state == VerifiedReason.TWO_MACS:

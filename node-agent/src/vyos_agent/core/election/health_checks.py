@@ -16,7 +16,7 @@ class CheckResults:
     def __init__(self) -> None:
         self._results: Results = {}
         self.refused: frozenset[str] = frozenset()
-        """The groups of which the kernel has refused a route or a rule. That counts as a failed check ([CHECK-8])."""
+        """The groups of which the kernel has refused an object. That counts as a failed check ([CHECK-8])."""
 
     def report(self, results: Results) -> None:
         """Record all results."""
@@ -25,7 +25,7 @@ class CheckResults:
     def of(self, group: Group) -> dict[str, bool | None]:
         """Return whether each check of the group passes; None: it has no result yet."""
         found = self._results.get(group.name, {})
-        built_in = {OBJECTS_CHECK: group.name not in self.refused} if group.objects else {}
+        built_in = {OBJECTS_CHECK: group.name not in self.refused} if group.has_objects else {}
         return {check.name: found.get(check.name) for check in group.checks} | built_in
 
     def own(self, group: Group) -> dict[str, bool | None]:

@@ -6,7 +6,7 @@ import dataclasses
 import functools
 import itertools
 import logging
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from typing import Annotated, Any, TypeVar
 
 import msgspec
@@ -16,7 +16,7 @@ from vyos_agent.core.model import Config
 from vyos_agent.edge.config import resolve as configs
 from vyos_api import control_protocol, names, node_config
 from vyos_api.limits import EPOCH_MAX
-from vyos_api.node_config import ConfigError, File, KeySet, NodeConfig
+from vyos_api.node_config import Address, ConfigError, File, KeySet, NodeConfig
 
 logger = logging.getLogger(__name__)
 
@@ -144,7 +144,7 @@ def validate(config: NodeConfig, keys: KeySet, claims: Mapping[str, Hint], node:
 
 
 def apart(new: DesiredCluster, other: DesiredCluster) -> None:
-    """Check that two clusters are different and share no address, route or rule. Raises ConfigError."""
+    """Check that two clusters are different and share no address or other kernel object. Raises ConfigError."""
     if new.core.cluster_id == other.core.cluster_id:
         raise ConfigError(f"cluster: {new.config.cluster} is listed twice")
     taken = {address.scoped for group in other.core.groups for address in group.addresses}
@@ -155,9 +155,18 @@ def apart(new: DesiredCluster, other: DesiredCluster) -> None:
                 raise ConfigError(
                     f"{path}: {address.scoped} belongs to cluster {other.config.cluster} here; remove one"
                 )
+    for mine, theirs in itertools.product(_with_mac(new.core), _with_mac(other.core)):
+        if why := mine.clash(theirs):
+            raise ConfigError(f"groups: a virtual MAC conflicts with one of cluster {other.config.cluster} here: {why}")
     pairs = itertools.product(new.core.objects, other.core.objects)
     for found in (mine for mine, theirs in pairs if mine.table == theirs.table and mine.clashes(theirs)):
         raise ConfigError(f"groups: {found.text} belongs to cluster {other.config.cluster} here; {found.CURE}")
+
+
+def _with_mac(config: Config) -> Iterable[Address]:
+    """Return one address for each virtual MAC address and interface of this member."""
+    found = (address for group in config.groups if config.me in group.members for address in group.addresses)
+    return {(address.interface, address.mac): address for address in found if address.mac}.values()
 
 
 def shares(new: DesiredCluster, other: DesiredCluster) -> bool:
@@ -170,6 +179,7 @@ def shares(new: DesiredCluster, other: DesiredCluster) -> bool:
             for name in (
                 *(address.scoped for address in group.addresses),
                 *group.units,
+                *group.macvlans,
                 *(o.key for o in group.objects),
             )
         }

@@ -6,6 +6,7 @@ about several fields. A ConfigError begins with the field's path in the NodeConf
 
 from __future__ import annotations
 
+import dataclasses
 import hashlib
 import ipaddress
 from collections.abc import Iterable
@@ -32,6 +33,9 @@ def resolve(config: NodeConfig, keys: KeySet) -> Config:
     for name, addresses in config.nodes.items():
         for j, text in enumerate(addresses):
             _node_address(f"nodes.{name}[{j}]", text)
+    for interface, nodes in config.unicast_addresses.items():
+        for name, text in nodes.items():
+            _node_address(f"unicastAddresses.{interface}.{name}", text)
     groups = tuple(_group(f"groups[{i}]", g) for i, g in enumerate(config.groups))
     _distinct(groups)
     return Config(
@@ -111,7 +115,7 @@ def _address(path: str, raw: Address) -> Address:
         raise ConfigError(f"{path}.ip: {address} is not an address that a router can share")
     if not 0 <= raw.prefix <= address.max_prefixlen:
         raise ConfigError(f"{path}.prefix: must be 0 to {address.max_prefixlen}, not {raw.prefix}")
-    return Address(str(address), raw.prefix, raw.interface, _broadcast(path, raw.broadcast, address.version))
+    return dataclasses.replace(raw, ip=str(address), broadcast=_broadcast(path, raw.broadcast, address.version))
 
 
 def _broadcast(path: str, text: str | None, version: int) -> str | None:

@@ -34,7 +34,7 @@ class AddressFollower(Follower):
 
     def configure(self) -> list[Occupied]:
         self._failed = frozenset()
-        self._keeper.rescope(self._scope, self._named())
+        self._keeper.rescope(self._scope, self._named(), self._member.desired.core.macvlans)
         return [self._find_occupied()]
 
     def perform(self, effect: Effect, at_ms: int) -> None:

@@ -7,6 +7,8 @@ egress rule updates the set and drops the packet. A renewal takes 4 microseconds
 generation. Transactions every 10 ms would prevent other users of nftables from listing a large ruleset: `nft list
 ruleset` with 3,000 chains did not finish within 30 s.
 
+A virtual MAC address is fenced as a whole, on the real interface, which all frames of its macvlan pass.
+
 The nft program loads the ruleset. A daemon in a container runs the host's nft.
 """
 
@@ -253,7 +255,8 @@ class Fence:
             return  # no rule exists yet; a new table contains the live addresses from the start
         assert self._sock is not None, "it is opened before a table is loaded"
         try:
-            self._sock.sendto(frame(address.ip, link.mac), (link.name, 0))
+            source = announcer.packed(address.mac) if address.mac else link.mac
+            self._sock.sendto(frame(address.ip, source), (link.name, 0))
         except OSError as error:
             if error.errno not in (errno.ENOBUFS, errno.ENETDOWN, errno.ENXIO, errno.ENODEV):
                 raise  # ENOBUFS: the rule has dropped the packet, as intended
@@ -270,6 +273,8 @@ class Fence:
         zones: dict[str, list[Address]] = {"4": [], "6": []}
         for address in sorted(wanted.addresses, key=lambda v: v.scoped):
             zones.setdefault(self._zone(address), []).append(address)
+            if address.mac is not None and (link := self._find_link(address.interface)) is not None:
+                zones.setdefault(f"mac_{link.index}", []).append(address)
         alive = {v: ms for v, ms in left_ms.items() if ms > 0}
         body = f"{_sets(zones, alive, life)} {_chains(sorted(wanted.links), zones, life)}"
         return f"{gone}; table netdev {self._table} {{ {body} }}"
@@ -307,7 +312,7 @@ def frame(address: str, mac: bytes) -> bytes:
     return NOWHERE + mac + struct.pack("!H", announcer.ETH_P_IPV6) + head
 
 
-KEYS = {"4": "typeof ip daddr", "6": "typeof @nh,192,128"}
+KEYS = {"4": "typeof ip daddr", "6": "typeof @nh,192,128", "mac": "typeof ether saddr"}
 """IPv6 addresses are matched as raw bytes, so that targets of neighbour solicitations can be looked up in the same
 sets."""
 IS_IPV6 = "@nh,0,4 6"
@@ -318,10 +323,12 @@ would break every saved copy of the router's ruleset."""
 def _sets(zones: Mapping[str, Sequence[Address]], left_ms: Mapping[Address, int], life: int) -> str:
     found: list[str] = []
     for zone, mine in zones.items():
-        key = KEYS[zone[0]]
-        fenced = ", ".join(_element(v) for v in mine)
+        kind = zone.partition("_")[0]
+        key, elements = KEYS[kind], {v: str(v.mac) if kind == "mac" else _element(v) for v in mine}
+        fenced = ", ".join(dict.fromkeys(elements.values()))
+        ends_ms = {element: left_ms[v] for v, element in elements.items() if v in left_ms}
         # A renewal keeps an element's own timeout, and nft could not load a listing in which that is the shorter time.
-        alive = ", ".join(f"{_element(v)} timeout {life}ms expires {left_ms[v]}ms" for v in mine if v in left_ms)
+        alive = ", ".join(f"{element} timeout {life}ms expires {ms}ms" for element, ms in ends_ms.items())
         found.append(f"set fenced{zone} {{ {key}; {f'elements = {{ {fenced} }};' if fenced else ''} }}")
         flags = f"size 65535; flags dynamic,timeout; timeout {life}ms;"
         found.append(f"set live{zone} {{ {key}; {flags} {f'elements = {{ {alive} }};' if alive else ''} }}")
@@ -353,5 +360,19 @@ def _chains(links: Iterable[tuple[int, str]], zones: Iterable[str], life: int) -
             head = f'type filter hook {hook} device "{name}" priority -300;'
             link_local = [re.sub("@(fenced6|live6)", rf"@\1_{index}", r) for r in rules if "@fenced6" in r]
             found = [*rules, *(link_local if f"6_{index}" in zones else ())]
+            if f"mac_{index}" in zones:
+                found = [*_mac_rules(hook, index, life), *found]
             text += f"chain {hook}{number} {{ {head} {'; '.join(found)}; }} ; "
     return text
+
+
+def _mac_rules(hook: str, index: int, life: int) -> list[str]:
+    field, fenced, live = (
+        "ether saddr" if hook == "egress" else "ether daddr",
+        f"@fencedmac_{index}",
+        f"@livemac_{index}",
+    )
+    renewal = f"meta mark {MARK:#x} {field} {fenced} update {live} {{ {field} timeout {life}ms }}"
+    # Another group may have the same MAC address in a VLAN, whose frames pass this interface with a tag.
+    drop = f"ether type {{ ip, ip6, arp }} {field} {fenced} {field} != {live} drop"
+    return [renewal, drop] if hook == "egress" else [drop]

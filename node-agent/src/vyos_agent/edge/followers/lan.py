@@ -2,23 +2,29 @@
 
 from __future__ import annotations
 
+import asyncio
+import dataclasses
 import functools
 import logging
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
 
 from vyos_agent.core.effects import Announce, AskLan, Decided, Effect
-from vyos_agent.core.events import LanAnswered
+from vyos_agent.core.events import Held, LanAnswered
 from vyos_agent.edge.followers.follower import Announced, Change, Conflict, Follower, Member, Notice, Verified
 from vyos_agent.edge.lan.announcer import Announcer
 from vyos_agent.edge.lan.prober import Prober
 from vyos_agent.edge.lan.verifier import Verifier
 from vyos_agent.edge.process.clock import now
 from vyos_api.control_protocol import Deviation
-from vyos_api.node_config import Address
+from vyos_api.node_config import Address, Macvlan
 from vyos_api.runtime.log_format import About
-from vyos_api.states_and_reasons import AWAY, DeviationKind, Reason
+from vyos_api.states_and_reasons import AWAY, DeviationKind, Reason, State
 
 logger = logging.getLogger(__name__)
+
+TEACH_S = 1.0
+"""How often an owner sends a frame from each virtual MAC address, as VRRP does by default. That repairs the entry of a
+switch that has forgotten it, or has learned it from a former owner."""
 
 
 class LanFollower(Follower):
@@ -30,9 +36,11 @@ class LanFollower(Follower):
         self._in_use: dict[Address, bytes] = {}
         """Shared addresses that other hosts had at the latest check of the LAN, and the first MAC found for each."""
         self._sources: Mapping[str, Mapping[str | None, str]] = {}
+        self._without_macvlan: Collection[Macvlan] = ()
+        self._timer: asyncio.TimerHandle | None = None
         self._verifier = Verifier(
             prober,
-            announcer,
+            self._announce,
             member.desired.config.cluster,
             beacon=lambda name, interface: self._sources.get(name, {}).get(interface),
             on_change=member.deviations_changed,
@@ -43,7 +51,7 @@ class LanFollower(Follower):
     def perform(self, effect: Effect, at_ms: int) -> None:
         # The clock is read again, because the process may have been stopped since the turn began ([LEASE-5]).
         if isinstance(effect, Announce) and self._member.may_hold(now()):
-            self._member.notify(Announced([a for a in effect.addresses if self._announcer.announce((a,))]))
+            self._member.notify(Announced([a for a in effect.addresses if self._announce(a)]))
         elif isinstance(effect, AskLan):
             self._verifier.ask(effect.addresses, functools.partial(self._answered, effect.addresses))
 
@@ -52,6 +60,10 @@ class LanFollower(Follower):
         if notice is Change.REPORT:
             self._sources = self._member.node.sources()
             self._verifier.update(core, self._member.node)
+        elif isinstance(notice, Held):
+            self._without_macvlan = notice.without_macvlan
+            if self._timer is None and any(address.mac for address in notice.addresses):
+                self._timer = asyncio.get_running_loop().call_later(TEACH_S, self._teach)
         elif isinstance(notice, Decided) and notice.reason is Reason.FIRST_CLAIM and not core.asks_first:
             self._verifier.first_claim(core.addresses_of(notice.group))
 
@@ -63,10 +75,28 @@ class LanFollower(Follower):
             message = f"{mac.hex(':')} has it: {cure}"
             yield Deviation(DeviationKind.ADDRESS, address.text, "InUse", message=message, cause=mac.hex(":"))
         for text, state in self._verifier.answers.items():
-            yield Deviation(DeviationKind.ANSWER, text, state)
+            macs = (a.mac for group in self._member.desired.core.groups for a in group.addresses if a.scoped == text)
+            yield Deviation(DeviationKind.ANSWER, text, state, cause=next(macs, None) or "")
 
     async def close(self, *, keep: bool) -> None:
         self._verifier.close()
+        if self._timer is not None:
+            self._timer.cancel()
+
+    def _announce(self, address: Address) -> bool:
+        real = address.macvlan in self._without_macvlan
+        return self._announcer.announce((dataclasses.replace(address, mac=None) if real else address,)) > 0
+
+    def _teach(self) -> None:
+        held = [(g.state, a.macvlan) for g in self._member.node.report().groups for a in g.addresses if a.macvlan]
+        self._timer = asyncio.get_running_loop().call_later(TEACH_S, self._teach) if held else None
+        for state, macvlan in set(held):
+            if (
+                state in (State.OWNER, State.ASKING)
+                and macvlan not in self._without_macvlan
+                and self._member.may_hold(now())
+            ):
+                self._announcer.teach_switches(macvlan)
 
     def _answered(self, asked: tuple[Address, ...], strangers: Mapping[Address, bytes]) -> None:
         known = self._in_use

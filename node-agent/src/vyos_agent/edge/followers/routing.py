@@ -1,7 +1,8 @@
-"""Report the routes and rules that the kernel refuses, and let the address worker try them again.
+"""Report the routes, rules and macvlans that the kernel refuses, and let the address worker try them again.
 
 A refusal counts as a failed check, so a better member gets the group. The former owner cannot try again, and would get
-the group back only to fail again. It therefore keeps the refusal until something has changed that may cure it.
+the group back only to fail again. It therefore keeps the refusal until something has changed that may cure it. A
+standby has the macvlans too, so their refusals are always current.
 """
 
 from __future__ import annotations
@@ -10,7 +11,7 @@ import asyncio
 import dataclasses
 import ipaddress
 import logging
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 
 from vyos_agent.core.events import Held, Refused
 from vyos_agent.edge.followers.follower import Change, Follower, Member, Notice
@@ -19,7 +20,7 @@ from vyos_agent.edge.kernel.node_addresses import NodeAddresses
 from vyos_agent.edge.kernel.objects import Refusals
 from vyos_agent.edge.process.clock import now
 from vyos_api.control_protocol import Deviation
-from vyos_api.node_config import Group, KernelObject, Route
+from vyos_api.node_config import Group, KernelObject, Macvlan, Route
 from vyos_api.runtime.log_format import About
 from vyos_api.states_and_reasons import DeviationKind
 
@@ -32,13 +33,13 @@ RETRY_S = 2.0
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class _Refusal:
-    reasons: dict[KernelObject, str]
+    reasons: dict[KernelObject | Macvlan, str]
     circumstances: object
     """What the kernel's answer may depend on."""
 
 
 class RoutingFollower(Follower):
-    """The refused routes and rules of one cluster."""
+    """The refused kernel objects of one cluster."""
 
     def __init__(self, member: Member, links: Links, addresses: NodeAddresses, try_again: Callable[[], None]) -> None:
         self._member = member
@@ -46,8 +47,9 @@ class RoutingFollower(Follower):
         self._addresses = addresses
         self._try_again = try_again
         self._latest: Refusals = {}
+        self._macvlans: Mapping[Macvlan, str] = {}
         self._since_ms: dict[str, int] = {}
-        """For each group that is owned here and has a refused object."""
+        """For each group that has a refused object now."""
         self._refusals: dict[str, _Refusal] = {}
         """Those that count, by group."""
         self._timer: asyncio.TimerHandle | None = None
@@ -57,8 +59,9 @@ class RoutingFollower(Follower):
 
     def observe(self, notice: Notice) -> None:
         if isinstance(notice, Held):
-            self._latest = notice.refused
-            self._since_ms = {name: self._since_ms.get(name, now()) for name, found in self._latest.items() if found}
+            self._latest, self._macvlans = notice.refused, notice.without_macvlan
+            refused = (g.name for g in self._member.desired.core.groups if self._present(g))
+            self._since_ms = {name: self._since_ms.get(name, now()) for name in refused}
             if self._since_ms and self._timer is None:
                 self._timer = asyncio.get_running_loop().call_later(RETRY_S, self._retry)
         if isinstance(notice, Held) or notice in (Change.INTERFACES, Change.NODE_ADDRESSES):
@@ -89,15 +92,21 @@ class RoutingFollower(Follower):
         before, self._refusals = self._refusals, {}
         for group in self._member.desired.core.groups:
             name, known = group.name, before.get(group.name)
-            reasons = {found: why for found, why in self._latest.get(name, {}).items() if found in group.objects}
-            if reasons and (known is not None or now() >= self._since_ms[name] + GRACE_MS - 1):
+            reasons = self._present(group)
+            if known is not None and name not in self._latest and known.circumstances == self._circumstances(group):
+                reasons |= {found: why for found, why in known.reasons.items() if not isinstance(found, Macvlan)}
+            if reasons and (known is not None or now() >= self._since_ms.get(name, now()) + GRACE_MS - 1):
                 self._refusals[name] = _Refusal(reasons, self._circumstances(group))
                 for found in reasons.keys() - (known.reasons if known else {}).keys():
                     log = About(logger, f"{self._member.desired.config.cluster}/{name}")
                     log.warning("cannot add %s: %s; trying again", found.text, reasons[found])
-            elif known is not None and name not in self._latest and known.circumstances == self._circumstances(group):
-                self._refusals[name] = known
         return self._refusals != before
+
+    def _present(self, group: Group) -> dict[KernelObject | Macvlan, str]:
+        """Return the group's refusals in the address worker's latest answer."""
+        found: dict[KernelObject | Macvlan, str] = {m: why for m, why in self._macvlans.items() if m in group.macvlans}
+        found.update((each, why) for each, why in self._latest.get(group.name, {}).items() if each in group.objects)
+        return found
 
     def _circumstances(self, group: Group) -> object:
         """Return the group's configuration, its interfaces, and this node's addresses beside its next routers."""

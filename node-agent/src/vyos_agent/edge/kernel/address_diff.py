@@ -54,7 +54,8 @@ def granted(old: Grant | None, life_ms: int, at_ms: int) -> Grant:
 # therefore gets the prefix of its subnet only on interfaces with that setting.
 @dataclasses.dataclass(frozen=True, slots=True)
 class Seen:
-    """State of the kernel: interfaces by configured name (None if missing), and their addresses by index."""
+    """State of the kernel: interfaces and macvlans by configured name (None if missing), and their addresses by
+    index."""
 
     links: Mapping[str, Link | None]
     entries: Mapping[int, Collection[Entry]]
@@ -98,15 +99,17 @@ def place(
     kept: set[Entry] = set()
     outdated: set[Address] = set()
     for address in wanted:
-        link = seen.links.get(address.interface or "")
-        if link is None:
+        link, real = seen.links.get(address.device or ""), seen.links.get(address.interface or "")
+        if link is None or real is None:
             failed[address] = f"there is no interface {address.interface or 'with its subnet'}"
             continue
         entries = seen.entries[link.index]
         same = [e for e in entries if e.address == address.ip]
         ours = [e for e in same if _ours(e, own)]
         others = [e for e in entries if not _ours(e, own)]
-        new = Entry(link.index, address.ip, _prefix(address, others), deprecated=_deprecates(address, others))
+        # The route to a subnet stays on the real interface, but each interface needs its own for link-local addresses.
+        beside = others if is_link_local(address.ip) else [e for e in seen.entries[real.index] if not _ours(e, own)]
+        new = Entry(link.index, address.ip, _prefix(address, beside), deprecated=_deprecates(address, others))
         fit = next(
             (e for e in ours if _fits(e, address, new) and (address not in guests or e.prefix == new.prefix)), None
         )
@@ -118,7 +121,10 @@ def place(
             failed[address] = f"{address.interface} has {address.ip} already, not set by VyosCluster: remove it there"
         else:
             absent[address] = new
-    mine = {rtnetlink.place(v, seen.links.get(v.interface or "")) for v in (*scope, *wanted)} | {e.place for e in own}
+    mine = {
+        rtnetlink.place(v, seen.links.get(name or "")) for v in (*scope, *wanted) for name in (v.interface, v.device)
+    }
+    mine |= {e.place for e in own}
     everything = [e for entries in seen.entries.values() for e in entries]
     gone = [e for e in everything if _ours(e, own) and e.place in mine and e not in kept]
     replaced = {address: tuple(e for e in gone if e.place == new.place) for address, new in absent.items()}

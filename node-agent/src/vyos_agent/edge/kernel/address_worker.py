@@ -4,7 +4,8 @@ Netlink calls may wait for locks that other processes hold, so they must not run
 cluster replaces the previous one, and includes renewals that were not yet written. The core's gate must permit each
 addition and renewal before the call, and again after a slow call. `check` restores addresses that the kernel or another
 program removed, with no more than the rest of their lifetime. Routes and rules are added after the addresses and before
-the answer, so a group is announced only with them.
+the answer, so a group is announced only with them. A macvlan is set up before its addresses are added, and down before
+the answer that they are gone.
 """
 
 from __future__ import annotations
@@ -25,13 +26,14 @@ from vyos_agent.core.events import Held
 from vyos_agent.edge.kernel import address_diff
 from vyos_agent.edge.kernel.address_diff import SLIP_MS, Grant, Placing, Seen, granted
 from vyos_agent.edge.kernel.kube_proxy import without_harmless_copies
+from vyos_agent.edge.kernel.macvlans import Macvlans
 from vyos_agent.edge.kernel.objects import GroupObjects, MemberPath, Refusals
 from vyos_agent.edge.kernel.prepared_release import PreparedRelease
 from vyos_agent.edge.kernel.rtnetlink import Entry, Kernel, Put
 from vyos_agent.edge.process import realtime
 from vyos_agent.edge.process.clock import now
 from vyos_agent.guardian.process import GONE
-from vyos_api.node_config import Address
+from vyos_api.node_config import Address, Macvlan
 from vyos_api.runtime.log_format import About
 
 logger = logging.getLogger(__name__)
@@ -62,6 +64,7 @@ class AddressScope:
         """Always contains all addresses that the kernel may have."""
         # Protected by the keeper's lock:
         self.named = named
+        self.named_macvlans: frozenset[Macvlan] = frozenset()
         self.wanted: Mapping[Address, Grant] | None = None
         self.wanted_objects: Objects = {}
         self.protected: frozenset[MemberPath] = frozenset()
@@ -80,6 +83,7 @@ class AddressScope:
         """Additions whose answers were out of date. The next answer includes them."""
         # Used by the worker thread only:
         self.objects = GroupObjects(name, release)
+        self.macvlans = Macvlans(name, release)
         self.placed: dict[Address, Entry] = {}
         self.own: set[Entry] = set()
         self.guests: set[Address] = set()
@@ -124,10 +128,13 @@ class AddressKeeper(threading.Thread):
         with self._lock:
             self._scopes.append(scope)
 
-    def rescope(self, scope: AddressScope, named: frozenset[Address]) -> None:
-        """Set the addresses that the cluster's configuration names. A killed daemon may have left a new one."""
+    def rescope(
+        self, scope: AddressScope, named: frozenset[Address], macvlans: frozenset[Macvlan] = frozenset()
+    ) -> None:
+        """Set the addresses and macvlans of the cluster's configuration. A killed daemon may have left a new one."""
         with self._lock:
-            more, scope.named, scope.verify = not named <= scope.named, named, True
+            more = not named <= scope.named or macvlans != scope.named_macvlans
+            scope.named, scope.named_macvlans, scope.verify = named, macvlans, True
             if more:
                 self._wake(scope)
 
@@ -166,10 +173,10 @@ class AddressKeeper(threading.Thread):
             self.check_objects()
 
     def check_objects(self) -> None:
-        """Add the routes and rules again that are missing."""
+        """Restore the routes, rules and macvlans that are missing or were changed."""
         with self._lock:
             for scope in self._scopes:
-                if scope.wanted_objects:
+                if scope.wanted_objects or scope.named_macvlans:
                     scope.verify = True
                     self._wake(scope)
 
@@ -178,6 +185,7 @@ class AddressKeeper(threading.Thread):
         with self._lock:
             self._scopes.remove(scope)
             scope.closed = scope.verify = True
+            scope.named_macvlans = frozenset()
             scope.wanted, scope.wanted_objects = None if keep else {}, {}
             self._wake(scope)
 
@@ -249,6 +257,7 @@ class AddressKeeper(threading.Thread):
             About(logger, scope.name).error("cannot read addresses from the kernel: %s", error.strerror)
             failed = dict.fromkeys(wanted, error.strerror or str(error))
             self._doubt(scope)
+        scope.macvlans.set_down_unless(kernel, (*scope.placed.values(), *scope.leftovers))
         refused = None if renews else self._add_objects(kernel, scope, wanted, objects, protected)
         complete = not failed and len(scope.placed) == len(wanted) and (renews or refused is not None)
         scope.answered = level if complete else None
@@ -266,9 +275,9 @@ class AddressKeeper(threading.Thread):
             if entry.marked and entry.left_s
         }
         added, scope.added = frozenset(scope.added), set()
-        self._call_in_loop(
-            self._deliver, scope, level, Held(frozenset(scope.placed), failed, left_ms, added, refused or {})
-        )
+        held = Held(frozenset(scope.placed), failed, left_ms, added, refused or {}, scope.macvlans.refused)
+        self._call_in_loop(self._deliver, scope, level, held)
+        scope.macvlans.remove_unwanted(kernel)  # last, because it is slow
 
     def _add_objects(
         self,
@@ -302,14 +311,17 @@ class AddressKeeper(threading.Thread):
         self._remove(kernel, scope, [*found.surplus, *swept])
         scope.placed = dict(found.there)
         scope.leftovers = {old for olds in replaced.values() for old in olds}
-        return found.failed | self._write(kernel, scope, wanted, found.absent, replaced, found.outdated)
+        outdated = found.outdated | {v for v, entry in found.there.items() if scope.macvlans.is_down(entry.index)}
+        return found.failed | self._write(kernel, scope, wanted, found.absent, replaced, outdated)
 
     def _compare(
         self, kernel: Kernel, scope: AddressScope, wanted: Mapping[Address, Grant], named: frozenset[Address]
     ) -> Placing:
         names = {v.interface for v in (*wanted, *named, *scope.placed) if v.interface is not None}
         links = {name: kernel.link(name) for name in names}
+        links |= scope.macvlans.prepare(kernel, scope.named_macvlans.union(v.macvlan for v in wanted if v.macvlan))
         indexes = {link.index for link in links.values() if link is not None} | {e.index for e in scope.own}
+        indexes |= scope.macvlans.indexes
         entries_of = functools.cache(kernel.addresses)
         seen = Seen(links, {i: entries_of(i) for i in indexes})
         found = address_diff.place(wanted, named, scope.own, seen, scope.guests)
@@ -367,7 +379,8 @@ class AddressKeeper(threading.Thread):
         if not todo or not scope.gate(at_ms):
             return {}
         scope.release.cover({put.entry for put in todo.values()}, more=True)
-        failed: dict[Address, str] = {}
+        failed = self._set_macvlans_up(kernel, scope, todo)
+        todo = {address: put for address, put in todo.items() if address not in failed}
         successors = {old: todo[address].entry for address, olds in replaced.items() if address in todo for old in olds}
         former = set(successors)
         blocking = {old for old, entry in successors.items() if address_diff.blocks(old, entry)}
@@ -381,8 +394,11 @@ class AddressKeeper(threading.Thread):
             if put.new:
                 scope.placed[address] = put.entry
                 scope.added.add(address)
+                device = address.interface if address.macvlan in scope.macvlans.refused else address.device
                 text = "added %s/%d to %s for %d s"
-                About(logger, scope.name).info(text, address.ip, put.entry.prefix, address.interface, put.life_s)
+                About(logger, scope.name).info(text, address.ip, put.entry.prefix, device, put.life_s)
+        if link_locals := scope.macvlans.link_locals(todo, wanted):
+            kernel.put(link_locals)
         if former:
             self._remove(kernel, scope, [*(former - blocking), *stand_ins])
             scope.leftovers -= former
@@ -391,6 +407,19 @@ class AddressKeeper(threading.Thread):
         if failed or len(scope.placed) < len(wanted):
             self._doubt(scope)
         self._written(scope, wanted, todo)
+        return failed
+
+    def _set_macvlans_up(self, kernel: Kernel, scope: AddressScope, todo: Mapping[Address, Put]) -> dict[Address, str]:
+        """Set the macvlans of these addresses up. Returns the errors by address."""
+        failed = {}
+        for address, put in todo.items():
+            if address.mac is not None and scope.macvlans.is_down(put.entry.index):
+                try:
+                    scope.macvlans.set_up(kernel, put.entry.index)
+                    scope.added.add(address)  # so that it is announced, also if another program has set the link down
+                except OSError as error:
+                    failed[address] = f"cannot set {address.device} up: {error.strerror}"
+                    scope.placed.pop(address, None)
         return failed
 
     def _make_room(
@@ -439,5 +468,5 @@ class AddressKeeper(threading.Thread):
         for address, text in held.failed.items():
             if scope.reported is None or scope.reported.failed.get(address) != text:
                 About(logger, scope.name).warning("cannot hold %s: %s", address.text, text)
-        scope.reported = Held(held.addresses, held.failed, refused=held.refused)
+        scope.reported = dataclasses.replace(held, left_ms={}, added=frozenset())
         scope.answer(held)

@@ -42,6 +42,8 @@ LINK = struct.Struct("=20xiI")
 """Index and flags in a message about a link (struct ifinfomsg, after the 16 bytes of the header)."""
 ADDRESS = struct.Struct("=20xI")
 """Index in a message about an address (struct ifaddrmsg)."""
+RTMGRP_IPV4_NETCONF = 1 << 23
+"""The group for changes of rp_filter and forwarding (linux/rtnetlink.h)."""
 PORT_AT = 12
 """The position of the port ID in a message (struct nlmsghdr)."""
 IGNORED = [checks for kind in KINDS.values() for checks in kind.IGNORED_EVENTS]
@@ -69,7 +71,7 @@ class Links:
         `on_address(index, port)` is called when an address of interface `index` was removed or set by the
         socket with that port ID. `index` is None after lost events: any address may have changed.
 
-        `on_routing()` is called when a route or a rule of ours may have disappeared, or may be accepted now. IPv4
+        `on_routing()` is called when a kernel object of ours may have changed, or may be accepted now. IPv4
         routes disappear without an event of their own when their interface goes down or loses an address.
         """
         self._on_link = on_link
@@ -92,7 +94,7 @@ class Links:
         sock.setsockopt(socket.SOL_SOCKET, SO_RCVBUFFORCE, RECEIVE_BUFFER)
         socket_filter.attach(sock, socket_filter.all_except(*IGNORED))
         routing = sum(kind.EVENT_GROUPS for kind in KINDS.values())
-        sock.bind((0, RTMGRP_LINK | RTMGRP_IPV4_IFADDR | RTMGRP_IPV6_IFADDR | routing))
+        sock.bind((0, RTMGRP_LINK | RTMGRP_IPV4_IFADDR | RTMGRP_IPV6_IFADDR | RTMGRP_IPV4_NETCONF | routing))
         self._sock = sock
         asyncio.get_running_loop().add_reader(sock.fileno(), self._readable)
 

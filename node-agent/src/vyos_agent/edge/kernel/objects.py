@@ -14,10 +14,11 @@ from collections.abc import Collection, Iterable, Mapping
 from typing import NamedTuple
 
 from vyos_agent.core.effects import Objects
+from vyos_agent.edge.kernel import macvlans
 from vyos_agent.edge.kernel.prepared_release import PreparedRelease
 from vyos_agent.edge.kernel.rtnetlink import KINDS, Kernel
 from vyos_agent.guardian.process import GONE
-from vyos_api.node_config import KernelObject
+from vyos_api.node_config import KernelObject, Macvlan
 from vyos_api.runtime.log_format import About
 
 logger = logging.getLogger(__name__)
@@ -99,18 +100,19 @@ class GroupObjects:
             self._log.info("removed %s", self._present.pop(found.key).text)
 
 
-def sweep(named: Iterable[KernelObject]) -> None:
-    """Remove what a former run has left, except the `named` objects, which their clusters adopt or remove."""
+def sweep(named: Iterable[KernelObject], named_macvlans: Iterable[Macvlan] = ()) -> None:
+    """Remove what a former run has left, except the named objects, which their clusters adopt or remove."""
     keys = {found.key for found in named}
     try:
         with contextlib.closing(Kernel()) as kernel:
             left = [found for found in kernel.objects() if found.key not in keys]
             kernel.remove_objects(left)
+            texts = [*(found.text for found in left), *macvlans.sweep(kernel, named_macvlans)]
     except OSError as error:
-        logger.error("cannot remove the routes and rules of a former run: %s", error.strerror)
+        logger.error("cannot remove the kernel objects of a former run: %s", error.strerror)
         return
-    for found in left:
-        logger.info("removed %s, which a former run has left", found.text)
+    for text in texts:
+        logger.info("removed %s, which a former run has left", text)
 
 
 def _concerned(found: KernelObject, paths: Iterable[MemberPath]) -> list[MemberPath]:

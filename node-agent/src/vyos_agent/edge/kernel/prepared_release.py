@@ -1,6 +1,6 @@
 """Prepare how the guardian releases one cluster's addresses if this process dies or hangs.
 
-The event loop prepares the frames, and the address worker reports which addresses, routes and rules the kernel may
+The event loop prepares the frames, and the address worker reports which addresses and other objects the kernel may
 have.
 """
 
@@ -35,6 +35,7 @@ class PreparedRelease:
         self._kept: frozenset[tuple[str, int]] = frozenset()
         self._objects: Objects = {}
         self._groups: Collection[str] = ()
+        self._macvlans: frozenset[int] = frozenset()
         self._requests: tuple[bytes, ...] = ()
         self._datagrams: tuple[PreparedDatagram, ...] = ()
         self._calls: Calls = ("", ())
@@ -104,6 +105,14 @@ class PreparedRelease:
             if self._choose(self._entries, self._kept, objects, self._groups):
                 self._write()
 
+    def cover_macvlans(self, indexes: frozenset[int]) -> None:
+        """Set the macvlans that the kernel may have."""
+        with self._lock:
+            if indexes != self._macvlans:
+                self._macvlans = indexes
+                self._encode()
+                self._write()
+
     def _choose(
         self, entries: frozenset[Entry], kept: frozenset[tuple[str, int]], objects: Objects, groups: Collection[str]
     ) -> bool:
@@ -111,9 +120,16 @@ class PreparedRelease:
         if (entries, kept, objects, groups) == (self._entries, self._kept, self._objects, self._groups):
             return False
         self._entries, self._kept, self._objects, self._groups = entries, kept, objects, groups
-        released = rtnetlink.object_removals(found for group in groups for found in objects.get(group, ()))
-        self._requests = (*released, *(rtnetlink.removal(e) for e in entries if e.place not in kept))
+        self._encode()
         return True
+
+    def _encode(self) -> None:
+        in_use = {e.index for e in self._entries if e.place in self._kept}
+        self._requests = (
+            *rtnetlink.object_removals(found for group in self._groups for found in self._objects.get(group, ())),
+            *(rtnetlink.removal(e) for e in self._entries if e.place not in self._kept),
+            *(rtnetlink.switching(index, up=False) for index in self._macvlans - in_use),
+        )
 
     def _write(self) -> None:
         if self._number is None or not self._datagrams:

@@ -23,7 +23,7 @@ from vyos_agent.edge.kernel import routes, rules
 from vyos_agent.edge.kernel.netlink_socket import NetlinkSocket, decoded, encode
 from vyos_agent.edge.kernel.object_kind import Kind
 from vyos_api import node_config
-from vyos_api.node_config import Address, KernelObject, is_link_local
+from vyos_api.node_config import NAME_BYTES, Address, KernelObject, Macvlan, Route, is_link_local
 
 KINDS: Mapping[type, Kind] = {node_config.Route: routes, node_config.RoutingRule: rules}
 
@@ -33,12 +33,27 @@ do not store it. There, a restarted daemon cannot recognize the addresses of its
 
 READY = IFF_UP | IFF_RUNNING | IFF_LOWER_UP
 """Administratively up, operationally up (RFC 2863) and with a carrier."""
-NAME_BYTES = 15
-"""IFNAMSIZ without its NUL: a longer name can only be an alternative one."""
+IPV4_SETTINGS = {"forwarding": 1, "rp_filter": 8, "arp_announce": 18, "arp_ignore": 19, "promote_secondaries": 20}
+"""The settings of an interface that this daemon changes, and their numbers in linux/ip.h."""
 RTEXT_FILTER_SKIP_STATS = 8
 ARPHRD_ETHER, ARPHRD_LOOPBACK = 1, 772
 
 IpAddress = ipaddress.IPv4Address | ipaddress.IPv6Address
+
+
+@dataclasses.dataclass(frozen=True, slots=True)
+class Details:
+    """What only macvlans need to know of an interface. A change is no event for a cluster."""
+
+    enabled: bool = False
+    """Whether it is administratively up."""
+    lower: int = 0
+    """Of a macvlan: the index of the interface below it."""
+    master: int = 0
+    group: int = 0
+    alias: str = ""
+    ipv4: Mapping[str, int] = dataclasses.field(default_factory=dict, hash=False)
+    """The values of IPV4_SETTINGS."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -57,6 +72,7 @@ class Link:
     """Whether secondary addresses survive the removal of the primary address of their subnet."""
     in_vrf: bool = False
     """Whether it belongs to a VRF, which has its own routing table."""
+    details: Details = dataclasses.field(default=Details(), compare=False)
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -142,6 +158,16 @@ class Kernel:
                 return None
             raise
 
+    def macvlans(self) -> list[Link]:
+        """Return all macvlans, also those of other programs. Raises OSError."""
+        # A kernel that has not loaded the driver returns all interfaces.
+        return [link for answer in self._socket.dump(_MACVLANS_REQUEST) if (link := _link(answer)).details.lower]
+
+    def change(self, requests: Sequence[bytes]) -> None:
+        """Send encoded requests in one system call. Raises the kernel's first refusal."""
+        for refusal in filter(None, self._socket.change(requests)):
+            raise refusal
+
     def addresses(self, index: int = 0) -> list[Entry]:
         """Return the addresses of one interface, or of all interfaces if `index` is 0. Raises OSError."""
         try:
@@ -179,9 +205,18 @@ class Kernel:
         link = None if found.interface is None else self.link(found.interface)
         if found.interface is not None and link is None:
             return OSError(errno.ENODEV, f"there is no interface {found.interface}")
-        return self._socket.change([KINDS[type(found)].addition(found, link.index if link else None, replace=replace)])[
-            0
-        ]
+        if link is not None and isinstance(found, Route):
+            link = self._outgoing(found, link)
+        request = KINDS[type(found)].addition(found, link.index if link else None, replace=replace)
+        return self._socket.change([request])[0]
+
+    def _outgoing(self, route: Route, named: Link) -> Link:
+        """Return the group's macvlan on a route's interface, unless that interface has the next router's subnet."""
+        macvlan = self.link(Macvlan(route.interface, route.mac).name) if route.interface and route.mac else None
+        if macvlan is None or not macvlan.details.enabled:
+            return named
+        direct = route.via and not is_link_local(route.via) and self.route(route.via) == Path(False, named.index)
+        return named if direct else macvlan
 
     def remove_objects(self, objects: Iterable[KernelObject]) -> list[OSError]:
         """Remove routes and rules in one batch. Returns the kernel's refusals."""
@@ -189,23 +224,42 @@ class Kernel:
 
     def promote(self, index: int) -> None:
         """Set promote_secondaries on an interface. Raises OSError."""
-        setting = {"attrs": [("PROMOTE_SECONDARIES", 1)]}
-        inet = {"attrs": [("IFLA_INET_CONF", setting)]}
-        attributes = [("IFLA_AF_SPEC", {"attrs": [("AF_INET", inet)]})]
-        (refusal,) = self._socket.change([encode(_Settings(), rtnl.RTM_NEWLINK, 0, {"index": index}, attributes)])
-        if refusal is not None:
-            raise refusal
+        self.change([ipv4_change(index, {"promote_secondaries": 1})])
+
+
+def ipv4_change(index: int, values: Mapping[str, int]) -> bytes:
+    """Encode the request that changes IPV4_SETTINGS of an interface. A container's /proc/sys is read-only."""
+    inet = {"attrs": [("IFLA_INET_CONF", {"attrs": [(name.upper(), value) for name, value in values.items()]})]}
+    return encode(
+        _Settings(), rtnl.RTM_NEWLINK, 0, {"index": index}, [("IFLA_AF_SPEC", {"attrs": [("AF_INET", inet)]})]
+    )
+
+
+def no_link_local(index: int) -> bytes:
+    """Encode the request that stops the kernel from giving an interface a link-local address (addrgenmode none)."""
+    families = {"attrs": [("AF_INET6", {"attrs": [("IFLA_INET6_ADDR_GEN_MODE", 1)]})]}
+    return encode(_Settings(), rtnl.RTM_NEWLINK, 0, {"index": index}, [("IFLA_AF_SPEC", families)])
+
+
+@functools.lru_cache(maxsize=1024)
+def switching(index: int, *, up: bool) -> bytes:
+    """Encode the request that sets an interface up or down."""
+    return encode(ifinfmsg(), rtnl.RTM_SETLINK, 0, {"index": index, "flags": IFF_UP * up, "change": IFF_UP})
 
 
 class _Settings(nlmsg):  # type: ignore[misc]  # pyroute2 has no types
-    """RTM_NEWLINK with IPv4 settings. pyroute2's `ifinfmsg` supports them only in the form of the kernel's answers."""
+    """RTM_NEWLINK with IP settings. pyroute2's `ifinfmsg` supports them only in the form of the kernel's answers."""
 
     fields = ifinfmsg.fields
     nla_map = ((26, "IFLA_AF_SPEC", "families"),)
 
     class families(nla):  # type: ignore[misc]
         nla_flags = NLA_F_NESTED
-        nla_map = ((socket.AF_INET, "AF_INET", "inet"),)
+        nla_map = ((socket.AF_INET, "AF_INET", "inet"), (socket.AF_INET6, "AF_INET6", "inet6"))
+
+        class inet6(nla):  # type: ignore[misc]
+            nla_flags = NLA_F_NESTED
+            nla_map = ((8, "IFLA_INET6_ADDR_GEN_MODE", "uint8"),)
 
         class inet(nla):  # type: ignore[misc]
             nla_flags = NLA_F_NESTED
@@ -213,7 +267,16 @@ class _Settings(nlmsg):  # type: ignore[misc]  # pyroute2 has no types
 
             class settings(nla):  # type: ignore[misc]
                 nla_flags = NLA_F_NESTED
-                nla_map = ((20, "PROMOTE_SECONDARIES", "uint32"),)
+                nla_map = tuple((number, name.upper(), "uint32") for name, number in IPV4_SETTINGS.items())
+
+
+_MACVLANS_REQUEST = encode(
+    ifinfmsg(),
+    rtnl.RTM_GETLINK,
+    NLM_F_DUMP,
+    {"index": 0},
+    [("IFLA_EXT_MASK", RTEXT_FILTER_SKIP_STATS), ("IFLA_LINKINFO", {"attrs": [("IFLA_INFO_KIND", "macvlan")]})],
+)
 
 
 @functools.lru_cache(maxsize=4096)
@@ -304,6 +367,16 @@ def _link(answer: bytes) -> Link:
             promotes=bool(inet and inet["promote_secondaries"]),
             in_vrf=bool(link.get_attr("IFLA_MASTER"))
             and link.get_nested("IFLA_LINKINFO", "IFLA_INFO_SLAVE_KIND") == "vrf",
+            details=Details(
+                enabled=bool(link["flags"] & IFF_UP),
+                lower=link.get_attr("IFLA_LINK")
+                if link.get_nested("IFLA_LINKINFO", "IFLA_INFO_KIND") == "macvlan"
+                else 0,
+                master=link.get_attr("IFLA_MASTER") or 0,
+                group=link.get_attr("IFLA_GROUP") or 0,
+                alias=os.fsdecode(link.get_attr("IFLA_IFALIAS") or ""),
+                ipv4={name: inet[name] for name in IPV4_SETTINGS} if inet else {},
+            ),
         )
 
 

@@ -6,6 +6,7 @@ new address. The core decides when to announce.
 
 from __future__ import annotations
 
+import dataclasses
 import errno
 import ipaddress
 import logging
@@ -15,17 +16,17 @@ from collections.abc import Callable, Iterable
 
 from vyos_agent.edge.kernel.rtnetlink import Link
 from vyos_agent.guardian.process import CONTROL_PRIORITY
-from vyos_api.node_config import Address
+from vyos_api.node_config import Address, Macvlan
 
 logger = logging.getLogger(__name__)
 
 ARPHRD_ETHER = 1
-ETH_P_ARP, ETH_P_IPV6 = 0x0806, 0x86DD
+ETH_P_ARP, ETH_P_RARP, ETH_P_IPV6 = 0x0806, 0x8035, 0x86DD
 BROADCAST = b"\xff" * 6
 ARP = struct.Struct("!HHBBH6s4s6s4s")
 """ARP packet (RFC 826): hardware type, protocol type, their lengths, operation, and the addresses of sender and
 target."""
-ARP_REQUEST, ARP_REPLY = 1, 2
+ARP_REQUEST, ARP_REPLY, RARP_REQUEST = 1, 2, 3
 ALL_NODES = ipaddress.IPv6Address("ff02::1")
 ALL_NODES_MAC = b"\x33\x33\x00\x00\x00\x01"
 """Ethernet address of all IPv6 nodes (RFC 2464 section 7)."""
@@ -58,8 +59,17 @@ class Announcer:
         for address in addresses:
             link = self._link_named(address.interface)
             if link is not None and link.up and link.type == ARPHRD_ETHER and len(link.mac) == 6:
-                sent += sum(self._send(link, frame) for frame in frames(address.ip, link))
+                virtual = address.macvlan
+                source = dataclasses.replace(link, name=virtual.name, mac=packed(virtual.mac)) if virtual else link
+                sent += sum(self._send(link, frame) for frame in frames(address.ip, source))
         return sent
+
+    def teach_switches(self, macvlan: Macvlan) -> None:
+        """Broadcast a frame from a virtual MAC address that hosts ignore: reverse ARP, as QEMU and ESXi do."""
+        link, mac = self._link_named(macvlan.interface), packed(macvlan.mac)
+        if link is not None and link.up:
+            body = ARP.pack(ARPHRD_ETHER, 0x0800, 6, 4, RARP_REQUEST, mac, bytes(4), mac, bytes(4))
+            self._send(link, BROADCAST + mac + struct.pack("!H", ETH_P_RARP) + body)
 
     def _send(self, link: Link, frame: bytes) -> bool:
         try:
@@ -72,6 +82,11 @@ class Announcer:
             return False
         self._logged.discard(link.name)
         return True
+
+
+def packed(mac: str) -> bytes:
+    """Return the six bytes of a MAC address."""
+    return bytes.fromhex(mac.replace(":", ""))
 
 
 def frames(address: str, link: Link) -> tuple[bytes, ...]:

@@ -203,10 +203,10 @@ class NeighborQuery:
     def __init__(self) -> None:
         self._sock = socket.socket(socket.AF_PACKET, socket.SOCK_RAW | socket.SOCK_NONBLOCK | socket.SOCK_CLOEXEC, 0)
 
-    def ask(self, ip: IpAddress, link: Link, *, duplicate: bool = False) -> bool:
+    def ask(self, ip: IpAddress, link: Link, *, duplicate: bool = False, to: bytes | None = None) -> bool:
         """Ask once for an address. Returns whether the request was sent.
 
-        `duplicate`: whether this node is about to use the address.
+        `duplicate`: whether this node is about to use the address. `to`: the only MAC address that is asked.
         """
         if not link.up or link.type != announcer.ARPHRD_ETHER or len(link.mac) != 6:
             return False
@@ -214,7 +214,7 @@ class NeighborQuery:
         frame = question(ip, link, source)
         if frame is not None:
             with contextlib.suppress(OSError):
-                return self._sock.sendto(frame, (link.name, 0)) > 0
+                return self._sock.sendto(to + frame[6:] if to else frame, (link.name, 0)) > 0
         return False
 
     def close(self) -> None:

@@ -3,7 +3,8 @@ takeover.
 
 All members send requests regularly. A standby expects one answer, from the owner's MAC, which it learns by a request
 for the address that the owner's frames come from. The owner expects no answer, and also notices unsolicited claims by
-other hosts.
+other hosts. A standby sends its first request only to the virtual MAC, if there is one: a LAN may pass the frames from
+that address, and drop those to it.
 """
 
 from __future__ import annotations
@@ -20,6 +21,7 @@ import random
 from collections.abc import Callable, Collection, Iterator, Mapping, Set
 
 from vyos_agent.edge.kernel.rtnetlink import IpAddress, Link
+from vyos_agent.edge.lan.announcer import packed
 from vyos_agent.edge.lan.listener import NeighborListener, NeighborQuery, NeighborReply, own_macs
 from vyos_agent.edge.process.clock import now
 from vyos_api.node_config import Address
@@ -66,6 +68,8 @@ class WrongAnswer(enum.StrEnum):
     """A host other than the owner answers."""
     TWO_MACS = "TwoMACs"
     """More than one host answers."""
+    VIRTUAL_MAC_DROPPED = "VirtualMACDropped"
+    """The owner answers, but not at the virtual MAC."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -83,6 +87,9 @@ class AddressProbe:
         self.address = address
         self.ip: IpAddress = ipaddress.ip_address(address.ip)
         self.interface = address.interface or ""  # only addresses with an interface are checked
+        self.mac = packed(address.mac) if address.mac else None
+        self.reached = False
+        """Whether the virtual MAC has answered the request that was sent only to it."""
         self.watch = watch
         self.role = Role(None, mine=False)
         self.verdict: WrongAnswer | None = None
@@ -101,20 +108,24 @@ class AddressProbe:
     @property
     def answered(self) -> bool:
         """Whether the owner answered and no other host did. False if the owner's MAC is unknown."""
-        return not self.role.mine and len(self.heard) == 1 and self.heard <= self.owners
+        owners = self.owners if self.mac is None else {self.mac} if self.reached else set()
+        return not self.role.mine and len(self.heard) == 1 and self.heard <= owners
 
     def judge(self) -> WrongAnswer | None:
         """Return the result at the end of a check."""
         if self.role.mine:  # a conflict begins in Prober._rival
             self.misses = 0 if self.heard or self.verdict is None else self.misses + 1
             return None if self.misses >= MISSES else self.verdict
-        if not self.heard:
+        owners = self.owners if self.mac is None else self.owners | {self.mac}
+        dropped = self.mac is not None and not self.reached and bool(self.heard or self.owners) and self.heard <= owners
+        if dropped or not self.heard:
             self.misses += 1
-            return WrongAnswer.NO_ANSWER if self.misses >= MISSES else self.verdict
+            missing = WrongAnswer.VIRTUAL_MAC_DROPPED if dropped else WrongAnswer.NO_ANSWER
+            return missing if self.misses >= MISSES else self.verdict
         self.misses = 0
         if len(self.heard) > 1:
             return WrongAnswer.TWO_MACS
-        return WrongAnswer.WRONG_MAC if self.owners and not self.heard <= self.owners else None
+        return WrongAnswer.WRONG_MAC if owners and not self.heard <= owners else None
 
 
 @dataclasses.dataclass(eq=False, slots=True)
@@ -243,7 +254,7 @@ class Prober:
                 self._hear(name)
         members = {mac for target in beacons for mac in macs[target]}
         if any(macs[target] - members for target in own):
-            members |= own_macs()
+            members |= own_macs() - {packed(address.mac) for address in addresses if address.mac}
         return {address: min(others) for target, address in own.items() if (others := macs[target] - members)}
 
     @contextlib.contextmanager
@@ -304,9 +315,10 @@ class Prober:
             return self._find(probe, None)
         if probe.asked < ASKS:
             probe.asked += 1
-            for ip in (probe.ip, probe.beacon):
-                if ip is not None:
-                    self._query.ask(ip, link)
+            probe.reached = probe.mac in probe.heard
+            self._query.ask(probe.ip, link, to=probe.mac if probe.asked == 1 and not probe.role.mine else None)
+            if probe.beacon is not None:
+                self._query.ask(probe.beacon, link)
             probe.next_ms = at_ms + ASK_GAP_MS
             if probe.asked == ASKS:
                 probe.next_ms = (probe.begun_ms or at_ms) + WAIT_MS
@@ -408,7 +420,7 @@ class Prober:
     ) -> None:
         if reply.ip == probe.beacon:
             _add_limited(probe.owners, reply.mac)
-        if reply.ip != probe.ip or reply.mac == link.mac or reply.mac in ours():
+        if reply.ip != probe.ip or reply.mac == link.mac or (reply.mac != probe.mac and reply.mac in ours()):
             return
         _add_limited(probe.heard, reply.mac)
         at_ms = self._clock()

@@ -11,7 +11,6 @@ from collections.abc import Callable, Collection, Mapping
 
 from vyos_agent.core.model import Config
 from vyos_agent.core.node import Node
-from vyos_agent.edge.lan.announcer import Announcer
 from vyos_agent.edge.lan.prober import ClusterProbes, Prober, Role
 from vyos_agent.edge.process.clock import now
 from vyos_api.node_config import Address
@@ -27,7 +26,7 @@ class Verifier:
     def __init__(
         self,
         prober: Prober,
-        announcer: Announcer,
+        announce: Callable[[Address], object],
         name: str,
         *,
         beacon: Callable[[str, str], str | None],
@@ -42,7 +41,7 @@ class Verifier:
         self._on_conflict = on_conflict
         self._asking: set[asyncio.Task[None]] = set()
         """The checks of the LAN that are in progress."""
-        self._announcer = announcer
+        self._announce = announce
         self._clock = clock
         self._node: Node | None = None
         self._announced_ms: dict[Address, int] = {}
@@ -98,5 +97,5 @@ class Verifier:
         owned = any(address in g.addresses and g.state is State.OWNER for g in self._node.report().groups)
         if owned and self._node.may_hold(at_ms):
             self._announced_ms[address] = at_ms
-            self._announcer.announce((address,))
+            self._announce(address)
             self._on_conflict(address, mac)

@@ -14,7 +14,7 @@ from vyos_agent.core.model import LinkName
 from vyos_agent.core.report import GroupReport, NodeReport
 from vyos_agent.edge.telemetry.report import interfaces
 from vyos_api import control_protocol as protocol
-from vyos_api.node_config import OBJECTS_CHECK, Group, NodeConfig
+from vyos_api.node_config import OBJECTS_CHECK, Group, NodeConfig, object_texts
 from vyos_api.states_and_reasons import DeviationKind, Force
 
 
@@ -70,7 +70,7 @@ def _group(
         waits=tuple(_waits(group, report, deviations)),
         handover=group.handover,
         candidates=group.candidates,
-        objects=tuple(found.text for found in written.objects),
+        objects=object_texts(written.addresses, written.objects),
         connections=connections,
     )
 

@@ -24,6 +24,22 @@ class Endpoints:
     unicast: bool
     key_id: int
     key: bytes = dataclasses.field(repr=False)
+    addresses: Mapping[str, Mapping[str, str]] = dataclasses.field(default_factory=dict)
+    """For each interface that carries frames by unicast: the address of each node."""
+
+    @property
+    def multicast_interfaces(self) -> tuple[str, ...]:
+        """The other interfaces."""
+        return tuple(name for name in self.interfaces if name not in self.addresses)
+
+    def targets(self, me: str) -> dict[LinkName, tuple[str, ...]]:
+        """Return the other members' addresses on each link that uses unicast."""
+        found: dict[LinkName, tuple[str, ...]] = {
+            name: tuple(address for node, address in nodes.items() if node != me)
+            for name, nodes in self.addresses.items()
+        }
+        others = tuple(address for node, addresses in self.nodes.items() if node != me for address in addresses)
+        return found | ({UNICAST: others} if self.unicast else {})
 
     @property
     def version(self) -> int:
@@ -40,10 +56,18 @@ class Endpoints:
         return not self.lacks(other, keyring)
 
     def lacks(self, other: Endpoints, keyring: Keyring) -> tuple[LinkName, ...]:
-        """Return the links of `other` that these endpoints lack, or have with another number."""
+        """Return the links of `other` that these endpoints lack, or have with another number or other addresses."""
         if (self.group, self.port, keyring.keys.get(other.key_id)) != (other.group, other.port, other.key):
             return other.links
-        return tuple(link for i, link in enumerate(other.links) if self.links[i : i + 1] != (link,))
+        return tuple(
+            link
+            for i, link in enumerate(other.links)
+            if self.links[i : i + 1] != (link,) or self._readdresses(other, link)
+        )
+
+    def _readdresses(self, other: Endpoints, link: LinkName) -> bool:
+        mine, theirs = (each.addresses.get(link, {}) if isinstance(link, str) else {} for each in (self, other))
+        return bool(mine) != bool(theirs) or not theirs.items() <= mine.items()
 
 
 def interface(link: LinkName) -> str | None:
@@ -55,6 +79,5 @@ def endpoints_of(desired: DesiredCluster) -> Endpoints:
     """Return the endpoints and the key of a configuration."""
     config, key = desired.config, desired.keys.send
     group = str(ipaddress.ip_address(config.mcast_group))
-    return Endpoints(
-        group, config.port, config.ttl, config.interfaces, config.nodes, config.unicast, key.id, key.secret
-    )
+    path = (group, config.port, config.ttl, config.interfaces, config.nodes, config.unicast)
+    return Endpoints(*path, key.id, key.secret, config.unicast_addresses)

@@ -1,4 +1,4 @@
-"""Send and receive frames: by multicast on each interface, and by unicast if configured.
+"""Send and receive frames: by multicast or unicast on each interface, and to the node addresses if configured.
 
 Missing interfaces are joined when they appear, and sockets that cannot be opened are retried. This module does not
 interpret the frames.
@@ -18,7 +18,6 @@ from vyos_agent.edge.config.configure_request import DesiredCluster
 from vyos_agent.edge.kernel.link_monitor import Links
 from vyos_agent.edge.kernel.node_addresses import NodeAddresses
 from vyos_agent.edge.kernel.rtnetlink import Link
-from vyos_agent.edge.transport import unicast
 from vyos_agent.edge.transport.datagrams import FRAMES_MAX
 from vyos_agent.edge.transport.endpoints import Endpoints
 from vyos_agent.edge.transport.multicast import Multicast, open_socket
@@ -74,13 +73,12 @@ class Heartbeats:
         """Open the sockets of these endpoints. Sockets that are no longer needed remain open until `settle`."""
         self._desired, self.endpoints = desired, endpoints
         await self._open_sockets()
-        nodes = endpoints.nodes if endpoints.unicast else {}
-        self._unicast.configure(endpoints.port, unicast.others(desired.core.me, nodes.items()))
+        self._unicast.configure(endpoints.port, endpoints.targets(desired.core.me))
         self._choose_sources()
 
     def settle(self) -> None:
         """Close the sockets that are no longer needed, once the core uses the new ones."""
-        for name in set(self._multicast.interfaces) - set(self.endpoints.interfaces):
+        for name in set(self._multicast.interfaces) - set(self.endpoints.multicast_interfaces):
             self._drop(name)
 
     def listen(self) -> None:
@@ -118,37 +116,36 @@ class Heartbeats:
         for frame in found:
             self._silences.pop(frame.interface, None)
         self._rejoin_if_silent(at_ms)
-        straight = self._unicast.drain(at_ms) if self.endpoints.unicast else ()
+        straight = self._unicast.drain(at_ms)
         return tuple(sorted(found + straight, key=lambda f: f.at_ms)) if straight else found
 
     def send(self, datagrams: Mapping[LinkName, tuple[bytes, ...]]) -> bool:
         """Send a frame. Returns whether at least one interface or member address accepted all its parts."""
-        sent = self._multicast.send(datagrams)
-        if not self.endpoints.unicast or UNICAST not in datagrams:
-            return sent
-        self.unicast_accepted = self._unicast.send(datagrams[UNICAST])
-        return self.unicast_accepted or sent
+        targets = self._unicast.targets
+        sent = self._multicast.send({link: parts for link, parts in datagrams.items() if link not in targets})
+        accepted = {link: self._unicast.send(link, datagrams[link]) for link in targets if link in datagrams}
+        self.unicast_accepted = accepted.get(UNICAST, self.unicast_accepted)
+        return sent or any(accepted.values())
 
     def prepared(self, datagrams: Mapping[LinkName, tuple[bytes, ...]]) -> list[PreparedDatagram]:
         """Return the datagrams with which the guardian can send this frame."""
-        found = self._multicast.prepared(datagrams)
-        if self.endpoints.unicast:
-            found += self._unicast.prepared(datagrams.get(UNICAST, ()))
-        return found
+        return [*self._multicast.prepared(datagrams), *self._unicast.prepared(datagrams)]
 
     @property
     def only_multicast_accepted(self) -> bool:
         """Whether all links are multicast sockets that accepted the latest frame."""
-        return not (self.endpoints.unicast or self._unopened or self._multicast.failing)
+        return not (self._unicast.targets or self._unopened or self._multicast.failing)
 
     def refusal(self, interface: str) -> str | None:
         """Return why the kernel refuses frames on an interface, or None if no refusal is known."""
-        return self._unopened.get(interface) or self._multicast.refusal(interface)
+        return self._unopened.get(interface) or self._multicast.refusal(interface) or self._unicast.refusal(interface)
 
     def source_for(self, interface: str | None, address: str) -> str | None:
         """Return the source of the frames for a member with this address, on an interface or (None) by unicast."""
         if interface is None:
             return self._sources.for_member(address)
+        if interface in self.endpoints.addresses:
+            return self.endpoints.addresses[interface].get(self._desired.core.me)
         link = self._links.get(interface)
         return None if link is None else self._sources.for_group(self.endpoints.group, link.index)
 
@@ -166,7 +163,9 @@ class Heartbeats:
 
     def link_changed(self, name: str, link: Link | None) -> None:
         """Handle an interface that appeared, disappeared or was replaced."""
-        if name in self.endpoints.interfaces and self._multicast.index(name) != (link.index if link else None):
+        if name in self.endpoints.addresses:
+            self._choose_sources()
+        elif name in self.endpoints.interfaces and self._multicast.index(name) != (link.index if link else None):
             self._open_later()
 
     def addresses_changed(self) -> None:
@@ -183,7 +182,14 @@ class Heartbeats:
             named=self.endpoints.nodes.get(core.me, ()),
         )
         multicast.address(self._sources.for_group, self.endpoints.ttl)
-        self._unicast.address(self._sources.for_member)
+        self._unicast.address(self._unicast_source)
+
+    def _unicast_source(self, name: LinkName, address: str) -> tuple[str, int] | None:
+        """Return the source address for a member's address on a link, and the index of the link's interface."""
+        if not isinstance(name, str):
+            return (source, 0) if (source := self.source_for(None, address)) else None
+        link, source = self._links.get(name), self.source_for(name, address)
+        return (source, link.index) if link and source else None
 
     def _rejoin_if_silent(self, at_ms: int) -> None:
         """Join the group again where two frames in a row are missing, and then less and less often."""
@@ -228,7 +234,7 @@ class Heartbeats:
         """Open a socket on each heartbeat interface that exists, and replace those of replaced interfaces."""
         async with self._opening:
             self._unopened = {n: text for n, text in self._unopened.items() if self._links.get(n) is not None}
-            for name in self.endpoints.interfaces:
+            for name in self.endpoints.multicast_interfaces:
                 link = self._links.get(name)
                 if self._multicast.index(name) == (link.index if link else None):
                     continue

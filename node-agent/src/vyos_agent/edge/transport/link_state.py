@@ -16,6 +16,7 @@ from vyos_agent.edge.transport.link_check import trouble
 from vyos_agent.edge.transport.staged_heartbeats import StagedHeartbeats
 from vyos_api.control_protocol import Deviation
 from vyos_api.node_config import LinkProbe
+from vyos_api.states_and_reasons import DeviationKind
 
 
 class LinkStates:
@@ -90,9 +91,15 @@ class LinkStates:
 
     def _trouble(self, name: LinkName, here: str) -> Deviation | None:
         link = self._links.get(here)
-        families = self._addresses.families(link.index) if link is not None else None
         heartbeats = self._heartbeats.over(name)
-        return trouble(here, link, heartbeats.endpoints.group, families, heartbeats.refusal(here))
+        group, refusal = heartbeats.endpoints.group, heartbeats.refusal(here)
+        if link is None or here not in heartbeats.endpoints.addresses:
+            return trouble(here, link, group, self._addresses.families(link.index) if link else None, refusal)
+        own = heartbeats.source_for(here, "")
+        if link.up and own is not None and not any(entry.address == own for entry in self._addresses.entries):
+            message = f"this node does not have {own}: add it to {here}, or correct spec.unicastAddresses"
+            return Deviation(DeviationKind.INTERFACE, here, "NoAddress", message=message, cause=own)
+        return trouble(here, link, group, None, refusal)
 
     def scope(self) -> int:
         """Return the interface for link-local monitors: the first one that carries heartbeats."""
@@ -115,10 +122,11 @@ class LinkStates:
 
 
 def watched(desired: DesiredCluster) -> set[str]:
-    """Return the interfaces that a member uses, and those that its checks and routes name."""
+    """Return the interfaces that a member uses, those that its checks and routes name, and its macvlans."""
     groups = [g for g in desired.core.groups if desired.core.me in g.members]
     checked = (c.probe.interface for g in groups for c in g.checks if isinstance(c.probe, LinkProbe))
-    return {*interfaces(desired), *checked, *(o.interface for g in groups for o in g.objects if o.interface)}
+    routed = (o.interface for g in groups for o in g.objects if o.interface)
+    return {*interfaces(desired), *checked, *routed, *(each.name for each in desired.core.macvlans)}
 
 
 def interfaces(desired: DesiredCluster) -> tuple[str, ...]:

@@ -1,9 +1,9 @@
 """Keep a cluster's former endpoints and key in use until every member has the new ones.
 
-A member that has not received a change yet still uses the former endpoints (group, port, interfaces, unicast) and key.
-Frames are therefore sent and received with both, until the core (core/membership/path_change.py) reports that every
-member uses the new ones. The core sees each former link as an additional link of this member. Its frames are sealed
-here with the former key and link number.
+A member that has not received a change yet still uses the former endpoints (group, port, interfaces, addresses) and
+key. Frames are therefore sent and received with both, until the core (core/membership/path_change.py) reports that
+every member uses the new ones. The core sees each former link as an additional link of this member. Its frames are
+sealed here with the former key and link number.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Send frames directly to the members' node addresses, for networks that drop multicast.
+"""Send frames directly to the members' addresses, for networks that drop multicast.
 
 All clusters of the daemon share one socket per IP version and port, because the kernel delivers a unicast datagram to
 one socket only. A kernel filter accepts only frames of these clusters, which are then sorted into one limited queue per
@@ -13,11 +13,11 @@ import errno
 import ipaddress
 import logging
 import socket
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 
 from vyos_agent.core import wire
 from vyos_agent.core.events import Datagram
-from vyos_agent.core.model import UNICAST
+from vyos_agent.core.model import UNICAST, LinkName
 from vyos_agent.edge import socket_filter
 from vyos_agent.edge.process import clock
 from vyos_agent.edge.transport import datagrams
@@ -42,13 +42,15 @@ class UnicastPort:
         self.wake = wake
         self.queue: collections.deque[Datagram] = collections.deque()
         self.port = 0
-        self.members: dict[str, tuple[str, ...]] = {}
+        self.targets: Mapping[LinkName, tuple[str, ...]] = {}
+        """The other members' addresses on each link."""
+        self._links: dict[str, LinkName] = {}
         self.heard_ms: int | None = None
         """When the latest unicast frame was received."""
         self.errors: collections.Counter[str] = collections.Counter()
         """Datagrams that the kernel refused, by the error's name."""
         self._ancillary: dict[str, Ancillary] = {}
-        """The source address for each node address that has one."""
+        """The source address and the interface for each target that has them."""
         self._hub = hub
         self._waking = False
         self._failing: dict[str, str] = {}
@@ -56,30 +58,36 @@ class UnicastPort:
     @property
     def used(self) -> bool:
         """Whether the cluster uses unicast."""
-        return bool(self.members)
+        return bool(self._links)
 
-    def configure(self, port: int, members: dict[str, tuple[str, ...]]) -> None:
-        """Set the port and the other members' node addresses; without addresses, unicast is not used."""
-        self.port, self.members, self._ancillary = port, members, {}
-        self._failing = {a: e for a, e in self._failing.items() if any(a in found for found in members.values())}
-        if not members:
+    def configure(self, port: int, targets: Mapping[LinkName, tuple[str, ...]]) -> None:
+        """Set the port and the other members' addresses on each link; without addresses, unicast is not used."""
+        self.port, self.targets, self._ancillary = port, targets, {}
+        self._links = {address: link for link, found in targets.items() for address in found}
+        self._failing = {address: error for address, error in self._failing.items() if address in self._links}
+        if not self.used:
             self.queue.clear()
         self._hub.changed()
 
-    def address(self, source_for: Callable[[str], str | None]) -> None:
-        """Set the source of the frames to each node address. Nothing is sent before."""
-        sources = {address: source_for(address) for found in self.members.values() for address in found}
-        self._ancillary = {address: (datagrams.packet_info(source),) for address, source in sources.items() if source}
+    def address(self, source_for: Callable[[LinkName, str], tuple[str, int] | None]) -> None:
+        """Set the source address and the interface's index (0: any) for each target. Nothing is sent before."""
+        sources = {address: source_for(link, address) for address, link in self._links.items()}
+        self._ancillary = {address: (datagrams.packet_info(*source),) for address, source in sources.items() if source}
 
-    def send(self, parts: Sequence[bytes]) -> bool:
-        """Send a frame's parts to every address of every member. Returns whether at least one address accepted all of
-        them."""
-        return any([self._send(address, parts) for found in self.members.values() for address in found])
+    def send(self, link: LinkName, parts: Sequence[bytes]) -> bool:
+        """Send a frame's parts to every address on a link. Returns whether at least one accepted all of them."""
+        return any([self._send(address, parts) for address in self.targets[link]])
 
-    def prepared(self, parts: Sequence[bytes]) -> Iterator[PreparedDatagram]:
-        """Yield the datagrams with which the guardian can send a frame's parts to every address of every member."""
+    def refusal(self, link: LinkName) -> str | None:
+        """Return why the kernel refused the latest frame for every address on a link, or None if it did not."""
+        errors = [self._failing.get(address) for address in self.targets.get(link, ())]
+        return errors[0] if errors and all(errors) else None
+
+    def prepared(self, frames: Mapping[LinkName, Sequence[bytes]]) -> Iterator[PreparedDatagram]:
+        """Yield the datagrams with which the guardian can send a frame's parts to every address."""
         for address, ancillary in self._ancillary.items():
             family = socket.AF_INET if _version(address) == 4 else socket.AF_INET6
+            parts = frames.get(self._links[address], ())
             yield from ((int(family), self.port, (address, self.port), ancillary, data) for data in parts)
 
     def drain(self, now: int) -> tuple[Datagram, ...]:
@@ -94,12 +102,15 @@ class UnicastPort:
         return found
 
     def take(self, frame: Datagram) -> None:
-        """Queue a received frame, or drop it if the queue is full."""
+        """Queue a received frame for the link that its source belongs to, unless the queue is full."""
+        link = self._links.get(frame.source, UNICAST)
+        if link not in self.targets:
+            return
         if not self._waking:  # later, because a cluster's turn may be reading the socket
             self._waking = True
             asyncio.get_running_loop().call_soon(self._wake_if_queued)
         if len(self.queue) < QUEUE_MAX:
-            self.queue.append(frame)
+            self.queue.append(Datagram(frame.data, link, frame.at_ms, frame.source))
 
     def _wake_if_queued(self) -> None:
         self._waking = False
@@ -176,7 +187,7 @@ class Unicast:
         for unicast_port in self._ports:
             if unicast_port.used:
                 self._receivers.setdefault((unicast_port.port, unicast_port.cluster_id), []).append(unicast_port)
-        wanted = {(_version(a), d.port) for d in self._ports for found in d.members.values() for a in found}
+        wanted = {(_version(a), d.port) for d in self._ports for found in d.targets.values() for a in found}
         for where in self._sockets.keys() - wanted:
             self._drop(where)
         for where in wanted:
@@ -221,11 +232,6 @@ class Unicast:
         sock, _ = self._sockets.pop(where)
         self._loop.remove_reader(sock.fileno())
         sock.close()
-
-
-def others(me: str, nodes: Iterable[tuple[str, tuple[str, ...]]]) -> dict[str, tuple[str, ...]]:
-    """Return the node addresses of the other members."""
-    return {name: addresses for name, addresses in nodes if name != me and addresses}
 
 
 def _bound(version: int, port: int, program: bytes) -> socket.socket:

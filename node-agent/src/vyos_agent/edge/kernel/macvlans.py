@@ -1,0 +1,218 @@
+"""The macvlans that have the virtual MAC addresses. All calls block.
+
+Every member has them, so that its firewall and its daemons can name them, and a takeover need not create them. A
+macvlan is up only while it has shared addresses: without any it would still forward, and each frame that it sends takes
+the switches' entry for the MAC address away from the owner.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import errno
+import ipaddress
+import logging
+import re
+import threading
+from collections.abc import Collection, Iterable, Mapping
+from typing import NamedTuple
+
+from pyroute2.netlink import NLM_F_CREATE, NLM_F_EXCL, rtnl
+from pyroute2.netlink.rtnl.ifinfmsg import ifinfmsg
+
+from vyos_agent.edge.kernel import rtnetlink
+from vyos_agent.edge.kernel.netlink_socket import encode
+from vyos_agent.edge.kernel.prepared_release import PreparedRelease
+from vyos_agent.edge.kernel.rtnetlink import Entry, Kernel, Link, Put
+from vyos_api.node_config import Address, Macvlan, is_link_local
+from vyos_api.runtime.log_format import About
+
+logger = logging.getLogger(__name__)
+
+ON_PARENT = {"arp_ignore": 1, "arp_announce": 2}
+"""The real interface must neither answer for the shared addresses nor send its own requests from them. Neighbors would
+learn its MAC address from both."""
+ON_MACVLAN = {"arp_ignore": 1, "rp_filter": 2, "promote_secondaries": 1}
+"""The route back to a client may use the real interface, which a strict reverse-path filter would not accept."""
+DOOMED = 0x76796F73
+"""The link group ("vyos") in which macvlans are deleted together: each request takes the kernel about 30 ms."""
+
+_lock = threading.Lock()
+"""Clusters and the sweep share the settings of the real interfaces."""
+
+
+class Mark(NamedTuple):
+    """The alias by which a daemon recognizes its macvlan, with the former settings of the real interface."""
+
+    parent: int
+    arp_ignore: int
+    arp_announce: int
+
+    @property
+    def alias(self) -> str:
+        """The text that `ip link` shows."""
+        return "vyos-cluster: interface {} had arp_ignore={} arp_announce={}".format(*self)
+
+
+def _mark(link: Link) -> Mark | None:
+    found = re.fullmatch(r"vyos-cluster: interface (\d+) had arp_ignore=(\d+) arp_announce=(\d+)", link.details.alias)
+    return Mark(*map(int, found.groups())) if found else None
+
+
+class Macvlans:
+    """The macvlans of one cluster. Only the address worker uses it."""
+
+    def __init__(self, name: str, release: PreparedRelease) -> None:
+        self.refused: dict[Macvlan, str] = {}
+        """Those that cannot be used, and why."""
+        self._log = About(logger, name)
+        self._release = release
+        self._links: dict[str, Link] = {}
+        """Those that the kernel has, by name."""
+        self._wanted: set[str] = set()
+        self._up: set[int] = set()
+
+    def prepare(self, kernel: Kernel, wanted: Collection[Macvlan]) -> dict[str, Link | None]:
+        """Create or correct these macvlans. Returns the interface for each name's addresses. Raises OSError."""
+        self._wanted, self.refused = {each.name for each in wanted}, {}
+        if not (wanted or self._links):
+            return {}
+        devices: dict[str, Link | None] = {}
+        with _lock:
+            existing = kernel.macvlans()
+            names = self._wanted | self._links.keys()
+            self._links = {link.name: link for link in existing if link.name in names and _mark(link)}
+            for each in sorted(wanted):
+                parent = devices[each.name] = kernel.link(each.interface)
+                try:
+                    devices[each.name] = parent and self._prepare(kernel, each, parent, existing)
+                except OSError as error:
+                    self.refused[each] = error.strerror or str(error)
+        self._up = {link.index for link in self._links.values() if link.details.enabled}
+        self._release.cover_macvlans(self.indexes)
+        return devices
+
+    @property
+    def indexes(self) -> frozenset[int]:
+        """The indexes of the macvlans that the kernel has."""
+        return frozenset(link.index for link in self._links.values())
+
+    def is_down(self, index: int) -> bool:
+        """Return whether an interface is one of the macvlans, and down."""
+        return index not in self._up and index in self.indexes
+
+    def set_up(self, kernel: Kernel, index: int) -> None:
+        """Set one of the macvlans up. Raises OSError."""
+        kernel.change([rtnetlink.switching(index, up=True)])
+        self._up.add(index)
+
+    def set_down_unless(self, kernel: Kernel, addresses: Iterable[Entry]) -> None:
+        """Set the macvlans down that have none of these addresses."""
+        for index in self._up and self._up.difference(entry.index for entry in addresses):
+            with contextlib.suppress(OSError):  # the kernel refuses only if it has been deleted
+                kernel.change([rtnetlink.switching(index, up=False)])
+            self._up.discard(index)
+
+    def remove_unwanted(self, kernel: Kernel) -> None:
+        """Delete the macvlans that `prepare` was not asked for, once they are down."""
+        unwanted = [link for name, link in self._links.items() if name not in self._wanted and self.is_down(link.index)]
+        try:
+            with _lock:
+                _delete(kernel, unwanted)
+        except OSError as error:
+            self._log.error("cannot remove macvlans: %s", error.strerror)
+            return
+        for link in unwanted:
+            self._log.info("removed %s", self._links.pop(link.name).name)
+
+    def link_locals(self, puts: Mapping[Address, Put], wanted: Collection[Address]) -> list[Put]:
+        """Return the link-local addresses to add or renew with these: IPv6 cannot find neighbors without one.
+
+        Each is derived from the MAC address (RFC 4291 appendix A), so it is the same on every owner. The kernel's own
+        would be unusable for a second, and for good if the former owner answered its check for duplicates.
+        """
+        if not self._links:
+            return []
+        provided = {address.device for address in wanted if is_link_local(address.ip)}
+        found: dict[str, Put] = {}
+        for address, put in puts.items():
+            link = self._links.get(address.device or "")
+            if link is not None and link.index == put.entry.index and ":" in address.ip and link.name not in provided:
+                own = bytes([link.mac[0] ^ 2]) + link.mac[1:3] + b"\xff\xfe" + link.mac[3:]
+                entry = Entry(link.index, str(ipaddress.IPv6Address(b"\xfe\x80" + bytes(6) + own)), 64)
+                found[link.name] = Put(entry, put.life_s, new=False)
+        return list(found.values())
+
+    def _prepare(self, kernel: Kernel, wanted: Macvlan, parent: Link, existing: list[Link]) -> Link:
+        mac, link = bytes.fromhex(wanted.mac.replace(":", "")), self._links.get(wanted.name)
+        beside = [each for each in existing if each.details.lower == (parent.details.lower or parent.index)]
+        for other in (parent, *(each for each in beside if each.details.enabled and each.name != wanted.name)):
+            if other.mac == mac and _mark(other) is None:
+                raise OSError(
+                    errno.EADDRINUSE, f"{other.name} has this MAC address, and does not belong to VyosCluster"
+                )
+        if link is not None and (link.mac != mac or link not in beside):
+            _delete(kernel, [self._links.pop(link.name)])
+            link = None
+        if link is None:
+            link = self._links[wanted.name] = _create(kernel, wanted, parent, existing)
+            existing.append(link)
+            self._log.info("created the %s", wanted.text)
+        # Each time, because udev applies the node's sysctl files to a new interface a moment after its creation.
+        forwarding = {"forwarding": parent.details.ipv4.get("forwarding", 0)}
+        on_parent = ON_PARENT | ({"arp_ignore": 2} if parent.details.ipv4.get("arp_ignore") == 2 else {})  # stricter
+        kernel.change([*_changes(link, ON_MACVLAN | forwarding), *_changes(parent, on_parent)])
+        return link
+
+
+def sweep(kernel: Kernel, named: Iterable[Macvlan]) -> list[str]:
+    """Delete the macvlans of a former run, except the `named` ones. Returns their names. Raises OSError."""
+    names = {each.name for each in named}
+    with _lock:
+        left = [link for link in kernel.macvlans() if _mark(link) and link.name not in names]
+        _delete(kernel, left)
+    return [link.name for link in left]
+
+
+def _create(kernel: Kernel, wanted: Macvlan, parent: Link, existing: Iterable[Link]) -> Link:
+    if kernel.link(wanted.name) is not None:
+        raise OSError(errno.EEXIST, f"{wanted.name} exists, and does not belong to VyosCluster")
+    settings = parent.details.ipv4
+    first = Mark(parent.index, settings.get("arp_ignore", 0), settings.get("arp_announce", 0))
+    mark = next((found for link in existing if (found := _mark(link)) and found.parent == parent.index), first)
+    # In the mode private, the kernel would hide the frames of a second owner from the real interface.
+    kind = [("IFLA_INFO_KIND", "macvlan"), ("IFLA_INFO_DATA", {"attrs": [("IFLA_MACVLAN_MODE", "bridge")]})]
+    name = ("IFLA_IFNAME", wanted.name)
+    attributes: list[tuple[str, object]] = [name, ("IFLA_LINK", parent.index), ("IFLA_ADDRESS", wanted.mac)]
+    attributes += [("IFLA_GROUP", parent.details.group), ("IFLA_LINKINFO", {"attrs": kind})]
+    attributes += [("IFLA_MASTER", parent.details.master)] * parent.in_vrf
+    kernel.change(  # together, so that a daemon that is killed leaves none without its mark
+        [
+            encode(ifinfmsg(), rtnl.RTM_NEWLINK, NLM_F_CREATE | NLM_F_EXCL, {"index": 0}, attributes),
+            encode(ifinfmsg(), rtnl.RTM_SETLINK, 0, {"index": 0}, [name, ("IFLA_IFALIAS", mark.alias)]),
+        ]
+    )
+    link = kernel.link(wanted.name)
+    if link is None:
+        raise OSError(errno.ENODEV, f"another program has removed {wanted.name}")
+    with contextlib.suppress(OSError):  # the kernel has no IPv6
+        kernel.change([rtnetlink.no_link_local(link.index)])
+    return link
+
+
+def _delete(kernel: Kernel, links: Collection[Link]) -> None:
+    """Delete macvlans of ours, and restore the settings of each real interface that has no other."""
+    if not links:
+        return
+    group = [("IFLA_GROUP", DOOMED)]
+    doom = [encode(ifinfmsg(), rtnl.RTM_SETLINK, 0, {"index": link.index}, group) for link in links]
+    kernel.change([*doom, encode(ifinfmsg(), rtnl.RTM_DELLINK, 0, {"index": 0}, group)])
+    in_use = {mark.parent for link in kernel.macvlans() if (mark := _mark(link))}
+    for mark in {mark for link in links if (mark := _mark(link)) and mark.parent not in in_use}:
+        former = {"arp_ignore": mark.arp_ignore, "arp_announce": mark.arp_announce}
+        kernel.change([rtnetlink.ipv4_change(mark.parent, former)])
+
+
+def _changes(link: Link, wanted: Mapping[str, int]) -> list[bytes]:
+    """Return no request if nothing differs: each one causes an event, and each event another `prepare`."""
+    differing = {name: value for name, value in wanted.items() if link.details.ipv4.get(name, value) != value}
+    return [rtnetlink.ipv4_change(link.index, differing)] if differing else []
