@@ -3,7 +3,8 @@
 A seed gives a spec and a sequence of events for each round. A harmless event must not move the group, and must lose no
 datagram. A fault must interrupt the traffic no longer than docs/concepts.md says. After each event, the routers must
 agree on one owner, and report no problem. Half of the rounds have a route and connection sync: there, all TCP
-connections must survive every event. Run it as root, on an otherwise idle machine.
+connections must survive every event. Half have a virtual MAC, and a client that ignores announcements. Run it as root,
+on an otherwise idle machine.
 """
 
 from __future__ import annotations
@@ -25,6 +26,7 @@ from edge.support.gateway import ANSWER_S, SERVER, Gateway, gateway
 from edge.support.lan import Router
 from edge.support.waiting import wait
 from testbed.programs import packages
+from vyos_agent.edge.followers.lan import TEACH_S
 from vyos_cluster.lab.traffic import Connections
 
 EVENTS_PER_ROUND = 12
@@ -40,6 +42,7 @@ REPORT_S = 45
 """The time until a member has checked again who answers for the addresses (edge/lan/prober.py)."""
 FAR, CONNECTIONS = "198.51.100.1", 200
 """A server that only a route of the group leads to, and the number of connections to it."""
+VRID, MAC = 51, "00:00:5e:00:01:33"
 FIREWALL = """flush ruleset
 table inet firewall {
   chain input { type filter hook input priority 0; policy drop; ct state established,related accept; iif lo accept
@@ -72,6 +75,10 @@ class Round:
     def takeover_s(self) -> float:
         """The dead interval, and the stagger of the last candidate."""
         return self.dead_s + (len(self.gateway.routers) - 2) * (self.keepalive_s + 0.05)
+
+    def device(self, link: str) -> str:
+        """Return the interface that has the shared address of a link."""
+        return f"{link}v{VRID}v4" if "virtualMAC" in self.gateway.spec["groups"][0] else link
 
     def anyone(self) -> Router:
         return self.rng.choice(self.gateway.routers)
@@ -282,8 +289,20 @@ def standby_cannot_hear(r: Round) -> float:
 @event(harmless=False)
 def shared_address_removed(r: Round) -> float:
     address, _, link = r.rng.choice(r.gateway.spec["groups"][0]["services"]).partition("/24/")
-    r.owner.ip("address", "del", f"{address}/32", "dev", link)
+    r.owner.ip("address", "del", f"{address}/32", "dev", r.device(link))
     return r.keepalive_s
+
+
+@event(harmless=False)
+def macvlan_disturbed(r: Round) -> float:
+    link = r.rng.choice(("eth0", "eth1"))
+    if r.device(link) != link:
+        router, command = r.rng.choice(
+            ((r.owner, "del {}"), (r.owner, "set {} down"), (r.standby, "del {}"), (r.standby, "set {} up"))
+        )
+        r.note(f"{router.name}: ip link {command.format(r.device(link))}")
+        router.ip("link", *command.format(r.device(link)).split())
+    return max(r.keepalive_s, TEACH_S)
 
 
 @event(harmless=False)
@@ -308,9 +327,10 @@ def _spec(rng: random.Random, routers: int) -> dict[str, Any]:
     quorum = rng.choice(("None", "Majority")) if routers > 2 else "None"
     spec = {"quorum": quorum, "initDeadInterval": INIT_DEAD_MS, **_intervals(rng, quorum), **_fence(rng, quorum)}
     spec |= {"interfaces": rng.choice((["eth0"], ["eth0", "eth1"]))}
-    spec |= rng.choice(({}, {}, {"unicast": True}, {"mcastGroup": "ff05::4:2"}))
-    spec |= rng.choice(({}, {"group": {"connectionSync": {}, "routes": [{"to": FAR, "via": SERVER}]}}))
-    return spec
+    own = [{"node": f"r{n}", "interface": "eth0", "address": f"fd00::1{n}"} for n in range(1, routers + 1)]
+    spec |= rng.choice(({}, {}, {"unicast": True}, {"unicastAddresses": own}, {"mcastGroup": "ff05::4:2"}))
+    group = rng.choice(({}, {"connectionSync": {}, "routes": [{"to": FAR, "via": SERVER}]}))
+    return spec | {"group": group | rng.choice(({}, {"virtualMAC": {"vrid": VRID}}))}
 
 
 def _suffer(r: Round, name: str) -> None:
@@ -353,6 +373,8 @@ def _round(seed: str, end_s: float, drawn: collections.Counter[str]) -> bool:
         try:
             for router in routers.routers:
                 router.exec("nft", FIREWALL)
+            if "virtualMAC" in routers.spec["groups"][0]:
+                routers.pin_neighbors(MAC)
             routers.start_all()
             wait(lambda: all(map(_is_well, routers.routers)), "a good start", REPORT_S)
             if "connectionSync" in routers.spec["groups"][0]:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import argparse
+import itertools
 import json
 import os
 import statistics
@@ -13,8 +14,8 @@ from pathlib import Path
 from matplotlib.figure import Figure
 
 from benchmarks.gateway import trials
-from benchmarks.gateway.systems import SYSTEMS
-from benchmarks.gateway.trials import FAULTS, Row
+from benchmarks.gateway.systems import SYSTEMS, WITH_VIRTUAL_MAC
+from benchmarks.gateway.trials import FAULTS, VIRTUAL_MAC_FAULTS, Row
 from testbed.product import ROOT
 from testbed.programs import packages
 from testbed.shell import TestbedError, exit_code, progress
@@ -29,9 +30,15 @@ def _rows(systems: Sequence[str], faults: Sequence[str], count: int, idle_s: int
     for _ in range(count):
         yield from (trials.survival(system, fault) for fault in faults for system in systems)
     if costs:
+        yield from _outages(count)
         yield from (trials.opening(system, fault) for fault in ("switchover", "power-off") for system in systems)
         for per_socket in PER_SOCKET:
             yield from (trials.cost(system, per_socket, idle_s * (per_socket == PER_SOCKET[0])) for system in systems)
+
+
+def _outages(count: int) -> Iterator[Row]:
+    for _ in range(count):
+        yield from (trials.outage(system, fault) for fault in VIRTUAL_MAC_FAULTS for system in WITH_VIRTUAL_MAC)
 
 
 def _values(rows: Sequence[Row], field: str, **match: object) -> list[float]:
@@ -48,6 +55,13 @@ def _print(rows: Sequence[Row], systems: Sequence[str], faults: Sequence[str]) -
         for system in systems:
             cells = (_spread(_values(rows, field, system=system, fault=fault)) for field in ("survived", "stall_ms"))
             print(f"| {fault} | {system} | {' | '.join(cells)} |")
+
+
+def _print_outages(rows: Sequence[Row]) -> None:
+    print("| fault | system | outage, ms | duplicates |\n| --- | --- | --- | --- |")
+    for fault, system in itertools.product(VIRTUAL_MAC_FAULTS, WITH_VIRTUAL_MAC):
+        cells = (_spread(_values(rows, field, system=system, fault=fault)) for field in ("outage_ms", "duplicates"))
+        print(f"| {fault} | {system} | {' | '.join(cells)} |")
 
 
 def _plot(rows: Sequence[Row], systems: Sequence[str], faults: Sequence[str], path: Path) -> None:
@@ -78,10 +92,14 @@ def _run(options: argparse.Namespace) -> None:
     systems, faults = options.systems, options.faults or list(FAULTS)
     rows: list[Row] = []
     RESULTS.parent.mkdir(exist_ok=True)
-    for row in _rows(systems, faults, options.n, options.idle, costs=not options.faults):
+    everything = _rows(systems, faults, options.n, options.idle, costs=not options.faults)
+    for row in _outages(options.n) if options.virtual_mac else everything:
         progress(", ".join(f"{name} {value}" for name, value in row.items()))
         rows.append(row)
         RESULTS.write_text(json.dumps(rows, indent=1))
+    _print_outages(rows)
+    if options.virtual_mac:
+        return
     _print(rows, systems, faults)
     _plot(rows, systems, faults, RESULTS.with_suffix(".png"))
     progress(f"results are in build/{RESULTS.name}, and their plot is beside it")
@@ -92,6 +110,7 @@ def main() -> int:
     parser = argparse.ArgumentParser(prog="bench", description=__doc__, allow_abbrev=False)
     parser.add_argument("--systems", nargs="+", default=list(SYSTEMS), choices=list(SYSTEMS))
     parser.add_argument("--faults", nargs="+", choices=list(FAULTS), help="only these, and no costs")
+    parser.add_argument("--virtual-mac", action="store_true", help="only the outages with a virtual MAC")
     parser.add_argument("--n", type=int, default=5, help="trials for each system and fault")
     parser.add_argument("--idle", type=int, default=300, help="seconds for the CPU time with idle entries")
     options = parser.parse_args()

@@ -60,6 +60,30 @@ vrrp_instance gateway {{
   notify_backup {directory}/backup
 }}
 """
+VMAC = "00:00:5e:00:01:33"
+KEEPALIVED_VMAC = """global_defs {{
+  vrrp_version 3
+}}
+vrrp_sync_group gateway {{
+  group {{
+    lan
+    wan
+  }}
+}}
+""" + "".join(
+    f"""vrrp_instance {name} {{{{
+  interface {link}
+  virtual_router_id 51
+  use_vmac {link}v51
+  priority {{priority}}
+  advert_int 0.1
+  virtual_ipaddress {{{{
+    {{{address}}}/32
+  }}}}
+}}}}
+"""
+    for name, link, address in (("lan", "eth0", "inside"), ("wan", "eth1", "outside"))
+)
 SCRIPTS = {"primary": "cfRB", "backup": "tn"}
 """The options with which conntrackd's example script primary-backup.sh calls it in each state, one after another."""
 
@@ -109,7 +133,7 @@ class Ours(System):
 class Keepalived(System):
     """With conntrackd as its own script sets it up: the standby keeps the entries in a cache until it takes over."""
 
-    direct = "off"
+    direct, configuration = "off", KEEPALIVED
 
     def start(self) -> None:
         routers = self.routers
@@ -146,7 +170,9 @@ class Keepalived(System):
     def _prefer(self, preferred: Router) -> None:
         for router in self.routers.routers:
             priority = 250 if router is preferred else 240  # a high one has a short skew time
-            text = KEEPALIVED.format(priority=priority, inside=INSIDE, outside=OUTSIDE, directory=router.directory)
+            text = self.configuration.format(
+                priority=priority, inside=INSIDE, outside=OUTSIDE, directory=router.directory
+            )
             (router.directory / "use-file").write_text(text)
 
     def _await(self, owner: Router) -> None:
@@ -165,6 +191,25 @@ class KeepalivedAtItsBest(Keepalived):
     direct, drops_stray = "on", True
 
 
+class OursWithVirtualMac(Ours):
+    def start(self) -> None:
+        self.routers.spec["groups"][0]["virtualMAC"] = {"vrid": 51}
+        self.routers.pin_neighbors(VMAC)
+        super().start()
+
+
+class KeepalivedWithVirtualMac(KeepalivedAtItsBest):
+    configuration = KEEPALIVED_VMAC
+
+    def start(self) -> None:
+        self.routers.pin_neighbors(VMAC)
+        super().start()
+
+
+WITH_VIRTUAL_MAC: dict[str, type[System]] = {
+    "vyoscluster-vmac": OursWithVirtualMac,
+    "keepalived-vmac": KeepalivedWithVirtualMac,
+}
 SYSTEMS: dict[str, type[System]] = {
     "vyoscluster": Ours,
     "keepalived": Keepalived,

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import os
+import random
 import socket
 import statistics
 import tempfile
@@ -12,7 +13,7 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
 
-from benchmarks.gateway.systems import SYSTEMS, Ours, System
+from benchmarks.gateway.systems import SYSTEMS, WITH_VIRTUAL_MAC, Ours, System
 from edge.support.gateway import SERVER, gateway
 from edge.support.waiting import wait
 from testbed import netns
@@ -30,12 +31,26 @@ def _there_and_back(system: System) -> None:
     system.move_to(system.routers.routers[0])
 
 
+def _silent_power_off(system: System) -> None:
+    """The switch keeps its entries, as it does for a router behind another switch, or in a virtual machine."""
+    routers = system.routers
+    chains = (
+        f"chain {port} {{ type filter hook ingress device {port} priority 0; policy drop; }};"
+        for port in ("p-r1", "p1-r1")
+    )
+    netns.run(*routers.lan.inside("nft", f"table netdev off {{ {' '.join(chains)} }}"))
+
+
 FAULTS: dict[str, Callable[[System], None]] = {
     "power-off": lambda system: system.routers.power_off(system.routers.routers[0]),
     "kill": lambda system: system.kill(system.routers.routers[0]),
     "switchover": lambda system: system.move_to(system.routers.routers[1]),
     "there-and-back": _there_and_back,
 }
+VIRTUAL_MAC_FAULTS = {"silent power-off": _silent_power_off} | {
+    name: FAULTS[name] for name in ("power-off", "switchover")
+}
+"""After a power-off that the switch notices, it floods the frames, and keepalived's backup forwards them at once."""
 
 
 @contextlib.contextmanager
@@ -45,7 +60,7 @@ def _running(name: str, *, drops_stray: bool = False) -> Iterator[System]:
         tempfile.TemporaryDirectory(prefix="vcb-", dir="/run") as directory,
         gateway(Path(directory), keepaliveInterval=100, deadInterval=300) as routers,
     ):
-        system = SYSTEMS[name](routers)
+        system = (SYSTEMS | WITH_VIRTUAL_MAC)[name](routers)
         routers.load_firewall(drops_stray=drops_stray or system.drops_stray)
         try:
             system.start()
@@ -74,6 +89,19 @@ def survival(name: str, fault: str, connections: int = CONNECTIONS) -> Row:
         "survived": found.survived,
         "stall_ms": stall_ms,
     }
+
+
+def outage(name: str, fault: str) -> Row:
+    """Send a datagram through the routers each millisecond, and count those that a fault loses or duplicates."""
+    with _running(name, drops_stray=True) as system:
+        traffic = system.routers.traffic
+        traffic.probe_s = 0.001
+        time.sleep(1 + random.random() / 10)  # any moment between two heartbeats
+        begun_s, traffic.duplicates = time.monotonic(), 0
+        VIRTUAL_MAC_FAULTS[fault](system)
+        time.sleep(1.5)
+        found = {"outage_ms": round(1000 * traffic.outage_s(begun_s)), "duplicates": traffic.duplicates}
+    return {"trial": "outage", "system": name, "fault": fault, **found}
 
 
 def opening(name: str, fault: str) -> Row:

@@ -57,19 +57,22 @@ class Traffic(threading.Thread):
         self._sent_s: list[float] = []
         self._answered: set[int] = set()
         self._over = threading.Event()
+        self.probe_s = PROBE_S
+        self.duplicates = 0
 
     def run(self) -> None:
         while not self._over.is_set():
             with contextlib.suppress(OSError):  # the client has no route, or its neighbor does not answer
                 self._client.sendto(len(self._sent_s).to_bytes(4), (SERVER, 7))
             self._sent_s.append(time.monotonic())
-            while (left_s := self._sent_s[-1] + PROBE_S - time.monotonic()) > 0:
+            while (left_s := self._sent_s[-1] + self.probe_s - time.monotonic()) > 0:
                 for ready in select.select([self._client, self._server], [], [], left_s)[0]:
                     with contextlib.suppress(OSError):
                         data, sender = ready.recvfrom(4)
                         if ready is self._server:
                             ready.sendto(data, sender)
                         else:
+                            self.duplicates += int.from_bytes(data) in self._answered
                             self._answered.add(int.from_bytes(data))
 
     def stop(self) -> None:
@@ -190,6 +193,11 @@ class Gateway:
         for router in self.routers:
             router.exec("nft", "\n".join([rules, *stray, *more]))
 
+    def pin_neighbors(self, mac: str) -> None:
+        """Let the client and the server ignore announcements: their entries for the gateway are permanent."""
+        for host, link, address in ((self.client, "eth0", INSIDE), (self.server, "eth1", OUTSIDE)):
+            host.ip("neighbor", "replace", address, "lladdr", mac, "dev", link, "nud", "permanent")
+
     def connect(self, count: int, server: str = SERVER, port: int = 7000) -> Connections:
         """Open TCP connections from the client to the server. They end with the network."""
         connections = self.keep(Connections(self.client.place, self.server.place, server, port))
@@ -214,6 +222,8 @@ class Gateway:
             router.process = None
         for link in ("eth0", "eth1"):
             router.ip("address", "flush", "dev", link, "dynamic")
+        for name in router.macvlans():
+            router.ip("link", "del", name)
         router.ip("route", "flush", "table", "all", "protocol", str(PROTOCOL))
         router.exec("conntrack", "-F")
 

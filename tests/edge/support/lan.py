@@ -10,6 +10,7 @@ import collections
 import contextlib
 import dataclasses
 import itertools
+import json
 import os
 import secrets
 import select
@@ -151,6 +152,11 @@ class Router:
 
     def exec(self, *command: str) -> str:
         return netns.run("ip", "netns", "exec", self.place, *command)
+
+    def macvlans(self) -> dict[str, bool]:
+        """Return whether each macvlan is up, by name."""
+        links = json.loads(self.ip("-json", "link", "show", "type", "macvlan"))
+        return {link["ifname"]: "UP" in link["flags"] for link in links if link}
 
     def ask(self, op: str, **fields: Any) -> dict[str, Any] | None:
         try:

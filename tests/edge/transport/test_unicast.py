@@ -18,6 +18,7 @@ from vyos_agent.core.model import UNICAST
 from vyos_agent.edge import socket_filter
 from vyos_agent.edge.process.clock import now
 from vyos_agent.edge.transport import datagrams, unicast
+from vyos_agent.edge.transport.endpoints import Endpoints
 from vyos_agent.edge.transport.multicast import Multicast, open_socket
 from vyos_agent.edge.transport.unicast import Unicast, UnicastPort
 
@@ -33,6 +34,11 @@ def far(own_netns: None) -> Iterator[str]:
         yield name
 
 
+def source(link: object, address: str) -> tuple[str, int] | None:
+    found = own_sources().for_member(address)
+    return None if found is None else (found, 0)
+
+
 class Side:
     """One node with the sockets of two clusters."""
 
@@ -43,8 +49,8 @@ class Side:
 
     def configure(self, *addresses: str, port: int = 694) -> None:
         for unicast_port in self.ports.values():
-            unicast_port.configure(port, {"other": addresses} if addresses else {})
-            unicast_port.address(own_sources().for_member)
+            unicast_port.configure(port, {UNICAST: addresses} if addresses else {})
+            unicast_port.address(source)
 
     def __getitem__(self, cluster: bytes) -> UnicastPort:
         return self.ports[cluster]
@@ -69,7 +75,7 @@ async def take(unicast_port: UnicastPort, count: int = 1) -> list[Datagram]:
 async def test_frame_reaches_only_its_own_cluster_over_each_address(sides: tuple[Side, Side]) -> None:
     near, far = sides
     data, before_ms = frame(), now()
-    assert near[A].send([data])
+    assert near[A].send(UNICAST, [data])
     found = await take(far[A], 2)
     assert [(f.data, f.interface) for f in found] == [(data, UNICAST)] * 2, (
         "the frame must arrive once over IPv4 and once over IPv6"
@@ -78,7 +84,7 @@ async def test_frame_reaches_only_its_own_cluster_over_each_address(sides: tuple
     assert before_ms - 2 <= found[-1].at_ms <= now()
     assert far[B].drain(now()) == ()
     assert far[B].heard_ms is None
-    far[B].send([frame(B)])
+    far[B].send(UNICAST, [frame(B)])
     await until(lambda: B in near.woken)
     await take(near[B])
     assert A not in near.woken
@@ -86,8 +92,8 @@ async def test_frame_reaches_only_its_own_cluster_over_each_address(sides: tuple
 
 async def test_reading_for_one_cluster_loses_no_frame_of_another(sides: tuple[Side, Side]) -> None:
     near, far = sides
-    near[B].send([frame(B)])
-    near[A].send([frame(A)])
+    near[B].send(UNICAST, [frame(B)])
+    near[A].send(UNICAST, [frame(A)])
     await take(far[A], 2)
     await until(lambda: B in far.woken)
     assert len(await take(far[B], 2)) == 2
@@ -116,7 +122,7 @@ async def test_multicast_on_the_same_port_is_another_link(sides: tuple[Side, Sid
     here, remote = open_multicast(), netns.within(far, open_multicast)
     try:
         by_unicast, by_multicast = frame(), frame()
-        near[A].send([by_unicast])
+        near[A].send(UNICAST, [by_unicast])
         here.send({"eth0": [by_multicast]})
         found: list[Datagram] = []
         await until(lambda: found.extend(remote.drain(now())) or found)
@@ -133,7 +139,7 @@ async def test_multicast_on_the_same_port_is_another_link(sides: tuple[Side, Sid
 async def test_flood_of_frames_is_limited(sides: tuple[Side, Side]) -> None:
     near, far = sides
     for _ in range(3 * unicast.QUEUE_MAX):
-        near[B].send([frame(B)])
+        near[B].send(UNICAST, [frame(B)])
     await until(lambda: far[A].drain(now()) or len(far[B].queue) == unicast.QUEUE_MAX)
     far[A].drain(now())
     assert len(far[B].queue) == unicast.QUEUE_MAX
@@ -141,24 +147,24 @@ async def test_flood_of_frames_is_limited(sides: tuple[Side, Side]) -> None:
 
 async def test_missing_member(sides: tuple[Side, Side], caplog: pytest.LogCaptureFixture) -> None:
     near, _ = sides
-    near[A].configure(694, {"gone": ("198.51.100.1",), "there": (FAR4,)})
-    near[A].address(own_sources().for_member)
-    assert near[A].send([frame()]), "sending succeeds if at least one member was reached"
-    near[A].configure(694, {"gone": ("198.51.100.1",)})
-    near[A].address(own_sources().for_member)
-    assert not near[A].send([frame()])
-    assert not near[A].send([frame()])
+    near[A].configure(694, {UNICAST: ("198.51.100.1", FAR4)})
+    near[A].address(source)
+    assert near[A].send(UNICAST, [frame()]), "sending succeeds if at least one member was reached"
+    near[A].configure(694, {UNICAST: ("198.51.100.1",)})
+    near[A].address(source)
+    assert not near[A].send(UNICAST, [frame()])
+    assert not near[A].send(UNICAST, [frame()])
     assert near[A].errors == {"ENETUNREACH": 3}
     assert caplog.text.count("cannot send heartbeats to 198.51.100.1") == 1
     ip("route", "add", "198.51.100.0/24", "dev", "eth0")
-    assert near[A].send([frame()])
+    assert near[A].send(UNICAST, [frame()])
     assert near[A].errors == {"ENETUNREACH": 3}
 
 
 async def test_sockets_are_opened_and_closed_as_needed(sides: tuple[Side, Side]) -> None:
     near, _ = sides
     assert set(udp_sockets()) == {(4, 694), (6, 694)}
-    near[A].configure(700, {"other": (FAR4,)})
+    near[A].configure(700, {UNICAST: (FAR4,)})
     assert set(udp_sockets()) == {(4, 694), (6, 694), (4, 700)}
     near[B].close()
     assert set(udp_sockets()) == {(4, 700)}
@@ -173,7 +179,7 @@ async def test_port_in_use_is_retried(own_netns: None, caplog: pytest.LogCapture
         taken.bind(("0.0.0.0", 694))
         near.configure("127.0.0.2")
         assert udp_sockets() == [(4, 694)], "only the socket of this test may exist"
-        assert not near[A].send([frame()])
+        assert not near[A].send(UNICAST, [frame()])
     await until(udp_sockets)
     assert caplog.text.count("no unicast heartbeats on IPv4 port 694: Address already in use") == 1
     near.hub.close()
@@ -181,7 +187,8 @@ async def test_port_in_use_is_retried(own_netns: None, caplog: pytest.LogCapture
 
 def test_heartbeats_are_sent_only_to_other_members() -> None:
     nodes = {"r1": ("10.0.0.1",), "r2": ("10.0.0.2", "fd00::2"), "r3": ()}
-    assert unicast.others("r1", nodes.items()) == {"r2": ("10.0.0.2", "fd00::2")}
+    endpoints = Endpoints("239.0.0.1", 694, 1, ("eth0",), nodes, True, 1, b"")
+    assert endpoints.targets("r1") == {UNICAST: ("10.0.0.2", "fd00::2")}
 
 
 @pytest.mark.parametrize("count", [1, 3, 64])
