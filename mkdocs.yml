@@ -30,6 +30,7 @@ nav:
   - Use:
       - Getting started: start.md
       - A NAT gateway: gateway.md
+      - A virtual MAC address: virtual-mac.md
       - Your distribution: platforms.md
       - Concepts: concepts.md
       - Fields: fields.md

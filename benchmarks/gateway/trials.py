@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import os
 import random
+import signal
 import socket
 import statistics
 import tempfile
@@ -39,6 +40,9 @@ def _silent_power_off(system: System) -> None:
         for port in ("p-r1", "p1-r1")
     )
     netns.run(*routers.lan.inside("nft", f"table netdev off {{ {' '.join(chains)} }}"))
+    # Otherwise it would release the group, and hold the lock of the kernel that it shares with the other router.
+    for pid in netns.ip("netns", "pids", routers.routers[0].place).split():
+        os.kill(int(pid), signal.SIGSTOP)
 
 
 FAULTS: dict[str, Callable[[System], None]] = {

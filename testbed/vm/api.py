@@ -36,9 +36,9 @@ class Site:
     def __getitem__(self, name: str) -> Machine:
         return self.machines[name]
 
-    def client(self, lan: int, address: str, *, vlan: int | None = None) -> Client:
+    def client(self, lan: int, address: str, *, vlan: int | None = None, to: str = "") -> Client:
         """Return a client on a LAN that asks for an address during a `with` block."""
-        return Client(self._lans[lan], address, vlan=vlan)
+        return Client(self._lans[lan], address, vlan=vlan, to=to)
 
 
 @contextmanager

@@ -54,12 +54,16 @@ class Answer:
 class Client:
     """Asks for an address during a `with` block, by ARP or Neighbor Discovery."""
 
-    def __init__(self, lan: Lan, address: str, *, vlan: int | None = None, interval_ms: int = 100) -> None:
+    def __init__(
+        self, lan: Lan, address: str, *, vlan: int | None = None, interval_ms: int = 100, to: str = ""
+    ) -> None:
+        """`to`: the only MAC address that is asked."""
         self.interval_ms = interval_ms
         self.answers: list[Answer] = []
         self._address = ipaddress.ip_address(address)
         self._lan = lan
-        self._question = _question(self._address, vlan)
+        question = _question(self._address, vlan)
+        self._question = bytes.fromhex(to.replace(":", "")) + question[6:] if to else question
         self._stop = threading.Event()
         self._socket = lan_socket(lan)
         self._socket.settimeout(0.1)

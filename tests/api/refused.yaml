@@ -826,14 +826,14 @@
   model:
   - 'spec.groups[0].rules[0]: a rule needs at least one of from, to and mark'
 
-- breaks: 'spec.groups[]:rule=routes, rules and connectionSync follow the group''s addresses: add an address to services'
+- breaks: 'spec.groups[]:rule=routes, rules, connectionSync and virtualMAC follow the addresses: add an address to services'
   set:
     spec.groups[0].services:
     - ssh
   api:
-  - 'spec.groups[0].services: Invalid value: "object": routes, rules and connectionSync follow the group''s addresses: add an address to services'
+  - 'spec.groups[0].services: Invalid value: "object": routes, rules, connectionSync and virtualMAC follow the addresses: add an address to services'
   model:
-  - 'spec.groups[0].services: routes, rules and connectionSync follow the group''s addresses: add an address to services'
+  - 'spec.groups[0].services: routes, rules, connectionSync and virtualMAC follow the addresses: add an address to services'
 
 - breaks: 'spec:rule=connectionSync.interface must be one of spec.interfaces: heartbeats show the members'' addresses'
   set:
@@ -859,3 +859,79 @@
   - 'spec.groups[0].namespaceSelector.matchExpressions[0].values: Invalid value: "object": In and NotIn need values, and the other operators take none'
   model:
   - 'spec.groups[0].namespaceSelector.matchExpressions[0].values: In and NotIn need values, and the other operators take none'
+
+- breaks: spec.groups[].virtualMAC:rule=at most one of vrid and address can be set
+  set:
+    spec.groups[0].virtualMAC:
+      vrid: 1
+      address: 02:00:00:00:00:01
+  api:
+  - 'spec.groups[0].virtualMAC: Invalid value: "object": at most one of vrid and address can be set'
+  model:
+  - 'spec.groups[0].virtualMAC: at most one of vrid and address can be set'
+
+- breaks: spec.groups[].virtualMAC.address:rule=address must be a unicast MAC address, such as 02:00:00:12:34:56
+  set:
+    spec.groups[0].virtualMAC:
+      address: 01:00:5e:00:00:12
+  api:
+  - 'spec.groups[0].virtualMAC.address: Invalid value: "string": address must be a unicast MAC address, such as 02:00:00:12:34:56'
+  model:
+  - 'spec.groups[0].virtualMAC.address: address must be a unicast MAC address, such as 02:00:00:12:34:56'
+
+- breaks: spec.groups[].virtualMAC.address:rule=address must not be all zeros
+  set:
+    spec.groups[0].virtualMAC:
+      address: 00:00:00:00:00:00
+  api:
+  - 'spec.groups[0].virtualMAC.address: Invalid value: "string": address must not be all zeros'
+  model:
+  - 'spec.groups[0].virtualMAC.address: address must not be all zeros'
+
+- breaks: 'spec:rule=unicastAddresses replaces the node addresses: remove unicast'
+  set:
+    spec.unicast: true
+    spec.unicastAddresses:
+    - node: node1
+      interface: eth0
+      address: 10.0.0.1
+  api:
+  - 'spec.unicast: Invalid value: "object": unicastAddresses replaces the node addresses: remove unicast'
+  model:
+  - 'spec.unicast: unicastAddresses replaces the node addresses: remove unicast'
+
+- breaks: spec.unicastAddresses[].node:rule=a node's name is lower-case letters, digits, '-' and '.', as kubectl get nodes prints it
+  set:
+    spec.unicast: false
+    spec.unicastAddresses:
+    - node: Node_1
+      interface: eth0
+      address: 10.0.0.1
+  api:
+  - 'spec.unicastAddresses[0].node: Invalid value: "string": a node''s name is lower-case letters, digits, ''-'' and ''.'', as kubectl get nodes prints it'
+  model:
+  - 'spec.unicastAddresses[0].node: a node''s name is lower-case letters, digits, ''-'' and ''.'', as kubectl get nodes prints it'
+
+- breaks: 'spec.unicastAddresses[].interface:rule=an interface''s name is 1 to 127 printable ASCII characters without / and :'
+  set:
+    spec.unicast: false
+    spec.unicastAddresses:
+    - node: node1
+      interface: a/b
+      address: 10.0.0.1
+  api:
+  - 'spec.unicastAddresses[0].interface: Invalid value: "string": an interface''s name is 1 to 127 printable ASCII characters without / and :'
+  model:
+  - 'spec.unicastAddresses[0].interface: an interface''s name is 1 to 127 printable ASCII characters without / and :'
+
+- breaks: spec.unicastAddresses[].address:rule=address must be a member's own IPv4 or IPv6 address, without prefix length, and not link-local
+  set:
+    spec.unicast: false
+    spec.unicastAddresses:
+    - node: node1
+      interface: eth0
+      address: fe80::1
+  api:
+  - 'spec.unicastAddresses[0].address: Invalid value: "string": address must be a member''s own IPv4 or IPv6 address, without prefix length, and not link-local'
+  model:
+  - 'spec.unicastAddresses[0].address: address must be a member''s own IPv4 or IPv6 address, without prefix length, and not link-local'

@@ -33,11 +33,16 @@ class Kind:
         """The shared address that a client asks for."""
         return f"10.9.{self.number}.100" if self.ipv4 else f"fd00:9:{self.number}::100"
 
+    @property
+    def virtual_mac(self) -> str:
+        """The virtual MAC address of `address`."""
+        return f"00:00:5e:00:0{1 if self.ipv4 else 2}:33"
+
     def own(self, router: int) -> list[str]:
         """Return a router's own addresses."""
         return [f"10.9.{self.number}.{router}/24"] * self.ipv4 + [f"fd00:9:{self.number}::{router}/64"]
 
-    def manifest(self) -> str:
+    def manifest(self, *, virtual_mac: bool = False) -> str:
         """Return a VyosCluster of r1 and r2.
 
         The intervals are long, because the routers share the processors of a busy machine.
@@ -58,7 +63,8 @@ spec:
   fence: Lifetime
   preSharedSecret: {{value: only-for-tests}}
   groups:
-    - {{name: cluster, primary: r1, secondaries: [r2], autoFailback: false, services: {services}}}
+    - {{name: cluster, primary: r1, secondaries: [r2], autoFailback: false, services: {services},
+       virtualMAC: {"{vrid: 51}" if virtual_mac else "null"}}}
 """
 
 

@@ -35,6 +35,9 @@ class Routers:
 
     def __init__(self, site: Site, clients: dict[Kind, Client], outages: Outages) -> None:
         self.r1, self.r2 = site.machines.values()
+        self.site = site
+        self.virtual_mac = False
+        """Whether `configure` turns it on."""
         self._clients = clients
         self._outages = outages
 
@@ -63,7 +66,7 @@ class Routers:
 
     def _configured(self, machine: Machine) -> bool:
         """Configure a router's daemon. Returns whether it runs."""
-        clusters = [_configuration(kind, machine.name) for kind in KINDS]
+        clusters = [_configuration(kind, machine.name, virtual_mac=self.virtual_mac) for kind in KINDS]
         try:
             answer = self.ask(machine, "configure", clusters=clusters)
         except TestbedError:
@@ -111,6 +114,25 @@ class Routers:
                 MOVE_S,
                 f"only {owner.name} to answer for {kind.address} ({kind.name})",
             )
+
+    def wait_virtual_macs(self, owner: Machine) -> None:
+        """Wait until only this router has macvlans that are up, and each address answers only at its virtual MAC."""
+        for machine in (self.r1, self.r2):
+            count = sum(1 + kind.ipv4 for kind in KINDS) * (machine is owner)
+            wait(
+                lambda m=machine, n=count: m.exec("ip", "-o", "link", "show", "up").count("00:00:5e:") == n,  # type: ignore[misc]
+                MOVE_S,
+                f"{machine.name} to have {count} macvlans up",
+                _POLL_S,
+            )
+        for kind, everyone in self._clients.items():
+            with self.site.client(kind.lan, kind.address, vlan=kind.vlan, to=kind.virtual_mac) as direct:
+                for client in (everyone, direct):
+                    wait(
+                        lambda c=client, k=kind: c.macs(time.monotonic() - QUIET_S) == {k.virtual_mac},  # type: ignore[misc]
+                        MOVE_S,
+                        f"only the virtual MAC to answer for {kind.address} ({kind.name})",
+                    )
 
     def first_claim(self) -> None:
         """Start both routers, and measure the time until each address answers."""
@@ -172,10 +194,10 @@ def processes(machine: Machine) -> list[str]:
     return sorted(machine.exec("cat", "/sys/fs/cgroup/heartbeat/cgroup.procs").split(), key=int)
 
 
-def _configuration(kind: Kind, node: str) -> dict[str, Any]:
+def _configuration(kind: Kind, node: str, *, virtual_mac: bool) -> dict[str, Any]:
     """Return an item of a `configure` request."""
     with tempfile.NamedTemporaryFile("w", suffix=".yaml") as manifest:
-        manifest.write(kind.manifest())
+        manifest.write(kind.manifest(virtual_mac=virtual_mac))
         manifest.flush()
         item = standalone_config.load(Path(manifest.name), node)
     return {"config": node_config.to_dict(item.config), "keys": node_config.to_dict(item.keys)}

@@ -77,6 +77,21 @@ def test_one_cable_of_a_bond(routers: Routers) -> None:
             routers.r1.cable(card, plugged=True)
 
 
+def test_virtual_mac(routers: Routers) -> None:
+    """It is turned on and off while the routers run, and moves with the groups."""
+    routers.give(routers.r1)
+    routers.virtual_mac = True
+    try:
+        routers.configure()
+        routers.wait_virtual_macs(routers.r1)
+        routers.r1.exec("kill", "-KILL", processes(routers.r1)[1])
+        routers.wait_virtual_macs(routers.r2)
+    finally:
+        routers.virtual_mac = False
+        routers.configure()
+    routers.wait_owner(routers.r2)
+
+
 def test_clocks_that_differ_by_an_hour(routers: Routers) -> None:
     routers.r2.exec("date", "--set", "+1 hour")
     try:

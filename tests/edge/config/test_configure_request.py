@@ -91,6 +91,15 @@ def test_two_clusters_with_the_same_address_or_name() -> None:
     assert "edge is listed twice" in found.refused[0].message
 
 
+def test_two_clusters_with_the_same_virtual_mac() -> None:
+    first, other = values.entry(values.config()), second(address="10.0.0.1/24/eth0")
+    for entry in (first, other):
+        entry["config"]["groups"][0]["addresses"][0].update(mac="00:00:5e:00:01:07", interface="eth0")
+    assert [refusal.cluster for refusal in read(first, other).refused] == [other["config"]["cluster"]]
+    other["config"]["groups"][0]["addresses"][0]["interface"] = "eth1"
+    assert read(first, other).refused == ()
+
+
 def test_two_clusters_with_the_same_link_local_address() -> None:
     first = values.entry(values.config("r1", values.group("g", "fe80::1/64/eth0")))
     assert read(first, second(address="fe80::1/64/eth1")).refused == ()

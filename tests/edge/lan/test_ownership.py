@@ -67,7 +67,7 @@ def clock() -> Clock:
 def ownership(stub: Stub, clock: Clock) -> Verifier:
     made = Verifier(
         stub,  # type: ignore[arg-type]
-        stub,  # type: ignore[arg-type]
+        lambda address: stub.announce((address,)),
         "edge",
         beacon=lambda member, interface: None,
         on_change=lambda: None,

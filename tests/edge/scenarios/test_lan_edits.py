@@ -99,6 +99,11 @@ ENDPOINTS = [
     Edit("mcastGroup, to IPv6", put(mcastGroup="ff05::694"), late="r1", late_s=LONG_S),
     Edit("interfaces, another", put(interfaces=["eth1"]), late_s=LONG_S),
     Edit("interfaces, one more in front", put(interfaces=["eth1", "eth0"]), late="r1", late_s=LONG_S),
+    Edit(
+        "unicastAddresses",
+        put(unicastAddresses=[{"node": name, "interface": "eth0", "address": own[0]} for name, own in NODES.items()]),
+        late_s=LONG_S,
+    ),
     Edit("unicast, and another group", put(unicast=True, mcastGroup="239.1.1.2"), late_s=LONG_S),
     Edit("preSharedSecret", put(preSharedSecret={"value": "two"}), late_s=LONG_S),
     Edit(

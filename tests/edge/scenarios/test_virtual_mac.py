@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import contextlib
+import os
 import signal
 import socket
 import struct
+import subprocess
 import time
 from collections.abc import Iterator
 from pathlib import Path
@@ -29,6 +31,16 @@ NAMES = ("eth0v51v4", "eth0v51v6", "eth1v51v4", "eth1v51v6")
 UP, DOWN = dict.fromkeys(NAMES, True), dict.fromkeys(NAMES, False)
 ARP_SETTINGS = ("sysctl", "-n", "net.ipv4.conf.eth0.arp_ignore", "net.ipv4.conf.eth0.arp_announce")
 ETH_P_ALL = 3
+KEEPALIVED = """vrrp_instance edge {{
+  interface eth0
+  virtual_router_id 51
+  use_vmac
+  priority {priority}
+  virtual_ipaddress {{
+    {address}/24
+  }}
+}}
+"""
 
 
 @contextlib.contextmanager
@@ -103,6 +115,7 @@ def test_clients_with_permanent_entries_keep_their_connections(tmp_path: Path) -
             assert former is None or former.macvlans() == DOWN
 
 
+@pytest.mark.rule("ARP-8")
 @pytest.mark.parametrize("rest_s", [5, pytest.param(300, marks=[pytest.mark.e2e_long, pytest.mark.timeout(400)])])
 def test_only_the_owner_uses_the_virtual_mac_and_only_for_the_shared_addresses(tmp_path: Path, rest_s: int) -> None:
     with network(tmp_path) as routers:
@@ -245,3 +258,71 @@ def test_vrrp_router_with_the_same_mac_address_keeps_its_address(tmp_path: Path)
         routers.lan.held_by("r1", address=INSIDE)
         client.ip("link", "set", "vrrp.51", "up")
         wait(lambda: ("Answer", INSIDE, "TwoMACs") in r1.deviations(), "the owner to notice the second one", 60)
+
+
+@pytest.mark.e2e_long
+def test_migration_from_keepalived_never_changes_the_clients_entry(tmp_path: Path) -> None:
+    """The steps of docs/from-keepalived.md."""
+    packages.install(["keepalived"])
+    group = {"services": SERVICES[:1], "maintenance": ["r1", "r2"], "autoFailback": True}
+    with network(tmp_path, group) as routers:
+        (r1, r2), client = routers.routers, routers.client
+        routers.server.ip("route", "replace", "default", "via", "192.168.1.11")
+        for router, priority in ((r1, 150), (r2, 100)):
+            router.exec("sysctl", "-qw", "net.ipv4.conf.all.rp_filter=0")
+            (router.directory / "use-file").write_text(KEEPALIVED.format(priority=priority, address=INSIDE))
+            files = (f"--{option}={router.directory}/{option}" for option in ("use-file", "pid", "vrrp_pid"))
+            routers.run(router, "keepalived", "--dont-fork", "--vrrp", "--no-syslog", *files)
+        wait(routers.traffic.passes, "keepalived")
+        monitor = ["ip", "-n", client.place, "monitor", "neigh"]
+        with subprocess.Popen(monitor, stdout=subprocess.PIPE, text=True) as changes:
+            try:
+                since_s = time.monotonic()
+                for router in (r1, r2):
+                    routers.start(router)
+                routers.lan.all_hear_all()
+                os.kill(int((r2.directory / "pid").read_text()), signal.SIGTERM)
+                wait(lambda: r2.macvlans() == {"eth0v51v4": False}, "keepalived to end on the backup")
+                routers.edit(maintenance=[])
+                wait(lambda: "Routing" in {kind for kind, _, _ in r1.deviations()}, "the master's report")
+                assert routers.traffic.outage_s(since_s) == 0
+                os.kill(int((r1.directory / "pid").read_text()), signal.SIGTERM)
+                routers.settle(r1)
+                client.ip("neighbor", "change", INSIDE, "dev", "eth0", "nud", "probe")
+                time.sleep(2)
+            finally:
+                changes.terminate()
+            lines = [line for line in changes.communicate()[0].splitlines() if line.startswith(f"{INSIDE} ")]
+        print(f"gap: {routers.traffic.outage_s(since_s):.2f} s")
+        assert {line.partition("lladdr ")[2][:17] for line in lines} == {MAC4}
+        assert r1.exec(*ARP_SETTINGS).split() == ["1", "2"]
+
+
+def test_many_macvlans_move_together(tmp_path: Path) -> None:
+    with network(tmp_path) as routers:
+        r1, r2 = routers.routers
+        first = routers.spec["groups"][0]
+        routers.spec["groups"] += [
+            first
+            | {"name": f"g{n}", "virtualMAC": {"vrid": n}, "services": [f"10.{n}.0.1/24/eth0", f"fd10:{n}::1/64/eth0"]}
+            for n in range(1, 32)
+        ]
+        pin(routers)
+        routers.start_all()
+        for fault, owner, former in (
+            (lambda: routers.move_to(r2), r2, r1),
+            (lambda: routers.kill_daemon(r2), r1, None),
+        ):
+            wait(
+                lambda: all(g["state"] in ("Owner", "Standby") for r in (r1, r2) for g in r.cluster()["groups"]), "rest"
+            )
+            time.sleep(1)
+            since_s = time.monotonic()
+            fault()
+            wait(lambda: sum(owner.macvlans().values()) == 66, "the new owner's macvlans")  # noqa: B023 - called here
+            wait(lambda: former is None or list(former.macvlans().values()) == [False] * 66, "the former's")  # noqa: B023
+            routers.settle(owner)
+            time.sleep(0.5)
+            print(f"outage {routers.traffic.outage_s(since_s):.2f} s")
+        assert not any(r2.macvlans().values())
+        assert [move["reason"] for move in r1.moves() if move["reason"] == "AddFailed"] == []

@@ -5,11 +5,13 @@ import ipaddress
 
 import pytest
 
+from vyos_api import node_config_render
+from vyos_api.models import v1alpha1
 from vyos_operator import plan
 from vyos_operator.kube import resources
 from vyos_operator.kube.cache import Store
 from vyos_operator.settings import Settings
-from vyos_operator.spec import node_addresses
+from vyos_operator.spec import address_conflicts, node_addresses
 from vyos_operator.spec.node_addresses import UsedAddresses
 
 from ..worlds import NOW, cluster, conditions, group, message, working, world
@@ -106,3 +108,19 @@ def test_node_address_change_reconciles_the_clusters_that_request_it() -> None:
     marked.clear()
     store.drop(resources.NODES, None, "node9", "node9")
     assert marked == ["edge"]
+
+
+def test_virtual_mac_of_an_older_cluster_is_refused() -> None:
+    def with_mac(name: str, address: str) -> dict[str, object]:
+        body = cluster({**group(), "services": [address], "virtualMAC": {"vrid": 7}})
+        return {**body, "metadata": {**body["metadata"], "name": name}}
+
+    theirs = address_conflicts.places(
+        node_config_render.render(v1alpha1.parse(with_mac("old", "10.0.0.1/24/eth0")), "node1")
+    )
+    older = (address_conflicts.AddressRequest("old", "2000", theirs, theirs),)
+    done = plan.plan_for(world(with_mac("edge", "10.0.0.2/24/eth0"), other_claims=older))
+    assert conditions(done)["Accepted"] == ("False", "AddressConflict")
+    assert message(done, "Accepted").startswith("spec.groups[0].virtualMAC: ")
+    done = plan.plan_for(world(with_mac("edge", "10.0.0.2/24/eth1"), other_claims=older))
+    assert conditions(done)["Accepted"][0] == "True"

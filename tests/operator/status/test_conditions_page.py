@@ -85,6 +85,7 @@ DEVIATION = st.tuples(
             "NoAnswer",
             "TwoMACs",
             "WrongMAC",
+            "VirtualMACDropped",
             "Refused",
             "Burning",
             "Occupied",

@@ -87,7 +87,7 @@ def _family(spec: Spec) -> Iterator[Advice]:
     for text in (text for group_ in spec.groups for text in group_.services):
         if isinstance(address := services.parse(text), Address):
             found.setdefault(address.interface, set()).add(ipaddress.ip_address(address.ip).version)
-    if spec.unicast or any(found.get(name) != {shown} for name in spec.interfaces):
+    if spec.unicast or spec.unicast_addresses or any(found.get(name) != {shown} for name in spec.interfaces):
         return
     names = ", ".join(spec.interfaces)
     text = (

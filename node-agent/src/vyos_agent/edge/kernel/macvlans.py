@@ -33,8 +33,6 @@ ON_PARENT = {"arp_ignore": 1, "arp_announce": 2}
 learn its MAC address from both."""
 ON_MACVLAN = {"arp_ignore": 1, "rp_filter": 2, "promote_secondaries": 1}
 """The route back to a client may use the real interface, which a strict reverse-path filter would not accept."""
-DOOMED = 0x76796F73
-"""The link group ("vyos") in which macvlans are deleted together: each request takes the kernel about 30 ms."""
 
 _lock = threading.Lock()
 """Clusters and the sweep share the settings of the real interfaces."""
@@ -106,11 +104,15 @@ class Macvlans:
         self._up.add(index)
 
     def set_down_unless(self, kernel: Kernel, addresses: Iterable[Entry]) -> None:
-        """Set the macvlans down that have none of these addresses."""
-        for index in self._up and self._up.difference(entry.index for entry in addresses):
+        """Set the macvlans down that have none of these addresses. Many are deleted; `prepare` creates them again."""
+        unused = self._up and self._up.difference(entry.index for entry in addresses)
+        if len(unused) > rtnetlink.DOWN_MAX:
+            with _lock, contextlib.suppress(OSError):
+                _delete(kernel, [link for link in self._links.values() if link.index in unused])
+        for index in unused:
             with contextlib.suppress(OSError):  # the kernel refuses only if it has been deleted
                 kernel.change([rtnetlink.switching(index, up=False)])
-            self._up.discard(index)
+        self._up = self._up - unused
 
     def remove_unwanted(self, kernel: Kernel) -> None:
         """Delete the macvlans that `prepare` was not asked for, once they are down."""
@@ -203,9 +205,7 @@ def _delete(kernel: Kernel, links: Collection[Link]) -> None:
     """Delete macvlans of ours, and restore the settings of each real interface that has no other."""
     if not links:
         return
-    group = [("IFLA_GROUP", DOOMED)]
-    doom = [encode(ifinfmsg(), rtnl.RTM_SETLINK, 0, {"index": link.index}, group) for link in links]
-    kernel.change([*doom, encode(ifinfmsg(), rtnl.RTM_DELLINK, 0, {"index": 0}, group)])
+    kernel.change(rtnetlink.deletion(frozenset(link.index for link in links)))
     in_use = {mark.parent for link in kernel.macvlans() if (mark := _mark(link))}
     for mark in {mark for link in links if (mark := _mark(link)) and mark.parent not in in_use}:
         former = {"arp_ignore": mark.arp_ignore, "arp_announce": mark.arp_announce}

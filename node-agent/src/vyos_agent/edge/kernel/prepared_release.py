@@ -124,11 +124,12 @@ class PreparedRelease:
         return True
 
     def _encode(self) -> None:
-        in_use = {e.index for e in self._entries if e.place in self._kept}
+        unused = self._macvlans - {e.index for e in self._entries if e.place in self._kept}
+        down = [rtnetlink.switching(index, up=False) for index in unused]
         self._requests = (
             *rtnetlink.object_removals(found for group in self._groups for found in self._objects.get(group, ())),
             *(rtnetlink.removal(e) for e in self._entries if e.place not in self._kept),
-            *(rtnetlink.switching(index, up=False) for index in self._macvlans - in_use),
+            *(down if len(down) <= rtnetlink.DOWN_MAX else rtnetlink.deletion(unused)),
         )
 
     def _write(self) -> None:

@@ -35,6 +35,10 @@ READY = IFF_UP | IFF_RUNNING | IFF_LOWER_UP
 """Administratively up, operationally up (RFC 2863) and with a carrier."""
 IPV4_SETTINGS = {"forwarding": 1, "rp_filter": 8, "arp_announce": 18, "arp_ignore": 19, "promote_secondaries": 20}
 """The settings of an interface that this daemon changes, and their numbers in linux/ip.h."""
+DOWN_MAX = 8
+"""More macvlans are deleted instead of set down: the kernel needs 13 ms to set one down, and 60 ms to delete 64."""
+DOOMED = 0x76796F73
+"""The link group ("vyos") in which macvlans are deleted together."""
 RTEXT_FILTER_SKIP_STATS = 8
 ARPHRD_ETHER, ARPHRD_LOOPBACK = 1, 772
 
@@ -245,6 +249,14 @@ def no_link_local(index: int) -> bytes:
 def switching(index: int, *, up: bool) -> bytes:
     """Encode the request that sets an interface up or down."""
     return encode(ifinfmsg(), rtnl.RTM_SETLINK, 0, {"index": index, "flags": IFF_UP * up, "change": IFF_UP})
+
+
+@functools.lru_cache(maxsize=256)
+def deletion(indexes: frozenset[int]) -> tuple[bytes, ...]:
+    """Encode the requests that delete interfaces together."""
+    group = [("IFLA_GROUP", DOOMED)]
+    doom = [encode(ifinfmsg(), rtnl.RTM_SETLINK, 0, {"index": index}, group) for index in indexes]
+    return (*doom, encode(ifinfmsg(), rtnl.RTM_DELLINK, 0, {"index": 0}, group))
 
 
 class _Settings(nlmsg):  # type: ignore[misc]  # pyroute2 has no types
