@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import contextlib
 import os
-import random
 import signal
 import socket
 import statistics
@@ -22,6 +21,7 @@ from testbed import netns
 Row = dict[str, Any]
 CONNECTIONS = 15_000
 FLOWS, FLOWS_PER_S = 200_000, 20_000
+ETH_P_ALL, VRRP = 3, 112
 REST_S = 2
 """The time that each system gets to copy the last connections, and between two moves."""
 
@@ -100,12 +100,25 @@ def outage(name: str, fault: str) -> Row:
     with _running(name, drops_stray=True) as system:
         traffic = system.routers.traffic
         traffic.probe_s = 0.001
-        time.sleep(1 + random.random() / 10)  # any moment between two heartbeats
+        time.sleep(1)
+        netns.within(system.routers.lan.place, _await_heartbeat)
         begun_s, traffic.duplicates = time.monotonic(), 0
         VIRTUAL_MAC_FAULTS[fault](system)
         time.sleep(1.5)
         found = {"outage_ms": round(1000 * traffic.outage_s(begun_s)), "duplicates": traffic.duplicates}
     return {"trial": "outage", "system": name, "fault": fault, **found}
+
+
+def _await_heartbeat() -> None:
+    """Wait for the first router's next heartbeat. A fault at a random moment would hide differences below 30 ms."""
+    with socket.socket(socket.AF_PACKET, socket.SOCK_RAW, 0) as sock:
+        sock.settimeout(1)
+        sock.bind(("p-r1", ETH_P_ALL))
+        while True:
+            frame, (_, _, direction, _, _) = sock.recvfrom(64)
+            is_heartbeat = frame[:3] == b"\x01\x00\x5e" and frame[23] in (socket.IPPROTO_UDP, VRRP)
+            if is_heartbeat and direction != socket.PACKET_OUTGOING:
+                return
 
 
 def opening(name: str, fault: str) -> Row:

@@ -102,6 +102,7 @@ def test_api_server_defaults_match_the_models(client: Client) -> None:
         "announcements": {"count": 5, "interval": "200ms", "refresh": "60s"},
         "onCordon": "Ignore",
         "unicast": False,
+        "unicastAddresses": [],
         "placement": "Ordered",
         "paused": False,
         "quorum": "None",

@@ -47,6 +47,7 @@ spec:
 CLEAN = SECRET + CLUSTER
 SIX = CLEAN.replace("[eth0, eth1]", "[eth0]").replace("        - 192.168.0.123/24/eth0\n", "")
 """A cluster without IPv4 addresses."""
+VIRTUAL = CLEAN.replace("      services:", "      virtualMAC: {vrid: 51}\n      services:")
 OTHER = "---\n" + CLUSTER.replace("edge}", "lab}").replace("[node2, node3]", "[node4]")
 
 
@@ -211,6 +212,7 @@ ADVICE = [
         SIX.replace("fe80::1/64", "192.168.0.1/24").replace("1s\n", "1s\n  mcastGroup: ff05::4:2\n"),
         "12:3: .*mcastGroup: ff05::4:2 is IPv6, and all addresses on eth0 are IPv4: ",
     ),
+    (AdviceRule.MACVLAN_NAME, VIRTUAL.replace("24/eth0", "24/enp1s0f0.100"), ".*virtualMAC: .* enp1s0f0.100"),
     (AdviceRule.MISSING_SECRET, CLUSTER, "9:5: .*secretKeyRef: the Secret edge-psk is not in these files"),
     (
         AdviceRule.SECRET_NAMESPACE,
@@ -295,6 +297,7 @@ NO_ADVICE = [
         CLEAN + OTHER.replace("192.168.0.123/", "192.168.0.12/").replace("64/eth0", "64/eth1"),
     ),
     (AdviceRule.MISSING_SECRET, CLUSTER + "---\n" + SECRET),
+    (AdviceRule.MACVLAN_NAME, VIRTUAL),
     (AdviceRule.MCAST_FAMILY, CLEAN),
     (AdviceRule.MCAST_FAMILY, SIX.replace("[eth0]", "[eth0, eth1]")),
     (AdviceRule.MCAST_FAMILY, SIX.replace("1s\n", "1s\n  unicast: true\n")),

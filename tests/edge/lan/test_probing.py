@@ -28,6 +28,7 @@ from vyos_agent.edge.lan import listener as neighbours
 from vyos_agent.edge.lan.listener import NeighborListener, NeighborQuery
 from vyos_agent.edge.lan.prober import ClusterProbes, Prober, Role, WrongAnswer
 from vyos_api.node_config import Address
+from vyos_api.states_and_reasons import VerifiedReason
 
 pytestmark = [pytest.mark.netns, pytest.mark.usefixtures("own_netns")]
 
@@ -475,4 +476,4 @@ async def test_socket_filter_for_many_addresses(lan: Lan) -> None:
 
 
 def test_names_of_the_results() -> None:
-    assert [str(a) for a in WrongAnswer] == ["NoAnswer", "WrongMAC", "TwoMACs"]
+    assert {str(a) for a in WrongAnswer} <= set(VerifiedReason)

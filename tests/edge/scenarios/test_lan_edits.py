@@ -324,7 +324,7 @@ def form(address: Address) -> tuple[str, int, str, str]:
     covered = ipaddress.ip_address(address.ip) in ipaddress.ip_network(f"192.168.{interface[-1]}.0/24")
     network = ipaddress.ip_interface(f"{address.ip}/{32 if covered else address.prefix}").network
     default = str(network.broadcast_address) if network.version == 4 and network.num_addresses > 2 else ""
-    return (address.ip, network.prefixlen, interface, address.broadcast or default)
+    return (address.ip, network.prefixlen, str(address.device), address.broadcast or default)
 
 
 def in_kernel(router: Router, addresses: tuple[Address, ...]) -> set[tuple[str, int, str, str]]:

@@ -55,8 +55,9 @@ def test_edits_of_the_addresses_move_nothing_although_one_member_is_late(tmp_pat
         for number, router in enumerate(routers.routers, 1):
             router.ip("address", "add", f"10.7.0.{number}/24", "dev", "eth0")
         routers.start_all()
-        for forms in ({"eth0": FORMS["eth0"]}, {"eth0": "10.7.0.{}"}, {}):
-            routers.spec["unicastAddresses"] = addresses(forms)
+        first, second = addresses({"eth0": FORMS["eth0"]}), addresses({"eth0": "10.7.0.{}"})
+        for listed in (first, [first[0], second[1]], second, []):
+            routers.spec["unicastAddresses"] = listed
             routers.generation += 1
             routers.reload(r2)
             frames = r2.frames()

@@ -173,6 +173,8 @@ def test_live_edits_keep_the_traffic_and_leave_nothing(tmp_path: Path) -> None:
         for router in routers.routers:
             router.ip("address", "flush", "dev", "eth1", "scope", "global")
             router.exec("sysctl", "-qw", "net.ipv4.conf.eth0.arp_announce=1")
+        r1.ip("address", "add", "10.5.0.1/24", "dev", "eth1")
+        routers.server.ip("route", "add", "10.5.0.1", "dev", "eth1")
         routers.start_all()
         real, since_s = neighbor(client, INSIDE), time.monotonic()
         for setting, mac, device in (
@@ -186,6 +188,7 @@ def test_live_edits_keep_the_traffic_and_leave_nothing(tmp_path: Path) -> None:
             routers.settle(r1)
             assert neighbor(routers.server, OUTSIDE) == mac or setting is None
             r1.ip("neighbor", "flush", "all")
+            routers.server.exec("ping", "-c1", "-w10", "10.5.0.1")  # its answer leaves through another interface
             talk(pair(routers, client, routers.server, (SERVER6, 80 + routers.generation)))
         assert routers.lan.watcher.without_holder_s(INSIDE, since_s) == 0
         for router in (r1, r2):
@@ -203,12 +206,16 @@ def test_what_other_programs_change_is_repaired_and_what_a_run_leaves_is_removed
             (r1, "ip link set eth1v51v4 down"),
             (r1, "sysctl -qw net.ipv4.conf.eth0v51v4.rp_filter=1"),
             (r2, "ip link set eth0v51v6 up"),
+            (r2, "ip link set eth0v51v4 name other"),
+            (r1, "ip link set eth0 mtu 9000"),
         ):
             router.exec(*command.split())
             wait(lambda: (r1.macvlans(), r2.macvlans()) == (UP, DOWN), f"the repair of {command}")
             time.sleep(0.3)
             routers.settle(r1)
+        wait(lambda: "mtu 9000" in r1.ip("link", "show", "eth0v51v4"), "the MTU to follow")
         r2.end()
+        assert r2.exec("sysctl", "-n", "net.ipv4.conf.eth0.rp_filter").strip() == "0"
         assert (r2.macvlans(), r2.exec(*ARP_SETTINGS).split()) == ({}, ["0", "0"])
         r1.end(signal.SIGKILL)
         routers.spec["groups"][0]["virtualMAC"] = None
@@ -231,6 +238,10 @@ def test_member_without_the_macvlan_ranks_lower_and_serves_with_its_real_address
         r1.ip("link", "del", "vrrp.51")
         wait(lambda: neighbor(routers.client, INSIDE) == MAC4, "the virtual MAC address")
         wait(lambda: "Routing" not in {kind for kind, _, _ in r1.deviations()}, "the end of the refusal")
+        r1.exec("sysctl", "-qw", "net.ipv4.conf.all.arp_filter=1")  # the kernel sends no event for that
+        wait(lambda: any("arp_filter" in text for _, text, _ in r1.deviations()), "the report")
+        routers.client.ip("neighbor", "flush", "all")
+        routers.client.exec("ping", "-c1", "-w10", SERVER)
 
 
 @pytest.mark.parametrize(("hook", "field"), [("egress", "daddr"), ("ingress", "saddr")])
@@ -296,6 +307,15 @@ def test_migration_from_keepalived_never_changes_the_clients_entry(tmp_path: Pat
         print(f"gap: {routers.traffic.outage_s(since_s):.2f} s")
         assert {line.partition("lladdr ")[2][:17] for line in lines} == {MAC4}
         assert r1.exec(*ARP_SETTINGS).split() == ["1", "2"]
+
+
+def test_owner_does_not_take_its_own_frames_for_those_of_another_host(tmp_path: Path) -> None:
+    with network(tmp_path, announcements={"refresh": "1s"}) as routers:
+        chain = f'chain c {{ type filter hook ingress device p-r1 priority 0; ether saddr {MAC4} dup to "p-r1"; }}'
+        netns.run(*routers.lan.inside("nft", f"table netdev echo {{ {chain}; }}"))
+        routers.start_all()
+        time.sleep(5)
+        assert routers.routers[0].deviations() == []
 
 
 def test_many_macvlans_move_together(tmp_path: Path) -> None:

@@ -35,6 +35,7 @@ class AdviceRule(enum.StrEnum):
     ADDRESS_COLLISION = "address-collision"
     FEW_KEEPALIVES = "few-keepalives"
     FREQUENT_RENEWALS = "frequent-renewals"
+    MACVLAN_NAME = "macvlan-name"
     MEASURED_GAP = "measured-gap"
     MCAST_FAMILY = "mcast-family"
     MISSING_SECRET = "missing-secret"  # noqa: S105 - a rule's name
@@ -162,6 +163,11 @@ def _first_ms(keepalive_ms: int) -> int:
 
 
 def _group(at: str, group: Group) -> Iterator[Advice]:
+    for interface in sorted(
+        {a.interface for a in group.rendered_addresses("") if a.interface and not str(a.device).startswith(a.interface)}
+    ):
+        text = f"the macvlan's name loses the beginning of {interface}, so firewall rules for {interface}* miss it"
+        yield Advice(f"{at}.virtualMAC", AdviceRule.MACVLAN_NAME, f"{text}; match the link group, or shorten the name")
     if len(group.monitors) == 1:
         text = f"{group.monitors[0]} alone decides whose uplink works; name a second monitor, best of another path"
         yield Advice(f"{at}.monitors", AdviceRule.SINGLE_MONITOR, text)

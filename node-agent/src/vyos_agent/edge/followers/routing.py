@@ -29,6 +29,8 @@ logger = logging.getLogger(__name__)
 GRACE_MS = 2_000
 """How long a refusal must last before it counts. A host service of the group may still be creating the interface."""
 RETRY_S = 2.0
+REVIEW_S = 10.0
+"""How often the macvlans are checked without a cause. The kernel sends no event when a setting for ARP changes."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -53,8 +55,11 @@ class RoutingFollower(Follower):
         self._refusals: dict[str, _Refusal] = {}
         """Those that count, by group."""
         self._timer: asyncio.TimerHandle | None = None
+        self._review_timer: asyncio.TimerHandle | None = None
 
     def configure(self) -> list[Refused]:
+        if self._review_timer is None:
+            self._review_later()
         return [Refused(frozenset(self._refusals))] if self._judge() else []
 
     def observe(self, notice: Notice) -> None:
@@ -73,8 +78,16 @@ class RoutingFollower(Follower):
                 yield Deviation(DeviationKind.ROUTING, found.text, "Refused", group, why)
 
     async def close(self, *, keep: bool) -> None:
-        if self._timer is not None:
-            self._timer.cancel()
+        for timer in filter(None, (self._timer, self._review_timer)):
+            timer.cancel()
+
+    def _review_later(self) -> None:
+        wanted = self._member.desired.core.macvlans
+        self._review_timer = asyncio.get_running_loop().call_later(REVIEW_S, self._review) if wanted else None
+
+    def _review(self) -> None:
+        self._try_again()
+        self._review_later()
 
     def _retry(self) -> None:
         self._timer = asyncio.get_running_loop().call_later(RETRY_S, self._retry) if self._since_ms else None

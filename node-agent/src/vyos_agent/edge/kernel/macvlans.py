@@ -23,7 +23,7 @@ from vyos_agent.edge.kernel import rtnetlink
 from vyos_agent.edge.kernel.netlink_socket import encode
 from vyos_agent.edge.kernel.prepared_release import PreparedRelease
 from vyos_agent.edge.kernel.rtnetlink import Entry, Kernel, Link, Put
-from vyos_api.node_config import Address, Macvlan, is_link_local
+from vyos_api.node_config import VRRP_MACS, Address, Macvlan, is_link_local
 from vyos_api.runtime.log_format import About
 
 logger = logging.getLogger(__name__)
@@ -33,6 +33,11 @@ ON_PARENT = {"arp_ignore": 1, "arp_announce": 2}
 learn its MAC address from both."""
 ON_MACVLAN = {"arp_ignore": 1, "rp_filter": 2, "promote_secondaries": 1}
 """The route back to a client may use the real interface, which a strict reverse-path filter would not accept."""
+STRICT, LOOSE = 1, 2
+"""Values of rp_filter. The higher one of an interface's and that of `all` counts."""
+ALL = "/proc/sys/net/ipv4/conf/all/{}"
+TOLERATED = {"arp_filter": 0, "arp_ignore": 1}
+"""With higher values for `all`, which no interface can override, a macvlan does not answer the clients' ARP."""
 
 _lock = threading.Lock()
 """Clusters and the sweep share the settings of the real interfaces."""
@@ -44,15 +49,16 @@ class Mark(NamedTuple):
     parent: int
     arp_ignore: int
     arp_announce: int
+    rp_filter: int
 
     @property
     def alias(self) -> str:
         """The text that `ip link` shows."""
-        return "vyos-cluster: interface {} had arp_ignore={} arp_announce={}".format(*self)
+        return "vyos-cluster: interface {} had arp_ignore={} arp_announce={} rp_filter={}".format(*self)
 
 
 def _mark(link: Link) -> Mark | None:
-    found = re.fullmatch(r"vyos-cluster: interface (\d+) had arp_ignore=(\d+) arp_announce=(\d+)", link.details.alias)
+    found = re.fullmatch(r"vyos-cluster: interface (\d+) had \w+=(\d+) \w+=(\d+) \w+=(\d+)", link.details.alias)
     return Mark(*map(int, found.groups())) if found else None
 
 
@@ -77,6 +83,9 @@ class Macvlans:
         devices: dict[str, Link | None] = {}
         with _lock:
             existing = kernel.macvlans()
+            if renamed := [link for link in existing if link.index in self.indexes and link.name not in self._links]:
+                _delete(kernel, renamed)
+                existing = kernel.macvlans()
             names = self._wanted | self._links.keys()
             self._links = {link.name: link for link in existing if link.name in names and _mark(link)}
             for each in sorted(wanted):
@@ -152,6 +161,9 @@ class Macvlans:
                 raise OSError(
                     errno.EADDRINUSE, f"{other.name} has this MAC address, and does not belong to VyosCluster"
                 )
+        for name, most in TOLERATED.items():
+            if not wanted.mac.startswith(VRRP_MACS[6]) and (value := _of_all(name)) > most:
+                raise OSError(errno.EINVAL, f"net.ipv4.conf.all.{name} is {value}: set it to {most}")
         if link is not None and (link.mac != mac or link not in beside):
             _delete(kernel, [self._links.pop(link.name)])
             link = None
@@ -162,7 +174,14 @@ class Macvlans:
         # Each time, because udev applies the node's sysctl files to a new interface a moment after its creation.
         forwarding = {"forwarding": parent.details.ipv4.get("forwarding", 0)}
         on_parent = ON_PARENT | ({"arp_ignore": 2} if parent.details.ipv4.get("arp_ignore") == 2 else {})  # stricter
-        kernel.change([*_changes(link, ON_MACVLAN | forwarding), *_changes(parent, on_parent)])
+        if max(_of_all("rp_filter"), parent.details.ipv4.get("rp_filter", 0)) == STRICT:
+            on_parent["rp_filter"] = LOOSE  # the route back may use the macvlan, if that has the subnet
+        changes = [*_changes(link, ON_MACVLAN | forwarding), *_changes(parent, on_parent)]
+        if link.details.mtu != parent.details.mtu:  # the kernel only lowers it
+            changes += [
+                encode(ifinfmsg(), rtnl.RTM_SETLINK, 0, {"index": link.index}, [("IFLA_MTU", parent.details.mtu)])
+            ]
+        kernel.change(changes)
         return link
 
 
@@ -178,8 +197,7 @@ def sweep(kernel: Kernel, named: Iterable[Macvlan]) -> list[str]:
 def _create(kernel: Kernel, wanted: Macvlan, parent: Link, existing: Iterable[Link]) -> Link:
     if kernel.link(wanted.name) is not None:
         raise OSError(errno.EEXIST, f"{wanted.name} exists, and does not belong to VyosCluster")
-    settings = parent.details.ipv4
-    first = Mark(parent.index, settings.get("arp_ignore", 0), settings.get("arp_announce", 0))
+    first = Mark(parent.index, *(parent.details.ipv4.get(name, 0) for name in Mark._fields[1:]))
     mark = next((found for link in existing if (found := _mark(link)) and found.parent == parent.index), first)
     # In the mode private, the kernel would hide the frames of a second owner from the real interface.
     kind = [("IFLA_INFO_KIND", "macvlan"), ("IFLA_INFO_DATA", {"attrs": [("IFLA_MACVLAN_MODE", "bridge")]})]
@@ -208,8 +226,13 @@ def _delete(kernel: Kernel, links: Collection[Link]) -> None:
     kernel.change(rtnetlink.deletion(frozenset(link.index for link in links)))
     in_use = {mark.parent for link in kernel.macvlans() if (mark := _mark(link))}
     for mark in {mark for link in links if (mark := _mark(link)) and mark.parent not in in_use}:
-        former = {"arp_ignore": mark.arp_ignore, "arp_announce": mark.arp_announce}
+        former = dict(zip(Mark._fields[1:], mark[1:], strict=True))
         kernel.change([rtnetlink.ipv4_change(mark.parent, former)])
+
+
+def _of_all(name: str) -> int:
+    with open(ALL.format(name)) as file:
+        return int(file.read())
 
 
 def _changes(link: Link, wanted: Mapping[str, int]) -> list[bytes]:

@@ -55,6 +55,7 @@ class Details:
     """Of a macvlan: the index of the interface below it."""
     master: int = 0
     group: int = 0
+    mtu: int = 0
     alias: str = ""
     ipv4: Mapping[str, int] = dataclasses.field(default_factory=dict, hash=False)
     """The values of IPV4_SETTINGS."""
@@ -386,6 +387,7 @@ def _link(answer: bytes) -> Link:
                 else 0,
                 master=link.get_attr("IFLA_MASTER") or 0,
                 group=link.get_attr("IFLA_GROUP") or 0,
+                mtu=link.get_attr("IFLA_MTU") or 0,
                 alias=os.fsdecode(link.get_attr("IFLA_IFALIAS") or ""),
                 ipv4={name: inet[name] for name in IPV4_SETTINGS} if inet else {},
             ),

@@ -54,6 +54,8 @@ class NeighborReply(NamedTuple):
 
     ip: IpAddress
     mac: bytes
+    receiver: bytes
+    """The frame's destination."""
 
 
 class NeighborListener:
@@ -128,7 +130,7 @@ def _arp(data: bytes) -> NeighborReply | None:
     if len(data) < ETHERNET + announcer.ARP.size:
         return None
     ip = ipaddress.IPv4Address(data[ARP_SENDER_IP : ARP_SENDER_IP + 4])
-    return NeighborReply(ip, data[ARP_SENDER_MAC : ARP_SENDER_MAC + 6])
+    return NeighborReply(ip, data[ARP_SENDER_MAC : ARP_SENDER_MAC + 6], data[:6])
 
 
 def _na(data: bytes) -> NeighborReply | None:
@@ -138,7 +140,7 @@ def _na(data: bytes) -> NeighborReply | None:
     option = data[NA_OPTIONS : NA_OPTIONS + 8]
     if len(option) == 8 and option[:2] == bytes([announcer.TARGET_LINK_LAYER_ADDRESS, 1]):
         mac = option[2:]
-    return NeighborReply(ip, mac)
+    return NeighborReply(ip, mac, data[:6])
 
 
 def _open(kind: int, index: int) -> socket.socket:

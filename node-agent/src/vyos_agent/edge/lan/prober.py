@@ -422,6 +422,8 @@ class Prober:
             _add_limited(probe.owners, reply.mac)
         if reply.ip != probe.ip or reply.mac == link.mac or (reply.mac != probe.mac and reply.mac in ours()):
             return
+        if probe.role.mine and reply.mac == probe.mac and reply.receiver != link.mac:
+            return  # it may be this owner's own frame, which the LAN has returned
         _add_limited(probe.heard, reply.mac)
         at_ms = self._clock()
         if probe.role.mine and at_ms - probe.since_ms >= FIRST_MS:

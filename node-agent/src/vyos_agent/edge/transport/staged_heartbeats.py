@@ -172,7 +172,11 @@ class StagedHeartbeats:
             return frames
         found = [f for f in frames if not self._is_former(f.data)]
         for each in self._former:
-            taken = (each.taken(frame, self.core) for frame in each.heartbeats.drain(at_ms))
+            taken = (
+                each.taken(frame, self.core)
+                for frame in each.heartbeats.drain(at_ms)
+                if not self._is_current(frame, each)
+            )
             found += [frame for frame in taken if frame is not None]
         return tuple(sorted(found, key=lambda f: f.at_ms))
 
@@ -264,6 +268,14 @@ class StagedHeartbeats:
     def _number(self) -> None:
         core, former = self._desired.core, self.former_links
         self.core = dataclasses.replace(core, interfaces=(*core.interfaces, *former), former=former)
+
+    def _is_current(self, frame: Datagram, former: Former) -> bool:
+        """Return whether the current endpoints take a unicast frame, too: a member's address has not changed."""
+        now = self._endpoints
+        if frame.interface not in former.endpoints.addresses or former.endpoints.port != now.port:
+            return False
+        listed = frame.source in now.addresses.get(str(frame.interface), {}).values()
+        return listed and _opens(frame.data, self.core.keyring) and frame.data[LINK] == now.links.index(frame.interface)
 
     def _is_former(self, data: bytes) -> bool:
         """Return whether a frame that arrived at the current endpoints is sealed with a former key."""
