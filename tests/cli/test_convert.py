@@ -13,6 +13,7 @@ from hypothesis import strategies as st
 from typer.testing import CliRunner, Result
 
 from vyos_api.manifests import yaml_writer
+from vyos_api.models.connection_sync import ConnectionSync
 from vyos_api.models.v1alpha1 import parse
 from vyos_cluster.__main__ import app
 
@@ -34,6 +35,13 @@ SEED = """cluster {
 """
 GROUP = "set cluster group g primary a\nset cluster group g secondary b\nset cluster group g service ssh\n"
 BASE = f"set cluster interface eth0\nset cluster pre-shared-secret x\n{GROUP}"
+SCRIPT = """#!/bin/vbash
+if [ "$(id -g -n)" != 'vyattacfg' ] ; then
+    exec sg vyattacfg -c "/bin/vbash $(readlink -f $0) $@"
+fi
+source /opt/vyatta/etc/functions/script-template
+configure
+"""
 
 
 def run(text: str | bytes, *options: str) -> Result:
@@ -63,6 +71,10 @@ ACCEPTED = [
     (SEED.replace("\n", "\r\n"), "keepaliveInterval", 5000),
     ("\ufeff" + SEED, "keepaliveInterval", 5000),
     (BASE, "interfaces", ["eth0"]),
+    (f"vyos@r1:~$ show configuration commands | match 'clu\n{BASE}vyos@r1:~$", "interfaces", ["eth0"]),
+    (f"vyos@r1:~$ show configuration\n{SEED}vyos@r1:~$ \n", "interfaces", ["eth0"]),
+    (f"{BASE}[edit]\nvyos@r1# set cluster interface 'eth1'\n[edit]\nvyos@r1# commit\n", "interfaces", ["eth0", "eth1"]),
+    (f"{SCRIPT}{BASE}commit; save\nexit\n", "interfaces", ["eth0"]),
     (f"# mine\nset system host-name r1\n{BASE}", "interfaces", ["eth0"]),
     (f"{BASE}set cluster interface 'eth1'\n", "interfaces", ["eth0", "eth1"]),
     (f"{BASE}set cluster interface eth0\n", "interfaces", ["eth0"]),
@@ -90,8 +102,9 @@ REFUSED = [
     ('cluster {\n  interface "eth\n0"x\n}\n', "3:3", "blank"),
     (SEED.replace("S3cr#t", "****************"), "13:23", "hidden"),
     (f"set cluster pre-shared-secret 'xxxxxx'\n{GROUP}", "1:31", "hidden"),
-    (f"vyos@r1:~$ show configuration commands\n{BASE}", "1:1", "only `set`"),
-    (f"configure\n{BASE}", "1:1", "only `set`"),
+    (f"{BASE}vyos@r1# delete cluster\n", "6:10", "only `set`"),
+    (f"[edit cluster]\n{BASE}", "1:1", "only `set`"),
+    (f"if [ -e /a ]; then\n{BASE}fi\n", "1:1", "only `set`"),
     ("set\n", "1:1", "`set` needs"),
     (f"{BASE}delete cluster\n", "6:1", "only `set`"),
     ("set cluster interface eth0\\\n", "1:23", "next line"),
@@ -108,7 +121,7 @@ REFUSED = [
     (f"{BASE}set cluster group g secondary a\n", "4:31", "primary"),
     (f"{BASE}set cluster group g service ip::1\n", "6:29", "systemd unit"),
     (f"{BASE}set cluster group g service 10.0.0.1\n", "6:29", "prefix length"),
-    (f"{BASE}set cluster group g secondary R2\n", "6:31", "secondaries"),
+    (f"{BASE}set cluster group g secondary r_2\n", "6:31", "secondaries"),
     (f"{BASE}set cluster interface a b\n", "6:25", "one value"),
     (f"{BASE}set cluster pre-shared-secret y\n", "6:31", "given twice"),
     ("set cluster interface eth0\n" + GROUP, "1:5", "pre-shared-secret is required"),
@@ -135,11 +148,52 @@ def test_options_without_a_vyos_equivalent_are_named(field: str) -> None:
     assert re.fullmatch(rf"<stdin>:\d+:\d+: spec\.{field.partition(':')[0]}: VyOS has no option .*\n", done.stderr)
 
 
-def test_health_checks_are_named() -> None:
-    text = run(SEED).stdout.replace("    primary:", "    checks: [{name: web, tcp: {port: 80}}]\n    primary:")
-    done = run(text, "--to", "vyos")
+@pytest.mark.parametrize(
+    ("line", "field"),
+    [
+        ("checks: [{name: web, tcp: {port: 80}}]", "checks"),
+        ("routes: [{to: 0.0.0.0/0, via: 192.168.0.1}]", "routes"),
+        ("rules: [{mark: 1, table: 7}]", "rules"),
+        ("virtualMAC: {}", "virtualMAC"),
+        ("connectionSync: {networks: [10.0.0.0/8]}", "connectionSync.networks"),
+    ],
+)
+def test_group_fields_without_a_vyos_equivalent_are_named(line: str, field: str) -> None:
+    done = run(run(SEED).stdout.replace("    primary:", f"    {line}\n    primary:"), "--to", "vyos")
     assert (done.exit_code, done.stdout) == (1, "")
-    assert "spec.groups[0].checks: VyOS has no option" in done.stderr
+    assert re.fullmatch(rf"<stdin>:\d+:\d+: spec\.groups\[0\]\.{field}: .*\n", done.stderr)
+
+
+def test_names_of_routers_become_lower_case() -> None:
+    done = run(SEED.replace("node", "Node"))
+    assert done.stdout == run(SEED).stdout
+    assert [line.split(": ")[0] for line in done.stderr.splitlines()] == ["<stdin>:5:17", "<stdin>:6:19"]
+
+
+SYNC = (
+    f"{BASE}set cluster group g service 10.0.0.1/24\n"
+    "set service conntrack-sync failover-mechanism cluster group g\nset service conntrack-sync interface eth5\n"
+)
+
+
+@pytest.mark.parametrize("to", ["vyos", "commands"])
+def test_conntrack_sync_is_converted_in_both_directions(to: str) -> None:
+    done = run(SYNC)
+    converted = parse(list(yaml.safe_load_all(done.stdout))[1]).spec
+    assert converted.groups[0].connection_sync == ConnectionSync(interface="eth5")
+    assert list(converted.interfaces) == ["eth0", "eth5"]
+    assert done.stderr.startswith("<stdin>:7:13: note: ")
+    assert run(run(done.stdout, "--to", to).stdout).stdout == done.stdout
+
+
+def test_unicast_link_of_conntrack_sync_gets_no_multicast_heartbeats() -> None:
+    assert spec(SYNC.replace("eth5", "eth5 peer 10.9.0.2"))["interfaces"] == ["eth0"]
+
+
+def test_conntrack_sync_of_an_unknown_group_is_reported() -> None:
+    done = run(SYNC.replace("cluster group g\n", "cluster group h\n"))
+    assert "connectionSync" not in done.stdout
+    assert done.stderr.startswith("<stdin>:7:13: note: ")
 
 
 def test_missing_secret_is_refused() -> None:

@@ -84,11 +84,11 @@ def folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     return tmp_path
 
 
-def convert(folder: Path, first: str, second: str | None = None) -> Result:
+def convert(folder: Path, first: str, second: str | None = None, *options: str) -> Result:
     """Convert the configurations of r1 and r2. By default, r2 differs by its priority."""
     (folder / "r1").write_text(first)
     (folder / "r2").write_text(first.replace("priority 150", "priority 100") if second is None else second)
-    return run("r1=r1", "r2=r2")
+    return run("r1=r1", "r2=r2", *options)
 
 
 def services(spec: dict[str, Any]) -> list[str]:
@@ -145,9 +145,12 @@ REFUSED = [
     ("vrrp_instance A {", "1:1", "never closed"),
     (KEEPALIVED + "}", "8:1", "closes nothing"),
     (
-        "".join(KEEPALIVED.replace("A {", f"A{i} {{").replace("0.1/", f"{i}.1/") for i in range(33)),
+        "".join(
+            KEEPALIVED.replace("A {", f"A{i} {{").replace("0.1/", f"{i}.1/").replace("eth0", f"eth{i}")
+            for i in range(33)
+        ),
         f"{32 * 7 + 1}:15",
-        "there are 33 groups, and a cluster has at most 32; move the others",
+        "there are 33 groups, and a cluster has at most 32",
     ),
     (
         KEEPALIVED.replace("10.0.0.1", "~SEQ(N, 33) 10.0.0.${N}"),
@@ -184,6 +187,7 @@ REFUSED = [
     (KEEPALIVED.replace("10.0.0.1/24", "~LST A"), "5:5", "not a valid ~SEQ or ~LST"),
     ("$A=$A $A\n$A", "", "does a macro contain itself?"),
     ("$A= \\\n$A \\\n$A\n$A", "", "does a macro contain itself?"),
+    (KEEPALIVED.replace("priority 150", "use_vmac"), "3:3", "needs the ID"),
     (KEEPALIVED + KEEPALIVED, "8:15", "two vrrp_instance A"),
     (KEEPALIVED + KEEPALIVED.replace("A {", "B {"), "12:5", "already held by spec.groups[0]"),
     ("set high-availability vrrp group", "1:28", "needs a name"),
@@ -228,7 +232,6 @@ def test_group_requires_two_routers(folder: Path) -> None:
 
 
 OPTIONS = [  # an option, and what the conversion says or does
-    ("use_vmac", "use_vmac: not carried"),
     ("garp_master_repeat 3", {"announcements": {"count": 3}}),
     ("garp_master_refresh 90", {"announcements": {"refresh": "90s"}}),
     ("garp_master_refresh 0", "announcements.refresh must be at least 1s"),
@@ -240,14 +243,10 @@ OPTIONS = [  # an option, and what the conversion says or does
     ("nopreempt\npreempt_delay 5", "preemption delay: not carried"),
     ("advert_int 20", {"keepaliveInterval": "7s"}),
     ("advert_int 20", "because deadInterval must be less than 30s"),
-    ("priority 255", "priority 255: by hand"),
-    ("track_interface {\n eth7\n}", {"interfaces": ["eth0", "eth7"]}),
-    ("track_interface {\n eth7\n}", "eth7 will carry heartbeats"),
-    ("track_interface {\n ~SEQ(N,1,9) eth${N}\n}", "eth9 will carry no heartbeats"),
+    ("priority 255", "if this router has a virtual address permanently"),
     ("track_script {\n none\n}", "there is no vrrp_script none"),
     ("unicast_src_ip 10.0.0.2\nunicast_peer {\n 10.0.0.3\n}", "no router here sends from 10.0.0.3"),
     ("priorty 120", "priorty: not carried: a VyosCluster has no such option"),
-    ('notify_stop "/bin/tell --token abc"', "notify_stop: by hand: run /bin/tell for group A in the hook `release`"),
 ]
 
 
@@ -274,46 +273,21 @@ def test_keepalived_global_definitions(folder: Path) -> None:
 HEALTH_CHECK = {"interval": "5s", "timeout": "5s", "fall": 3, "rise": 1, "onFailure": "Release"}
 
 
-def test_keepalived_tracked_scripts(folder: Path) -> None:
-    scripts = "vrrp_script a.b {\n script /bin/a\n interval 5\n fall 3\n}\nvrrp_script c {\n weight -5\n timeout 2\n}\n"
-    tracked = KEEPALIVED.replace("  virtual", "  track_script {\n a.b\n c\n }\n  virtual")
-    done = convert(folder, scripts + tracked, scripts + tracked.replace("150", "100").replace("a.b", "a.b weight 3"))
-    first, second = accepted(done)["groups"][0]["checks"]
-    assert first == HEALTH_CHECK | {"name": "a-b", "exec": {"command": "a-b"}}
-    assert (second["interval"], second["timeout"], "onFailure" in second) == ("1s", "2s", False)
-    assert "a.b: by hand: put an executable a-b that runs /bin/a into the directory of the hooks" in done.stderr
-    assert "a.b: not carried: other settings than at r1:14:2" in done.stderr
-
-
-@pytest.mark.parametrize(
-    ("script", "tracked", "place"),
-    [
-        ("weight 0 reverse", "a", "2:11"),
-        ("weight 5", "a weight 5 reverse", "8:13"),
-        ("weight 5 reverse", "a weight 5 noreverse", ""),
-    ],
-)
-def test_reversed_script_is_reported(folder: Path, script: str, tracked: str, place: str) -> None:
-    text = KEEPALIVED.replace("  virtual", f"  track_script {{\n {tracked}\n }}\n  virtual")
-    done = convert(folder, f"vrrp_script a {{\n {script}\n}}\n{text}")
-    accepted(done)
-    expected = f"r1:{place}: note: a: reverse: by hand: its executable must fail if the script succeeds"
-    assert expected in done.stderr if place else "reverse" not in done.stderr
-
-
 VYOS_OPTIONS = [
     ("group A virtual-address 10.0.0.3/24", {"services": ["10.0.0.1/24/eth0", "10.0.0.3/24/eth0"]}),
     ("group A excluded-address fd00::1/64 interface eth1", {"services": ["10.0.0.1/24/eth0", "fd00::1/64/eth1"]}),
     ("group A garp master-repeat 3", {"announcements": {"count": 3}}),
     ("global-parameters garp master-refresh 9", {"announcements": {"refresh": "9s"}}),
     ("group A garp master-delay 3", "master-delay: not carried"),
-    ("group A track interface eth5", {"interfaces": ["eth0", "eth5"]}),
-    ("group A track exclude-vrrp-interface", "exclude-vrrp-interface: not carried"),
+    (
+        "group A track interface eth5",
+        {"checks": [{"name": "eth5", "link": {"interface": "eth5"}, "onFailure": "Release"}]},
+    ),
+    ("group A track exclude-vrrp-interface", "exclude-vrrp-interface: "),
     (
         "group A health-check script /bin/ok\nset high-availability vrrp group A health-check interval 5",
-        {"checks": [HEALTH_CHECK | {"name": "health-check", "exec": {"command": "health-check"}}]},
+        {"checks": [HEALTH_CHECK | {"name": "health-check-A", "exec": {"command": "health-check-A"}}]},
     ),
-    ("group A health-check script '/bin/ok --token abc'", "an executable health-check that runs /bin/ok into"),
     ("group A health-check ping 10.0.0.1", "a shared address cannot be a monitor"),
     (
         "group A health-check ping 10.0.0.9\nset high-availability vrrp group A health-check interval 5",
@@ -340,11 +314,6 @@ def test_interface_address_decides_between_equal_priorities(folder: Path) -> Non
     done = convert(folder, VYOS + own.format(2), VYOS + own.format(3))
     assert accepted(done)["groups"][0]["primary"] == "r2"
     assert "r2:3:45: note: r2 and r1 have the same priority" in done.stderr
-
-
-def test_conntrack_sync_is_reported(folder: Path) -> None:
-    service = "set service conntrack-sync failover-mechanism vrrp sync-group S\n"
-    assert "r1:4:13: note: conntrack-sync: by hand" in convert(folder, VYOS + service).stderr
 
 
 DIFFERENCES = [  # what r2 has instead of a text of r1, and what the conversion says
@@ -401,6 +370,7 @@ def test_group_names_are_made_valid_and_unique(folder: Path) -> None:
         (("r1=a", "r1=b"), "a name of its own"),
         (("r1=-", "r2=-"), "only one can be read from standard input"),
         (("R1=a", "r2=b"), "'R1' is not the name of a Node"),
+        (("--hooks", "d", "a"), "only for VRRP"),
         (("--to", "vyos", "r1=a", "r2=b"), "to Kubernetes only"),
     ],
 )

@@ -3,16 +3,24 @@ spec:
   interfaces: [eth0]
   keepaliveInterval: 3s
   deadInterval: 10900ms
-  unicast: true
+  unicastAddresses:
+    - {node: r1, interface: eth0, address: 10.0.0.2}
+    - {node: r2, interface: eth0, address: 10.0.0.3}
   preSharedSecret: {secretKeyRef: {name: edge-psk, key: secret}}
   groups:
-    - {name: FLOATING, primary: r1, secondaries: [r2], autoFailback: false, services: [192.0.2.200/32/eth0]}
+    - name: FLOATING
+      primary: r1
+      secondaries: [r2]
+      autoFailback: false
+      checks: [{name: sshd, unit: {name: sshd}, interval: 1s, timeout: 1s, fall: 1, rise: 1, onFailure: Release}]
+      services: [192.0.2.200/32/eth0]
 notes:
+  - "r1.conf:1:1: initDeadInterval"
   - "r1.conf:1:1: create a pre-shared secret"
-  - "r1.conf:9:5: virtual_router_id: not carried"
-  - "r1.conf:12:5: unicast_src_ip: not carried"
-  - "r1.conf:14:9: unicast peer: heartbeats are sent to the addresses of the Nodes"
-  - "r1.conf:19:5: track_process: not carried"
-  - "r1.conf:22:5: run /usr/local/bin/assign-floating-ip for group FLOATING in the hook `acquire` of each router"
-  - "r1.conf:23:5: run /usr/local/bin/page-noc for group FLOATING in the hook `release` of each router"
+  - "r1.conf:9:5: virtual router ID"
+  - "r1.conf:14:9: unicastAddresses"
+  - "r1.conf:20:9: unit sshd"
+  - "r1.conf:22:5: run /usr/local/bin/assign-floating-ip"
+  - "r1.conf:23:5: run /usr/local/bin/page-noc"
+  - "r1.conf:23:5: hands a group over"
   - "r2.conf:8:15: by hand: give both the same alternative name (ip link property add dev enp7s0 altname NAME)"

@@ -3,7 +3,9 @@ spec:
   interfaces: [bond0.100, bond0.200]
   keepaliveInterval: 500ms
   deadInterval: 1800ms
-  unicast: true
+  unicastAddresses:
+    - {node: r1, interface: bond0.200, address: 10.20.0.2}
+    - {node: r2, interface: bond0.200, address: 10.20.0.3}
   preSharedSecret: {secretKeyRef: {name: edge-psk, key: secret}}
   groups:
     - name: G1
@@ -11,15 +13,14 @@ spec:
       secondaries: [r2]
       autoFailback: false
       services: [198.51.100.10/27/bond0.100, "2001:db8:100::10/64/bond0.100", 10.20.0.1/24/bond0.200]
+      routes: [{to: 0.0.0.0/0, via: 198.51.100.1}]
 notes:
+  - "r1.conf:1:1: initDeadInterval"
   - "r1.conf:1:1: create a pre-shared secret"
-  - "r1.conf:6:5: by hand: run /opt/to-master.sh for group G1 in the hook `acquire`"
-  - "r1.conf:12:5: dont_track_primary: not carried"
-  - "r1.conf:14:19: weight of a tracked interface: not carried"
+  - "r1.conf:6:5: run /opt/to-master.sh"
+  - "r1.conf:12:5: dont_track_primary"
   - "r1.conf:16:5: mcast_src_ip: not carried"
-  - "r1.conf:17:5: virtual_router_id: not carried"
+  - "r1.conf:17:5: virtual router ID"
   - "r1.conf:20:5: version: not carried"
-  - "r1.conf:27:5: virtual_routes: by hand: add them in the hook `acquire`"
-  - "r1.conf:35:5: unicast_src_ip: not carried"
-  - "r1.conf:37:9: unicast peer: heartbeats are sent to the addresses of the Nodes"
+  - "r1.conf:37:9: unicastAddresses"
   - "r1.conf:41:16: advert_int: keepalived rounds this to whole seconds in VRRP version 2"

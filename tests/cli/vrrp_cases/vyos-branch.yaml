@@ -1,8 +1,8 @@
 # Three routers with VLANs, in the syntax of VyOS 1.5. VRRP waits for three intervals and (256 - 150) / 256 s: 3.41 s
 spec:
-  interfaces: [bond0.10, bond0.20, bond0]
+  interfaces: [bond0.10, bond0.20]
   keepaliveInterval: 1s
-  deadInterval: 3500ms
+  deadInterval: 3700ms
   monitorDeadInterval: 10s
   initDeadInterval: 45s
   announcements: {count: 3, refresh: 60s}
@@ -14,14 +14,15 @@ spec:
       autoFailback: true
       failbackDelay: 120s
       monitors: [9.9.9.9]
+      checks: [{name: bond0, link: {interface: bond0}, onFailure: Release}]
       services: [10.9.10.1/24/bond0.10, "2001:db8:9:10::1/64/bond0.10"]
     - name: VOICE
       primary: r2
       secondaries: [r1, r3]
       autoFailback: true
       checks:
-        - name: health-check
-          exec: {command: health-check}
+        - name: health-check-VOICE
+          exec: {command: health-check-VOICE}
           interval: 60s
           timeout: 30s
           fall: 3
@@ -32,11 +33,13 @@ notes:
   - "r1.set:1:1: create a pre-shared secret"
   - "r1.set:1:51: interval: not carried"
   - "r1.set:5:46: version: not carried"
+  - "r1.set:8:60: 200ms longer"
   - "r1.set:9:41: description: not carried"
-  - "r1.set:16:47: exclude-vrrp-interface: not carried"
-  - "r1.set:17:57: bond0 will carry heartbeats, and needs an address of its own for that"
-  - "r1.set:18:59: run /config/scripts/dhcp.sh for group OFFICE in the hook `release`"
-  - "r1.set:19:59: run /config/scripts/dhcp.sh for group OFFICE in the hook `acquire`"
-  - "r1.set:20:41: vrid: not carried"
-  - "r1.set:22:60: health-check: by hand: put an executable health-check that runs /config/scripts/pbx.sh into"
+  - "r1.set:12:59: 9.9.9.9 is a monitor"
+  - "r1.set:16:47: exclude-vrrp-interface"
+  - "r1.set:18:59: run /config/scripts/dhcp.sh"
+  - "r1.set:19:59: run /config/scripts/dhcp.sh"
+  - "r1.set:20:41: virtual router ID"
+  - "r1.set:22:60: executable health-check-VOICE"
+  - "r1.set:22:60: 30s, the limit"
   - "r1.set:26:28: snmp: not carried"

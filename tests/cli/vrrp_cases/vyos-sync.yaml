@@ -4,7 +4,9 @@ spec:
   keepaliveInterval: 2s
   deadInterval: 7300ms
   initDeadInterval: 20s
-  unicast: true
+  unicastAddresses:
+    - {node: r1, interface: eth2, address: 10.255.0.1}
+    - {node: r2, interface: eth2, address: 10.255.0.2}
   preSharedSecret: {secretKeyRef: {name: edge-psk, key: secret}}
   groups:
     - name: main
@@ -13,12 +15,13 @@ spec:
       autoFailback: true
       failbackDelay: 180s
       monitors: [203.0.113.1]
+      checks: [{name: eth2, link: {interface: eth2}, onFailure: Release}]
       services: [203.0.113.2/29/eth0, "2001:db8:1::1/64/eth1"]
 notes:
   - "r1.boot:1:1: create a pre-shared secret"
   - "r1.boot:10:32: different advertisement intervals (1s, 2s)"
-  - "r1.boot:12:26: unicast peer: heartbeats are sent to the addresses of the Nodes"
-  - "r1.boot:13:13: hello-source-address: not carried"
-  - "r1.boot:16:13: vrid: not carried"
+  - "r1.boot:12:26: unicastAddresses"
+  - "r1.boot:16:13: virtual router ID"
+  - "r1.boot:28:22: 203.0.113.1 is a monitor"
   - "r1.boot:28:22: monitorDeadInterval"
-  - "r1.boot:35:17: by hand: run /config/scripts/vrrp-up.sh for group main in the hook `acquire`"
+  - "r1.boot:35:17: run /config/scripts/vrrp-up.sh"

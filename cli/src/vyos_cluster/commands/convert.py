@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import enum
 import re
+from pathlib import Path
 from typing import Annotated
 
 import typer
@@ -13,9 +14,10 @@ from vyos_api.names import DNS_LABEL, DNS_SUBDOMAIN
 from vyos_cluster.output import reading
 from vyos_cluster.output.diagnostics import Note, Place, Refused
 from vyos_cluster.vrrp import merger, sources
+from vyos_cluster.vrrp.hook_files import HookFiles
 from vyos_cluster.vrrp.model import ConversionReport
 from vyos_cluster.vrrp.sources import RouterFile
-from vyos_cluster.vyos_config import exporter, importer, tokenizer
+from vyos_cluster.vyos_config import conntrack_sync, exporter, importer, tokenizer
 
 
 class To(enum.StrEnum):
@@ -43,6 +45,12 @@ def command(
         str | None,
         typer.Option(help="Namespace of the operator. Default: the one in a comment of the file, or vyos-cluster."),
     ] = None,
+    hooks: Annotated[
+        Path | None,
+        typer.Option(
+            metavar="DIR", help="For VRRP: write hooks and executables for checks there that call its scripts."
+        ),
+    ] = None,
 ) -> None:
     """Convert a VyOS `cluster` configuration to a VyosCluster and its Secret, or back.
 
@@ -64,7 +72,9 @@ def command(
     try:
         if routers or len(files) > 1:
             _check(routers, len(files), to)
-            written, notes = _convert_vrrp(routers, name, namespace)
+            written, notes = _convert_vrrp(routers, name, namespace, hooks)
+        elif hooks:
+            raise typer.BadParameter(f"--hooks is only for VRRP; {importer.VRRP_USAGE}")
         else:
             written, notes = _convert(reading.read(files[0]), to, name, namespace)
     except Refused as error:
@@ -88,8 +98,9 @@ def _convert(text: str, to: To, name: str | None, namespace: str | None) -> tupl
     secret = said.secret if name is None else None
     names = importer.Names(name or said.cluster, namespace or said.namespace, secret, said.key)
     note = Note.comments(importer.comments_in(source))
-    written = yaml_writer.dump_all(importer.manifests(source, names))
-    return written, [note] if note else []
+    sync = conntrack_sync.find(tokenizer.read(text, ("service",)).paths, "cluster")
+    manifests, notes = importer.manifests(source, names, sync)
+    return yaml_writer.dump_all(manifests), sorted([*notes, note] if note else notes)
 
 
 def _check(routers: list[RouterFile], arguments: int, to: To) -> None:
@@ -106,9 +117,16 @@ def _check(routers: list[RouterFile], arguments: int, to: To) -> None:
             raise typer.BadParameter(f"{node!r} is not the name of a Node: lower-case letters, digits, '-' and '.'")
 
 
-def _convert_vrrp(routers: list[RouterFile], name: str | None, namespace: str | None) -> tuple[str, list[Note]]:
+def _convert_vrrp(
+    routers: list[RouterFile], name: str | None, namespace: str | None, hooks: Path | None
+) -> tuple[str, list[Note]]:
     default, report = importer.Names(), ConversionReport()
     names = importer.Names(name or default.cluster, namespace or default.namespace)
     read = [router.read(report) for router in routers]
-    cluster = merger.merge([router for router in read if router], names, report)
+    files = HookFiles(names.cluster, hooks)
+    cluster = merger.merge([router for router in read if router], names, files, report)
+    try:
+        files.write()
+    except OSError as error:
+        raise typer.BadParameter(f"--hooks: {error}") from None
     return yaml_writer.dump(cluster), report.combined()

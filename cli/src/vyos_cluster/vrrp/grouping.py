@@ -6,6 +6,7 @@ import dataclasses
 import itertools
 from collections.abc import Sequence
 
+from vyos_api import limits
 from vyos_cluster.output.diagnostics import Place
 from vyos_cluster.vrrp.model import ConversionReport, Instance, Ip, Router, Tracking
 
@@ -34,8 +35,8 @@ class Group:
     order: list[str] = dataclasses.field(default_factory=list)
     """The node names of the routers, preferred ones first."""
     virtual_routers: list[VirtualRouter] = dataclasses.field(default_factory=list)
-    tracking: list[Tracking] = dataclasses.field(default_factory=list)
-    """What the instances and the sync group observe, on all routers."""
+    tracking: list[tuple[str, Tracking]] = dataclasses.field(default_factory=list)
+    """What the instances and the sync group observe, with the node name of their router."""
 
     def on(self, node: str) -> list[Instance]:
         """Return the instances of a router."""
@@ -46,15 +47,21 @@ class Group:
         """The instances of all routers."""
         return [instance for virtual in self.virtual_routers for instance in virtual.instances.values()]
 
+    @property
+    def preempts(self) -> bool:
+        """Whether the primary takes the addresses back. In VRRP, an equal priority does not preempt."""
+        first, second = self.on(self.order[0]), self.on(self.order[:2][-1])
+        return all(i.preempt.value for i in first) and _priorities(first) != _priorities(second)
+
 
 def groups(routers: Sequence[Router], report: ConversionReport) -> list[Group]:
     """Return the groups in the order of the configuration."""
     virtual_routers, by_instance = _virtual_routers(routers)
-    sync_tracking: dict[str, list[Tracking]] = {}
+    sync_tracking: dict[str, list[tuple[str, Tracking]]] = {}
     for router in routers:
         for sync_group in router.sync_groups.values():
             name = sync_group.name.text
-            sync_tracking.setdefault(name, []).append(sync_group.tracking)
+            sync_tracking.setdefault(name, []).append((router.node, sync_group.tracking))
             for member in sync_group.members:
                 found = by_instance.get((router.node, member.text))
                 if found is None:
@@ -69,11 +76,58 @@ def groups(routers: Sequence[Router], report: ConversionReport) -> list[Group]:
         name = virtual.sync_group or virtual.first.name.text
         group = made.setdefault(virtual.sync_group or i, Group(name, virtual.first.name.at))
         group.virtual_routers.append(virtual)
-        group.tracking += [instance.tracking for instance in virtual.instances.values()]
+        group.tracking += [(node, instance.tracking) for node, instance in virtual.instances.items()]
     for key, group in made.items():
         group.tracking += sync_tracking.get(key, []) if isinstance(key, str) else []
         group.order = _order(group, [router.node for router in routers], report)
-    return list(made.values())
+    return _within_limit(list(made.values()), report)
+
+
+def _within_limit(found: list[Group], report: ConversionReport) -> list[Group]:
+    """Join groups if there are too many. Those that track different things stay apart if that is enough."""
+    if len(found) <= limits.GROUPS:
+        return found
+    parts = _alike(found, same_tracking=True)
+    if len(parts) > limits.GROUPS:
+        parts = _alike(found, same_tracking=False)
+    return [_joined(part, len(found), report) for part in parts]
+
+
+def _alike(found: Sequence[Group], *, same_tracking: bool) -> list[list[Group]]:
+    """Return the groups in sets that have the same interfaces, order and preemption, and that fit into one group."""
+    parts: list[list[Group]] = []
+    latest: dict[object, list[Group]] = {}
+    for group in found:
+        interfaces = frozenset(i.interface.text for i in group.instances if i.interface)
+        delay_ms = max(i.preempt_delay_ms.value for i in group.on(group.order[0]))
+        tracked = {(node, c.command, c.link) for node, tracking in group.tracking for c in tracking.checks}
+        pinged = {ping.address for _, tracking in group.tracking for ping in tracking.pings}
+        macs = {i.virtual_mac.mac for i in group.instances if i.virtual_mac}
+        more = frozenset([*tracked, *pinged, *macs]) if same_tracking else None
+        key = (interfaces, tuple(group.order), group.preempts, delay_ms, more)
+        part = latest.get(key, [])
+        if not part or len({n for g in (*part, group) for i in g.instances for n in i.addresses}) > limits.SERVICES:
+            part = latest[key] = []
+            parts.append(part)
+        part.append(group)
+    return parts
+
+
+def _joined(part: Sequence[Group], count: int, report: ConversionReport) -> Group:
+    """Return the first group, with the instances of the others."""
+    first, *others = part
+    for other in others:
+        first.virtual_routers += other.virtual_routers
+        first.tracking += other.tracking
+        why = f"there are {count} groups, and a cluster has at most {limits.GROUPS}"
+        what = f"{other.name} is joined to {first.name}, so they move together and share their checks"
+        report.add_note(other.at, f"{what}: {why}")
+    return first
+
+
+def _priorities(instances: Sequence[Instance]) -> list[int]:
+    """Return a key that sorts the instances of the preferred router first."""
+    return [-instance.best_priority for instance in instances]
 
 
 def _virtual_routers(
@@ -120,7 +174,7 @@ def keys(instance: Instance) -> list[Key]:
 def _order(group: Group, nodes: Sequence[str], report: ConversionReport) -> list[str]:
     """Return the members of a group by priority, then by interface address, both highest first, then as in `nodes`."""
     members = [node for node in nodes if group.on(node)]
-    priorities = {node: [-instance.priority.value for instance in group.on(node)] for node in members}
+    priorities = {node: _priorities(group.on(node)) for node in members}
     sources = _sources(group, members)
     ranked = sorted(members, key=lambda node: (priorities[node], -sources.get(node, 0)))
     tied = next((pair for pair in itertools.pairwise(ranked) if priorities[pair[0]] == priorities[pair[1]]), None)
@@ -129,7 +183,7 @@ def _order(group: Group, nodes: Sequence[str], report: ConversionReport) -> list
         unknown = ", which is not in these files; the order of the command line is used, so correct it if necessary"
         report.add_note(group.on(tied[0])[0].priority.at, f"{text}{f', that of {tied[0]}' if sources else unknown}")
     for virtual in group.virtual_routers[1:]:
-        values = [virtual.instances[node].priority.value for node in ranked if node in virtual.instances]
+        values = [virtual.instances[node].best_priority for node in ranked if node in virtual.instances]
         if values != sorted(values, reverse=True):
             name, first = virtual.first.name, group.virtual_routers[0].first.name.text
             text = f"its priorities order the routers differently than those of {first}, which the group uses"

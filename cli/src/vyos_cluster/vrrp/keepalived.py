@@ -2,14 +2,17 @@
 
 from __future__ import annotations
 
+import dataclasses
 import re
 from collections.abc import Sequence
 
 from vyos_cluster.output.diagnostics import Place
-from vyos_cluster.vrrp import keepalived_blocks, reader, reasons
+from vyos_cluster.vrrp import keepalived_blocks, keepalived_routing, reader, reasons
+from vyos_cluster.vrrp.command_lines import Command
 from vyos_cluster.vrrp.keepalived_blocks import Statement
 from vyos_cluster.vrrp.keepalived_text import Expander
 from vyos_cluster.vrrp.model import (
+    OWNER_PRIORITY,
     Check,
     ConversionReport,
     Instance,
@@ -35,7 +38,6 @@ _NOT_CARRIED = {
     "accept": reasons.DEFAULT,
     "auth_hmac": "not carried: create a pre-shared secret, which authenticates heartbeats in the same way",
     "authentication": reasons.PASSWORD,
-    "dont_track_primary": reasons.PRIMARY_LINK,
     "enable_script_security": reasons.DEFAULT,
     "garp_interval": reasons.ARP_TIMES,
     "garp_master_delay": reasons.ARP_TIMES,
@@ -44,14 +46,12 @@ _NOT_CARRIED = {
     "down_timer_adverts": "not carried: set deadInterval to this number of keepalive intervals",
     "lvs_sync_daemon_interface": reasons.LVS,
     "mcast_dst_ip": reasons.MULTICAST,
-    "mcast_src_ip": reasons.SOURCE,
     "notification_email": reasons.ALERT,
     "notification_email_from": reasons.ALERT,
     "notify_fifo": "not carried: use hooks, or the control socket of the agent",
     "preempt": reasons.DEFAULT,
     "promote_secondaries": "not needed: removing a shared address does not remove others",
     "router_id": "not needed: members have the names of their Nodes",
-    "script_user": "not carried: hooks run as root",
     "smtp_alert": reasons.ALERT,
     "smtp_connect_timeout": reasons.ALERT,
     "smtp_server": reasons.ALERT,
@@ -60,13 +60,10 @@ _NOT_CARRIED = {
     "static_rules": reasons.HOST,
     "track_bfd": "not carried: shorten deadInterval to detect failures faster",
     "track_file": reasons.SCRIPT,
-    "track_process": reasons.SCRIPT,
-    "unicast_src_ip": reasons.SOURCE,
-    "use_vmac": reasons.VIRTUAL_MAC,
+    "unicast_ttl": "not carried: set ttl, which applies to all heartbeats",
+    "use_ipvlan": "not carried: addresses are on the interface itself; change firewall rules that name the ipvlan",
+    "vmac_xmit_base": reasons.DEFAULT,
     "version": reasons.NOT_VRRP,
-    "virtual_router_id": reasons.VRID,
-    "virtual_routes": reasons.ROUTES,
-    "virtual_rules": reasons.ROUTES,
     "virtual_server": reasons.LVS,
     "virtual_server_group": reasons.LVS,
     "vrrp_garp_interval": reasons.ARP_TIMES,
@@ -77,6 +74,10 @@ _NOT_CARRIED = {
 }
 _ADDRESS_OPTIONS = ("dev", "brd", "broadcast", "label", "scope", "peer", "preferred_lft")
 """Options of a virtual address that have a value."""
+_TRACKED = {"track_script": "vrrp_script", "track_process": "vrrp_track_process"}
+"""The blocks that define what these options name."""
+_SYNC_WEIGHTS = ("sync_group_tracking_weight", "global_tracking")
+WEIGHT_MOST = 254
 
 
 def read(text: str, file: str, node: str, identity: str, report: ConversionReport) -> Router:
@@ -98,7 +99,13 @@ class _Reader(Reader):
     def __init__(self, router: Router, report: ConversionReport, statements: list[Statement]) -> None:
         super().__init__(router, report)
         self.version = Setting(2, router.at)
-        self.scripts = {s.values[0].text: s for s in statements if s.option.text == "vrrp_script" and s.values}
+        self.user: tuple[str, ...] = ()
+        self.vmac_prefix = "vrrp"
+        self.definitions = {(s.option.text, s.values[0].text): s for s in statements if s.values}
+        self.rule_priorities = dict.fromkeys((False, True), keepalived_routing.FIRST_PRIORITY)
+        """The priority of the next rule without one, by whether it is for IPv6."""
+        self.weighing: set[str] = set()
+        """The sync groups whose instances use weights."""
         for statement in sorted(statements, key=lambda s: s.option.text != "global_defs"):
             match statement.option.text:
                 case "global_defs":
@@ -111,6 +118,9 @@ class _Reader(Reader):
                     pass  # read where it is tracked; otherwise, it has no effect
                 case _:
                     self.not_carried(statement.option)
+        for instance in router.instances.values():
+            self._weigh(instance)
+        self.finish()
 
     def _defined(self, words: Sequence[Word]) -> bool:
         """Return whether all macros in these words are defined. keepalived leaves undefined ones in the text."""
@@ -131,6 +141,10 @@ class _Reader(Reader):
                     self.announcements(statement.words)
                 case "vrrp_startup_delay":
                     self.router.startup_ms = self.seconds(statement.words, reader.DAY_S)
+                case "script_user":
+                    self.user = _texts(statement.values[:2])
+                case "vmac_prefix":
+                    self.vmac_prefix = word.text if (word := self.value(statement.words)) else self.vmac_prefix
                 case "vrrp_version":
                     self.version = self.whole(statement.words, 2, 3) or self.version
                 case _:
@@ -146,6 +160,11 @@ class _Reader(Reader):
         instance = self.router.instances[name.text] = Instance.named(name)
         for statement in block.inner:
             self._option(instance, statement)
+        for statement in block.inner:
+            if statement.option.text == "use_vmac":
+                self._use_vmac(instance, statement)
+        self.owner_priority(instance)
+        _add_arguments(instance.tracking, "INSTANCE", name, instance.priority.value)
         if any(s.option.text == "state" and [v.text for v in s.values[:1]] == ["MASTER"] for s in block.inner):
             self._initial_master(instance)
         versions = [self.whole(s.words, 2, 3) or self.version for s in block.inner if s.option.text == "version"]
@@ -153,6 +172,35 @@ class _Reader(Reader):
         if [self.version, *versions][-1].value == 2 and not ipv6 and instance.advert_ms.value % 1_000:
             text = "keepalived rounds this to whole seconds in VRRP version 2; it is carried as it is written"
             self.report.add_note(instance.advert_ms.at, f"advert_int: {text}")
+
+    def _use_vmac(self, instance: Instance, statement: Statement) -> None:
+        """Read `use_vmac [NAME] [MAC]`. The ID of the virtual router completes a MAC address of five bytes."""
+        vrid = instance.vrid.value if instance.vrid else 0
+        name, address = f"{self.vmac_prefix}.{vrid}", None
+        for text in _texts(statement.values):
+            if ":" not in text:
+                name = text
+            else:
+                address = f"{text.rstrip(':')}:{vrid:02x}" if text.rstrip(":").count(":") == 4 else text
+        self.virtual_mac(instance, statement.option, name, address)
+
+    def _weigh(self, instance: Instance) -> None:
+        """Apply the weights as keepalived does: priorities are fixed in most sync groups, and for an address owner."""
+        name = instance.name.text
+        sync = next((g for g in self.router.sync_groups.values() if name in _texts(g.members)), None)
+        in_step = sync is not None and sync.name.text not in self.weighing
+        if in_step or instance.priority.value == OWNER_PRIORITY:
+            where = f"in a sync group without {_SYNC_WEIGHTS[0]}" if in_step else f"with priority {OWNER_PRIORITY}"
+            kept = []
+            for check in instance.tracking.checks:
+                if not check.weight or (check.link and in_step):
+                    kept.append(dataclasses.replace(check, weight=0))
+                else:
+                    text = f"not carried: keepalived ignores it, because it has a weight {where}"
+                    self.report.add_note(check.at, f"{check.name}: {text}")
+            instance.tracking.checks = kept
+        checks = instance.tracking.checks + (sync.tracking.checks if sync else [])
+        instance.bonus = sum(max(check.weight, 0) for check in checks)
 
     def _initial_master(self, instance: Instance) -> None:
         """Reset the options that keepalived ignores with `state MASTER`."""
@@ -169,8 +217,14 @@ class _Reader(Reader):
         if self.instance_option(instance, statement.words):
             return
         match statement.option.text:
-            case "state":
-                pass  # only the initial state; see _initial_master
+            case "state" | "use_vmac":
+                pass  # they depend on other options; see _instance
+            case "dont_track_primary":
+                self.ignore_interface(instance, statement.option)
+            case "virtual_routes" | "virtual_rules":
+                for line in statement.inner:
+                    if self._defined(line.words):
+                        self._routing(instance, statement.option.text.removeprefix("virtual_"), line)
             case "unicast_peer":
                 instance.peers += [peer.option for peer in statement.inner if self._defined(peer.words)]
             case "virtual_ipaddress" | "virtual_ipaddress_excluded":
@@ -181,6 +235,22 @@ class _Reader(Reader):
                 self.announcements(statement.words)
             case _:
                 self._tracking(instance.tracking, statement)
+
+    def _routing(self, instance: Instance, field: str, line: Statement) -> None:
+        words, at = _texts(line.words), line.option.at
+        ipv6 = "inet6" in words or any(":" in word for word in words)
+        try:
+            if field == "routes":
+                item = keepalived_routing.route(words)
+            else:
+                item = keepalived_routing.rule(words, self.rule_priorities[ipv6])
+                self.rule_priorities[ipv6] -= item["priority"] == self.rule_priorities[ipv6]
+        except ValueError as error:
+            self.report.add_note(at, f"not carried: {error}; {reasons.ROUTING}")
+            return
+        instance.routing.append((field, Setting(item, at)))
+        if "interface" in item and "no_track" not in words:  # keepalived tracks the interface of a route
+            instance.tracking.checks.append(Check.of_link(Word(item["interface"], at)))
 
     def _address(self, instance: Instance, words: list[Word]) -> None:
         """Read `ADDRESS [dev INTERFACE] [brd ADDRESS] [...]`. The options may also come first."""
@@ -221,64 +291,87 @@ class _Reader(Reader):
         for statement in block.inner:
             if statement.option.text == "group":
                 group.members += [word for member in statement.inner for word in member.words]
+            elif statement.option.text in _SYNC_WEIGHTS:
+                self.weighing.add(name.text)
             else:
                 self._tracking(group.tracking, statement)
+        _add_arguments(group.tracking, "GROUP", name, 0)
 
     def _tracking(self, tracking: Tracking, statement: Statement) -> None:
         """Read an option that instances and sync groups have in common."""
         option = statement.option
         if option.text in _SCRIPTS:
-            command = " ".join(word.text for word in statement.values[:1])
-            tracking.scripts.append(Script(_SCRIPTS[option.text], option.text, command, option.at))
+            if command := self._command(statement):
+                tracking.scripts.append(Script(_SCRIPTS[option.text], option.text, command, option.at))
         elif option.text == "track_interface":
             for item in statement.inner:
                 if self._defined(item.words):
-                    tracking.interfaces.append(item.option)
-                    self._weight(item)
-        elif option.text == "track_script":
+                    weight, reverse = self._weight(item.values)
+                    tracking.checks.append(Check.of_link(item.option, weight, reverse=reverse))
+        elif option.text in _TRACKED:
             for item in statement.inner:
-                self._check(tracking, item)
+                self._check(tracking, _TRACKED[option.text], item)
         else:
             self.not_carried(option)
 
-    def _weight(self, item: Statement) -> None:
-        for word in item.values:
-            if word.text == "weight":
-                self.report.add_note(word.at, f"weight of a tracked interface: {reasons.WEIGHT}")
+    def _command(self, statement: Statement) -> Command | None:
+        """Read `OPTION COMMAND [USER [GROUP]]`."""
+        text, *user = _texts(statement.values[:3]) or ("",)
+        command = Command.split(text, tuple(user) or self.user)
+        return command if command.words else None
 
-    def _check(self, tracking: Tracking, item: Statement) -> None:
-        """Read a tracked script. Its `weight` can be here or in the script's own block."""
+    def _weight(self, *sources: Sequence[Word]) -> tuple[int, bool]:
+        """Read `weight N [reverse|noreverse]` as the fields of a Check. A later source overrides an earlier one."""
+        weight, reverse = 0, False
+        for words in sources:
+            if _texts(words[:1]) == ("weight",):
+                unsigned = [dataclasses.replace(word, text=word.text.removeprefix("+")) for word in words]
+                weight = found.value if (found := self.whole(unsigned, -WEIGHT_MOST, WEIGHT_MOST)) else 0
+                reverse = words[2].text == "reverse" if words[2:] else reverse
+        return -weight if reverse else weight, reverse
+
+    def _check(self, tracking: Tracking, kind: str, item: Statement) -> None:
+        """Read a tracked script or process. Its `weight` can be here or in its own block."""
         name = item.option
-        block = self.scripts.get(name.text)
-        if block is None:
-            text = f"there is no vrrp_script {name.text}, so keepalived ignores it"
-            self.report.add_note(name.at, f"tracked script {name.text}: {text}")
-            return
-        command, interval_ms, timeout_ms = "", 1_000, None
-        counts = {"fall": 1, "rise": 1}
-        weights = [item.values[1]] if len(item.values) > 1 and item.values[0].text == "weight" else []
-        directions = [word for word in item.values if word.text in ("reverse", "noreverse")]
-        for statement in block.inner:
+        block = self.definitions.get((kind, name.text))
+        command, interval_ms, timeout_ms = None, 1_000, None
+        fall, rise = 1, 1
+        weight: Sequence[Word] = ()
+        for statement in block.inner if block else ():
             match statement.option.text:
                 case "script":
-                    command = statement.values[0].text if statement.values else ""
+                    command = self._command(statement)
+                case "process":
+                    words = _texts(statement.values)
+                    command = Command(("pgrep", "-f" if words[1:] else "-x", " ".join(words)))
                 case "interval":
                     interval_ms = found.value if (found := self.seconds(statement.words, reader.DAY_S)) else interval_ms
                 case "timeout":
                     timeout_ms = found.value if (found := self.seconds(statement.words, reader.DAY_S)) else None
-                case "fall" | "rise":
-                    count = self.whole(statement.words, 1, reader.COUNT_MOST)
-                    counts[statement.option.text] = count.value if count else 1
+                case "fall":
+                    fall = found.value if (found := self.whole(statement.words, 1, reader.COUNT_MOST)) else fall
+                case "rise":
+                    rise = found.value if (found := self.whole(statement.words, 1, reader.COUNT_MOST)) else rise
                 case "weight":
-                    weights = weights or statement.values[:1]
-                    directions = directions or [word for word in statement.values if word.text == "reverse"]
+                    weight = statement.words
+                case "user":
+                    pass  # read below, because it may follow the script
                 case _:
                     self.not_carried(statement.option)
-        for word in directions:
-            if word.text == "reverse":
-                text = "by hand: its executable must fail if the script succeeds, and succeed if the script fails"
-                self.report.add_note(word.at, f"{name.text}: reverse: {text}")
-        weighted = any(weight.text.strip("+-0") for weight in weights)
-        tracking.checks.append(
-            Check(name.text, command, name.at, interval_ms, timeout_ms or interval_ms, **counts, weighted=weighted)
-        )
+        if block is None or command is None:
+            text = f"there is no {kind} {name.text} that says what to test, so keepalived ignores it"
+            self.report.add_note(name.at, f"{name.text}: {text}")
+            return
+        for user in (_texts(s.values[:2]) for s in block.inner if s.option.text == "user"):
+            command = dataclasses.replace(command, user=user)
+        times = (interval_ms, timeout_ms or interval_ms, fall, rise)
+        tracking.checks.append(Check(name.text, name.at, command, None, *times, *self._weight(weight, item.values)))
+
+
+def _add_arguments(tracking: Tracking, kind: str, name: Word, priority: int) -> None:
+    """Give the scripts the arguments that keepalived adds to `notify`."""
+    tracking.scripts = [dataclasses.replace(s, subject=(kind, name.text), priority=priority) for s in tracking.scripts]
+
+
+def _texts(words: Sequence[Word]) -> tuple[str, ...]:
+    return tuple(word.text for word in words)

@@ -1,13 +1,23 @@
-"""The interfaces of a VyosCluster, and whether it uses unicast."""
+"""The interfaces of a VyosCluster, and the addresses for unicast heartbeats."""
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+import ipaddress
+from collections.abc import Mapping, Sequence
+from typing import Any
 
 from vyos_api import limits
+from vyos_api.models import services
 from vyos_cluster.output.diagnostics import Place
+from vyos_cluster.vrrp import reasons
 from vyos_cluster.vrrp.grouping import Group
 from vyos_cluster.vrrp.model import Address, ConversionReport, Instance
+
+_LISTED = "unicast peer: heartbeats use unicastAddresses, with a TTL of 1; if a router is between the members, set ttl"
+_OF_NODES = (
+    "unicast peer: heartbeats are sent to the addresses of the Nodes instead, because the files do not show a routable "
+    "address of each member on this interface; write unicastAddresses, or set ttl if the Nodes are in other networks"
+)
 
 
 def interface_of(instance: Instance, address: Address) -> str | None:
@@ -24,7 +34,7 @@ def compare(first: tuple[str, str | None], other: tuple[str, str | None], at: Pl
 
 
 def heartbeat_interfaces(groups: Sequence[Group], report: ConversionReport) -> list[str]:
-    """Return the interfaces that carried VRRP, and those that were tracked."""
+    """Return the interfaces that carried VRRP."""
     found: dict[str, Place] = {}
     for virtual in (virtual for group in groups for virtual in group.virtual_routers):
         named = [(node, i.interface) for node, i in virtual.instances.items() if i.interface]
@@ -32,15 +42,6 @@ def heartbeat_interfaces(groups: Sequence[Group], report: ConversionReport) -> l
             compare((named[0][0], named[0][1].text), (node, interface.text), interface.at, report)
         for _, interface in named[:1]:
             found.setdefault(interface.text, interface.at)
-    for group in groups:
-        held = {interface_of(i, address) for i in group.instances for address in i.addresses.values()}
-        for word in (word for tracking in group.tracking for word in tracking.interfaces):
-            found.setdefault(word.text, word.at)
-            if word.text not in held:
-                what = f"{word.text} will carry heartbeats, and needs an address of its own for that"
-                report.add_note(
-                    word.at, f"{what}; its loss does not move {group.name}, so add a monitor behind it if it should"
-                )
     if not found and groups:
         report.fault(groups[0].at, "no instance names an interface, and heartbeats need one; add it")
     for name, at in list(found.items())[limits.INTERFACES :]:
@@ -52,16 +53,59 @@ def heartbeat_interfaces(groups: Sequence[Group], report: ConversionReport) -> l
     return [name for name, _ in kept]
 
 
-def unicast(groups: Sequence[Group], report: ConversionReport) -> bool:
-    """Return whether an instance uses unicast. Its peers must be among the routers."""
+def unicast(groups: Sequence[Group], interfaces: Sequence[str], report: ConversionReport) -> dict[str, Any]:
+    """Return `unicastAddresses` if the files show the address of each member wherever VRRP uses unicast.
+
+    Otherwise, return `unicast`, or no field if VRRP uses multicast only.
+    """
     instances = [instance for group in groups for instance in group.instances]
+    members = {node for group in groups for node in group.order}
+    shared = {str(network.ip) for instance in instances for network in instance.addresses}
+    found: dict[str, dict[str, str]] = {}
+    for virtual in (virtual for group in groups for virtual in group.virtual_routers):
+        interface = virtual.first.interface
+        if interface and interface.text in interfaces and any(i.peers for i in virtual.instances.values()):
+            taken = shared.union(*(addresses.values() for addresses in found.values()))
+            own = _own_addresses(virtual.instances)
+            usable = own.keys() == members and len(set(own.values()) - taken) == len(members)
+            found[interface.text] = found.get(interface.text) or (own if usable else {})
+    complete = bool(found) and all(found.values())
+    listed = {address for addresses in found.values() for address in addresses.values()} if complete else set()
     sources = {str(instance.source) for instance in instances}
     for instance in instances:
+        if instance.source_option and str(instance.source) not in listed:
+            report.add_note(instance.source_option.at, f"{instance.source_option.text}: {reasons.SOURCE}")
         for peer in instance.peers:
-            text = "heartbeats are sent to the addresses of the Nodes instead; if those are in other networks, set ttl"
-            report.add_note(peer.at, f"unicast peer: {text}")
-            if "None" not in sources and peer.text not in sources:
-                report.add_note(
-                    peer.at, f"no router here sends from {peer.text}; if another one runs VRRP, name it too"
-                )
-    return any(instance.peers for instance in instances)
+            report.add_note(peer.at, _LISTED if complete else _OF_NODES)
+            if (complete or "None" not in sources) and _ip(peer.text) not in sources | listed:
+                text = f"no router here sends from {peer.text}; if another one runs VRRP, name it too"
+                report.add_note(peer.at, text)
+    if not complete:
+        return {"unicast": True} if any(instance.peers for instance in instances) else {}
+    return {
+        "unicastAddresses": [
+            {"node": node, "interface": interface, "address": address}
+            for interface, addresses in found.items()
+            for node, address in addresses.items()
+        ]
+    }
+
+
+def _own_addresses(instances: Mapping[str, Instance]) -> dict[str, str]:
+    """Return the address of each router to which all others send, where it is clear which one that is."""
+    peers = {node: {ip for peer in i.peers if (ip := _ip(peer.text))} for node, i in instances.items()}
+    found = {}
+    for node, instance in instances.items():
+        others = [sent for other, sent in peers.items() if other != node]
+        wanted = others[0].intersection(*others) if others else set()
+        if str(instance.source) in wanted:
+            found[node] = str(instance.source)
+        elif not instance.source_option and len(rest := wanted - peers[node]) == 1:
+            found[node] = rest.pop()
+    return found if len({":" in address for address in found.values()}) == 1 else {}
+
+
+def _ip(text: str) -> str | None:
+    """Return the canonical spelling of an address, if it can be one of `unicastAddresses`."""
+    ip = ipaddress.ip_address(text) if services.is_unicast(text) else None
+    return str(ip) if ip and not ip.is_link_local else None

@@ -10,11 +10,12 @@ from vyos_api.models.v1alpha1 import parse
 from vyos_api.schema.validation_errors import InvalidObject
 from vyos_cluster.output.diagnostics import Refused
 from vyos_cluster.vrrp import group_fields, grouping, links, timing
+from vyos_cluster.vrrp.hook_files import HookFiles
 from vyos_cluster.vrrp.model import ConversionReport, Router
 from vyos_cluster.vyos_config.importer import Names, place_of
 
 
-def merge(routers: Sequence[Router], names: Names, report: ConversionReport) -> dict[str, Any]:
+def merge(routers: Sequence[Router], names: Names, files: HookFiles, report: ConversionReport) -> dict[str, Any]:
     """Return the VyosCluster. Raises Refused with all errors, including those that the report already has."""
     _refuse(report)
     groups = grouping.groups(routers, report)
@@ -29,19 +30,22 @@ def merge(routers: Sequence[Router], names: Names, report: ConversionReport) -> 
     if len(groups) > limits.GROUPS:
         text = f"there are {len(groups)} groups, and a cluster has at most {limits.GROUPS}"
         report.fault(
-            groups[limits.GROUPS].at, f"{text}; move the others to other files, and convert these with another --name"
+            groups[limits.GROUPS].at, f"{text}; put instances into sync groups, or convert some with another --name"
         )
     _refuse(report)
+    interfaces = links.heartbeat_interfaces(groups, report)
+    unicast = links.unicast(groups, interfaces, report)
+    entries = group_fields.entries(groups, interfaces, files, report)
     cluster = {
         "apiVersion": "cluster.vyos.io/v1alpha1",
         "kind": "VyosCluster",
         "metadata": {"name": names.cluster},
         "spec": {
-            "interfaces": links.heartbeat_interfaces(groups, report),
+            "interfaces": interfaces,
             **timing.fields(groups, routers, report),
-            **({"unicast": True} if links.unicast(groups, report) else {}),
+            **unicast,
             "preSharedSecret": {"secretKeyRef": {"name": names.secret_name, "key": names.key}},
-            "groups": group_fields.entries(groups, report),
+            "groups": entries,
         },
     }
     _refuse(report)
@@ -50,6 +54,9 @@ def merge(routers: Sequence[Router], names: Names, report: ConversionReport) -> 
     create = f"kubectl --namespace {names.namespace} create secret generic {names.secret_name}"
     text = f'{create} --from-literal={names.key}="$(openssl rand -base64 24)"'
     report.add_note(routers[0].at, f"by hand: create a pre-shared secret: {text}")
+    if files.directory and files.needed:
+        text = "into /etc/vyos-cluster/hooks on each router, with root as their owner; the scripts must stay in place"
+        report.add_note(routers[0].at, f"by hand: copy the files of {files.directory} {text}")
     return cluster
 
 

@@ -5,9 +5,14 @@ from __future__ import annotations
 import dataclasses
 import enum
 import ipaddress
-from typing import Generic, TypeVar
+import re
+from collections.abc import Collection
+from typing import Any, Generic, TypeVar
 
+from vyos_api.models.virtual_mac import VirtualMac
 from vyos_cluster.output.diagnostics import Note, Place
+from vyos_cluster.vrrp.command_lines import Command
+from vyos_cluster.vyos_config.conntrack_sync import ConntrackSync
 from vyos_cluster.vyos_config.tokenizer import Word
 
 T = TypeVar("T")
@@ -17,6 +22,22 @@ Ip = ipaddress.IPv4Address | ipaddress.IPv6Address
 PRIORITY = 100
 ADVERT_MS = 1_000
 """Defaults of VRRP (RFC 5798), VyOS and keepalived."""
+OWNER_PRIORITY = 255
+"""The priority of a router whose own address is the virtual one (RFC 5798, 5.2.4)."""
+
+
+def valid_name(name: str, most: int) -> str:
+    """Return the name with only the characters that names of groups, checks and hooks can have."""
+    return re.sub(r"[^A-Za-z0-9_-]+", "-", name)[:most].strip("-_")
+
+
+def free_name(name: str, taken: Collection[str], most: int) -> str:
+    """Return the name, with a number if it is taken."""
+    found, number = name, 1
+    while found in taken:
+        number += 1
+        found = f"{name[: most - 5]}-{number}"
+    return found
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -53,8 +74,12 @@ class Script:
 
     event: ScriptEvent
     option: str
-    command: str
+    command: Command
     at: Place
+    subject: tuple[str, ...] = ()
+    """The first arguments of a script for any event: INSTANCE or GROUP, and its name."""
+    priority: int = 0
+    """Its last argument."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -68,24 +93,41 @@ class Ping:
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Check:
-    """A script that tests the router at intervals."""
+    """A script that tests the router at intervals, or a tracked interface. Equal checks may differ in position."""
 
     name: str
-    command: str
+    at: Place = dataclasses.field(compare=False)
+    command: Command | None = None
+    link: str | None = None
+    interval_ms: int = 1_000
+    timeout_ms: int = 1_000
+    fall: int = 1
+    rise: int = 1
+    weight: int = 0
+    """If positive, what success adds to the priority; if negative, what failure adds. With 0, failure is a fault."""
+    reverse: bool = False
+    """Whether the check passes if the script fails or the link is down."""
+
+    @classmethod
+    def of_link(cls, interface: Word, weight: int = 0, *, reverse: bool = False) -> Check:
+        """Return the check of a tracked interface."""
+        return cls(interface.text, interface.at, link=interface.text, weight=weight, reverse=reverse)
+
+
+@dataclasses.dataclass(frozen=True, slots=True)
+class InstanceMac:
+    """The virtual MAC address of an instance, and the name of the macvlan that has it."""
+
+    mac: VirtualMac
+    interface: str
     at: Place
-    interval_ms: int
-    timeout_ms: int
-    fall: int
-    rise: int
-    weighted: bool = False
-    """Whether a failure only changes the priority. Otherwise, it prevents the router from being master."""
 
 
 @dataclasses.dataclass(slots=True)
 class Tracking:
     """What an instance or a sync group observes, and which scripts it runs."""
 
-    interfaces: list[Word] = dataclasses.field(default_factory=list)
+    conntrack: ConntrackSync | None = None
     pings: list[Ping] = dataclasses.field(default_factory=list)
     checks: list[Check] = dataclasses.field(default_factory=list)
     scripts: list[Script] = dataclasses.field(default_factory=list)
@@ -101,12 +143,27 @@ class Instance:
     preempt: Setting[bool]
     preempt_delay_ms: Setting[int]
     interface: Word | None = None
+    tracks_interface: bool = True
+    """Whether the instance has a fault while `interface` is down."""
+    vrid: Setting[int] | None = None
+    virtual_mac: InstanceMac | None = None
     source: Ip | None = None
     """The address from which the router sends advertisements, if it is known."""
+    source_option: Word | None = None
+    """The option that names `source`."""
     peers: list[Word] = dataclasses.field(default_factory=list)
     """The receivers of unicast advertisements."""
     addresses: dict[Interface, Address] = dataclasses.field(default_factory=dict)
+    routing: list[tuple[str, Setting[dict[str, Any]]]] = dataclasses.field(default_factory=list)
+    """The items of the fields `routes` and `rules`, each with the name of its field."""
     tracking: Tracking = dataclasses.field(default_factory=Tracking)
+    bonus: int = 0
+    """What the checks of the instance and of its sync group add to the priority while they pass."""
+
+    @property
+    def best_priority(self) -> int:
+        """The priority while all checks pass."""
+        return max(self.priority.value, min(self.priority.value + self.bonus, OWNER_PRIORITY - 1))
 
     @classmethod
     def named(cls, name: Word) -> Instance:

@@ -2,13 +2,26 @@
 
 from __future__ import annotations
 
+import dataclasses
 import ipaddress
 import re
 from collections.abc import Mapping, Sequence
 
+from vyos_api.models.virtual_mac import VirtualMac
 from vyos_api.node_config import is_link_local
+from vyos_cluster.output.diagnostics import Place
 from vyos_cluster.vrrp import reasons
-from vyos_cluster.vrrp.model import Address, ConversionReport, Instance, Interface, Ip, Router, Setting
+from vyos_cluster.vrrp.model import (
+    OWNER_PRIORITY,
+    Address,
+    ConversionReport,
+    Instance,
+    InstanceMac,
+    Interface,
+    Ip,
+    Router,
+    Setting,
+)
 from vyos_cluster.vyos_config.tokenizer import Word
 
 ADVERT_LEAST_MS, ADVERT_MOST_S = 10, 255
@@ -47,12 +60,65 @@ class Reader:
             case "preempt_delay" | "preempt-delay":
                 found = self.seconds(words, PREEMPT_DELAY_MOST_S)
                 instance.preempt_delay_ms = found or instance.preempt_delay_ms
+            case "virtual_router_id" | "vrid":
+                found = self.whole(words, 1, 255)
+                instance.vrid = Setting(found.value, words[0].at) if found else None
             case "mcast_src_ip" | "unicast_src_ip" | "hello-source-address":
-                instance.source = self.ip(words)
-                self.not_carried(words[0])
+                instance.source, instance.source_option = self.ip(words), words[0]
             case _:
                 return False
         return True
+
+    def ignore_interface(self, instance: Instance, option: Word) -> None:
+        """Read the option with which the loss of the instance's interface is no fault."""
+        instance.tracks_interface = False
+        self.report.add_note(option.at, f"{option.text}: {reasons.PRIMARY_LINK}")
+
+    def virtual_mac(self, instance: Instance, option: Word, name: str, address: str | None = None) -> None:
+        """Give a complete instance its virtual MAC address. `name` is that of the macvlan."""
+        if instance.vrid is None:
+            self.report.fault(option.at, f"{option.text} needs the ID of the virtual router; add it")
+            return
+        try:
+            mac = VirtualMac(address=address) if address else VirtualMac(vrid=instance.vrid.value)
+        except ValueError:
+            self.report.fault(option.at, f"{option.text} needs a unicast MAC address, not {address!r}")
+            return
+        instance.virtual_mac = InstanceMac(mac, name, option.at)
+
+    def finish(self) -> None:
+        """Complete the router after its last option."""
+        instances = self.router.instances.values()
+        # The macvlans of VRRP will not exist, so options that name one get the interface below it.
+        below = {i.virtual_mac.interface: i.interface.text for i in instances if i.virtual_mac and i.interface}
+        for instance in instances:
+            if instance.priority.value == OWNER_PRIORITY and not instance.preempt.value:
+                self.report.add_note(instance.preempt.at, f"a router with priority {OWNER_PRIORITY} always preempts")
+                instance.preempt = Setting(True, instance.preempt.at)
+            for network, address in instance.addresses.items():
+                if address.interface in below:
+                    instance.addresses[network] = dataclasses.replace(address, interface=below[address.interface])
+            for _, item in instance.routing:
+                if item.value.get("interface") in below:
+                    item.value["interface"] = below[item.value["interface"]]
+        for tracking in [i.tracking for i in instances] + [g.tracking for g in self.router.sync_groups.values()]:
+            tracking.checks = [
+                dataclasses.replace(check, name=below[check.link], link=below[check.link])
+                if check.link in below
+                else check
+                for check in tracking.checks
+            ]
+
+    def permanent_address(self, at: Place, condition: str) -> None:
+        """Report a virtual address that the router may also have as its own."""
+        text = "remove it from the configuration of the interface, or no member takes the group"
+        self.report.add_note(at, f"{condition}, by hand: {text}")
+
+    def owner_priority(self, instance: Instance) -> None:
+        """Report the priority of an address owner. Many routers use it only because it is the highest."""
+        if instance.priority.value == OWNER_PRIORITY:
+            condition = f"priority {OWNER_PRIORITY}: if this router has a virtual address permanently"
+            self.permanent_address(instance.priority.at, condition)
 
     def announcements(self, words: Sequence[Word]) -> None:
         """Read the number of gratuitous ARP packets, or the interval at which they are repeated."""

@@ -10,15 +10,7 @@ DEFAULT = "not needed: a VyosCluster always does this"
 NOT_VRRP = "not carried: heartbeats are not VRRP"
 VRID = "not carried: heartbeats contain the cluster's name instead"
 PASSWORD = "not carried: VRRP sends it unencrypted, so do not use it again; create a new pre-shared secret"  # noqa: S105
-VIRTUAL_MAC = (
-    "not carried: addresses use the MAC address of the interface, and gratuitous ARP informs the neighbors; delete "
-    "static ARP entries from them"
-)
-PRIMARY_LINK = "not carried: a member that loses the link of one of the group's addresses always releases the group"
-WEIGHT = (
-    "not carried: there are no priorities; a member that loses the link of one of the group's addresses releases the "
-    "group, and other links do not move it"
-)
+PRIMARY_LINK = "a member that loses the link of one of the group's addresses releases the group nevertheless"
 SCRIPT = "not carried: add a health check to the group (checks), which can run an executable"
 ARP_TIMES = "not carried: announcements.interval applies to all announcements, and is 200ms by default"
 SOURCE = "not carried: heartbeats are sent from the address of the interface"
@@ -26,6 +18,5 @@ MULTICAST = "not carried: set mcastGroup if heartbeats need another group than 2
 SNMP = "not carried: use the status of the VyosCluster, or Prometheus metrics"
 ALERT = "not carried: use Events, or the Prometheus alerts of the chart"
 LVS = "not carried: keep keepalived for it, without its VRRP blocks"
-ROUTES = "by hand: add them in the hook `acquire`, and remove them in the hook `release`"
+ROUTING = "by hand: add it in the hook `acquire`, and remove it in the hook `release`"
 HOST = "not carried: leave it to the network configuration of the host"
-CONNTRACK = "by hand: run `conntrackd -c` in the hook `before-acquire`"

@@ -9,9 +9,13 @@ from vyos_cluster.output import reading
 from vyos_cluster.output.diagnostics import Refused
 from vyos_cluster.vrrp import keepalived, vyos
 from vyos_cluster.vrrp.model import ConversionReport, Router
+from vyos_cluster.vyos_config import tokenizer
 
 _ARGUMENT = re.compile(r"([^/=@]+)(?:@([^/=@]+))?=(.+)", re.DOTALL)
-_VYOS = re.compile(r"^[ \t]*(set[ \t]|(high-availability|interfaces|system|cluster)[ \t]*\{)", re.MULTILINE)
+_VYOS = re.compile(
+    rf"^[ \t]*((?:{tokenizer.PROMPT})?set[ \t]|(high-availability|vrrp|interfaces|system|cluster)[ \t]*\{{)",
+    re.MULTILINE,
+)
 _KEEPALIVED = re.compile(r"^[ \t]*(vrrp_instance|vrrp_sync_group)\b", re.MULTILINE)
 
 

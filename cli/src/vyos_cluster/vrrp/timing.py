@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any
 
-from vyos_api import limits
+from vyos_api import lease_timing, limits
 from vyos_api.schema import durations
 from vyos_cluster.vrrp.grouping import Group
 from vyos_cluster.vrrp.model import ConversionReport, Router, Setting
@@ -13,7 +13,7 @@ from vyos_cluster.vrrp.model import ConversionReport, Router, Setting
 KEEPALIVE_MOST_MS = 7_000
 """With a longer interval, the dead interval of VRRP would exceed the 30 s that the API allows."""
 DEAD_STEP_MS = 100
-MONITOR_DEAD_UNDER_MS = durations.parse_ms(limits.INTERVAL_UNDER)
+INTERVAL_UNDER_MS = durations.parse_ms(limits.INTERVAL_UNDER)
 
 
 def text(value_ms: int) -> str:
@@ -24,7 +24,7 @@ def text(value_ms: int) -> str:
 def fields(groups: Sequence[Group], routers: Sequence[Router], report: ConversionReport) -> dict[str, Any]:
     """Return the spec's fields for intervals and announcements."""
     keepalive_ms = _keepalive_ms(groups, report)
-    dead_ms = _dead_ms(groups, keepalive_ms)
+    dead_ms = _dead_ms(groups, keepalive_ms, report)
     found: dict[str, Any] = {"keepaliveInterval": text(keepalive_ms), "deadInterval": text(dead_ms)}
     found |= _monitor_dead(groups, keepalive_ms, report)
     starts = [router.startup_ms for router in routers if router.startup_ms]
@@ -34,6 +34,9 @@ def fields(groups: Sequence[Group], routers: Sequence[Router], report: Conversio
         report.where["spec.initDeadInterval"] = start.at
         if start.value < dead_ms:
             report.add_note(start.at, f"initDeadInterval must be at least deadInterval, so it is {text(dead_ms)}")
+    else:
+        what = f"a router that starts while another is down waits 30s for it, and not {text(dead_ms)} as in VRRP"
+        report.add_note(routers[0].at, f"{what}; initDeadInterval sets this time")
     return found | _announcements(routers, report)
 
 
@@ -56,19 +59,31 @@ def _keepalive_ms(groups: Sequence[Group], report: ConversionReport) -> int:
     return min(longest.value, KEEPALIVE_MOST_MS)
 
 
-def _dead_ms(groups: Sequence[Group], keepalive_ms: int) -> int:
-    """Return how long the first secondary waits in VRRP: three intervals and the skew time (RFC 5798, 6.1)."""
-    lowest = min(instance.priority.value for group in groups for instance in group.on(group.order[1]))
+def _dead_ms(groups: Sequence[Group], keepalive_ms: int, report: ConversionReport) -> int:
+    """Return how long the first secondary waits in VRRP: three intervals and the skew time (RFC 5798, 6.1).
+
+    The result is up to one interval longer if `fence: Lifetime` then tolerates a lost heartbeat.
+    """
+    lowest = min(instance.best_priority for group in groups for instance in group.on(group.order[1]))
     dead_ms = 3 * keepalive_ms + keepalive_ms * (256 - lowest) / 256
-    return int(-(-dead_ms // DEAD_STEP_MS)) * DEAD_STEP_MS
+    vrrp_ms = int(-(-dead_ms // DEAD_STEP_MS)) * DEAD_STEP_MS
+    longer = range(vrrp_ms, min(vrrp_ms + keepalive_ms + 1, INTERVAL_UNDER_MS), DEAD_STEP_MS)
+    safe_ms = next(
+        (ms for ms in longer if lease_timing.lost_frames(dead_ms=ms, keepalive_ms=keepalive_ms) > 0), vrrp_ms
+    )
+    if safe_ms > vrrp_ms:
+        what = f"deadInterval is {text(safe_ms)}, which is {text(safe_ms - vrrp_ms)} longer than a backup waits in VRRP"
+        why = "a shorter one tolerates no lost heartbeat with fence: Lifetime"
+        report.add_note(report.where["spec.deadInterval"], f"{what}: {why}")
+    return safe_ms
 
 
 def _monitor_dead(groups: Sequence[Group], keepalive_ms: int, report: ConversionReport) -> dict[str, str]:
-    pings = [ping for group in groups for tracking in group.tracking for ping in tracking.pings]
+    pings = [ping for group in groups for _, tracking in group.tracking for ping in tracking.pings]
     if not pings:
         return {}
     longest = max(pings, key=lambda ping: ping.dead_ms)
-    if 2 * keepalive_ms < longest.dead_ms < MONITOR_DEAD_UNDER_MS:
+    if 2 * keepalive_ms < longest.dead_ms < INTERVAL_UNDER_MS:
         report.where["spec.monitorDeadInterval"] = longest.at
         return {"monitorDeadInterval": text(longest.dead_ms)}
     what = f"after {text(longest.dead_ms)} without an answer, the health check fails"

@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import dataclasses
 import ipaddress
+import re
 from collections.abc import Iterator
 
 from vyos_cluster.output.diagnostics import Place
 from vyos_cluster.vrrp import reader, reasons
+from vyos_cluster.vrrp.command_lines import Command
 from vyos_cluster.vrrp.model import (
     Check,
     ConversionReport,
@@ -21,7 +23,7 @@ from vyos_cluster.vrrp.model import (
     Tracking,
 )
 from vyos_cluster.vrrp.reader import Reader
-from vyos_cluster.vyos_config import tokenizer
+from vyos_cluster.vyos_config import conntrack_sync, tokenizer
 from vyos_cluster.vyos_config.tokenizer import Path, Word
 
 _BLOCKS = ("authentication", "garp", "global-parameters", "health-check", "track", "transition-script")
@@ -36,14 +38,10 @@ _SCRIPTS = {
 }
 _NOT_CARRIED = {
     "authentication": reasons.PASSWORD,
-    "hello-source-address": reasons.SOURCE,
     "description": "not carried: groups have no description",
-    "exclude-vrrp-interface": reasons.PRIMARY_LINK,
-    "rfc3768-compatibility": reasons.VIRTUAL_MAC,
     "snmp": reasons.SNMP,
     "version": reasons.NOT_VRRP,
     "virtual-server": reasons.LVS,
-    "vrid": reasons.VRID,
     "interval": reasons.ARP_TIMES,
     "master-delay": reasons.ARP_TIMES,
     "master-refresh-repeat": reasons.ARP_TIMES,
@@ -54,6 +52,7 @@ _NOT_CARRIED = {
 class _Health:
     """The options of a `health-check`, which is complete only at the end of the file."""
 
+    name: str
     tracking: Tracking
     options: dict[str, Path] = dataclasses.field(default_factory=dict)
     """The name and the value of each option, by the name."""
@@ -61,8 +60,10 @@ class _Health:
 
 def read(text: str, file: str, node: str, report: ConversionReport) -> Router:
     """Return the VRRP configuration of a router. Raises Refused if the syntax is invalid."""
-    source = tokenizer.read(text, ("high-availability", "interfaces", "service"), file)
-    return _Reader(Router(node, Place(file=file)), report, source.paths).router
+    source = tokenizer.read(text, ("high-availability", "vrrp", "interfaces", "service"), file)
+    # `show high-availability` prints what is below that node.
+    paths = tuple((Word("high-availability", p[0].at), *p) if p[0].text == "vrrp" else p for p in source.paths)
+    return _Reader(Router(node, Place(file=file)), report, paths).router
 
 
 class _Reader(Reader):
@@ -71,6 +72,8 @@ class _Reader(Reader):
     def __init__(self, router: Router, report: ConversionReport, paths: tuple[Path, ...]) -> None:
         super().__init__(router, report)
         self.health: dict[Place, _Health] = {}
+        self.virtual_macs: dict[str, Word] = {}
+        """The option `rfc3768-compatibility`, by the name of its group."""
         settings = [path[1:] for path in paths if path[0].text == "high-availability" and path[1:]]
         disabled = [path[2] for path in settings if _texts(path[:2] + path[3:]) == ["vrrp", "group", "disable"]]
         for group in disabled:
@@ -84,15 +87,30 @@ class _Reader(Reader):
         if old:
             text = "this is the VRRP syntax of VyOS 1.1; upgrade to VyOS 1.3 or later, and convert its config.boot"
             self.report.fault(old[0].at, text)
-        for path in paths:
-            if _texts(path[:2] + path[3:4]) == ["service", "conntrack-sync", "vrrp"] and len(path) > 5:
-                self.report.add_note(path[1].at, f"conntrack-sync: {reasons.CONNTRACK}")
-        sources: dict[str, Ip] = {}
-        for interface, source in _interface_addresses(paths):
-            sources.setdefault(interface, source)
-        for instance in self.router.instances.values():
-            if instance.source is None and instance.interface is not None:
-                instance.source = sources.get(instance.interface.text)
+        if service := conntrack_sync.find(paths, "vrrp"):
+            if service.group in router.sync_groups:
+                router.sync_groups[service.group].tracking.conntrack = service
+            else:
+                self.report.add_note(service.at, f"conntrack-sync: not carried: there is no sync-group {service.group}")
+        own = list(_interface_addresses(paths))
+        for instance in router.instances.values():
+            self._complete(instance, own)
+        self.finish()
+
+    def _complete(self, instance: Instance, own: list[tuple[str, Ip]]) -> None:
+        """Add what depends on several options. `own` has the permanent addresses of the router's interfaces."""
+        interface = instance.interface.text if instance.interface else ""
+        beside = [ip for name, ip in own if name == interface]
+        # VRRP for IPv6 uses link-local addresses, which are not configured.
+        instance.source = instance.source or next((ip for ip in beside if ip.version == 4), None)
+        if not beside:
+            self.owner_priority(instance)
+        for network, address in instance.addresses.items():
+            if (address.interface or interface, network.ip) in own:
+                self.permanent_address(address.at, f"this router has {network.ip} permanently")
+        if option := self.virtual_macs.get(instance.name.text):
+            version = next((network.version for network in instance.addresses), 4)
+            self.virtual_mac(instance, option, f"{interface}v{instance.vrid.value if instance.vrid else 0}v{version}")
 
     def _node(self, path: Path) -> None:
         match _texts(path):
@@ -139,6 +157,10 @@ class _Reader(Reader):
         match words[0].text:
             case "peer-address":
                 instance.peers += [peer] if (peer := self.value(words)) else []
+            case "rfc3768-compatibility":
+                self.virtual_macs[instance.name.text] = words[0]
+            case "track" if _texts(words[1:]) == ["exclude-vrrp-interface"]:
+                self.ignore_interface(instance, words[1])
             case "garp":
                 self._garp(words)
             case option if option in _ADDRESSES:
@@ -159,14 +181,13 @@ class _Reader(Reader):
         """Read an option that groups and sync groups have in common."""
         match _texts(words):
             case ["transition-script", event, *_] if event in _SCRIPTS:
-                if command := self.value(words[1:]):
-                    option = f"transition-script {event}"
-                    tracking.scripts.append(Script(_SCRIPTS[event], option, command.text, words[1].at))
+                if (word := self.value(words[1:])) and (command := _transition(word.text)).words:
+                    tracking.scripts.append(Script(_SCRIPTS[event], f"transition-script {event}", command, words[1].at))
             case ["track", "interface", *_]:
-                tracking.interfaces += [interface] if (interface := self.value(words[1:])) else []
+                tracking.checks += [Check.of_link(interface)] if (interface := self.value(words[1:])) else []
             case ["health-check", option, *_]:
                 if self.value(words[1:]):
-                    self.health.setdefault(name.at, _Health(tracking)).options[option] = words[1:]
+                    self.health.setdefault(name.at, _Health(name.text, tracking)).options[option] = words[1:]
             case [block, _, *_] if block in _BLOCKS and block not in _NOT_CARRIED:
                 self.not_carried(words[1])
             case _:
@@ -182,11 +203,16 @@ class _Reader(Reader):
         interval_ms, count = number("interval", 60) * 1_000, number("failure-count", 3)
         if "ping" in options and (address := self.ip(options["ping"])):
             health.tracking.pings.append(Ping(str(address), interval_ms * count, options["ping"][1].at))
-        if "script" in options:
-            script = options["script"][1]
+        if "script" in options and (command := Command.split(options["script"][1].text)).words:
+            name, at = f"health-check-{health.name}", options["script"][1].at
             health.tracking.checks.append(
-                Check("health-check", script.text, script.at, interval_ms, interval_ms, fall=count, rise=1)
+                Check(name, at, command, interval_ms=interval_ms, timeout_ms=interval_ms, fall=count)
             )
+
+
+def _transition(text: str) -> Command:
+    """Return the command of a transition script. VyOS gives it to a shell."""
+    return Command(("/bin/sh", "-c", text)) if re.search(r"[;&|<>$`*]", text) else Command.split(text)
 
 
 def _texts(words: Path) -> list[str]:
@@ -194,7 +220,7 @@ def _texts(words: Path) -> list[str]:
 
 
 def _interface_addresses(paths: tuple[Path, ...]) -> Iterator[tuple[str, Ip]]:
-    """Yield the interfaces and their IPv4 addresses. VRRP for IPv6 uses link-local ones, which are not configured."""
+    """Yield the interfaces and their addresses."""
     for path in paths:
         texts = [word.text for word in path]
         if texts[0] != "interfaces" or len(texts) < 5 or texts[-2] != "address":
@@ -202,6 +228,6 @@ def _interface_addresses(paths: tuple[Path, ...]) -> Iterator[tuple[str, Ip]]:
         kinds, names = texts[3:-2:2], texts[4:-2:2]
         if all(kind in ("vif", "vif-s", "vif-c") for kind in kinds):
             try:
-                yield ".".join([texts[2], *names]), ipaddress.IPv4Interface(texts[-1]).ip
+                yield ".".join([texts[2], *names]), ipaddress.ip_interface(texts[-1]).ip
             except ValueError:
-                continue  # dhcp, or an IPv6 address
+                continue  # dhcp

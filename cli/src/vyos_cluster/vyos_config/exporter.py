@@ -27,8 +27,19 @@ _CARRIED = {  # VyOS has no option for other fields, so they must have their def
         *("interfaces", "keepalive_interval", "dead_interval", "monitor_dead_interval", "mcast_group"),
         *("pre_shared_secret", "groups"),
     ),
-    Group: ("name", "primary", "secondaries", "auto_failback", "monitors", "services"),
+    Group: ("name", "primary", "secondaries", "auto_failback", "monitors", "services", "connection_sync"),
 }
+_SERVICE = """service {{
+    conntrack-sync {{
+        failover-mechanism {{
+            cluster {{
+                group {}
+            }}
+        }}
+        interface {}
+    }}
+}}
+"""
 _BARE = re.compile(r"[-A-Za-z0-9_.:/@#%+=,$!&*~^?|;<>()\[\]]+")
 
 
@@ -51,11 +62,21 @@ def export(text: str, commands: bool) -> tuple[str, list[Note]]:
     lines = _options(given.raw["spec"], cluster.spec, secret.value)
     head = f"VyosCluster {cluster.metadata.name}, secret {secret.namespace}/{secret.name} {secret.key}"
     notes = manifest_objects.notes(text, secret)
+    sync = _conntrack_sync(cluster.spec)
     if commands:
-        return f"# {head}\n" + "".join(
-            f"set cluster {' '.join(shlex.quote(w) for w in line)}\n" for line in lines
-        ), notes
-    return f"/* {head} */\n" + _braces(lines), notes
+        paths = [*(("cluster", *line) for line in lines), *(("service", "conntrack-sync", *line) for line in sync)]
+        return f"# {head}\n" + "".join(f"set {shlex.join(path)}\n" for path in paths), notes
+    service = _SERVICE.format(*(_quote(line[-1]) for line in sync)) if sync else ""
+    return f"/* {head} */\n" + _braces(lines) + service, notes
+
+
+def _conntrack_sync(spec: Spec) -> Lines:
+    """Return the options of `service conntrack-sync`, which needs an interface."""
+    for group in spec.groups:
+        if group.connection_sync:
+            interface = group.connection_sync.interface or spec.interfaces[0]
+            return [("failover-mechanism", "cluster", "group", group.name), ("interface", interface)]
+    return []
 
 
 def _options(raw: dict[str, Any], spec: Spec, secret: str) -> Lines:
@@ -109,6 +130,11 @@ def _not_carried(raw: Mapping[str, Any], cluster: VyosCluster) -> list[str]:
             if name not in _CARRIED[type(part)] and getattr(part, name) != field.default:
                 found.append(f"{at}.{field.alias or name}: {NO_OPTION}")
     spec = cluster.spec
+    syncs = [
+        (f"spec.groups[{i}].connectionSync", g.connection_sync) for i, g in enumerate(spec.groups) if g.connection_sync
+    ]
+    found += [f"{at}.networks: {NO_OPTION}" for at, sync in syncs if sync.networks]
+    found += [f"{at}: conntrack-sync of VyOS follows one group only; remove it" for at, _ in syncs[1:]]
     if spec.keepalive_interval.ms < KEEPALIVE_LEAST_MS:
         found.append(f"spec.keepaliveInterval: VyOS takes no less than {KEEPALIVE_LEAST_MS} ms")
     if spec.dead_interval.ms < DEAD_LEAST_MS:

@@ -8,7 +8,8 @@ from typing import Any
 
 from vyos_api.models.v1alpha1 import parse
 from vyos_api.schema.validation_errors import InvalidObject
-from vyos_cluster.output.diagnostics import Place, Refused
+from vyos_cluster.output.diagnostics import Note, Place, Refused
+from vyos_cluster.vyos_config.conntrack_sync import ConntrackSync
 from vyos_cluster.vyos_config.tokenizer import Path, Source, Word
 
 INTERVALS = {
@@ -53,13 +54,15 @@ def comments_in(source: Source) -> list[Place]:
     return [c.at for c in source.comments if c.ours and not ORIGIN.fullmatch(c.text)]
 
 
-def manifests(source: Source, names: Names) -> tuple[dict[str, Any], dict[str, Any]]:
-    """Return the Secret and the VyosCluster. Raises Refused with the position of each error."""
+def manifests(source: Source, names: Names, sync: ConntrackSync | None) -> tuple[list[dict[str, Any]], list[Note]]:
+    """Return the Secret and the VyosCluster, and notes. Raises Refused with the position of each error."""
     if not source.paths:
         raise Refused((Place(), f"there is no `cluster` in this configuration; {VRRP_USAGE}"))
     reader = _Reader()
     for path in source.paths:
         reader.take(path[1:], path[0])
+    if sync:
+        reader.connection_sync(sync)
     where, start = reader.where, source.paths[0][0].at
     if reader.secret is None:
         reader.fault(source.paths[0][0], f"{SECRET} is required")
@@ -78,7 +81,7 @@ def manifests(source: Source, names: Names) -> tuple[dict[str, Any], dict[str, A
         raise Refused(*reader.faults)
     metadata = {"name": names.secret_name, "namespace": names.namespace}
     secret = {"apiVersion": "v1", "kind": "Secret", "metadata": metadata, "stringData": {names.key: reader.secret}}
-    return secret, cluster
+    return [secret, cluster], reader.notes
 
 
 def place_of(problem: str, where: dict[str, Place], start: Place) -> Place:
@@ -95,6 +98,7 @@ class _Reader:
         self.secret: str | None = None
         self.where: dict[str, Place] = {}
         self.faults: list[tuple[Place, str]] = []
+        self.notes: list[Note] = []
 
     def fault(self, word: Word, text: str) -> None:
         self.faults.append((word.at, text))
@@ -111,6 +115,15 @@ class _Reader:
             self._group(words[1], words[2:])
         elif self._ends(words):
             self._option(option.text, words[1])
+
+    def connection_sync(self, sync: ConntrackSync) -> None:
+        group = next((group for group in self.spec["groups"] if group["name"] == sync.group), None)
+        if group and any("/" in service for service in group.get("services", [])):
+            group["connectionSync"] = sync.field(self.spec["interfaces"])
+            self.notes.append(Note(sync.at, sync.note))
+        else:
+            text = f"conntrack-sync: not carried: there is no group {sync.group} with an address"
+            self.notes.append(Note(sync.at, text))
 
     def _option(self, option: str, value: Word) -> None:
         if option == SECRET:
@@ -150,6 +163,10 @@ class _Reader:
             self._group_option(groups[i], at, option, words[1])
 
     def _group_option(self, group: dict[str, Any], at: str, option: str, value: Word) -> None:
+        if option in ("primary", "secondary") and value.text != value.text.lower():
+            text = f"{value.text} is called {value.text.lower()} here, because the name of a Node is in lower case"
+            self.notes.append(Note(value.at, text))
+            value = dataclasses.replace(value, text=value.text.lower())
         if option == "primary":
             self._set(group, "primary", value.text, value, f"{at}.primary")
         elif option == "auto-failback":

@@ -16,6 +16,15 @@ from vyos_cluster.output.diagnostics import Place, Refused
 Path = tuple["Word", ...]
 
 _REMARK = re.compile(r"(//|#)[^\n]*")
+PROMPT = r"[\w.-]{1,64}@[\w.-]{1,253}(?::[^\s$#]{0,256})?[$#][ \t]*"
+"""The prompt of VyOS, in a text that was copied from a terminal."""
+_TERMINAL = re.compile(rf"{PROMPT}(?:(?=(?:set|delete|edit|rename|copy|load|merge)\s)|[^\n]*)|\[edit\](?!\S)")
+"""What a terminal shows besides the configuration. Commands that change the configuration are not part of it."""
+_SESSION = re.compile(
+    r"(configure|commit|commit-confirm|confirm|compare|save|exit|source|show|run|comment|fi);?( .*)?"
+    r"|(if|exec) .*\bvyattacfg\b.*"
+)
+"""Commands around the `set` commands of a script that change no setting. `vyattacfg` is the group that may run them."""
 # Atomic groups, because possessive quantifiers give wrong matches before Python 3.11.5 (CPython issue 106052).
 _QUOTED = r"""\"(?>(?:\\["\\]|[^"\n])*)\""""
 _QUOTED_LINES = r"""\"(?>(?:\\["\\]|[^"])*)\""""
@@ -83,6 +92,8 @@ def read(text: str, nodes: Collection[str] = ("cluster",), file: str = "") -> So
 
 def _commands(lines: list[Path]) -> Iterator[_Line]:
     for line in lines:
+        if _SESSION.fullmatch(" ".join(word.text for word in line)):
+            continue
         if line[0].text != "set":
             raise Refused((line[0].at, f"only `set` commands can be read here, not {line[0].text!r}"))
         if len(line) == 1:
@@ -137,6 +148,8 @@ def _lines(text: str, comments: list[tuple[Place, str]], file: str) -> Iterator[
             if end == 1:
                 raise Refused((at, "the comment is never closed: */ is missing"))
             comments.append((at, text[i + 2 : end - 2].strip()))
+        elif not line and (found := _TERMINAL.match(text, i)):
+            end = found.end()
         elif not line and (found := _REMARK.match(text, i)):
             end = found.end()
             comments.append((at, found[0].removeprefix("//").removeprefix("#").strip()))

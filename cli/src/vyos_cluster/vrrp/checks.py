@@ -1,0 +1,142 @@
+"""The health checks and monitors of a group, from the interfaces, scripts and addresses that VRRP tracks."""
+
+from __future__ import annotations
+
+import dataclasses
+import shlex
+from typing import Any
+
+from vyos_api import limits
+from vyos_api.schema import durations
+from vyos_cluster.vrrp import links, timing
+from vyos_cluster.vrrp.grouping import Group
+from vyos_cluster.vrrp.hook_files import HookFiles
+from vyos_cluster.vrrp.model import Check, ConversionReport, free_name, valid_name
+
+INTERVAL_LEAST_MS, INTERVAL_MOST_MS, TIMEOUT_MOST_MS = map(
+    durations.parse_ms, (limits.CHECK_INTERVAL_LEAST, limits.CHECK_INTERVAL_MOST, limits.CHECK_TIMEOUT_MOST)
+)
+TIMEOUT_LEAST_MS = 10
+
+
+def monitors(group: Group, shared: set[str], at: str, report: ConversionReport) -> dict[str, Any]:
+    """Return the field `monitors`. `shared` has the addresses of all groups."""
+    found: dict[str, list[str]] = {}
+    pings = [(node, ping) for node, tracking in group.tracking for ping in tracking.pings]
+    for node, ping in pings:
+        if ping.address in shared:
+            report.add_note(ping.at, f"{ping.address}: not carried: a shared address cannot be a monitor")
+        else:
+            report.where.setdefault(f"{at}.monitors", ping.at)
+            found.setdefault(ping.address, []).append(node)
+    for ping in (ping for _, ping in pings if ping.address in found):
+        others = [node for node in group.order if node not in found[ping.address]]
+        who = f", and {', '.join(others)} will ping it too" if others else ""
+        text = "if no member reaches it, the owner keeps the group, while VRRP had no master"
+        report.add_note(ping.at, f"{ping.address} is a monitor{who}; {text}")
+    return {"monitors": list(found)} if found else {}
+
+
+def checks(group: Group, at: str, files: HookFiles, report: ConversionReport) -> dict[str, Any]:
+    """Return the field `checks`. Routers that track different things get different checks, with `members`."""
+    found: dict[Check, list[tuple[str, Check]]] = {}
+    for node, check in _tracked(group, report):
+        found.setdefault(dataclasses.replace(check, weight=int(bool(check.weight))), []).append((node, check))
+    entries: list[dict[str, Any]] = []
+    # If there are too many, those that forbid ownership are kept.
+    kept = sorted(found, key=lambda check: check.weight)[: limits.CHECKS]
+    for check, uses in found.items():
+        if check not in kept:
+            report.add_note(check.at, f"{check.name}: not carried: a group has at most {limits.CHECKS} checks")
+            continue
+        report.where[f"{at}.checks[{len(entries)}]"] = check.at
+        name = valid_name(check.name, limits.CHECK_NAME) or "check"
+        name = free_name(name, [entry["name"] for entry in entries], limits.CHECK_NAME)
+        entry = {"name": name, **_test(name, check, files, report)}
+        members = [node for node in group.order if node in dict(uses)]
+        if members != group.order:
+            entry["members"] = members
+            report.add_note(check.at, f"{name} is checked on {', '.join(members)} only, and passes on the others")
+        entries.append(entry if check.weight else entry | {"onFailure": "Release"})
+        for node, use in uses:
+            _compare_weight(group, node, use, report)
+    weighted = [check for check in kept if check.weight]
+    if len(weighted) > 1:
+        text = f"the weights of {group.name} are not added up: the member that passes more of these checks is preferred"
+        report.add_note(weighted[0].at, text)
+    return {"checks": entries} if entries else {}
+
+
+def _tracked(group: Group, report: ConversionReport) -> list[tuple[str, Check]]:
+    """Return what each router tracks, except the links of the group's addresses, which a member always needs."""
+    tracked = [(node, check) for node, tracking in group.tracking for check in tracking.checks]
+    for node in group.order:
+        for instance in group.on(node):
+            if instance.interface and instance.tracks_interface:
+                tracked.append((node, Check.of_link(instance.interface)))
+    found = []
+    for node, check in tracked:
+        held = {links.interface_of(i, address) for i in group.on(node) for address in i.addresses.values()}
+        if check.link is None or check.link not in held or check.reverse:
+            found.append((node, check))
+        elif check.weight:
+            text = "a member that loses the link of one of the group's addresses always releases the group"
+            report.add_note(check.at, f"weight of {check.link}: not carried: {text}")
+    return found
+
+
+def _test(name: str, check: Check, files: HookFiles, report: ConversionReport) -> dict[str, Any]:
+    """Return the fields that say what is tested, and how often."""
+    command = check.command
+    if command is None and not check.reverse:
+        return {"link": {"interface": check.link}}
+    times = _times(check, report)
+    if command and not check.reverse:
+        if process := command.process():
+            text = f"it tests the unit {process} instead of the process; correct unit.name if the unit has another name"
+            report.add_note(check.at, f"{check.name}: {text}")
+        if unit := process or command.active_unit():
+            return {"unit": {"name": unit}, **times}
+        if tcp := command.tcp():
+            return {"tcp": tcp, **times}
+    line = command.line() if command else f"grep -qsx 1 {shlex.quote(f'/sys/class/net/{check.link}/carrier')}"
+    executable = files.add_check(name, f"! {line}" if check.reverse else f"exec {line}")
+    what = f"runs {command.title}" if command else f"tests the carrier of {check.link}"
+    what += ", and inverts the result (reverse)" if check.reverse else ""
+    if files.directory:
+        report.add_note(check.at, f"{check.name}: {files.directory / executable} {what}")
+    else:
+        text = f"add an executable {executable} to the directory of the hooks that {what}"
+        report.add_note(check.at, f"{check.name}: by hand, or with --hooks DIR: {text}")
+    return {"exec": {"command": executable}, **times}
+
+
+def _times(check: Check, report: ConversionReport) -> dict[str, Any]:
+    found: dict[str, Any] = {}
+    for field, value, least, most, spell in (
+        ("interval", check.interval_ms, INTERVAL_LEAST_MS, INTERVAL_MOST_MS, timing.text),
+        ("timeout", check.timeout_ms, TIMEOUT_LEAST_MS, TIMEOUT_MOST_MS, timing.text),
+        ("fall", check.fall, 1, limits.CHECK_RUNS, int),
+        ("rise", check.rise, 1, limits.CHECK_RUNS, int),
+    ):
+        found[field] = spell(min(max(value, least), most))
+        if not least <= value <= most:
+            report.add_note(check.at, f"{field} of the check is {found[field]}, the limit, instead of {spell(value)}")
+    return found
+
+
+def _compare_weight(group: Group, node: str, check: Check, report: ConversionReport) -> None:
+    """Report a weight that did not move the addresses to the next router, because a failed check always does."""
+    following = group.order[group.order.index(node) + 1 :]
+    if not check.weight or not following:
+        return
+    own, other = group.on(node)[0], group.on(following[0])[0]
+    lowered = max(own.best_priority - abs(check.weight), 1)
+    if not other.preempt.value:
+        why = f"{following[0]} does not preempt"
+    elif lowered >= other.best_priority:
+        why = f"priority {lowered} is not below the {other.best_priority} of {following[0]}"
+    else:
+        return
+    what = f"its failure on {node} moves {group.name}, which it did not in VRRP, where {why}"
+    report.add_note(check.at, f"{check.name}: {what}; remove the check if the group should stay")

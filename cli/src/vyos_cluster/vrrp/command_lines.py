@@ -1,0 +1,91 @@
+"""The command lines of scripts, and those among them that a VyosCluster can replace by a field."""
+
+from __future__ import annotations
+
+import dataclasses
+import posixpath
+import re
+import shlex
+
+_NAME = r"[A-Za-z0-9_][A-Za-z0-9_.@-]*"
+_PROCESS = re.compile(rf"(?:killall(?: -q)? -(?:s )?0|pkill -0(?: -x)?|pidof(?: -[sq])?|pgrep(?: -x)?) ({_NAME})")
+_STATUS = re.compile(rf"systemctl (?:is-active|status) ({_NAME})|service ({_NAME}) status")
+_TCP = re.compile(r"< ?/dev/tcp/([0-9.]+|localhost)/([0-9]{1,5})")
+_ACTION = re.compile(
+    rf"systemctl (?P<verb>start|restart|stop) (?P<units>{_NAME}(?: {_NAME})*)"
+    rf"|service (?P<unit>{_NAME}) (?P<late_verb>start|restart|stop)"
+)
+_NO_EFFECT = ("-q", "--quiet", "--no-block", "--no-pager")
+"""Options of systemctl that change neither the unit nor the result."""
+
+
+@dataclasses.dataclass(frozen=True, slots=True)
+class Command:
+    """A program with its arguments, and the user and the group that run it. Without a user, root does."""
+
+    words: tuple[str, ...]
+    user: tuple[str, ...] = ()
+
+    @classmethod
+    def split(cls, text: str, user: tuple[str, ...] = ()) -> Command:
+        """Split a text as keepalived does: quotes group words, and no shell reads them."""
+        try:
+            words = ["/bin/bash", "-c", text] if text.startswith("</") else shlex.split(text)
+        except ValueError:
+            words = text.split()
+        return cls(tuple(words), user)
+
+    @property
+    def title(self) -> str:
+        """The program, for notes. It omits the arguments, which may be secret."""
+        return f"{self.words[0]} with its arguments from this line" if self.words[1:] else self.words[0]
+
+    def line(self, *more: str) -> str:
+        """Return the command for a shell script, with further arguments."""
+        options = [word for pair in zip(("-u", "-g"), self.user, strict=False) for word in pair]
+        return shlex.join(
+            [*(["runuser", *options, "--"] if self.user[:1] not in ((), ("root",)) else []), *self.words, *more]
+        )
+
+    def process(self) -> str | None:
+        """Return the name of the process, if the command only tests that one exists."""
+        found = _PROCESS.fullmatch(";".join(self._simple()))
+        return found[1] if found else None
+
+    def active_unit(self) -> str | None:
+        """Return the name of the unit, if the command only tests that it is active."""
+        found = _STATUS.fullmatch(";".join(self._simple()))
+        return (found[1] or found[2]) if found else None
+
+    def tcp(self) -> dict[str, object] | None:
+        """Return the field `tcp` of a check, if the command only connects to a port."""
+        found = _TCP.fullmatch(self.words[2]) if self.words[1:2] == ("-c",) and len(self.words) == 3 else None
+        return {"address": found[1].replace("localhost", "127.0.0.1"), "port": int(found[2])} if found else None
+
+    def unit_actions(self) -> list[tuple[str, bool]]:
+        """Return each unit and whether it runs afterwards, if the command only starts and stops units."""
+        actions = []
+        for text in self._simple():
+            found = _ACTION.fullmatch(text)
+            if found is None:
+                return []
+            runs = (found["verb"] or found["late_verb"]) != "stop"
+            actions += [(unit.removesuffix(".service"), runs) for unit in (found["units"] or found["unit"]).split()]
+        return actions
+
+    def controls_conntrackd(self) -> bool:
+        """Return whether this is conntrackd, or one of its scripts, judging by the path."""
+        return re.search(r"conntrackd|conntrack-?sync|primary-backup\.sh$", self.words[0]) is not None
+
+    def _simple(self) -> list[str]:
+        """Return the commands that this one consists of, in one spelling and without directories."""
+        parts = [list(self.words)]
+        if len(self.words) == 3 and posixpath.basename(self.words[0]) in ("sh", "bash") and self.words[1] == "-c":
+            text = re.sub(r"\s*(?:[12&]?> ?/dev/null|2>&1)", "", self.words[2])
+            parts = [part.split() for part in re.split(r";|&&", text) if part.strip()]
+        found = []
+        for program, *rest in parts:
+            directory, name = posixpath.split(program)
+            kept = [word for word in rest if name != "systemctl" or word not in _NO_EFFECT]
+            found.append(" ".join([*(["service"] if directory == "/etc/init.d" else []), name, *kept]))
+        return found

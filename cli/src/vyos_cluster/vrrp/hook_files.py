@@ -1,0 +1,85 @@
+"""The directory of hooks and of executables for checks, which call the scripts of VRRP."""
+
+from __future__ import annotations
+
+import dataclasses
+import shlex
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+
+from vyos_api import limits
+from vyos_api.states_and_reasons import Reason
+from vyos_cluster.vrrp.model import Script, ScriptEvent, free_name
+
+_HOOKS = ("before-acquire", "acquire", "release", "standby", "conflict")
+_FAULT = "|".join((Reason.LINK_LOST, Reason.CHECK_FAILED, Reason.ADD_FAILED, Reason.SERVICE_FAILED))
+_STOP = "|".join((Reason.LEAVING, Reason.REMOVED))
+_ONCE = '# VRRP runs a script once for each change of state.\n[ "$VYOS_CLUSTER_AGAIN" = 1 ] && exit 0\n'
+
+
+@dataclasses.dataclass(slots=True)
+class HookFiles:
+    """The files for all routers of a cluster. Without `directory`, the user has to write them."""
+
+    cluster: str
+    directory: Path | None = None
+    _checks: dict[str, str] = dataclasses.field(default_factory=dict)
+    _cases: dict[str, str] = dataclasses.field(default_factory=dict)
+    """The branches of each hook, one for each group and router."""
+
+    @property
+    def needed(self) -> bool:
+        """Whether there is any file."""
+        return bool(self._checks or self._cases)
+
+    def add_check(self, name: str, line: str) -> str:
+        """Add an executable with this line, and return its name. Checks with different lines get different names."""
+        taken = {*_HOOKS, *(other for other, text in self._checks.items() if text != line)}
+        name = free_name(name, taken, limits.CHECK_NAME)
+        self._checks[name] = line
+        return name
+
+    def add_scripts(self, group: str, node: str, scripts: Sequence[Script]) -> None:
+        """Add the calls of the scripts that a group has on a router."""
+
+        def calls(event: ScriptEvent) -> list[str]:
+            return [s.command.line() for s in scripts if s.event is event] + [
+                s.command.line(*s.subject, event.upper(), str(s.priority))
+                for s in scripts
+                if s.event is ScriptEvent.ANY
+            ]
+
+        backup, fault, stop = calls(ScriptEvent.BACKUP), calls(ScriptEvent.FAULT), calls(ScriptEvent.STOP)
+        release = backup
+        if fault or stop:
+            # VRRP enters BACKUP when a fault ends. No hook runs then, so those scripts follow at once.
+            branches = {_FAULT: fault + backup, _STOP: stop or backup, "*": backup}
+            release = ['case "$VYOS_CLUSTER_REASON" in', *_branches(branches), "esac"]
+        key = shlex.quote(f"{self.cluster}/{group}/{node}")
+        for hook, lines in (("acquire", calls(ScriptEvent.MASTER)), ("release", release), ("standby", backup)):
+            if lines:
+                self._cases[hook] = self._cases.get(hook, "") + "\n".join(_branches({key: lines})) + "\n"
+
+    def write(self) -> None:
+        """Write the files. Raises OSError, also if one exists that was not written for this cluster."""
+        if self.directory is None:
+            return
+        head = f"#!/bin/sh\n# Written by `vyos-cluster convert` for the VyosCluster {self.cluster}.\n"
+        bodies = {name: f"{line}\n" for name, line in self._checks.items()}
+        for hook, cases in self._cases.items():
+            bodies[hook] = f'{_ONCE if hook == "acquire" else ""}case "$2/$3/$VYOS_CLUSTER_NODE" in\n{cases}esac\n'
+        self.directory.mkdir(0o755, parents=True, exist_ok=True)
+        ours = [p for p in self.directory.iterdir() if p.is_file() and p.read_bytes().startswith(head.encode())]
+        for path in (self.directory / name for name in bodies):
+            if path.exists() and path not in ours:
+                raise FileExistsError(f"{path} exists; name another directory, and merge the two files by hand")
+        for path in ours:  # a hook of an earlier run would call scripts that are gone
+            path.unlink()
+        for name, body in bodies.items():
+            (self.directory / name).touch(0o700)  # arguments may be secret
+            (self.directory / name).write_text(head + body, "utf-8")
+
+
+def _branches(branches: Mapping[str, Sequence[str]]) -> list[str]:
+    """Return the lines of these branches of a shell's `case`."""
+    return [line for key, body in branches.items() for line in (f"{key})", *(f"    {b}" for b in body), "    ;;")]

@@ -1,0 +1,82 @@
+"""The lines of `virtual_routes` and `virtual_rules` of keepalived, which have the syntax of ip-route(8) and
+ip-rule(8)."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+from pydantic import ValidationError
+
+from vyos_api.models.routing import Route, RoutingRule
+from vyos_api.schema.field_types import ApiModel
+
+FIRST_PRIORITY = 16_384
+"""keepalived numbers rules without a priority downwards from here, so a later rule is tried first."""
+_ROUTE = {"to": "to", "via": "via", "gw": "via", "dev": "interface", "oif": "interface", "src": "from"}
+_ROUTE |= {"table": "table", "metric": "metric", "priority": "metric", "preference": "metric", "scope": "scope"}
+_RULE = {"from": "from", "to": "to", "fwmark": "mark", "table": "table", "lookup": "table"}
+_RULE |= dict.fromkeys(("priority", "preference", "pref", "order"), "priority")
+_NUMBERS = ("table", "metric", "mark", "priority")
+_TABLES = {"main": "254", "default": "253"}
+_TYPES = ("unicast", "blackhole", "unreachable", "prohibit")
+
+
+def route(words: Sequence[str]) -> dict[str, Any]:
+    """Return an item of `routes`. Raises ValueError with the reason if there is none."""
+    found, rest = _options(words, _ROUTE)
+    found.pop("scope", None)  # the agent derives it from `via`
+    for word in rest:
+        if word in _TYPES:
+            found["type"] = word
+        elif word == "onlink":
+            found["onLink"] = True
+        elif "to" not in found and re.fullmatch(r"default6?|any|all|[0-9a-fA-F]*[.:][0-9a-fA-F.:/]*", word):
+            found["to"] = word
+        else:
+            raise ValueError(f"a route has no option {word}")
+    if found.get("to") in ("default", "default6", "any", "all"):
+        ipv6 = found["to"] == "default6" or "inet6" in words or ":" in found.get("via", "") + found.get("from", "")
+        found["to"] = "::/0" if ipv6 else "0.0.0.0/0"
+    return _valid(Route, found)
+
+
+def rule(words: Sequence[str], priority: int) -> dict[str, Any]:
+    """Return an item of `rules`, by default with this priority. Raises ValueError with the reason if there is none."""
+    found, rest = _options(words, _RULE)
+    if rest:
+        raise ValueError(f"a rule has no option {rest[0]}")
+    found = {field: value for field, value in found.items() if value != "all"}
+    if not found.keys() & {"from", "to"}:  # otherwise, it would apply to each IP version of the group's addresses
+        found["from"] = "::/0" if "inet6" in words else "0.0.0.0/0"
+    return _valid(RoutingRule, {"table": 254, "priority": priority} | found)
+
+
+def _options(words: Sequence[str], fields: Mapping[str, str]) -> tuple[dict[str, Any], list[str]]:
+    """Return the options that have a value by the names of their fields, and the other words."""
+    found: dict[str, Any] = {}
+    others = []
+    rest = (word for word in words if word not in ("inet", "inet6", "no_track"))
+    for word in rest:
+        field = fields.get(word)
+        if field is None:
+            others.append(word)
+        elif field in _NUMBERS:
+            value = next(rest, "")
+            try:
+                found[field] = int(_TABLES.get(value, value), 0)
+            except ValueError:
+                raise ValueError(f"{word} must be a number, not {value!r}") from None
+        else:
+            found[field] = next(rest, "")
+    return found, others
+
+
+def _valid(model: type[ApiModel], found: dict[str, Any]) -> dict[str, Any]:
+    try:
+        model.model_validate(found)
+    except ValidationError as error:
+        raise ValueError(error.errors()[0]["msg"].removeprefix("Value error, ")) from None
+    names = (field.alias or name for name, field in model.model_fields.items())
+    return {name: found[name] for name in names if name in found}

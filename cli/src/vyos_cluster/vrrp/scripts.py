@@ -1,0 +1,98 @@
+"""The scripts that VRRP runs when its state changes. They become connection sync, host services, or hooks."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Any
+
+from vyos_api import host_units
+from vyos_cluster.vrrp import links
+from vyos_cluster.vrrp.grouping import Group
+from vyos_cluster.vrrp.hook_files import HookFiles
+from vyos_cluster.vrrp.model import ConversionReport, Script, ScriptEvent
+from vyos_cluster.vyos_config import conntrack_sync
+
+_HOOKS = {
+    ScriptEvent.MASTER: "the hook `acquire`",
+    ScriptEvent.BACKUP: "the hooks `release` and `standby`",
+    ScriptEvent.FAULT: "the hook `release`",
+    ScriptEvent.STOP: "the hook `release`",
+    ScriptEvent.ANY: "the hooks `acquire`, `release` and `standby`",
+}
+_HANDOVER = "a router that hands a group over, also because it stops or a check fails, runs only the scripts for BACKUP"
+_DIFFERENCES = {
+    ScriptEvent.FAULT: f"it runs only on an owner that releases the group because of a fault; {_HANDOVER}",
+    ScriptEvent.STOP: f"it runs only on an owner that stops while no other member can take over; {_HANDOVER}",
+    ScriptEvent.ANY: f"only an owner reports FAULT and STOP, and PRIORITY never changes; {_HANDOVER}",
+}
+
+
+def connection_sync(group: Group, interfaces: list[str], report: ConversionReport) -> dict[str, Any]:
+    """Return the field that replaces conntrackd, if the group controls it. Its interface is added to `interfaces`."""
+    services = [(node, tracking.conntrack) for node, tracking in group.tracking if tracking.conntrack]
+    scripts = [script for _, script in _scripts(group) if script.command.controls_conntrackd()]
+    named = [(node, service.interface) for node, service in services if service.interface]
+    for node, interface in named[1:]:
+        links.compare((named[0][0], named[0][1].text), (node, interface.text), interface.at, report)
+    for _, service in services:
+        report.add_note(service.at, service.note)
+    for script in scripts:
+        what = f"connectionSync replaces {script.command.words[0]}, so nothing else in that script runs any more"
+        report.add_note(script.at, f"{what}; by hand: disable conntrackd; {conntrack_sync.DIFFERENCE}")
+    return {"connectionSync": services[0][1].field(interfaces) if services else {}} if services or scripts else {}
+
+
+def host_services(group: Group, groups: Sequence[Group], room: int, report: ConversionReport) -> list[str]:
+    """Return at most `room` units that each member starts as master and stops as backup, for this group only."""
+    actions = [(node, script, script.command.unit_actions()) for node, script in _scripts(group)]
+    done = {(node, s.event, *action) for node, s, found in actions for action in found}
+    units = [
+        unit
+        for unit in dict.fromkeys(unit for _, _, found in actions for unit, runs in found if runs)
+        if all(
+            {(node, ScriptEvent.MASTER, unit, True), (node, ScriptEvent.BACKUP, unit, False)} <= done
+            for node in group.order
+        )
+        and not host_units.is_needed(host_units.full_name(unit))
+        and not any(unit in dict(s.command.unit_actions()) for g in groups if g is not group for _, s in _scripts(g))
+    ][: max(room, 0)]
+    # A script that remains must not start or stop a unit that the agent controls.
+    while mixed := {u for _, s, found in actions if not _replaced(s, units) for u, _ in found if u in units}:
+        units = [unit for unit in units if unit not in mixed]
+    for _, script, found in actions:
+        for unit in (unit for unit, runs in found if runs and unit in units):
+            what = f"{unit} is a host service of {group.name}, so the group also moves if it fails"
+            fix = f"by hand: systemctl disable {unit}, and allow it in the chart (agents.hostServices.allow)"
+            report.add_note(script.at, f"{what}; {fix}")
+    return units
+
+
+def hooks(group: Group, name: str, units: Sequence[str], files: HookFiles, report: ConversionReport) -> None:
+    """Add the scripts that no field replaces to the hooks. `name` and `units` are those of the converted group."""
+    rest = [(n, s) for n, s in _scripts(group) if not (s.command.controls_conntrackd() or _replaced(s, units))]
+    for node in group.order:
+        files.add_scripts(name, node, [script for on, script in rest if on == node])
+    for _, script in rest:
+        nodes = dict.fromkeys(n for n, s in rest if (s.event, s.command.title) == (script.event, script.command.title))
+        what = f"{script.command.title} for group {name} in {_HOOKS[script.event]} of {', '.join(nodes)}"
+        if files.directory:
+            text = f"{files.directory} runs {what}"
+        elif script.event is ScriptEvent.ANY:
+            arguments = "it expects TYPE NAME STATE PRIORITY, and a hook gets EVENT CLUSTER GROUP"
+            text = f"by hand, or with --hooks DIR: run {what}; {arguments}"
+        else:
+            text = f"by hand, or with --hooks DIR: run {what}"
+        report.add_note(script.at, f"{script.option}: {text}; a hook is killed after 10s")
+        if script.event in _DIFFERENCES:
+            report.add_note(script.at, f"{script.option}: {_DIFFERENCES[script.event]}")
+
+
+def _scripts(group: Group) -> list[tuple[str, Script]]:
+    return [(node, script) for node, tracking in group.tracking for script in tracking.scripts]
+
+
+def _replaced(script: Script, units: Sequence[str]) -> bool:
+    """Return whether these host services do all that the script does."""
+    actions = script.command.unit_actions()
+    as_owner = script.event is ScriptEvent.MASTER
+    return bool(actions) and all(unit in units and runs == as_owner for unit, runs in actions)

@@ -1,0 +1,338 @@
+"""What `convert` makes of the options that decide how a VRRP router behaves: tracking, scripts, routes and MACs."""
+
+from __future__ import annotations
+
+import os
+import subprocess
+from pathlib import Path
+from typing import Any
+
+import pytest
+from typer.testing import Result
+
+from cli.test_convert_vrrp import KEEPALIVED, VYOS, accepted, convert, run
+
+SET = "set high-availability vrrp"
+
+
+@pytest.fixture(autouse=True)
+def _in_empty_folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(tmp_path)
+
+
+def instance(options: str = "", number: int = 0, interface: str = "eth0") -> str:
+    """Return an instance whose options begin in line 4. The first is called A."""
+    text = KEEPALIVED.replace("A {", f"A{number or ''} {{").replace("0.1/", f"{number}.1/").replace("eth0", interface)
+    return text.replace("  virtual_ip", f"{options}\n  virtual_ip")
+
+
+def backup(text: str) -> str:
+    return text.replace("priority 150", "priority 100")
+
+
+def pair(first: str, second: str | None = None, *options: str) -> Result:
+    return convert(Path(), first, None if second is None else backup(second), *options)
+
+
+def group(done: Result) -> dict[str, Any]:
+    return dict(accepted(done)["groups"][0])
+
+
+def noted(done: Result, place: str) -> bool:
+    """Return whether a note is about this line, such as r1:4."""
+    return f"{place}:" in done.stderr
+
+
+def tracked(script: str, options: str = "", name: str = "s") -> str:
+    """Return an instance that tracks a script in line 5."""
+    return instance(f"track_script {{\n{name}\n}}") + f'vrrp_script {name} {{\nscript "{script}"\n{options}\n}}\n'
+
+
+SYNC_GROUP = "vrrp_sync_group S {\ngroup { A A1 }\n}\n"
+
+
+@pytest.mark.parametrize(
+    ("script", "test"),
+    [
+        ("/usr/bin/killall -0 bird", {"unit": {"name": "bird"}}),
+        ("pgrep -x named", {"unit": {"name": "named"}}),
+        ("systemctl is-active --quiet kea.service", {"unit": {"name": "kea.service"}}),
+        ("/bin/sh -c '/etc/init.d/squid status >/dev/null 2>&1'", {"unit": {"name": "squid"}}),
+        ("</dev/tcp/localhost/53", {"tcp": {"address": "127.0.0.1", "port": 53}}),
+        ("killall -0 bird named", {"exec": {"command": "s"}}),
+        ("killall bird", {"exec": {"command": "s"}}),
+        ("sh -c 'pidof bird && birdc show status'", {"exec": {"command": "s"}}),
+    ],
+)
+def test_common_scripts_need_no_executable(script: str, test: dict[str, Any]) -> None:
+    times = {"interval": "5s", "timeout": "5s", "fall": 3, "rise": 1}
+    done = pair(tracked(script, "interval 5\nfall 3"))
+    assert group(done)["checks"] == [{"name": "s", **test, **times, "onFailure": "Release"}]
+
+
+def test_routers_keep_their_own_checks() -> None:
+    assert [check["members"] for check in group(pair(instance(), tracked("/a")))["checks"]] == [["r2"]]
+    checks = group(pair(tracked("/a"), tracked("/b")))["checks"]
+    assert [(check["exec"]["command"], check["members"]) for check in checks] == [("s", ["r1"]), ("s-2", ["r2"])]
+
+
+def test_groups_keep_their_own_health_scripts() -> None:
+    one = f"{VYOS}{SET} group A health-check script /a\n"
+    other = one.replace(" A ", " A. ").replace("0.1/", "1.1/").replace("script /a", "script /b")
+    groups = accepted(pair(one + other))["groups"]
+    assert len({each["checks"][0]["exec"]["command"] for each in groups}) == 2
+
+
+@pytest.mark.parametrize(
+    ("options", "links"),
+    [
+        ("track_interface {\neth0\neth1\neth2 weight -60\n}", {"eth1": "Release", "eth2": None}),
+        ("virtual_routes {\n10.8.0.0/16 dev eth1\n10.9.0.0/16 dev eth2 no_track\n}", {"eth1": "Release"}),
+        ("interface eth1", {"eth1": "Release"}),
+        ("interface eth1\ndont_track_primary", {}),
+    ],
+)
+def test_links_whose_loss_moves_the_addresses_are_checked(options: str, links: dict[str, str | None]) -> None:
+    done = pair(instance(options).replace("0.1/24", "0.1/24 dev eth0"))
+    assert {check["link"]["interface"]: check.get("onFailure") for check in group(done).get("checks", [])} == links
+    assert len(accepted(done)["interfaces"]) == 1
+
+
+@pytest.mark.parametrize(
+    ("weight", "option", "differs"), [(-51, "", False), (51, "", False), (-50, "", True), (-51, "nopreempt", True)]
+)
+def test_weight_that_moved_nothing_is_reported(weight: int, option: str, differs: bool) -> None:
+    done = pair(tracked("systemctl is-active a", f"weight {weight}").replace("eth0", f"eth0\n{option}"))
+    assert "onFailure" not in group(done)["checks"][0]
+    assert noted(done, "r1:6") == differs
+
+
+def test_positive_weight_counts_for_the_order() -> None:
+    assert group(pair(instance(), tracked("/a", "weight +60")))["primary"] == "r2"
+
+
+def test_weights_count_in_a_sync_group_only_if_it_says_so() -> None:
+    text = tracked("/a", "weight -60") + instance("track_interface {\neth1 weight -60\n}", 1) + SYNC_GROUP
+    assert [(c["name"], c.get("onFailure")) for c in group(pair(text))["checks"]] == [("eth1", "Release")]
+    done = pair(text.replace("group {", "sync_group_tracking_weight\ngroup {"))
+    assert [(c["name"], c.get("onFailure")) for c in group(done)["checks"]] == [("s", None), ("eth1", None)]
+
+
+def test_too_many_checks_lose_weighted_ones_first() -> None:
+    done = pair(instance("track_interface {\neth9 weight -60\n~SEQ(N, 8) eth${N}\n}"))
+    assert [check["name"] for check in group(done)["checks"]] == [f"eth{n}" for n in range(1, 9)]
+    assert noted(done, "r1:5")
+
+
+def test_equal_priorities_do_not_preempt() -> None:
+    assert group(convert(Path(), instance(), instance()))["autoFailback"] is False
+    Path("r3").write_text(backup(instance()))
+    assert "back from r3" in run("r1=r1", "r2=r2", "r3=r3").stderr
+
+
+def test_priority_255_always_preempts() -> None:
+    assert group(pair(instance("priority 255\nnopreempt"), instance()))["autoFailback"] is True
+
+
+@pytest.mark.parametrize(("own", "permanent"), [("10.0.0.1", True), ("10.0.0.2", False)])
+def test_permanent_address_is_found_in_a_vyos_configuration(own: str, permanent: bool) -> None:
+    done = pair(VYOS.replace("150", "255") + f"set interfaces ethernet eth0 address {own}/24\n", VYOS)
+    assert ("permanently" in done.stderr) == permanent
+
+
+@pytest.mark.parametrize(("advert", "dead"), [("1", "3700ms"), ("0.1", "400ms")])
+def test_dead_interval_tolerates_a_lost_heartbeat_if_that_costs_little(advert: str, dead: str) -> None:
+    text = instance(f"advert_int {advert}")
+    assert accepted(pair(text.replace("150", "250"), text.replace("150", "240")))["deadInterval"] == dead
+
+
+@pytest.mark.parametrize(
+    ("field", "line", "item"),
+    [
+        ("routes", "default gw 10.0.0.9 metric 5", {"to": "0.0.0.0/0", "via": "10.0.0.9", "metric": 5}),
+        ("routes", "default via fd00::9 table main", {"to": "::/0", "via": "fd00::9", "table": 254}),
+        (
+            "routes",
+            "src 10.0.0.1 to 10.8.0.0/16 dev eth0 scope link",
+            {"to": "10.8.0.0/16", "interface": "eth0", "from": "10.0.0.1"},
+        ),
+        ("routes", "blackhole 10.8.0.0/16", {"to": "10.8.0.0/16", "type": "blackhole"}),
+        ("routes", "10.8.0.0/16 via 10.0.0.8 or 10.0.0.9", None),
+        ("routes", "10.8.0.0/16 via 10.0.0.8 table uplink", None),
+        ("routes", "10.8.0.0/16", None),
+        ("rules", "from 10.8.0.0/16 lookup 7 pref 90", {"from": "10.8.0.0/16", "table": 7, "priority": 90}),
+        ("rules", "from all fwmark 0x10 table 7", {"from": "0.0.0.0/0", "mark": 16, "table": 7, "priority": 16384}),
+        ("rules", "not from 10.8.0.0/16 table 7", None),
+    ],
+)
+def test_routes_and_rules_are_carried_or_reported(field: str, line: str, item: dict[str, Any] | None) -> None:
+    done = pair(instance(f"virtual_{field} {{\n{line}\n}}"))
+    assert group(done).get(field) == ([item] if item else None)
+    assert noted(done, "r1:5") == (item is None)
+
+
+def test_later_rule_is_tried_first_as_in_keepalived() -> None:
+    done = pair(instance("virtual_rules {\nfrom 10.8.0.0/16 table 7\nfrom 10.8.1.0/24 table 8\n}"))
+    assert [rule["priority"] for rule in group(done)["rules"]] == [16384, 16383]
+
+
+def test_route_of_one_router_or_of_two_groups_is_reported() -> None:
+    route = "virtual_routes {\ndefault via 10.0.0.9\n}"
+    done = pair(instance(route), instance())
+    assert "routes" not in group(done)
+    assert noted(done, "r1:5")
+    done = pair(instance(route) + instance(route, 1))
+    assert ["routes" in each for each in accepted(done)["groups"]] == [True, False]
+    assert noted(done, "r1:15")
+
+
+@pytest.mark.parametrize(
+    ("option", "mac", "renamed"),
+    [
+        ("use_vmac", {"vrid": 9}, "vrrp.9 is called eth0v9v4"),
+        ("use_vmac gw 02:00:00:00:07", {"address": "02:00:00:00:07:09"}, "gw is called eth0v0709"),
+    ],
+)
+def test_virtual_mac(option: str, mac: dict[str, Any], renamed: str) -> None:
+    done = pair(instance(f"{option}\nvirtual_router_id 9"))
+    assert group(done)["virtualMAC"] == mac
+    assert renamed in done.stderr
+
+
+def test_macvlan_of_keepalived_stands_for_its_interface() -> None:
+    options = "use_vmac\nvirtual_router_id 9\nvirtual_routes {\n10.8.0.0/16 dev vrrp.9\n}"
+    found = group(pair(instance(options).replace("0.1/24", "0.1/24 dev vrrp.9")))
+    assert (found["services"], found["routes"][0]["interface"]) == (["10.0.0.1/24/eth0"], "eth0")
+    assert "checks" not in found
+
+
+def test_sync_group_gets_a_mac_that_no_other_group_has_on_its_interfaces() -> None:
+    vmac = "use_vmac\nvirtual_router_id {}".format
+    done = pair(instance(vmac(1)) + instance(vmac(2), 1, "eth1") + instance(vmac(1), 2, "eth1") + SYNC_GROUP)
+    assert [each["virtualMAC"] for each in accepted(done)["groups"]] == [{"vrid": 2}, {"vrid": 1}]
+    assert [noted(done, f"r1:{line}") for line in (7, 16, 25)] == [True, False, False]
+
+
+def peers(*addresses: str) -> str:
+    return instance("unicast_peer {\n" + "\n".join(addresses) + "\n}")
+
+
+def test_unicast_addresses_follow_from_the_peers_of_the_others() -> None:
+    own = ["10.0.0.11", "10.0.0.12", "10.0.0.13"]
+    for number, address in enumerate(own):
+        Path(f"r{number}").write_text(peers(*(other for other in own if other != address)))
+    spec = accepted(run("r0=r0", "r1=r1", "r2=r2"))
+    assert spec["unicastAddresses"] == [{"node": f"r{n}", "interface": "eth0", "address": a} for n, a in enumerate(own)]
+
+
+@pytest.mark.parametrize("addresses", [("10.0.0.11 10.0.0.12",) * 2, ("fe80::12", "fe80::11"), ("10.0.0.12", "")])
+def test_unicast_uses_the_nodes_if_an_address_is_unknown(addresses: tuple[str, str]) -> None:
+    assert accepted(pair(*(peers(*each.split()) for each in addresses)))["unicast"] is True
+
+
+def test_conntrackd_becomes_connection_sync() -> None:
+    done = pair(instance('notify_master "/etc/conntrackd/primary-backup.sh primary"'), None, "--hooks", "hooks")
+    assert group(done)["connectionSync"] == {}
+    assert not list(Path("hooks").iterdir())
+    assert "connectionSync" not in group(pair(instance('notify_backup "/usr/sbin/conntrack -F"')))
+
+
+@pytest.mark.parametrize(
+    ("master", "backup", "units"),
+    [
+        ("/bin/systemctl restart a b", "systemctl stop b.service a", ["a", "b"]),
+        ("sh -c 'service a start && /etc/init.d/b start'", "sh -c 'service a stop; service b stop'", ["a", "b"]),
+        ("systemctl restart a", "systemctl restart a", []),
+        ("systemctl start a b", "systemctl stop a", []),
+        ("systemctl stop a", "systemctl start a", []),
+        ("systemctl start docker", "systemctl stop docker", []),
+    ],
+)
+def test_units_that_run_only_on_the_master_become_host_services(master: str, backup: str, units: list[str]) -> None:
+    done = pair(instance(f'notify_master "{master}"\nnotify_backup "{backup}"'), None, "--hooks", "hooks")
+    assert group(done)["services"][1:] == units
+    assert Path("hooks/acquire").exists() == (not units)
+
+
+def test_unit_of_one_router_or_of_two_groups_is_no_host_service() -> None:
+    options = 'notify_master "systemctl start a"\nnotify_backup "systemctl stop a"'
+    assert group(pair(instance(options), instance()))["services"][1:] == []
+    assert group(pair(instance(options) + instance(options, 1)))["services"][1:] == []
+
+
+def execute(file: str, node: str = "r1", group: str = "A", **facts: str) -> subprocess.CompletedProcess[str]:
+    """Run a file of the directory of hooks as the daemon does."""
+    environment = {f"VYOS_CLUSTER_{name}": value for name, value in (facts | {"NODE": node}).items()}
+    command = [f"hooks/{file}", file, "edge", group]
+    return subprocess.run(command, env=environment | {"PATH": os.defpath}, capture_output=True, text=True, check=False)
+
+
+def test_hooks_call_the_scripts_as_keepalived_does() -> None:
+    options = 'notify_master "printf [%s] \'a b\' $(id)"\nnotify_backup "echo off"\nnotify_fault "echo hidden"'
+    sync = SYNC_GROUP.replace("}\n}", '}\nnotify "echo sync"\n}').replace(" A A1 ", " A1 ")
+    other = instance(number=1) + sync
+    done = pair(instance(f"{options}\nnotify echo") + other, instance("notify echo") + other, "--hooks", "hooks")
+    assert "hidden" not in done.stderr
+    assert execute("acquire").stdout == "[a b][$(id)]INSTANCE A MASTER 150\n"
+    assert execute("acquire", AGAIN="1").stdout == ""
+    assert execute("acquire", "r2").stdout == "INSTANCE A MASTER 100\n"
+    assert execute("acquire", group="S").stdout == "sync GROUP S MASTER 0\n"
+    as_backup = "off\nINSTANCE A BACKUP 150\n"
+    assert execute("standby").stdout == execute("release", REASON="HandedOver").stdout == as_backup
+    assert execute("release", REASON="LinkLost").stdout == f"hidden\nINSTANCE A FAULT 150\n{as_backup}"
+    assert execute("release", REASON="Leaving").stdout == "INSTANCE A STOP 150\n"
+
+
+def test_transition_script_of_vyos_runs_in_a_shell() -> None:
+    accepted(pair(f"{VYOS}{SET} group A transition-script master 'echo a && echo b'\n", None, "--hooks", "hooks"))
+    assert execute("acquire").stdout == "a\nb\n"
+
+
+@pytest.mark.parametrize(("options", "codes"), [("", [1, 0]), ("weight 0 reverse", [0, 1])])
+def test_executable_has_the_result_of_the_script(options: str, codes: list[int]) -> None:
+    done = pair(tracked("test -e 'is up'", options, "release"), None, "--hooks", "hooks")
+    name = group(done)["checks"][0]["exec"]["command"]
+    assert name != "release", "the daemon would run it as a hook"
+    before = execute(name).returncode
+    Path("is up").touch()
+    assert [before, execute(name).returncode] == codes
+
+
+def test_scripts_keep_their_user() -> None:
+    text = tracked("/a", "user bob staff") + instance("notify_master /b", 1) + "global_defs {\nscript_user eve\n}\n"
+    accepted(pair(text, None, "--hooks", "hooks"))
+    assert "runuser -u bob -g staff -- /a" in Path("hooks/s").read_text()
+    assert "runuser -u eve -- /b" in Path("hooks/acquire").read_text()
+
+
+def test_only_files_of_an_earlier_conversion_are_replaced() -> None:
+    accepted(pair(instance("notify /a"), None, "--hooks", "hooks"))
+    Path("hooks/conflict").write_text("mine")
+    accepted(pair(instance("notify_master /a"), None, "--hooks", "hooks"))
+    assert sorted(os.listdir("hooks")) == ["acquire", "conflict"]
+    assert Path("hooks/acquire").stat().st_mode & 0o777 == 0o700
+    done = pair(instance("notify_master /a"), None, "--hooks", "hooks", "--name", "other")
+    assert (done.exit_code, done.stdout) == (2, "")
+
+
+def test_too_many_groups_are_joined_by_interface_order_and_preemption() -> None:
+    def text(first: str) -> str:
+        special = instance("nopreempt", 40) + instance(first, 41) + instance("track_interface {\nwan\n}", 42)
+        return "".join(instance("", n, f"eth{n // 33}") for n in range(35)) + special
+
+    done = pair(text("priority 1"), text(""))
+    sizes = {each["name"]: len(each["services"]) for each in accepted(done)["groups"]}
+    assert sizes == {"A": 32, "A32": 1, "A33": 2, "A40": 1, "A41": 1, "A42": 1}
+    assert noted(done, "r1:9")
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "".join(f"vyos@r1# {line}\n[edit]\n" for line in VYOS.splitlines()),
+        f"configure\n{VYOS}commit\nsave\nexit\n",
+        "vyos@r1# show high-availability\n vrrp {\n  group A {\ninterface eth0\naddress 10.0.0.1/24\n  }\n }\n[edit]\n",
+    ],
+)
+def test_saved_sessions_of_vyos_are_read(text: str) -> None:
+    assert group(pair(text))["services"] == ["10.0.0.1/24/eth0"]
