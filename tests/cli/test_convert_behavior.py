@@ -87,7 +87,12 @@ def test_groups_keep_their_own_health_scripts() -> None:
     ("options", "links"),
     [
         ("track_interface {\neth0\neth1\neth2 weight -60\n}", {"eth1": "Release", "eth2": None}),
-        ("virtual_routes {\n10.8.0.0/16 dev eth1\n10.9.0.0/16 dev eth2 no_track\n}", {"eth1": "Release"}),
+        (
+            "virtual_routes {\n10.8.0.0/16 dev eth1\n10.9.0.0/16 dev eth2 no_track\n}",
+            {"eth0": "Release", "eth1": "Release"},
+        ),
+        ("notify_backup /a", {"eth0": "Release"}),
+        ("virtual_ipaddress_excluded {\n10.8.0.1/24 dev eth1\n}", {"eth0": "Release"}),
         ("interface eth1", {"eth1": "Release"}),
         ("interface eth1\ndont_track_primary", {}),
     ],
@@ -113,7 +118,7 @@ def test_positive_weight_counts_for_the_order() -> None:
 
 def test_weights_count_in_a_sync_group_only_if_it_says_so() -> None:
     text = tracked("/a", "weight -60") + instance("track_interface {\neth1 weight -60\n}", 1) + SYNC_GROUP
-    assert [(c["name"], c.get("onFailure")) for c in group(pair(text))["checks"]] == [("eth1", "Release")]
+    assert "checks" not in group(pair(text))
     done = pair(text.replace("group {", "sync_group_tracking_weight\ngroup {"))
     assert [(c["name"], c.get("onFailure")) for c in group(done)["checks"]] == [("s", None), ("eth1", None)]
 
@@ -203,7 +208,7 @@ def test_macvlan_of_keepalived_stands_for_its_interface() -> None:
     options = "use_vmac\nvirtual_router_id 9\nvirtual_routes {\n10.8.0.0/16 dev vrrp.9\n}"
     found = group(pair(instance(options).replace("0.1/24", "0.1/24 dev vrrp.9")))
     assert (found["services"], found["routes"][0]["interface"]) == (["10.0.0.1/24/eth0"], "eth0")
-    assert "checks" not in found
+    assert [check["link"] for check in found["checks"]] == [{"interface": "eth0"}]
 
 
 def test_sync_group_gets_a_mac_that_no_other_group_has_on_its_interfaces() -> None:

@@ -16,6 +16,7 @@ spec:
           fall: 3
           rise: 2
           onFailure: Release
+        - {name: ens18, link: {interface: ens18}, onFailure: Release}
       services: [192.0.2.80/24/ens18]
 notes:
   - "r1.conf:1:1: initDeadInterval"

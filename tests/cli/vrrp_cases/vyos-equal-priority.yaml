@@ -14,6 +14,7 @@ spec:
 notes:
   - "gw2.boot:1:1: initDeadInterval"
   - "gw2.boot:1:1: create a pre-shared secret"
+  - "gw2.boot:3:15: no other member can take over"
   - "gw2.boot:9:13: virtual router ID"
   - "gw2.boot:37:5: connectionSync"
   - "gw3.boot:6:22: gw3 and gw2 have the same priority"

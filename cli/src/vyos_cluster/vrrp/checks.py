@@ -68,21 +68,40 @@ def checks(group: Group, at: str, files: HookFiles, report: ConversionReport) ->
 
 
 def _tracked(group: Group, report: ConversionReport) -> list[tuple[str, Check]]:
-    """Return what each router tracks, except the links of the group's addresses, which a member always needs."""
+    """Return what each router tracks, except most links of the group's addresses: an owner hands over without them."""
     tracked = [(node, check) for node, tracking in group.tracking for check in tracking.checks]
     for node in group.order:
         for instance in group.on(node):
             if instance.interface and instance.tracks_interface:
                 tracked.append((node, Check.of_link(instance.interface)))
+    held = {
+        node: {links.interface_of(i, address) for i in group.on(node) for address in i.addresses.values()}
+        for node in group.order
+    }
+    if len(held[group.order[0]]) > 1:
+        what = f"if one link of {group.name} is down and no other member can take over, the owner may keep the group"
+        report.add_note(group.at, f"{what}, while VRRP had no master")
     found = []
     for node, check in tracked:
-        held = {links.interface_of(i, address) for i in group.on(node) for address in i.addresses.values()}
-        if check.link is None or check.link not in held or check.reverse:
+        if check.link is None or check.link not in held[node] or check.reverse or _needs_check(group, node, check):
             found.append((node, check))
         elif check.weight:
             text = "a member that loses the link of one of the group's addresses always releases the group"
             report.add_note(check.at, f"weight of {check.link}: not carried: {text}")
     return found
+
+
+def _needs_check(group: Group, node: str, check: Check) -> bool:
+    """Return whether the link of an address needs this check, because more than that link depends on the group.
+
+    An owner without any heartbeat link hears no member that could take over, and keeps the group unless a check fails.
+    One check is enough for that.
+    """
+    instances = group.on(node)
+    own = [instance.interface.text for instance in instances if instance.interface]
+    elsewhere = any(a.interface not in (None, *own) for instance in instances for a in instance.addresses.values())
+    more = elsewhere or any(i.routing for i in instances) or any(t.scripts for on, t in group.tracking if on == node)
+    return more and not check.weight and [check.link] == own[:1]
 
 
 def _test(name: str, check: Check, files: HookFiles, report: ConversionReport) -> dict[str, Any]:

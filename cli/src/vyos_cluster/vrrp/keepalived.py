@@ -191,14 +191,10 @@ class _Reader(Reader):
         in_step = sync is not None and sync.name.text not in self.weighing
         if in_step or instance.priority.value == OWNER_PRIORITY:
             where = f"in a sync group without {_SYNC_WEIGHTS[0]}" if in_step else f"with priority {OWNER_PRIORITY}"
-            kept = []
-            for check in instance.tracking.checks:
-                if not check.weight or (check.link and in_step):
-                    kept.append(dataclasses.replace(check, weight=0))
-                else:
-                    text = f"not carried: keepalived ignores it, because it has a weight {where}"
-                    self.report.add_note(check.at, f"{check.name}: {text}")
-            instance.tracking.checks = kept
+            for check in (check for check in instance.tracking.checks if check.weight):
+                text = f"not carried: keepalived ignores it, because it has a weight {where}"
+                self.report.add_note(check.at, f"{check.name}: {text}")
+            instance.tracking.checks = [check for check in instance.tracking.checks if not check.weight]
         checks = instance.tracking.checks + (sync.tracking.checks if sync else [])
         instance.bonus = sum(max(check.weight, 0) for check in checks)
 
