@@ -303,11 +303,35 @@ def test_executable_has_the_result_of_the_script(options: str, codes: list[int])
     assert [before, execute(name).returncode] == codes
 
 
+@pytest.mark.parametrize(
+    ("options", "code"),
+    [
+        ("weight 0 reverse", 0),
+        pytest.param("user nobody", 1, marks=pytest.mark.skipif(os.geteuid(), reason="needs root")),
+    ],
+)
+def test_pgrep_does_not_find_the_executable_that_runs_it(options: str, code: int) -> None:
+    name = f"absent{os.getpid()}"
+    accepted(pair(tracked(f"pgrep -f {name}", options, name), None, "--hooks", "hooks"))
+    assert execute(name).returncode == code
+
+
+@pytest.mark.parametrize("unit", ["conntrackd", "keepalived", "haproxy"])
+def test_check_of_a_unit_that_will_not_run_on_standbys_is_dropped(unit: str) -> None:
+    notify = 'notify_master "systemctl start haproxy"\nnotify_backup "systemctl stop haproxy"\n  virtual_ip'
+    done = pair(tracked(f"pidof {unit}").replace("  virtual_ip", notify))
+    assert ([check for check in group(done).get("checks", []) if "unit" in check], noted(done, "r1:5")) == ([], True)
+
+
+def test_routers_without_ipv4_addresses_get_an_ipv6_group() -> None:
+    assert ":" in accepted(pair(instance().replace("10.0.0.1/24", "fd00::1/64")))["mcastGroup"]
+
+
 def test_scripts_keep_their_user() -> None:
     text = tracked("/a", "user bob staff") + instance("notify_master /b", 1) + "global_defs {\nscript_user eve\n}\n"
     accepted(pair(text, None, "--hooks", "hooks"))
-    assert "runuser -u bob -g staff -- /a" in Path("hooks/s").read_text()
-    assert "runuser -u eve -- /b" in Path("hooks/acquire").read_text()
+    assert "--reuid bob --regid staff --init-groups -- /a" in Path("hooks/s").read_text()
+    assert "--reuid eve --regid $(id -g eve) --init-groups -- /b" in Path("hooks/acquire").read_text()
 
 
 def test_only_files_of_an_earlier_conversion_are_replaced() -> None:

@@ -172,7 +172,7 @@ spec:
                 type: integer
               ttl:
                 default: 1
-                description: The TTL of heartbeats. With 1, routers do not forward them to other networks.
+                description: The TTL of multicast heartbeats. With 1, routers do not forward them to other networks.
                 maximum: 255
                 minimum: 1
                 type: integer

@@ -3,6 +3,7 @@ spec:
   interfaces: [eth2]
   keepaliveInterval: 2s
   deadInterval: 7300ms
+  monitorDeadInterval: 29s
   initDeadInterval: 20s
   unicastAddresses:
     - {node: r1, interface: eth2, address: 10.255.0.1}
@@ -23,6 +24,6 @@ notes:
   - "r1.boot:10:32: different advertisement intervals (1s, 2s)"
   - "r1.boot:12:26: unicastAddresses"
   - "r1.boot:16:13: virtual router ID"
-  - "r1.boot:28:22: 203.0.113.1 is a monitor"
   - "r1.boot:28:22: monitorDeadInterval"
+  - "r1.boot:28:22: 203.0.113.1 is a monitor"
   - "r1.boot:35:17: run /config/scripts/vrrp-up.sh"

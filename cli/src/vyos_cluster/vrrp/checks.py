@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import dataclasses
 import shlex
+from collections.abc import Sequence
 from typing import Any
 
-from vyos_api import limits
+from vyos_api import host_units, limits
 from vyos_api.schema import durations
 from vyos_cluster.vrrp import links, timing
 from vyos_cluster.vrrp.grouping import Group
@@ -17,6 +18,7 @@ INTERVAL_LEAST_MS, INTERVAL_MOST_MS, TIMEOUT_MOST_MS = map(
     durations.parse_ms, (limits.CHECK_INTERVAL_LEAST, limits.CHECK_INTERVAL_MOST, limits.CHECK_TIMEOUT_MOST)
 )
 TIMEOUT_LEAST_MS = 10
+REPLACED = ("keepalived.service", "conntrackd.service")
 
 
 def monitors(group: Group, shared: set[str], at: str, report: ConversionReport) -> dict[str, Any]:
@@ -37,10 +39,16 @@ def monitors(group: Group, shared: set[str], at: str, report: ConversionReport) 
     return {"monitors": list(found)} if found else {}
 
 
-def checks(group: Group, at: str, files: HookFiles, report: ConversionReport) -> dict[str, Any]:
-    """Return the field `checks`. Routers that track different things get different checks, with `members`."""
+def checks(group: Group, at: str, units: Sequence[str], files: HookFiles, report: ConversionReport) -> dict[str, Any]:
+    """Return the field `checks`. Routers that track different things get different checks, with `members`.
+
+    `units` are the group's host services.
+    """
     found: dict[Check, list[tuple[str, Check]]] = {}
     for node, check in _tracked(group, report):
+        if why := _always_fails(check, units):
+            report.add_note(check.at, f"{check.name}: not carried: {why}")
+            continue
         found.setdefault(dataclasses.replace(check, weight=int(bool(check.weight))), []).append((node, check))
     entries: list[dict[str, Any]] = []
     # If there are too many, those that forbid ownership are kept.
@@ -65,6 +73,18 @@ def checks(group: Group, at: str, files: HookFiles, report: ConversionReport) ->
         text = f"the weights of {group.name} are not added up: the member that passes more of these checks is preferred"
         report.add_note(weighted[0].at, text)
     return {"checks": entries} if entries else {}
+
+
+def _always_fails(check: Check, units: Sequence[str]) -> str:
+    """Return why a check of a unit would fail on healthy members after the migration, or ""."""
+    unit = check.command and (check.command.process() or check.command.active_unit())
+    if not unit or check.reverse:
+        return ""
+    if host_units.full_name(unit) in REPLACED:
+        return f"the agent replaces {unit}"
+    if host_units.full_name(unit) in map(host_units.full_name, units):
+        return f"{unit} runs only on the owner, which hands the group over if it fails"
+    return ""
 
 
 def _tracked(group: Group, report: ConversionReport) -> list[tuple[str, Check]]:
@@ -119,7 +139,8 @@ def _test(name: str, check: Check, files: HookFiles, report: ConversionReport) -
         if tcp := command.tcp():
             return {"tcp": tcp, **times}
     line = command.line() if command else f"grep -qsx 1 {shlex.quote(f'/sys/class/net/{check.link}/carrier')}"
-    executable = files.add_check(name, f"! {line}" if check.reverse else f"exec {line}")
+    # No process may stay that has the file's name in its command line, where `pgrep -f` would find it.
+    executable = files.add_check(name, f"exec sh <<'END'\n! {line}\nEND" if check.reverse else f"exec {line}")
     what = f"runs {command.title}" if command else f"tests the carrier of {check.link}"
     what += ", and inverts the result (reverse)" if check.reverse else ""
     if files.directory:

@@ -42,10 +42,12 @@ class Command:
 
     def line(self, *more: str) -> str:
         """Return the command for a shell script, with further arguments."""
-        options = [word for pair in zip(("-u", "-g"), self.user, strict=False) for word in pair]
-        return shlex.join(
-            [*(["runuser", *options, "--"] if self.user[:1] not in ((), ("root",)) else []), *self.words, *more]
-        )
+        command = shlex.join([*self.words, *more])
+        if self.user[:1] in ((), ("root",)):
+            return command
+        user, *group = map(shlex.quote, self.user)
+        # Not runuser, which would stay as the parent: `pgrep -f NAME` would find its command line.
+        return f"setpriv --reuid {user} --regid {group[0] if group else f'$(id -g {user})'} --init-groups -- {command}"
 
     def process(self) -> str | None:
         """Return the name of the process, if the command only tests that one exists."""

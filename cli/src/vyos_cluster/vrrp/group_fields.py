@@ -27,7 +27,6 @@ def entries(
         name = _name(group, [entry["name"] for entry in found], report)
         entry: dict[str, Any] = {"name": name, "primary": group.order[0], "secondaries": group.order[1:]}
         entry |= _failback(group, report) | checks.monitors(group, shared, at, report)
-        entry |= checks.checks(group, at, files, report)
         services = _services(group, at, report)
         if not services:
             report.fault(group.at, f"{group.name} has no virtual address, so there is nothing to share")
@@ -35,6 +34,7 @@ def entries(
             text = f"{group.name} has {len(services)} addresses, and a group has at most {limits.SERVICES}"
             report.fault(group.at, f"{text}; divide them among several instances or sync groups")
         units = scripts.host_services(group, groups, limits.SERVICES - len(services), report)
+        entry |= checks.checks(group, at, units, files, report)
         scripts.hooks(group, name, units, files, report)
         entry |= {"services": services + units} | _routing(group, found, at, report)
         found.append(entry | scripts.connection_sync(group, interfaces, report) | mac)

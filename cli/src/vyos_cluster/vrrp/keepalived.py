@@ -60,7 +60,7 @@ _NOT_CARRIED = {
     "static_rules": reasons.HOST,
     "track_bfd": "not carried: shorten deadInterval to detect failures faster",
     "track_file": reasons.SCRIPT,
-    "unicast_ttl": "not carried: set ttl, which applies to all heartbeats",
+    "unicast_ttl": "not carried: unicast heartbeats have the node's default TTL, and are authenticated",
     "use_ipvlan": "not carried: addresses are on the interface itself; change firewall rules that name the ipvlan",
     "vmac_xmit_base": reasons.DEFAULT,
     "version": reasons.NOT_VRRP,

@@ -13,10 +13,10 @@ from vyos_cluster.vrrp import reasons
 from vyos_cluster.vrrp.grouping import Group
 from vyos_cluster.vrrp.model import Address, ConversionReport, Instance
 
-_LISTED = "unicast peer: heartbeats use unicastAddresses, with a TTL of 1; if a router is between the members, set ttl"
+_LISTED = "unicast peer: heartbeats use unicastAddresses instead of multicast on this interface"
 _OF_NODES = (
     "unicast peer: heartbeats are sent to the addresses of the Nodes instead, because the files do not show a routable "
-    "address of each member on this interface; write unicastAddresses, or set ttl if the Nodes are in other networks"
+    "address of each member on this interface; write unicastAddresses to use others"
 )
 
 
@@ -53,6 +53,12 @@ def heartbeat_interfaces(groups: Sequence[Group], report: ConversionReport) -> l
     return [name for name, _ in kept]
 
 
+def multicast_group(groups: Sequence[Group]) -> dict[str, str]:
+    """Return `mcastGroup` if the links may have no IPv4. Its scope is the link, so link-local addresses are enough."""
+    versions = {network.version for group in groups for instance in group.instances for network in instance.addresses}
+    return {"mcastGroup": "ff02::4:2"} if versions == {6} else {}
+
+
 def unicast(groups: Sequence[Group], interfaces: Sequence[str], report: ConversionReport) -> dict[str, Any]:
     """Return `unicastAddresses` if the files show the address of each member wherever VRRP uses unicast.
 
@@ -77,7 +83,7 @@ def unicast(groups: Sequence[Group], interfaces: Sequence[str], report: Conversi
             report.add_note(instance.source_option.at, f"{instance.source_option.text}: {reasons.SOURCE}")
         for peer in instance.peers:
             report.add_note(peer.at, _LISTED if complete else _OF_NODES)
-            if (complete or "None" not in sources) and _ip(peer.text) not in sources | listed:
+            if (complete or "None" not in sources) and _ip(peer.text) not in {None, *sources, *listed}:
                 text = f"no router here sends from {peer.text}; if another one runs VRRP, name it too"
                 report.add_note(peer.at, text)
     if not complete:

@@ -26,12 +26,11 @@ def merge(routers: Sequence[Router], names: Names, files: HookFiles, report: Con
     for group in groups:
         if len(group.order) < 2:
             text = f"{group.name} is on {group.order[0]} only, but a group needs two members"
-            report.fault(group.at, f"{text}; name the other router too, or remove {group.name} here")
+            report.fault(group.at, f"{text}; name the other router too, enable it there, or remove {group.name} here")
     if len(groups) > limits.GROUPS:
         text = f"there are {len(groups)} groups, and a cluster has at most {limits.GROUPS}"
-        report.fault(
-            groups[limits.GROUPS].at, f"{text}; put instances into sync groups, or convert some with another --name"
-        )
+        cure = f"use sync groups of at most {limits.SERVICES} addresses, or convert some with another --name"
+        report.fault(groups[limits.GROUPS].at, f"{text}; {cure}")
     _refuse(report)
     interfaces = links.heartbeat_interfaces(groups, report)
     unicast = links.unicast(groups, interfaces, report)
@@ -43,6 +42,7 @@ def merge(routers: Sequence[Router], names: Names, files: HookFiles, report: Con
         "spec": {
             "interfaces": interfaces,
             **timing.fields(groups, routers, report),
+            **links.multicast_group(groups),
             **unicast,
             "preSharedSecret": {"secretKeyRef": {"name": names.secret_name, "key": names.key}},
             "groups": entries,

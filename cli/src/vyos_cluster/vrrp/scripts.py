@@ -34,12 +34,13 @@ def connection_sync(group: Group, interfaces: list[str], report: ConversionRepor
     named = [(node, service.interface) for node, service in services if service.interface]
     for node, interface in named[1:]:
         links.compare((named[0][0], named[0][1].text), (node, interface.text), interface.at, report)
+    field = services[0][1].field(interfaces) if services else {}
     for _, service in services:
-        report.add_note(service.at, service.note)
+        report.add_note(service.at, service.note(interfaces))
     for script in scripts:
         what = f"connectionSync replaces {script.command.words[0]}, so nothing else in that script runs any more"
         report.add_note(script.at, f"{what}; by hand: disable conntrackd; {conntrack_sync.DIFFERENCE}")
-    return {"connectionSync": services[0][1].field(interfaces) if services else {}} if services or scripts else {}
+    return {"connectionSync": field} if services or scripts else {}
 
 
 def host_services(group: Group, groups: Sequence[Group], room: int, report: ConversionReport) -> list[str]:

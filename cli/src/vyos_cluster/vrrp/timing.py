@@ -83,12 +83,12 @@ def _monitor_dead(groups: Sequence[Group], keepalive_ms: int, report: Conversion
     if not pings:
         return {}
     longest = max(pings, key=lambda ping: ping.dead_ms)
-    if 2 * keepalive_ms < longest.dead_ms < INTERVAL_UNDER_MS:
-        report.where["spec.monitorDeadInterval"] = longest.at
-        return {"monitorDeadInterval": text(longest.dead_ms)}
-    what = f"after {text(longest.dead_ms)} without an answer, the health check fails"
-    report.add_note(longest.at, f"{what}; monitorDeadInterval must be less than 30s, and is 20s by default")
-    return {}
+    dead_ms = min(max(longest.dead_ms, 3 * keepalive_ms), INTERVAL_UNDER_MS - 1_000)
+    report.where["spec.monitorDeadInterval"] = longest.at
+    for ping in (ping for ping in pings if ping.dead_ms != dead_ms):
+        what = f"{ping.address} counts as unreachable after {text(dead_ms)} instead of {text(ping.dead_ms)}"
+        report.add_note(ping.at, f"{what}: a cluster has one monitorDeadInterval, from three heartbeats to 29s")
+    return {"monitorDeadInterval": text(dead_ms)}
 
 
 def _announcements(routers: Sequence[Router], report: ConversionReport) -> dict[str, Any]:

@@ -103,6 +103,10 @@ class _Reader(Reader):
         beside = [ip for name, ip in own if name == interface]
         # VRRP for IPv6 uses link-local addresses, which are not configured.
         instance.source = instance.source or next((ip for ip in beside if ip.version == 4), None)
+        name = next((name for name, ip in own if ip == instance.source), interface)
+        if instance.source_option and name != interface:
+            text = f"{instance.source} is on {name}, but heartbeats use {interface}; to use {name}, name it instead"
+            self.report.add_note(instance.source_option.at, f"{text} in interfaces and unicastAddresses")
         if not beside:
             self.owner_priority(instance)
         for network, address in instance.addresses.items():

@@ -26,11 +26,17 @@ class ConntrackSync:
     unicast: bool
     """Whether the service names a peer, so that the interface may not carry multicast."""
 
-    @property
-    def note(self) -> str:
-        """What changes."""
+    def note(self, interfaces: list[str]) -> str:
+        """Return what changes. Call `field` first."""
         what = "connectionSync replaces it, without its filters, so delete it when you migrate"
-        return f"conntrack-sync: {what}; connectionSync.interface also carries heartbeats; {DIFFERENCE}"
+        name = self.interface.text if self.interface else None
+        link = "connectionSync.interface also carries heartbeats"
+        if name is None:
+            link = "the copies use the first heartbeat interface that works"
+        elif name not in interfaces:
+            how = "with its unicastAddresses" if self.unicast else "in place of another"
+            link = f"the copies do not use {name} until you add it to interfaces, {how}, and to connectionSync"
+        return f"conntrack-sync: {what}; {link}; {DIFFERENCE}"
 
     def field(self, interfaces: list[str]) -> dict[str, Any]:
         """Return `connectionSync`. Its interface must carry heartbeats, so it is added to `interfaces` if it fits."""

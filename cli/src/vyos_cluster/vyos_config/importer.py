@@ -120,7 +120,7 @@ class _Reader:
         group = next((group for group in self.spec["groups"] if group["name"] == sync.group), None)
         if group and any("/" in service for service in group.get("services", [])):
             group["connectionSync"] = sync.field(self.spec["interfaces"])
-            self.notes.append(Note(sync.at, sync.note))
+            self.notes.append(Note(sync.at, sync.note(self.spec["interfaces"])))
         else:
             text = f"conntrack-sync: not carried: there is no group {sync.group} with an address"
             self.notes.append(Note(sync.at, text))

@@ -253,7 +253,7 @@ class Spec(ApiModel):
     port: Annotated[int, Field(ge=1, le=65535)] = 694
     """The UDP port for heartbeats, and the TCP port for connectionSync. IANA assigned the default to ha-cluster."""
     ttl: Annotated[int, Field(ge=1, le=255)] = 1
-    """The TTL of heartbeats. With 1, routers do not forward them to other networks."""
+    """The TTL of multicast heartbeats. With 1, routers do not forward them to other networks."""
     announcements: Announcements = Announcements()
     """How the owner announces its addresses."""
     on_cordon: Literal["Ignore", "Standby"] = "Ignore"
