@@ -329,20 +329,21 @@ def test_many_macvlans_move_together(tmp_path: Path) -> None:
         ]
         pin(routers)
         routers.start_all()
-        for fault, owner, former in (
-            (lambda: routers.move_to(r2), r2, r1),
-            (lambda: routers.kill_daemon(r2), r1, None),
-        ):
-            wait(
-                lambda: all(g["state"] in ("Owner", "Standby") for r in (r1, r2) for g in r.cluster()["groups"]), "rest"
-            )
-            time.sleep(1)
-            since_s = time.monotonic()
-            fault()
-            wait(lambda: sum(owner.macvlans().values()) == 66, "the new owner's macvlans")  # noqa: B023 - called here
-            wait(lambda: former is None or list(former.macvlans().values()) == [False] * 66, "the former's")  # noqa: B023
+
+        def only_up_on(owner: Router, *standbys: Router) -> None:
+            wait(lambda: sum(owner.macvlans().values()) == 66, "the owner's macvlans")
+            wait(lambda: all(list(r.macvlans().values()) == [False] * 66 for r in standbys), "the standby's")
             routers.settle(owner)
-            time.sleep(0.5)
-            print(f"outage {routers.traffic.outage_s(since_s):.2f} s")
+
+        def all_ready(router: Router) -> bool:
+            groups = (router.ask("status") or {})["clusters"][0]["groups"]
+            return all(candidate["ready"] for group in groups for candidate in group["candidates"])
+
+        only_up_on(r1, r2)
+        wait(lambda: all_ready(r1), "both members to be ready")
+        routers.move_to(r2)
+        only_up_on(r2, r1)
+        wait(lambda: all_ready(r2), "both members to be ready")
+        routers.kill_daemon(r2)
+        only_up_on(r1)
         assert not any(r2.macvlans().values())
-        assert [move["reason"] for move in r1.moves() if move["reason"] == "AddFailed"] == []

@@ -124,11 +124,12 @@ class Gateway:
     # -- the daemons
 
     def start(self, router: Router) -> None:
-        """Start a daemon with the present spec."""
+        """Start a daemon, and wait until it serves the present spec. It answers on its socket before that."""
         peers = [f"--peer={r.name}={self.own_address(r)[:-3]}" for r in self.routers if r is not router]
         router.start(
             "--config", str(self._write(router)), "--hooks", str(self.hooks), *peers * ("unicast" in self.spec)
         )
+        wait(lambda: "generation" in router.cluster(), f"{router.name} to serve the cluster", START_S)
 
     def start_all(self) -> None:
         """Start all daemons, and wait until traffic passes through the primary."""
