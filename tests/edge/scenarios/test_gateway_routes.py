@@ -176,9 +176,7 @@ def test_link_check_follows_the_carrier_of_an_interface_that_appears_later(tmp_p
         r1, r2, _ = routers.routers
         routers.routers.pop()
         routers.spec["initDeadInterval"] = 1_500
-        for router in (r1, r2):  # without r3, the one that starts first is also the first to stop listening
-            routers.start(router)
-        routers.settle(r1)
+        routers.start_all()
         assert ("Check", "cluster: uplink: wan1 does not exist", "Failed") in r1.deviations()
         for router in (r2, r1):
             router.ip("link", "add", "wan1", "up", "type", "veth", "peer", "name", "modem")

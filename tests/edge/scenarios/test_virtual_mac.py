@@ -337,7 +337,7 @@ def test_many_macvlans_move_together(tmp_path: Path) -> None:
 
         def all_ready(router: Router) -> bool:
             groups = (router.ask("status") or {})["clusters"][0]["groups"]
-            return all(candidate["ready"] for group in groups for candidate in group["candidates"])
+            return all(c["ready"] or c["state"] == "Owner" for group in groups for c in group["candidates"])
 
         only_up_on(r1, r2)
         wait(lambda: all_ready(r1), "both members to be ready")

@@ -133,8 +133,11 @@ class Gateway:
 
     def start_all(self) -> None:
         """Start all daemons, and wait until traffic passes through the primary."""
+        self.start(
+            self.routers[0]
+        )  # first, because the others wait only one stagger for a primary that is still starting
         with ThreadPoolExecutor() as threads:
-            list(threads.map(self.start, self.routers))
+            list(threads.map(self.start, self.routers[1:]))
         self.settle(self.routers[0])
 
     def edit(self, **group: Any) -> None:
