@@ -133,9 +133,8 @@ class Gateway:
 
     def start_all(self) -> None:
         """Start all daemons, and wait until traffic passes through the primary."""
-        self.start(
-            self.routers[0]
-        )  # first, because the others wait only one stagger for a primary that is still starting
+        # The primary is first, because the others wait only one stagger for a member that is still starting.
+        self.start(self.routers[0])
         with ThreadPoolExecutor() as threads:
             list(threads.map(self.start, self.routers[1:]))
         self.settle(self.routers[0])

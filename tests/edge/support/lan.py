@@ -32,6 +32,7 @@ from edge.support.waiting import wait
 from testbed import netns
 from testbed.instruments.sockets import be_prompt
 from vyos_agent import control_client
+from vyos_agent.edge.kernel.link_monitor import SO_RCVBUFFORCE
 from vyos_agent.edge.kernel.netlink_socket import RECEIVE_BYTES, decoded, split
 from vyos_agent.edge.kernel.rtnetlink import MARK
 from vyos_api.control_protocol import Deviation
@@ -344,5 +345,6 @@ def _port(name: str, link: int) -> str:
 def _address_events() -> socket.socket:
     """Return a socket that receives each change of an address in this namespace."""
     events = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW | socket.SOCK_CLOEXEC, socket.NETLINK_ROUTE)
+    events.setsockopt(socket.SOL_SOCKET, SO_RCVBUFFORCE, 8 << 20)  # the default holds fewer than 200 events
     events.bind((0, RTMGRP_IPV4_IFADDR | RTMGRP_IPV6_IFADDR))
     return events
