@@ -100,11 +100,11 @@ def outage(name: str, fault: str) -> Row:
     with _running(name, drops_stray=True) as system:
         traffic = system.routers.traffic
         traffic.probe_s = 0.001
-        time.sleep(1)
+        time.sleep(1)  # the announcements of the start must be over
         netns.within(system.routers.lan.place, _await_heartbeat)
         begun_s, traffic.duplicates = time.monotonic(), 0
         VIRTUAL_MAC_FAULTS[fault](system)
-        time.sleep(1.5)
+        time.sleep(1.5)  # the takeover, and the time for the last answers
         found = {"outage_ms": round(1000 * traffic.outage_s(begun_s)), "duplicates": traffic.duplicates}
     return {"trial": "outage", "system": name, "fault": fault, **found}
 

@@ -31,7 +31,7 @@ from vyos_agent.core.model import Config
 from vyos_agent.edge.followers.follower import Change, Follower, Member, Notice
 from vyos_agent.edge.host import hooks
 from vyos_agent.edge.host.hooks import Executor
-from vyos_agent.edge.kernel.rtnetlink import Link
+from vyos_agent.edge.kernel.rtnetlink import Link, packed
 from vyos_agent.edge.kernel.ruleset import PREFIX, Ruleset, Table, Tables
 from vyos_agent.edge.lan import announcer
 from vyos_agent.edge.process.clock import now
@@ -255,7 +255,7 @@ class Fence:
             return  # no rule exists yet; a new table contains the live addresses from the start
         assert self._sock is not None, "it is opened before a table is loaded"
         try:
-            source = announcer.packed(address.mac) if address.mac else link.mac
+            source = packed(address.mac) if address.mac else link.mac
             self._sock.sendto(frame(address.ip, source), (link.name, 0))
         except OSError as error:
             if error.errno not in (errno.ENOBUFS, errno.ENETDOWN, errno.ENXIO, errno.ENODEV):

@@ -82,8 +82,8 @@ class Macvlans:
             return {}
         devices: dict[str, Link | None] = {}
         with _lock:
-            existing = kernel.macvlans()
-            if renamed := [link for link in existing if link.index in self.indexes and link.name not in self._links]:
+            existing, known = kernel.macvlans(), self.indexes
+            if renamed := [link for link in existing if link.index in known and link.name not in self._links]:
                 _delete(kernel, renamed)
                 existing = kernel.macvlans()
             names = self._wanted | self._links.keys()
@@ -154,7 +154,7 @@ class Macvlans:
         return list(found.values())
 
     def _prepare(self, kernel: Kernel, wanted: Macvlan, parent: Link, existing: list[Link]) -> Link:
-        mac, link = bytes.fromhex(wanted.mac.replace(":", "")), self._links.get(wanted.name)
+        mac, link = rtnetlink.packed(wanted.mac), self._links.get(wanted.name)
         beside = [each for each in existing if each.details.lower == (parent.details.lower or parent.index)]
         for other in (parent, *(each for each in beside if each.details.enabled and each.name != wanted.name)):
             if other.mac == mac and _mark(other) is None:

@@ -121,6 +121,11 @@ class Path:
     gateway: str | None = None
 
 
+def packed(mac: str) -> bytes:
+    """Return the six bytes of a MAC address."""
+    return bytes.fromhex(mac.replace(":", ""))
+
+
 def place(address: Address, link: Link | None) -> tuple[str, int]:
     """Return the `Entry.place` of a shared address on its interface."""
     return address.ip, link.index if link is not None and is_link_local(address.ip) else 0
@@ -374,7 +379,7 @@ def _link(answer: bytes) -> Link:
         return Link(
             index=link["index"],
             name=os.fsdecode(link.get_attr("IFLA_IFNAME")),  # bytes, if it is not UTF-8
-            mac=bytes.fromhex(mac.replace(":", "")) if mac else b"",
+            mac=packed(mac) if mac else b"",
             type=kind,
             up=link["flags"] & READY == READY,
             promotes=bool(inet and inet["promote_secondaries"]),

@@ -14,7 +14,7 @@ import socket
 import struct
 from collections.abc import Callable, Iterable
 
-from vyos_agent.edge.kernel.rtnetlink import Link
+from vyos_agent.edge.kernel.rtnetlink import Link, packed
 from vyos_agent.guardian.process import CONTROL_PRIORITY
 from vyos_api.node_config import Address, Macvlan
 
@@ -82,11 +82,6 @@ class Announcer:
             return False
         self._logged.discard(link.name)
         return True
-
-
-def packed(mac: str) -> bytes:
-    """Return the six bytes of a MAC address."""
-    return bytes.fromhex(mac.replace(":", ""))
 
 
 def frames(address: str, link: Link) -> tuple[bytes, ...]:

@@ -20,8 +20,7 @@ import logging
 import random
 from collections.abc import Callable, Collection, Iterator, Mapping, Set
 
-from vyos_agent.edge.kernel.rtnetlink import IpAddress, Link
-from vyos_agent.edge.lan.announcer import packed
+from vyos_agent.edge.kernel.rtnetlink import IpAddress, Link, packed
 from vyos_agent.edge.lan.listener import NeighborListener, NeighborQuery, NeighborReply, own_macs
 from vyos_agent.edge.process.clock import now
 from vyos_api.node_config import Address
