@@ -47,8 +47,9 @@ def test_uninstall_removes_addresses_and_reinstall_restores_them(product: Produc
         product.delete(name)
         testbed.wait(lambda: not testbed.holders(SHARED), 10, f"{SHARED} to go")
         assert holders.history(SECOND) == ["0 ms: -"], "the state directory must not revive a deleted cluster"
-        state = ("sh", "-c", "cat /var/lib/vyos-cluster/*")
-        testbed.wait(lambda: '"keys"' not in testbed.exec("node1", *state), 10, "the keys to be deleted")
+        # The daemon may delete a file between the listing and the reading.
+        with_keys = ("sh", "-c", """cd /var/lib/vyos-cluster && { grep -rsl '"keys"' . || true; }""")
+        testbed.wait(lambda: not testbed.exec("node1", *with_keys), 10, "the keys to be deleted")
 
 
 def test_uninstall_after_deleting_all_clusters_leaves_nothing(product: Product) -> None:
