@@ -347,3 +347,9 @@ def test_many_macvlans_move_together(tmp_path: Path) -> None:
         routers.kill_daemon(r2)
         only_up_on(r1)
         assert not any(r2.macvlans().values())
+
+        del routers.spec["groups"][1:]
+        del first["virtualMAC"]
+        routers.start(r2)
+        wait(lambda: r2.macvlans() == {}, "the sweep")
+        wait(lambda: r2.exec(*ARP_SETTINGS).split() == ["0", "0"], "the former settings of the real interface")

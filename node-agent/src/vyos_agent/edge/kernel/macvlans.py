@@ -95,7 +95,8 @@ class Macvlans:
                 except OSError as error:
                     self.refused[each] = error.strerror or str(error)
         self._up = {link.index for link in self._links.values() if link.details.enabled}
-        self._release.cover_macvlans(self.indexes)
+        marks = {link.index: _mark(link) for link in self._links.values()}
+        self._release.cover_macvlans({index: mark.parent for index, mark in marks.items() if mark})
         return devices
 
     @property

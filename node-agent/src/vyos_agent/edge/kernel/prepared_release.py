@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import logging
 import threading
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Iterable, Mapping
 
 from vyos_agent.core.effects import Objects
 from vyos_agent.edge.kernel import rtnetlink
@@ -35,7 +35,7 @@ class PreparedRelease:
         self._kept: frozenset[tuple[str, int]] = frozenset()
         self._objects: Objects = {}
         self._groups: Collection[str] = ()
-        self._macvlans: frozenset[int] = frozenset()
+        self._macvlans: Mapping[int, int] = {}
         self._requests: tuple[bytes, ...] = ()
         self._datagrams: tuple[PreparedDatagram, ...] = ()
         self._calls: Calls = ("", ())
@@ -105,11 +105,11 @@ class PreparedRelease:
             if self._choose(self._entries, self._kept, objects, self._groups):
                 self._write()
 
-    def cover_macvlans(self, indexes: frozenset[int]) -> None:
-        """Set the macvlans that the kernel may have."""
+    def cover_macvlans(self, parents: Mapping[int, int]) -> None:
+        """Set the macvlans that the kernel may have: for the index of each, that of its real interface."""
         with self._lock:
-            if indexes != self._macvlans:
-                self._macvlans = indexes
+            if parents != self._macvlans:
+                self._macvlans = parents
                 self._encode()
                 self._write()
 
@@ -124,12 +124,15 @@ class PreparedRelease:
         return True
 
     def _encode(self) -> None:
-        unused = self._macvlans - {e.index for e in self._entries if e.place in self._kept}
-        down = [rtnetlink.switching(index, up=False) for index in unused]
+        down = unused = self._macvlans.keys() - {e.index for e in self._entries if e.place in self._kept}
+        if len(unused) > rtnetlink.DOWN_MAX:
+            # One remains on each real interface, because its alias has the settings that a later run restores.
+            down = set({self._macvlans[index]: index for index in unused}.values())
         self._requests = (
             *rtnetlink.object_removals(found for group in self._groups for found in self._objects.get(group, ())),
             *(rtnetlink.removal(e) for e in self._entries if e.place not in self._kept),
-            *(down if len(down) <= rtnetlink.DOWN_MAX else rtnetlink.deletion(unused)),
+            *(rtnetlink.switching(index, up=False) for index in down),
+            *(rtnetlink.deletion(frozenset(unused - down)) if unused - down else ()),
         )
 
     def _write(self) -> None:
