@@ -55,7 +55,6 @@ BROKEN = {
     "claims[...].owner: Expected `str`, got `int`": values.entry(
         values.config(), claims={"cluster": {"epoch": 1, "owner": 1}}
     ),
-    "Object contains unknown field `surprise`": values.entry(values.config(), surprise=1),
     "fence: Invalid enum value 'Iptables'": values.entry(values.config(fence="Iptables")),
     "groups[0].addresses[0].interface": values.entry(
         values.config("r1", values.group(addresses=(Address("192.0.2.1", 24, "eth/0"),)))

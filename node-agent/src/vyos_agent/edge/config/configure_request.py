@@ -37,15 +37,15 @@ class Identity(msgspec.Struct, frozen=True):
     generation: int = 0
 
 
-class StatusClaim(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+class StatusClaim(msgspec.Struct, frozen=True):
     """A group's owner and epoch in the status."""
 
     epoch: Annotated[int, msgspec.Meta(ge=0, le=EPOCH_MAX)]
     owner: Annotated[str, msgspec.Meta(min_length=1)]
 
 
-class Entry(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """One of the request's `clusters`. `config` and `keys` are read separately, because they may have newer fields."""
+class Entry(msgspec.Struct, frozen=True):
+    """One of the request's `clusters`. `config` and `keys` are read separately, so that newer fields are logged."""
 
     config: Any = None
     keys: Any = None
