@@ -128,6 +128,11 @@ def test_unknown_fields(client: Client, path: str) -> None:
         v1alpha1.parse(thing)
 
 
+@pytest.mark.parametrize("path", sorted(ROOT.glob("tests/stability/*/resource.yaml")), ids=lambda p: p.parent.name)
+def test_resources_of_all_releases_are_accepted(client: Client, path: Any) -> None:
+    client.create(yaml.safe_load(path.read_text()) | {"metadata": {"name": "released"}}, dry=True)
+
+
 @pytest.mark.parametrize("path", sorted((ROOT / "examples").glob("*.yaml")), ids=lambda p: p.name)
 def test_examples(client: Client, path: Any) -> None:
     documents = list(yaml.safe_load_all(path.read_text()))
@@ -135,7 +140,9 @@ def test_examples(client: Client, path: Any) -> None:
         if document["kind"] == "VyosCluster":
             client.create(document, dry=True)
         else:
-            client.request("POST", "/api/v1/namespaces/default/secrets?dryRun=All", _here(document))
+            client.request(
+                "POST", f"/api/v1/namespaces/default/{document['kind'].lower()}s?dryRun=All", _here(document)
+            )
     assert [d["kind"] for d in documents].count("VyosCluster") == 1
 
 
