@@ -1,6 +1,7 @@
 # A NAT gateway with one public address, whose connections survive a failover (docs/gateway.md).
 #
 # eth0 is the LAN, and eth1 the uplink, on which the routers have no address of their own. Load gateway.nft on both.
+# eth2 connects the routers, for example with a direct cable, and has an address on each. It works without eth2, too.
 apiVersion: v1
 kind: Secret
 metadata:
@@ -14,7 +15,7 @@ kind: VyosCluster
 metadata:
   name: gateway
 spec:
-  interfaces: [eth0]
+  interfaces: [eth0, eth2]  # with two, a broken link does not cause a second owner
   keepaliveInterval: 500ms
   deadInterval: 3s
   preSharedSecret:

@@ -7,6 +7,8 @@
               vc-client 192.168.0.9 -------+    |    |            |    |    |
               vc-node1  192.168.0.11 -----------+   ...    .11 ---+   ...  ...
 
+The nodes also have eth2, on br-eth2 with 192.168.2.0/24: a second path for heartbeats if eth1 is an uplink.
+
 Several testbeds can run on one machine. TESTBED_NUMBER selects one: the names of number 1 begin with `vc1-`, and its
 link to the root namespace has the addresses 10.89.255.5 and .6.
 """
@@ -30,11 +32,11 @@ PREFIX = f"vc{NUMBER or ''}"
 """Begins the names of this testbed's namespaces, interfaces, cgroups and directories."""
 
 NODES = ("node1", "node2", "node3")
-INTERFACES = ("eth0", "eth1")
+INTERFACES = ("eth0", "eth1", "eth2")
 PORTS = {**{node: INTERFACES for node in NODES}, "ctl": ("eth0",), "client": ("eth0",)}  # the LANs of each machine
 
-LAN = {"eth0": "192.168.0", "eth1": "192.168.1"}  # /24 each
-LAN6 = {"eth0": "fd00:0:0:1", "eth1": "fd00:0:0:2"}  # /64 each
+LAN = {"eth0": "192.168.0", "eth1": "192.168.1", "eth2": "192.168.2"}  # /24 each
+LAN6 = {"eth0": "fd00:0:0:1", "eth1": "fd00:0:0:2", "eth2": "fd00:0:0:3"}  # /64 each
 CTL_ADDRESS = "192.168.0.1"  # the API server, and the nodes' default route
 API_PORT = 6443
 POD_NETWORK = "10.244.0.0/16"  # node k has 10.244.k.0/24

@@ -16,6 +16,7 @@ _PACKAGES = [
     *("containerd", "runc", "containernetworking-plugins", "iptables", "nftables", "conntrack", "ipset"),
     *("iproute2", "iputils-ping", "iputils-arping", "procps", "kmod", "ethtool", "tcpdump"),
     "keepalived",  # for the test of a migration; it does not start without a configuration
+    "haproxy",  # for the test of its example
 ]
 
 # Units that have no use here, or that would change settings of the shared kernel
@@ -79,6 +80,7 @@ def _finish(root: Path) -> None:
         (units / unit).symlink_to("/dev/null")
     (units / "default.target").unlink(missing_ok=True)
     (units / "default.target").symlink_to("/lib/systemd/system/multi-user.target")
+    (units / "multi-user.target.wants/haproxy.service").unlink()
     for unit, where in _ENABLED.items():
         link = units / "multi-user.target.wants" / f"{unit}.service"
         link.unlink(missing_ok=True)

@@ -25,7 +25,7 @@ def exists(namespace: str) -> bool:
 
 
 def up() -> None:
-    """Create both LANs, and connect ctl, client and the root namespace. Nodes are connected when they boot."""
+    """Create the LANs, and connect ctl, client and the root namespace. Nodes are connected when they boot."""
     _make(LAN_NETNS)
     for interface in layout.INTERFACES:
         # A simple switch: no spanning tree, and no multicast snooping, because there is no querier

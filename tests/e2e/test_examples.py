@@ -1,0 +1,143 @@
+"""Apply the files of examples/ unchanged, and use what they promise. test_gateway.py does this for the gateway."""
+
+from __future__ import annotations
+
+import contextlib
+import http.server
+import json
+import socket
+import ssl
+import threading
+from collections.abc import Iterator
+
+import pytest
+import yaml
+
+from e2e.test_services import PATIENCE_S, WORD, ask, web
+from testbed import layout, netns
+from testbed.api import Testbed
+from testbed.product import ROOT, Product
+
+__all__ = ["web"]
+pytestmark = [pytest.mark.e2e_long, pytest.mark.timeout(300, func_only=True)]
+
+PAIR = ("node1", "node2")
+
+
+@contextlib.contextmanager
+def applied(product: Product, example: str) -> Iterator[None]:
+    """Apply an example, and wait until node1 owns its group and nothing is wrong."""
+    path = ROOT / "examples" / example
+    (cluster,) = (each for each in yaml.safe_load_all(path.read_text()) if each["kind"] == "VyosCluster")
+    name = cluster["metadata"]["name"]
+    product.testbed.kubectl("apply", "-f", str(path))
+    try:
+        product.wait_condition(name, "Available", timeout_s=PATIENCE_S)
+        product.wait_condition(name, "Degraded", "False")
+        product.wait_owner(name, cluster["spec"]["groups"][0]["name"], "node1")
+        yield
+    finally:
+        product.testbed.mend()
+        product.testbed.kubectl("delete", "-f", str(path))
+        for node in product.testbed.nodes:
+            product.wait_no_clusters(node)
+
+
+def wait_only_holder(testbed: Testbed, address: str, node: str) -> None:
+    testbed.wait(lambda: testbed.holders(address) == {node}, PATIENCE_S, f"only {node} to hold {address}")
+
+
+def test_seed_moves_the_address_and_ssh(product: Product) -> None:
+    testbed = product.testbed
+
+    def runs_ssh(node: str) -> bool:
+        return testbed.exec(node, "systemctl", "show", "--value", "--property=ActiveState", "ssh").strip() == "active"
+
+    try:
+        with applied(product, "seed.yaml"):
+            testbed.wait(lambda: [runs_ssh(node) for node in PAIR] == [True, False], 30, "ssh to run only on node1")
+            testbed.fault.power_off("node1")
+            wait_only_holder(testbed, "192.168.0.123", "node2")
+            testbed.wait(lambda: runs_ssh("node2"), 30, "ssh to run on node2")
+    finally:
+        for node in PAIR:
+            testbed.exec(node, "systemctl", "start", "ssh")
+
+
+@pytest.fixture
+def haproxy(testbed: Testbed) -> Iterator[None]:
+    """Run haproxy on both nodes, and its web server on the client."""
+
+    class Handler(http.server.BaseHTTPRequestHandler):
+        def do_GET(self) -> None:
+            self.send_response(200)
+            self.end_headers()
+            self.wfile.write(f"through {self.client_address[0]}".encode())
+
+    with netns.within(layout.netns("client"), lambda: http.server.ThreadingHTTPServer(("", 8080), Handler)) as server:
+        threading.Thread(target=server.serve_forever, daemon=True).start()
+        for node in PAIR:
+            testbed.exec(node, "tee", "/etc/haproxy/haproxy.cfg", stdin=(ROOT / "examples/haproxy.cfg").read_text())
+            testbed.exec(node, "systemctl", "start", "haproxy")
+        yield
+        for node in PAIR:
+            testbed.exec(node, "systemctl", "stop", "haproxy")
+        server.shutdown()
+
+
+@pytest.mark.usefixtures("haproxy")
+def test_address_leaves_a_haproxy_that_has_stopped_or_hangs(product: Product) -> None:
+    testbed, shared = product.testbed, "192.168.0.80"
+
+    def served_by(node: str) -> None:
+        wait_only_holder(testbed, shared, node)
+        assert ask(testbed, 80, shared) == f"through {layout.address(node)}"
+
+    with applied(product, "haproxy.yaml"):
+        served_by("node1")
+        testbed.exec("node1", "systemctl", "stop", "haproxy")
+        served_by("node2")
+        testbed.exec("node1", "systemctl", "start", "haproxy")
+        product.wait_condition("proxy", "Degraded", reason="CheckFailed")
+        product.wait_condition("proxy", "Degraded", "False")
+        testbed.exec("node2", "systemctl", "kill", "--signal=STOP", "haproxy")
+        served_by("node1")
+
+
+@pytest.mark.usefixtures("web")
+def test_service_of_type_load_balancer_survives_its_node(product: Product) -> None:
+    testbed, shared = product.testbed, "192.168.0.100"
+    with applied(product, "load-balancer.yaml"):
+        testbed.wait(lambda: ask(testbed, 80, shared) == WORD, PATIENCE_S, "the Service to answer")
+        testbed.fault.power_off("node1")
+        wait_only_holder(testbed, shared, "node2")
+        testbed.wait(lambda: ask(testbed, 80, shared) == WORD, PATIENCE_S, "the Service to answer again")
+
+
+def test_address_of_the_control_plane_follows_a_ready_api_server(product: Product) -> None:
+    """The testbed has one API server, so a proxy for it stands in on each node. test_static_pods.py tests the boot."""
+    testbed, shared = product.testbed, "192.168.0.10"
+    proxy = ("--socket-property=ListenStream=6443", "/lib/systemd/systemd-socket-proxyd")
+
+    def version() -> str:
+        context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+        context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+        with context.wrap_socket(testbed.socket("client", socket.AF_INET, socket.SOCK_STREAM)) as sock:
+            sock.settimeout(10)
+            sock.connect((shared, 6443))
+            sock.sendall(b"GET /version HTTP/1.0\r\n\r\n")
+            return str(json.loads(b"".join(iter(lambda: sock.recv(4096), b"")).partition(b"\r\n\r\n")[2])["major"])
+
+    try:
+        for node in testbed.nodes:
+            testbed.exec(
+                node, "systemd-run", "--collect", "--unit=api", *proxy, f"{layout.CTL_ADDRESS}:{layout.API_PORT}"
+            )
+        with applied(product, "control-plane.yaml"):
+            for node, successor in (("node1", "node2"), ("node2", "node3")):
+                testbed.exec(node, "systemctl", "stop", "api.socket", "api.service")
+                wait_only_holder(testbed, shared, successor)
+                assert version() == "1"
+    finally:
+        for node in testbed.nodes:
+            testbed.exec(node, "sh", "-c", "systemctl stop api.socket api.service || true")
