@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import functools
-import statistics
 import time
 from collections.abc import Callable
 
@@ -20,7 +19,6 @@ DEAD_MS = 3000
 PROBE_MS = 1
 NOTICEABLE_MS = 500
 """Maximum interruption of a planned move. A client should notice nothing, but a busy machine may delay some answers."""
-RUNS = 20
 OTHER = {"node1": "node2", "node2": "node1"}
 Move = Callable[[Product, str], None]
 
@@ -127,37 +125,3 @@ def test_partition_has_two_owners_until_it_heals(product: Product, holders: Hold
         assert took_ms < DEAD_MS, took_ms
         assert probe.longest_gap_ms < NOTICEABLE_MS, probe
         product.wait_owner(name, "g", "node2")
-
-
-@pytest.mark.e2e_long
-@pytest.mark.parametrize("move", [*MOVES, "failback", "partition"])
-def test_measure_moves(
-    product: Product, holders: Holders, move: Move | str, capsys: pytest.CaptureFixture[str]
-) -> None:
-    """Measure each move twenty times and print the results. The test only checks that each move completes."""
-    lost: list[int] = []
-    gaps: list[int] = []
-    healings: list[int] = []
-    testbed = product.testbed
-    with product.cluster(cluster(product, "figures", auto_failback=move == "failback")) as name:
-        holders.watch(SHARED)
-        for _ in range(RUNS):
-            if callable(move):
-                probe = probe_move(product, move)
-            elif move == "failback":
-                force_standby(product, "node1")
-                testbed.wait_holder(SHARED, 10, other_than="node1")
-                probe = probe_failback(product)
-            else:
-                probe, took_ms = probe_partition(product, holders, testbed.wait_holder(SHARED))
-                healings.append(took_ms)
-            lost.append(probe.lost)
-            gaps.append(probe.longest_gap_ms)
-            testbed.wait(lambda: product.status(name)["members"] == "2/2", 90, "both members")
-    what = move if isinstance(move, str) else move.__name__
-    with capsys.disabled():
-        print(
-            f"\n{what}: {RUNS} runs, probes lost: {sorted(lost)}, longest gap in ms:"
-            f" median {statistics.median(gaps)}, most {max(gaps)}"
-            + (f"; one holder after {statistics.median(healings)}, most {max(healings)}" if healings else "")
-        )

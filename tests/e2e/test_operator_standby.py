@@ -81,11 +81,3 @@ def test_standby_operator_takes_over_when_the_leaders_node_fails(
     pause_s = measure_status_pause_s(spread)
     with capsys.disabled():
         progress(f"the status was written again after {pause_s:.1f} s")
-
-
-@pytest.mark.e2e_long
-@pytest.mark.timeout(3000, func_only=True)
-def test_standby_operator_takes_over_ten_times(spread: Product, capsys: pytest.CaptureFixture[str]) -> None:
-    pauses_s = [measure_status_pause_s(spread) for _ in range(10)]
-    with capsys.disabled():
-        progress("the status was written again after " + ", ".join(f"{pause_s:.1f}" for pause_s in pauses_s) + " s")

@@ -25,7 +25,8 @@ DEAD_MS = 3000
 OUTAGE_S = 15
 RESTART_S = 4
 """Longer than a dead interval."""
-LONG_S = 600
+LONG_S = 200
+"""Longer than every timeout and back-off of the operator and of kube-sync."""
 STEP_S = 3000
 """Step of the clock in seconds.
 
@@ -100,7 +101,7 @@ def test_etcd_restart_moves_no_group(product: Product, holders: Holders) -> None
 @pytest.mark.e2e_long
 @pytest.mark.timeout(LONG_S + 300, func_only=True)
 @pytest.mark.parametrize("outage", OUTAGES)
-def test_failover_during_a_ten_minute_outage(
+def test_failover_during_a_long_outage(
     product: Product, holders: Holders, outage: str, capsys: pytest.CaptureFixture[str]
 ) -> None:
     _fail_over_during(product, holders, outage, LONG_S, capsys)

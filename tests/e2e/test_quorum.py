@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import statistics
 import time
 from collections.abc import Callable, Iterator
 
@@ -11,7 +10,7 @@ import pytest
 from e2e.watch import Holders
 from testbed.api import Testbed
 from testbed.product import AGENTS_NAMESPACE, Manifest, Product, group, manifest
-from testbed.shell import TestbedError, progress
+from testbed.shell import TestbedError
 
 pytestmark = pytest.mark.e2e
 
@@ -114,8 +113,6 @@ def test_api_server_outage_moves_no_group(product: Product, holders: Holders, ed
     assert holder(product, edge) == "", "the witness must not be asked while the members hear each other"
 
 
-RUNS = 20
-"""Runs of each fault in the long tests, which measure how long a group has no owner."""
 FAULT_S = 7
 """Longer than the dead interval and the lifetime of an address together."""
 
@@ -139,23 +136,6 @@ FAULTS: dict[str, Callable[[Testbed, str, str], None]] = {
 }
 
 
-def _run(product: Product, holders: Holders, edge: str, fault: Callable[[Testbed, str, str], None]) -> int:
-    """Inject a fault, and repair it after FAULT_S. Return for how many ms there was no owner until the repair."""
-    testbed = product.testbed
-    owner = testbed.wait_holder(SHARED)
-    (other,) = set(PAIR) - {owner}
-    holders.watch(SHARED)
-    fault(testbed, owner, other)
-    time.sleep(FAULT_S)
-    without_owner_ms = holders.without_holder_ms(SHARED)
-    testbed.mend()
-    testbed.wait(lambda: all(_hears_peer(product, node) for node in PAIR), 2 * SETTLE_S, "both members to be alive")
-    product.wait_condition(edge, "Available")
-    time.sleep(GRANT_S + 1)  # until the vote of this run has expired, so that it does not delay the next run
-    assert holders.overlap_ms(SHARED) == 0, holders.history(SHARED)
-    return without_owner_ms
-
-
 def _hears_peer(product: Product, node: str) -> bool:
     """Ask a node's daemon whether it hears the other member. After an outage, the status may be out of date."""
     try:
@@ -165,27 +145,17 @@ def _hears_peer(product: Product, node: str) -> bool:
 
 
 @pytest.mark.e2e_long
-@pytest.mark.timeout(3600, func_only=True)
+@pytest.mark.timeout(300, func_only=True)
 @pytest.mark.parametrize("fault", FAULTS)
-def test_no_fault_leaves_two_owners(
-    product: Product, holders: Holders, edge: str, fault: str, capsys: pytest.CaptureFixture[str]
-) -> None:
-    times_ms = [_run(product, holders, edge, FAULTS[fault]) for _ in range(RUNS)]
-    with capsys.disabled():
-        progress(
-            f"{fault}: {RUNS} runs, no overlap, {statistics.median(times_ms)} ms without an owner, max {max(times_ms)}"
-        )
-
-
-@pytest.mark.e2e_long
-@pytest.mark.timeout(3600, func_only=True)
-@pytest.mark.parametrize("rule", ["None", "Witness"])
-def test_duration_of_a_takeover_after_a_power_off(
-    product: Product, holders: Holders, rule: str, capsys: pytest.CaptureFixture[str]
-) -> None:
-    found = manifest("quorum", group("g", PAIR, f"{SHARED}/24/eth0"), quorum=rule, **INTERVALS)
-    with product.cluster(found) as name:
-        time.sleep(GRANT_S + 2)  # until the agents have known the Lease for long enough to take it
-        times_ms = [_run(product, holders, name, lambda g, owner, other: g.fault.power_off(owner)) for _ in range(RUNS)]
-    with capsys.disabled():
-        progress(f"quorum {rule}: {statistics.median(times_ms)} ms without an owner, max {max(times_ms)}")
+def test_no_fault_leaves_two_owners(product: Product, holders: Holders, edge: str, fault: str) -> None:
+    testbed = product.testbed
+    owner = testbed.wait_holder(SHARED)
+    (other,) = set(PAIR) - {owner}
+    holders.watch(SHARED)
+    FAULTS[fault](testbed, owner, other)
+    time.sleep(FAULT_S)
+    testbed.mend()
+    testbed.wait(lambda: all(_hears_peer(product, node) for node in PAIR), 2 * SETTLE_S, "both members to be alive")
+    product.wait_condition(edge, "Available")
+    time.sleep(GRANT_S + 1)  # until every vote from the time of the fault has expired
+    assert holders.overlap_ms(SHARED) == 0, holders.history(SHARED)

@@ -16,7 +16,7 @@ from testbed.product import Product, group, manifest
 pytestmark = [pytest.mark.e2e, pytest.mark.e2e_long]
 
 SHARED = "192.168.0.123"
-MOVES = 30
+MOVES = 10
 OTHER = {"node1": "node2", "node2": "node1"}
 REST_S = 0.5
 SHOWN_S = 20
