@@ -1,142 +1,76 @@
-"""`make pictures`: records a failover in the lab for README.md and the lab's documentation, with a still picture.
+"""`make pictures`: records `make demo` for README.md, as an animated SVG in which each line appears at its real time.
 
-The commands are typed into a real shell. The terminal's output is saved in the format asciicast v2
-(https://docs.asciinema.org/manual/asciicast/v2/), and the picture shows the recording's last screen. This needs root
-for the lab.
+GitHub plays such a file, but no terminal recording. This needs root.
 """
 
 from __future__ import annotations
 
-import fcntl
-import io
-import json
-import os
-import pty
-import re
-import select
-import signal
-import struct
+import html
+import itertools
 import subprocess
 import sys
-import termios
+import textwrap
 import time
+from collections.abc import Sequence
 
-from rich.console import Console
-from rich.terminal_theme import MONOKAI
-from rich.text import Text
+from testbed.product import ROOT
 
-from documents.reading import ROOT
-from documents.test_run import BIN
-from vyos_cluster.lab.namespaces import Lab
-
-CAST = ROOT / "docs/failover.cast"
-PICTURE = ROOT / "docs/failover.svg"
-COLUMNS, LINES = 100, 24
-TITLE = "vyos-cluster lab: a killed daemon, and a pulled cable"
-KEY_S = 0.04
-"""Time between two keys."""
-PATIENCE_S = 60
-STEPS = (
-    ("vyos-cluster lab up examples/demo.yaml &", ("owns 192.168.0.123 (FirstClaim)", "192.168.0.123 answers")),
-    ("vyos-cluster lab kill node1", ("(PeerLeft)",)),
-    ("vyos-cluster lab start node1", ("the daemon of node1 is running",)),
-    ("vyos-cluster lab cut node2 eth0", ("(PeerDead)", "192.168.0.123 answers again")),
-    ("vyos-cluster lab down", ("The lab was removed.",)),
-)
-"""Commands, and the output to wait for before the next command."""
+PICTURE = ROOT / "docs/pictures/failover.svg"
+FIRST, LAST = "$ kubectl apply", "has taken over"
+"""The recording begins after the installation. It omits the Events and the cleanup."""
+COLUMNS, COLUMN_PX, LINE_PX, MARGIN_PX = 92, 8.4, 18, 16
+PAUSE_MAX_S, HOLD_S = 4.0, 12.0
+"""Longer waits are shortened, and the last screen stays before the recording repeats."""
 
 
-class Recorder:
-    """A shell on a terminal, with all of its output."""
+def record() -> list[tuple[float, str]]:
+    """Run the demo. Returns the lines to show, each with the seconds since the line before it."""
+    command = [sys.executable, "-m", "hack.demo"]
+    with subprocess.Popen(command, cwd=ROOT, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True) as demo:
+        assert demo.stdout is not None
+        timed = [(time.monotonic(), line.rstrip()) for line in demo.stdout]
+    if demo.returncode != 0:
+        raise SystemExit("\n".join(line for _, line in timed))
+    lines = [(now_s - before_s, line) for (before_s, _), (now_s, line) in itertools.pairwise(timed)]
+    begin = next(i for i, (_, line) in enumerate(lines) if FIRST in line)
+    end = next(i for i, (_, line) in enumerate(lines) if "  event " in line)
+    return [*lines[begin:end], (1.0, next(line for _, line in lines if LAST in line))]
 
-    def __init__(self) -> None:
-        self._begun_s = time.monotonic()
-        self.events: list[tuple[float, str, str]] = []
-        self._terminal, slave = pty.openpty()
-        fcntl.ioctl(slave, termios.TIOCSWINSZ, struct.pack("HHHH", LINES, COLUMNS, 0, 0))
-        self._shell = subprocess.Popen(
-            ["bash", "--norc", "--noprofile", "--noediting", "-i"],
-            cwd=ROOT,
-            env=os.environ | {"PATH": f"{BIN}:{os.environ['PATH']}", "PS1": "# ", "TERM": "dumb"},
-            stdin=slave,
-            stdout=slave,
-            stderr=slave,
-            start_new_session=True,
-            preexec_fn=lambda: fcntl.ioctl(0, termios.TIOCSCTTY, 0),
+
+def picture(lines: Sequence[tuple[float, str]]) -> str:
+    """Return the SVG. A viewer without animations shows the last screen."""
+    times_s = list(itertools.accumulate(min(pause_s, PAUSE_MAX_S) for pause_s, _ in lines))
+    total_s = times_s[-1] - times_s[0] + HOLD_S
+    rows = [
+        (
+            100 * (at_s - times_s[0]) / total_s,
+            row,
+            "#7ee787" if LAST in line else "#79c0ff" if "$ " in line else "#e6edf3",
         )
-        os.close(slave)
-
-    @property
-    def shown(self) -> str:
-        return "".join(data for _, _, data in self.events)
-
-    def type(self, line: str) -> None:
-        for key in f"{line}\n":
-            os.write(self._terminal, key.encode())
-            self.read(KEY_S)
-
-    def read(self, for_s: float) -> None:
-        end = time.monotonic() + for_s
-        while (left := end - time.monotonic()) > 0:
-            if select.select([self._terminal], [], [], left)[0]:
-                data = os.read(self._terminal, 65536).decode()
-                self.events.append((round(time.monotonic() - self._begun_s, 3), "o", data))
-
-    def wait(self, since: int, *words: str) -> None:
-        end = time.monotonic() + PATIENCE_S
-        while not all(word in self.shown[since:] for word in words):
-            if time.monotonic() > end:
-                raise SystemExit(f"record: {words} did not appear:\n{self.shown}")
-            self.read(0.1)
-
-    def close(self) -> None:
-        os.killpg(self._shell.pid, signal.SIGHUP)
-        self._shell.wait()
-        Lab("lab").sweep()
-
-
-def record() -> str:
-    """Run the failover and return the recording."""
-    recorder = Recorder()
-    try:
-        recorder.read(0.5)
-        for line, words in STEPS:
-            since = len(recorder.shown)
-            recorder.type(line)
-            recorder.wait(since, *words)
-            recorder.read(2)
-    finally:
-        recorder.close()
-    header = {"version": 2, "width": COLUMNS, "height": LINES, "timestamp": int(time.time()), "title": TITLE}
-    return "".join(f"{json.dumps(line)}\n" for line in (header, *recorder.events))
-
-
-def screen(cast: str) -> str:
-    """Return the terminal's content at the end of a recording."""
-    return "".join(json.loads(line)[2] for line in cast.splitlines()[1:]).replace("\r\n", "\n").strip()
-
-
-def picture(cast: str) -> str:
-    """Convert the last screen of a recording to an SVG."""
-    return svg(screen(cast), TITLE, COLUMNS, "failover")
-
-
-def svg(output: str, title: str, columns: int, name: str) -> str:
-    """Convert terminal output to an SVG without external resources."""
-    console = Console(record=True, width=columns, file=io.StringIO(), force_terminal=True, color_system="truecolor")
-    console.print(Text.from_ansi(output))
-    drawn = console.export_svg(title=title, theme=MONOKAI, unique_id=name)
-    return re.sub(r"@font-face \{.*?\}\s*", "", drawn, flags=re.DOTALL) + "\n"
-
-
-def main() -> int:
-    """Write the recording and the picture."""
-    cast = record()
-    CAST.write_text(cast)
-    PICTURE.write_text(picture(cast))
-    print(f"record: {CAST.relative_to(ROOT)}, {PICTURE.relative_to(ROOT)}")
-    return 0
+        for at_s, (_, line) in zip(times_s, lines, strict=True)
+        for row in textwrap.wrap(line, COLUMNS, subsequent_indent=" " * 9) or [""]
+    ]
+    width, height = round(COLUMNS * COLUMN_PX) + 2 * MARGIN_PX, len(rows) * LINE_PX + 2 * MARGIN_PX
+    parts = [
+        f'<svg xmlns="http://www.w3.org/2000/svg" width="{width}" height="{height}" viewBox="0 0 {width} {height}">',
+        "<style>text { font: 14px Menlo, Consolas, 'DejaVu Sans Mono', monospace; white-space: pre }",
+        "@media (prefers-reduced-motion) { text { animation: none !important } }",
+        *(
+            f"@keyframes r{i} {{ 0% {{ opacity: 0 }} {at:.2f}%, 100% {{ opacity: 1 }} }}"
+            for i, (at, _, _) in enumerate(rows)
+        ),
+        '</style><rect width="100%" height="100%" rx="8" fill="#0d1117"/>',
+        *(
+            f'<text x="{MARGIN_PX}" y="{MARGIN_PX + 13 + i * LINE_PX}" fill="{color}" xml:space="preserve"'
+            f' style="animation: r{i} {total_s:.1f}s step-end infinite">{html.escape(row)}</text>'
+            for i, (_, row, color) in enumerate(rows)
+            if row
+        ),
+        "</svg>\n",
+    ]
+    return "\n".join(parts)
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    PICTURE.write_text(picture(record()))
+    print(f"record: {PICTURE.relative_to(ROOT)}")
