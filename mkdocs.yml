@@ -1,6 +1,6 @@
 # The documentation site: `make docs` builds it into build/site. Whatever mkdocs can check is an error under --strict.
 site_name: VyosCluster
-site_description: VyOS clustering for routers that are Kubernetes nodes
+site_description: High availability for routers that are Kubernetes nodes
 docs_dir: docs
 site_dir: build/site
 use_directory_urls: false  # so that the pages can be read from disk, without a web server
@@ -8,10 +8,11 @@ use_directory_urls: false  # so that the pages can be read from disk, without a 
 theme:
   name: material
   font: false  # the reader's own fonts: a page loads nothing from elsewhere
-  features: [navigation.indexes, navigation.sections, navigation.top, content.code.copy]
+  features: [navigation.tabs, navigation.sections, navigation.footer, navigation.top, content.code.copy]
   palette:
     - {media: "(prefers-color-scheme: light)", scheme: default}
     - {media: "(prefers-color-scheme: dark)", scheme: slate}
+extra_css: [site.css]
 extra:
   generator: false
 plugins: [search]
@@ -26,45 +27,54 @@ validation:
   links: {not_found: warn, absolute_links: warn, unrecognized_links: warn, anchors: warn}
 
 nav:
-  - index.md
-  - Use:
-      - Getting started: start.md
-      - A NAT gateway: gateway.md
-      - A virtual MAC address: virtual-mac.md
-      - Your distribution: platforms.md
-      - Concepts: concepts.md
+  - Home: index.md
+  - Tutorials:
+      - A failover on one machine: start.md
+      - A NAT gateway under Kubernetes: tutorial-gateway.md
+  - How-to guides:
+      - Install:
+          - On your cluster: install.md
+          - On your distribution: platforms.md
+          - Boot without Kubernetes: static-pods.md
+      - Configure:
+          - A NAT gateway: gateway.md
+          - Intervals, fence and quorum: tuning.md
+          - Health checks: health-checks.md
+          - Host services: host-services.md
+          - Hooks: hooks.md
+          - A virtual MAC address: virtual-mac.md
+          - A Kubernetes Service: kubernetes-services.md
+          - Several groups and clusters: groups.md
+      - Operate:
+          - Upgrade and maintain: operations.md
+          - Troubleshooting: troubleshooting.md
+          - Disaster recovery: recovery.md
+          - GitOps: gitops.md
+      - Migrate:
+          - From keepalived: from-keepalived.md
+          - From kube-vip: from-kube-vip.md
+          - From VyOS VRRP: from-vyos-vrrp.md
+          - From VyOS clustering: from-vyos.md
+  - Reference:
       - Fields: fields.md
-      - Operations: operations.md
-      - Routers that boot without Kubernetes: static-pods.md
-      - Disaster recovery: recovery.md
-      - Services on a shared address: kubernetes-services.md
-      - GitOps: gitops.md
+      - Examples: examples.md
       - Limits: limits.md
-  - Migrate from:
-      - VyOS clustering: from-vyos.md
-      - VyOS VRRP: from-vyos-vrrp.md
-      - keepalived: from-keepalived.md
-      - kube-vip: from-kube-vip.md
-  - Tools:
       - Command line: cli.md
       - The lab: lab.md
-      - Health checks: health-checks.md
-      - Hooks: hooks.md
-  - Reference:
       - Conditions: conditions.md
-      - Refusals: refusals.md
+      - Refused input: refusals.md
       - Metrics and alerts: metrics.md
       - Control socket: control-socket.md
-  - Benchmarks:
-      - Summary: benchmarks.md
-      - make bench: benchmarks/bench.md
-      - make bench WHAT=defaults: benchmarks/bench-defaults.md
-      - make soak: benchmarks/soak.md
-  - How it works:
-      - Architecture: architecture.md
       - Protocol: protocol.md
+      - Stability: stability.md
+      - Glossary: glossary.md
+  - Explanation:
+      - How failover works: concepts.md
+      - How connections survive: connection-sync.md
+      - Benchmarks: benchmarks.md
       - Security: security.md
+      - Architecture: architecture.md
       - Decisions: decisions/README.md
-      - Pictures: pictures.md
 not_in_nav: |
   decisions/0*
+  benchmarks/*

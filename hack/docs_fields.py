@@ -20,7 +20,7 @@ _HEAD = f"""\
 <!-- Generated from crds/src/vyos_api by `make generate`; do not edit. -->
 
 `kubectl explain vyoscluster.spec` shows the same descriptions. Each bullet is a rule, with the message for a value that
-breaks it. [From VyOS clustering](from-vyos.md) maps the fields to VyOS options.
+breaks it.
 
 * **duration**: {durations.HELP.removeprefix("a duration ")}. Fractions of a millisecond are refused.
 * **required**: the field has no default and must be set. A dash means that the field is unset by default.
@@ -28,10 +28,12 @@ breaks it. [From VyOS clustering](from-vyos.md) maps the fields to VyOS options.
 
 The API server cannot check four rules within the cost limit for CEL, so the operator does (Accepted=False,
 InvalidSpec): an address or unit must not occur twice in a cluster, except [a link-local address on different
-interfaces](concepts.md#one-gateway-address-on-every-vlan); an address must not be that of a network, such as
+interfaces](groups.md#one-gateway-address-on-every-vlan); an address must not be that of a network, such as
 `192.168.0.0/24`; there are at most {limits.MEMBERS} members; and the bounds of `failbackDelay`, and of `interval` and
 `timeout` of a check.
 """
+_COMMON = ("a node's name is", "an interface's name is", "a network is")
+"""How the rules begin that many fields have. The page states them once."""
 
 Node = Mapping[str, Any]
 
@@ -39,15 +41,23 @@ Node = Mapping[str, Any]
 def page(schema: Node) -> str:
     """Return the page for the structural schema of a VyosCluster."""
     whole = f"`apiVersion: {names.GROUP}/{names.VERSION}`, `kind: {names.KIND}`, and `metadata.name`."
-    found = [_HEAD, f"## The object\n\n{whole} These rules apply to the whole object:\n\n{_refusals(schema)}"]
+    common = "".join(f"* {rule}\n" for rule in sorted(set(_common_rules(schema))))
+    found = [_HEAD, f"## The object\n\n{whole} These rules apply to the whole object:\n\n{_refusals(schema)}{common}"]
     for name in ("spec", "status"):
         found += _sections(name, schema["properties"][name])
     return "\n".join(found)
 
 
-def _sections(path: str, node: Node) -> Iterator[str]:
-    """Yield the section of an object, and then those of the objects in it."""
-    head = f"## {path}\n\n{node['description']}\n\n"
+def _common_rules(node: Node) -> Iterator[str]:
+    node = node.get("items", node)
+    yield from (rule for rule in _rules(node) if rule.startswith(_COMMON))
+    for inner in node.get("properties", {}).values():
+        yield from _common_rules(inner)
+
+
+def _sections(path: str, node: Node, said: str = "") -> Iterator[str]:
+    """Yield the section of an object, and then those of the objects in it. `said` is its text in the parent's table."""
+    head = f"## {path}\n\n" + ("" if node["description"] == said else f"{node['description']}\n\n")
     rows = [_row(name, inner, f"{path}.{name}", node.get("required", ())) for name, inner in node["properties"].items()]
     table = "| field | type | default | meaning |\n| --- | --- | --- | --- |\n" + "".join(rows)
     refusals = _refusals(node)
@@ -55,14 +65,14 @@ def _sections(path: str, node: Node) -> Iterator[str]:
     for name, inner in node["properties"].items():
         at, body = _object(f"{path}.{name}", inner)
         if body is not None:
-            yield from _sections(at, body)
+            yield from _sections(at, body, inner["description"])
 
 
 def _row(name: str, node: Node, path: str, required: Any) -> str:
     default = "required" if name in required else _default(node)
     alone = _object(path, node)[1] is None  # the rules of an object are in its own section
     rules = [*_rules(node), *_rules(node.get("items", {}))] if alone else []
-    meaning = "<br>".join([node["description"], *(f"• {rule}" for rule in rules)])
+    meaning = "<br>".join([node["description"], *(f"• {rule}" for rule in rules if not rule.startswith(_COMMON))])
     return f"| `{name}` | {_kind(path, node)} | {default} | {_cell(meaning)} |\n"
 
 

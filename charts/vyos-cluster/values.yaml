@@ -147,7 +147,7 @@ agents:
     # false, no unit is started or stopped (condition Degraded, reason ServiceNotAllowed), and no hook runs.
     enabled: true
     # Units that groups may name: systemd unit names or globs, such as [ssh, "openvpn@*"]. "*" allows all units except
-    # those that a node needs, such as kubelet, containerd, dbus, systemd-* and the network (docs/operations.md). To
+    # those that a node needs, such as kubelet, containerd, dbus, systemd-* and the network (docs/host-services.md). To
     # allow one of these, list its name without a wildcard.
     allow: ["*"]
   paths:

@@ -1,6 +1,6 @@
 """Run the documents' blocks that are marked `run: api server`: kubectl and helm with three Nodes, but no pods.
 
-Each page starts without the chart. For a page that does not install it, the steps of docs/start.md run first.
+Each page starts without the chart. For a page that does not install it, the steps of docs/install.md run first.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ from vyos_api import names
 
 pytestmark = pytest.mark.apiserver
 HOW = "api server"
-START = "docs/start.md"
+START = "docs/install.md"
 NODES = ("node1", "node2", "node3")
 PAGES = [page for page in reading.pages() if marked(page, HOW)]
 

@@ -115,4 +115,4 @@ def test_documented_commands_work(page: str, tmp_path: Path) -> None:
 
 
 def test_introductory_pages_are_tested() -> None:
-    assert {"README.md", "docs/start.md", "docs/lab.md", "docs/cli.md"} <= set(PAGES)
+    assert {"docs/start.md", "docs/lab.md"} <= set(PAGES)

@@ -59,7 +59,7 @@ def test_named_tests_exist(page: str) -> None:
 
 def test_interval_table_matches_the_code() -> None:
     row = re.compile(r"^\| (\w+) \| (\w+) \| (\d+) s \| (\d+) \|", re.MULTILINE)
-    rows = row.findall(reading.text("docs/concepts.md"))
+    rows = row.findall(reading.text("docs/tuning.md"))
     assert len(rows) >= 5
     for keepalive, dead, life_s, lost in rows:
         keepalive_ms, dead_ms = parse_ms(keepalive), parse_ms(dead)

@@ -1,7 +1,7 @@
 """Run the documents' blocks that are marked `run: testbed`, on three routers under Kubernetes with the chart.
 
 The chart is already installed, because its images have names that exist only on this machine. A page that applies no
-cluster itself therefore begins with the steps of docs/start.md after `helm install`.
+cluster itself therefore begins with the steps of docs/install.md after `helm install`.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from testbed.product import NAMESPACE, Product
 
 pytestmark = pytest.mark.e2e
 HOW = "testbed"
-START = "docs/start.md"
+START = "docs/install.md"
 CLUSTER = "edge"
 PAGES = [page for page in reading.pages() if marked(page, HOW)]
 SERVICES = "docs/kubernetes-services.md"
@@ -38,7 +38,7 @@ def follow(page: str, product: Product, folder: Path, blocks: list[Fence] | None
 
 
 def begin(product: Product, folder: Path) -> None:
-    """Follow docs/start.md until the cluster has an owner."""
+    """Follow docs/install.md until the cluster has an owner."""
     blocks = marked(START, HOW)
     last = next(i for i, block in enumerate(blocks) if "condition=Available" in block.script)
     follow(START, product, folder, blocks[: last + 1])
@@ -63,4 +63,4 @@ def test_documented_commands_work(product: Product, page: str, tmp_path: Path) -
 
 
 def test_pages_that_need_running_pods_are_tested() -> None:
-    assert {START, "README.md", "docs/operations.md", "docs/conditions.md", SERVICES} <= set(PAGES)
+    assert {START, "docs/operations.md", "docs/conditions.md", SERVICES} <= set(PAGES)

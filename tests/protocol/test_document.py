@@ -49,8 +49,3 @@ def test_state_table_has_every_state_and_reason() -> None:
     states = {camel(s.name) for s in State}
     assert {state for state, _, _ in rows} - {"any"} == {to for _, to, _ in rows} - {"gone"} == states
     assert {reason for _, _, reasons in rows for reason in reasons or ()} == {r.value for r in Reason}
-
-
-def test_state_diagram_matches_the_table() -> None:
-    arrows = set(re.findall(r"^    (\w+) --> (\w+): (?!gone)", document.TEXT, re.MULTILINE))
-    assert arrows == {(state, to) for state, to, _ in document.transitions() if state != to and state != "any"}

@@ -121,7 +121,7 @@ def test_connections_survive_every_kind_of_move(tmp_path: Path) -> None:
 
 @pytest.mark.rule("SYNC-8")
 def test_connections_that_are_opened_during_a_planned_move_survive(tmp_path: Path) -> None:
-    """With one range of ports, both routers could choose the same port at the same moment (docs/gateway.md)."""
+    """With one range of ports, both routers could choose the same port at once (docs/connection-sync.md)."""
     with started(tmp_path, drops_stray=True) as routers:
         for router, ports in zip(routers.routers, ("1024-33279", "33280-65535"), strict=True):
             router.exec(
