@@ -42,7 +42,7 @@ def _unmet_requirement() -> str | None:
 def _tour() -> int:
     if missing := _unmet_requirement():
         if not has_docker():
-            raise TestbedError(f"this needs either {missing}, or Docker and kind (docs/start.md#on-kind)")
+            raise TestbedError(f"this needs either {missing}, or Docker and kind (docs/install.md#on-kind)")
         progress(f"using kind, because Docker responds, and routers in network namespaces would need {missing}")
         return kind_demo.main([])
     progress("using routers in network namespaces, because they need no Docker; to use kind, run `make demo ON=kind`")
