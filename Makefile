@@ -50,7 +50,7 @@ check: setup ## check format, types, imports, generated files and links, and run
 	$(PYTEST) -q -n auto --dist worksteal -m "$(LIGHT) and not slow"
 check-types: setup
 	$(BIN)/mypy
-	$(BIN)/mypy benchmarks hack testbed tests/e2e tests/documents tests/release tests/vm
+	$(BIN)/mypy benchmarks hack testbed tests/e2e tests/documents tests/release tests/stability tests/vm
 check-files: setup
 	$(BIN)/ruff format --check .
 	$(BIN)/ruff check .
@@ -179,9 +179,8 @@ docs: setup ## build the documentation site in build/site; warnings are errors
 	@echo "docs: build/site/index.html"
 
 .PHONY: pictures
-pictures: setup ## update the screenshots (needs chromium) and the recording of a failover in docs
+pictures: setup ## update the recording of a failover in docs
 	@$(RUN) hack.record
-	@$(RUN) hack.pictures
 
 ##@ Release
 
