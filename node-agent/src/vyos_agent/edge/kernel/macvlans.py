@@ -9,11 +9,12 @@ from __future__ import annotations
 
 import contextlib
 import errno
+import functools
 import ipaddress
 import logging
 import re
 import threading
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
 from typing import NamedTuple
 
 from pyroute2.netlink import NLM_F_CREATE, NLM_F_EXCL, rtnl
@@ -88,10 +89,12 @@ class Macvlans:
                 existing = kernel.macvlans()
             names = self._wanted | self._links.keys()
             self._links = {link.name: link for link in existing if link.name in names and _mark(link)}
+            parents = {name: kernel.link(name) for name in {each.interface for each in wanted}}
+            of_all = functools.cache(_of_all)
             for each in sorted(wanted):
-                parent = devices[each.name] = kernel.link(each.interface)
+                parent = devices[each.name] = parents[each.interface]
                 try:
-                    devices[each.name] = parent and self._prepare(kernel, each, parent, existing)
+                    devices[each.name] = parent and self._prepare(kernel, each, parent, existing, of_all)
                 except OSError as error:
                     self.refused[each] = error.strerror or str(error)
         self._up = {link.index for link in self._links.values() if link.details.enabled}
@@ -116,25 +119,16 @@ class Macvlans:
     def set_down_unless(self, kernel: Kernel, addresses: Iterable[Entry]) -> None:
         """Set the macvlans down that have none of these addresses. Many are deleted; `prepare` creates them again."""
         unused = self._up and self._up.difference(entry.index for entry in addresses)
-        if len(unused) > rtnetlink.DOWN_MAX:
-            with _lock, contextlib.suppress(OSError):
-                _delete(kernel, [link for link in self._links.values() if link.index in unused])
+        self._up = self._up - unused
+        if len(unused) > rtnetlink.DOWN_MAX and self._remove(kernel, unused):
+            return
         for index in unused:
             with contextlib.suppress(OSError):  # the kernel refuses only if it has been deleted
                 kernel.change([rtnetlink.switching(index, up=False)])
-        self._up = self._up - unused
 
     def remove_unwanted(self, kernel: Kernel) -> None:
         """Delete the macvlans that `prepare` was not asked for, once they are down."""
-        unwanted = [link for name, link in self._links.items() if name not in self._wanted and self.is_down(link.index)]
-        try:
-            with _lock:
-                _delete(kernel, unwanted)
-        except OSError as error:
-            self._log.error("cannot remove macvlans: %s", error.strerror)
-            return
-        for link in unwanted:
-            self._log.info("removed %s", self._links.pop(link.name).name)
+        self._remove(kernel, {link.index for name, link in self._links.items() if name not in self._wanted} - self._up)
 
     def link_locals(self, puts: Mapping[Address, Put], wanted: Collection[Address]) -> list[Put]:
         """Return the link-local addresses to add or renew with these: IPv6 cannot find neighbors without one.
@@ -154,7 +148,22 @@ class Macvlans:
                 found[link.name] = Put(entry, put.life_s, new=False)
         return list(found.values())
 
-    def _prepare(self, kernel: Kernel, wanted: Macvlan, parent: Link, existing: list[Link]) -> Link:
+    def _remove(self, kernel: Kernel, indexes: Collection[int]) -> bool:
+        """Delete these macvlans, and forget them. Returns whether that has worked."""
+        links = [link for link in self._links.values() if link.index in indexes]
+        try:
+            with _lock:
+                _delete(kernel, links)
+        except OSError as error:
+            self._log.error("cannot remove macvlans: %s", error.strerror)
+            return False
+        if links:
+            self._log.info("removed %s", ", ".join(self._links.pop(link.name).name for link in links))
+        return True
+
+    def _prepare(
+        self, kernel: Kernel, wanted: Macvlan, parent: Link, existing: list[Link], of_all: Callable[[str], int]
+    ) -> Link:
         mac, link = rtnetlink.packed(wanted.mac), self._links.get(wanted.name)
         beside = [each for each in existing if each.details.lower == (parent.details.lower or parent.index)]
         for other in (parent, *(each for each in beside if each.details.enabled and each.name != wanted.name)):
@@ -163,7 +172,7 @@ class Macvlans:
                     errno.EADDRINUSE, f"{other.name} has this MAC address, and does not belong to VyosCluster"
                 )
         for name, most in TOLERATED.items():
-            if not wanted.mac.startswith(VRRP_MACS[6]) and (value := _of_all(name)) > most:
+            if not wanted.mac.startswith(VRRP_MACS[6]) and (value := of_all(name)) > most:
                 raise OSError(errno.EINVAL, f"net.ipv4.conf.all.{name} is {value}: set it to {most}")
         if link is not None and (link.mac != mac or link not in beside):
             _delete(kernel, [self._links.pop(link.name)])
@@ -175,7 +184,7 @@ class Macvlans:
         # Each time, because udev applies the node's sysctl files to a new interface a moment after its creation.
         forwarding = {"forwarding": parent.details.ipv4.get("forwarding", 0)}
         on_parent = ON_PARENT | ({"arp_ignore": 2} if parent.details.ipv4.get("arp_ignore") == 2 else {})  # stricter
-        if max(_of_all("rp_filter"), parent.details.ipv4.get("rp_filter", 0)) == STRICT:
+        if max(of_all("rp_filter"), parent.details.ipv4.get("rp_filter", 0)) == STRICT:
             on_parent["rp_filter"] = LOOSE  # the route back may use the macvlan, if that has the subnet
         changes = [*_changes(link, ON_MACVLAN | forwarding), *_changes(parent, on_parent)]
         if link.details.mtu != parent.details.mtu:  # the kernel only lowers it
@@ -224,7 +233,11 @@ def _delete(kernel: Kernel, links: Collection[Link]) -> None:
     """Delete macvlans of ours, and restore the settings of each real interface that has no other."""
     if not links:
         return
-    kernel.change(rtnetlink.deletion(frozenset(link.index for link in links)))
+    try:
+        kernel.change(rtnetlink.deletion(frozenset(link.index for link in links)))
+    except OSError as error:
+        if error.errno != errno.ENODEV:  # the guardian or another program has deleted one, and the others are gone now
+            raise
     in_use = {mark.parent for link in kernel.macvlans() if (mark := _mark(link))}
     for mark in {mark for link in links if (mark := _mark(link)) and mark.parent not in in_use}:
         former = dict(zip(Mark._fields[1:], mark[1:], strict=True))
@@ -232,6 +245,7 @@ def _delete(kernel: Kernel, links: Collection[Link]) -> None:
 
 
 def _of_all(name: str) -> int:
+    """Return the sysctl net.ipv4.conf.all.NAME."""
     with open(ALL.format(name)) as file:
         return int(file.read())
 

@@ -1,0 +1,42 @@
+"""The macvlans of one cluster, in a real kernel."""
+
+from __future__ import annotations
+
+import contextlib
+import logging
+
+import pytest
+
+from testbed.netns import ip, run
+from vyos_agent.edge.kernel.macvlans import Macvlans
+from vyos_agent.edge.kernel.prepared_release import PreparedRelease
+from vyos_agent.edge.kernel.rtnetlink import DOWN_MAX, Kernel
+from vyos_agent.guardian.plan import ReleasePlans
+from vyos_api.node_config import Macvlan
+
+pytestmark = [pytest.mark.netns, pytest.mark.usefixtures("own_netns")]
+
+ARP_SETTINGS = ("sysctl", "-n", "net.ipv4.conf.eth0.arp_ignore", "net.ipv4.conf.eth0.arp_announce")
+
+
+@pytest.mark.parametrize(("up", "deleted_by_others"), [(1, 0), (DOWN_MAX + 1, 0), (1, 1)])
+def test_removal_restores_the_settings_of_the_real_interface(
+    up: int, deleted_by_others: int, caplog: pytest.LogCaptureFixture
+) -> None:
+    """The member owns the groups of `up` macvlans, and is a standby for one more."""
+    wanted = [Macvlan("eth0", f"00:00:5e:00:01:{vrid:02x}") for vrid in range(1, up + 2)]
+    macvlans, former = Macvlans("edge", PreparedRelease(ReleasePlans(), "edge")), run(*ARP_SETTINGS)
+    with contextlib.closing(Kernel()) as kernel:
+        macvlans.prepare(kernel, wanted)
+        for index in sorted(macvlans.indexes)[:up]:
+            macvlans.set_up(kernel, index)
+        assert run(*ARP_SETTINGS).split() == ["1", "2"]
+
+        macvlans.prepare(kernel, ())
+        for each in wanted[:deleted_by_others]:
+            ip("link", "del", each.name)
+        macvlans.set_down_unless(kernel, ())
+        macvlans.remove_unwanted(kernel)
+        assert kernel.macvlans() == []
+    assert run(*ARP_SETTINGS) == former
+    assert [record.message for record in caplog.records if record.levelno >= logging.WARNING] == []
