@@ -345,7 +345,7 @@ class Lab:
         return self.node._peers  # noqa: SLF001 - for memory limits, and for states such as that after 2^32 frames
 
     def drops(self) -> dict[str, int]:
-        return dict(self.node.report().drops)
+        return {drop.value: count for drop, count in self.node.drops.items()}
 
     def decided(self) -> list[effects.Decided]:
         return [e for _, e in self.did if isinstance(e, effects.Decided)]

@@ -88,9 +88,8 @@ def address(tmp_path: Path) -> Iterator[str]:
 class Desk:
     def __init__(self, address: str) -> None:
         self.links: list[str | None] = []
-        self.hints: list[str] = []
         self.fake = Fake(address)
-        self.systemd = Systemd(address, self.hints.append, self.links.append)
+        self.systemd = Systemd(address, lambda: None, self.links.append)
 
 
 @pytest.fixture
@@ -164,7 +163,7 @@ async def test_pending_call_ends_with_the_connection(buses: list[MessageBus], de
 
 async def test_close_right_after_the_answer_to_hello(buses: list[MessageBus], address: str) -> None:
     """dbus-fast then closes its socket, but still reports a connection, and never its end."""
-    client = Systemd(address, lambda _: None, lambda _: None)
+    client = Systemd(address, lambda: None, lambda _: None)
     client.start()
     async with asyncio.timeout(TIMEOUT_S):
         while not (buses and buses[0].unique_name):  # noqa: ASYNC110 - this must run before `connect` continues
@@ -212,7 +211,7 @@ async def test_guardian_ends_a_lease_without_the_daemon(tmp_path: Path) -> None:
     with hosts.host(tmp_path / "host") as machine:
         unit = machine.service("sleeper", "ExecStart=/bin/sleep 1000").removesuffix("\n")
         machine.ctl("start", unit)
-        client = Systemd(machine.address, lambda _: None, lambda _: None)
+        client = Systemd(machine.address, lambda: None, lambda _: None)
         client.start()
         await client.tried()
         lease = ServiceLease(client, "edge", "cluster")

@@ -77,7 +77,8 @@ class TestOnTheWire:
     def test_both_address_families_are_announced(self, tap: socket.socket, link: Link) -> None:
         run("sysctl", "-qw", "net.ipv6.conf.eth0.forwarding=1")
         with contextlib.closing(announcer(link)) as a:
-            assert a.announce((V4, V6)) == 3
+            assert a.announce(V4)
+            assert a.announce(V6)
         request, reply, neighbor = self.heard(tap, 3)
         assert [request, reply] == list(frames(V4.ip, link))
         assert neighbor == advertisement(ipaddress.IPv6Address(V6.ip), link.mac, router=True)
@@ -85,12 +86,12 @@ class TestOnTheWire:
     @pytest.mark.parametrize("change", [{"up": False}, {"type": 512}, {"mac": b""}])
     def test_no_announcement_without_a_carrier_or_ethernet(self, link: Link, change: dict[str, object]) -> None:
         with contextlib.closing(announcer(dataclasses.replace(link, **change))) as a:  # type: ignore[arg-type]
-            assert a.announce((V4,)) == 0
+            assert not a.announce(V4)
         with contextlib.closing(announcer(None)) as a:
-            assert a.announce((V4,)) == 0
+            assert not a.announce(V4)
 
     def test_missing_interface_is_reported_once(self, link: Link, caplog: pytest.LogCaptureFixture) -> None:
         ip("link", "del", "eth0")
         with contextlib.closing(announcer(link)) as a:
-            assert a.announce((V4, V6)) == 0
+            assert not any(map(a.announce, (V4, V6)))
         assert caplog.text.count("cannot send announcements") == 1

@@ -57,7 +57,7 @@ def test_stalled_log_reader_does_not_block_the_process() -> None:
     assert time.monotonic() - begin < 10, "writing a megabyte into a pipe of 64 KiB without a reader must not block"
     pipe.read()
     deadline = time.monotonic() + 10
-    while not log.empty and time.monotonic() < deadline:
+    while len(pipe.lines) < logs.RECORDS_MAX and time.monotonic() < deadline:
         time.sleep(0.01)
     logger.info("well again")
     log.finish()

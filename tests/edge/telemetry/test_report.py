@@ -25,13 +25,10 @@ from vyos_api.states_and_reasons import Liveness, Reason, Serving, State, Witnes
 
 SHARED = Address("192.168.0.123", 24, "eth0")
 REPORT = NodeReport(
-    revision=3,
     generation=2,
     groups=(GroupReport("cluster", State.OWNER, "r1", 7, Reason.PEER_DEAD, 999_000, (SHARED,)),),
     peers=(PeerReport("r2", Liveness.ALIVE, 998_000),),
     links={"eth0": True},
-    failed={},
-    drops={"BadTag": 12},
 )
 
 

@@ -186,9 +186,9 @@ class Lan:
         self._host = host
         self.answers: dict[str, str] = {}
 
-    def announce(self, addresses: Iterable[Address]) -> int:
-        self._host.world.announce(self._host, addresses)
-        return 1
+    def announce(self, address: Address) -> bool:
+        self._host.world.announce(self._host, (address,))
+        return True
 
     async def strangers(
         self, probes: object, addresses: Collection[Address], living: Collection[str]

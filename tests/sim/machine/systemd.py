@@ -97,9 +97,9 @@ class Systemd:
 class Connection:
     """The daemon's connection to systemd, in place of `systemd.Systemd`."""
 
-    def __init__(self, process: Process, address: str, on_unit: Callable[[str], None], on_link: object) -> None:
+    def __init__(self, process: Process, address: str, on_unit: Callable[[], None], on_link: object) -> None:
         self._systemd = process.host.systemd
-        self._systemd.on_unit = lambda unit: process.loop.call_soon(on_unit, unit)
+        self._systemd.on_unit = lambda unit: process.loop.call_soon(on_unit)
 
     def start(self) -> None:
         pass

@@ -36,7 +36,7 @@ def test_frame_from_before_its_death_does_not_revive_a_member() -> None:
     node = world.hosts["b"].node
     assert node is not None
     assert node.report().peers[0].state == "Dead", transcript(world)
-    assert node.report().drops[Drop.UNPROVED] >= len(late) // 2
+    assert node.drops[Drop.UNPROVED] >= len(late) // 2
 
 
 def test_withheld_frame_released_after_the_dead_interval_proves_nothing() -> None:

@@ -6,7 +6,7 @@ shortest lifetime in the batch. Each group decides by itself which addresses it 
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable
 
 import msgspec
 
@@ -40,7 +40,6 @@ class AddressPlan:
         self.lease = AddressLease()
         self.held: frozenset[Address] | None = None
         """The addresses that the kernel holds, by its last answer; None: no answer yet."""
-        self.failed: Mapping[Address, str] = {}
         self._asked: frozenset[Address] | None = None
         self._objects: Objects = {}
         """The routes and rules that were asked for."""
@@ -53,7 +52,7 @@ class AddressPlan:
     def answer(self, held: Held) -> None:
         """Record the kernel's answer."""
         self._possible = (self.held or frozenset()).intersection(held.failed)  # a refused renewal removes nothing
-        self.held, self.failed = held.addresses, held.failed
+        self.held = held.addresses
         self._complete = self._last is not None and self.held.issuperset(self._last.fence.addresses)
 
     @property

@@ -76,7 +76,7 @@ class Node:
         self.deadline = now
         """When `step(Woke())` is due at the latest. After a step it is always later than the `now` of that step."""
         self.revision = 0
-        """Increases when the report changes in more than its counters."""
+        """Increases when the report changes."""
         self.drops: collections.Counter[Drop] = collections.Counter()
         self._me = MemberId(wire_id(config.me))
         self._peers = Peers(self._me, incarnation)
@@ -198,13 +198,10 @@ class Node:
         """Return a snapshot of this node for the status and the control socket."""
         held = self._address_plan.held or frozenset()
         return NodeReport(
-            revision=self.revision,
             generation=self.config.generation,
             groups=reports.groups(self._groups.pairs(), held),
             peers=reports.peers(self.config, self._peers),
             links=self._health.links(self.config),
-            failed=dict(self._address_plan.failed),
-            drops={drop.value: count for drop, count in sorted(self.drops.items())},
             mute=self._contact.mute,
             monitors={address: self._health.monitors.get(address) for address in self.config.monitors},
             checks={

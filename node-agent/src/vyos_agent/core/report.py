@@ -65,13 +65,10 @@ class PeerReport:
 class NodeReport:
     """The state of one cluster on one node."""
 
-    revision: int
     generation: int
     groups: tuple[GroupReport, ...]
     peers: tuple[PeerReport, ...]
     links: Mapping[LinkName, bool]
-    failed: Mapping[Address, str]
-    drops: Mapping[str, int]
     monitors: Mapping[str, bool | None] = dataclasses.field(default_factory=dict)
     """Whether each monitor is reachable; None: not known yet."""
     checks: Mapping[str, Mapping[str, bool | None]] = dataclasses.field(default_factory=dict)

@@ -255,7 +255,7 @@ def view(peers: Peers, group: Group, reachable: frozenset[MemberId], generation:
     releases = (Claim(s.peer.id, RELEASING_EPOCH, s.entry.rank) for s in yielding)
     heard_claim = strongest(claims.values()) or strongest(releases)
     _relayed(peers, living, identity, generation, now, claims)
-    going = [g.until_ms for p in living if (g := p.former_claims.get(identity)) is not None]
+    going = [p.former_claims[identity] for p in living if identity in p.former_claims]
     going += [s.peer.last_ms + s.peer.dead_ms for s in yielding]
     # A group that a member has not named yet may follow in another part of its frame, within two keepalives.
     silent = [p for p in living if p.id in members and p.id not in standings]

@@ -38,15 +38,6 @@ class DuplicateMember:
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
-class FormerClaim:
-    """A group that a previous incarnation of a peer owned. Its addresses may exist until `until_ms`."""
-
-    epoch: int
-    rank: int
-    until_ms: int
-
-
-@dataclasses.dataclass(frozen=True, slots=True)
 class RelayedFrame:
     """A peer's report that it has a newer frame of a third member than this node."""
 
@@ -113,7 +104,8 @@ class Peer:
     """The sequence of the last part of its newest complete frame."""
     newer_frames: dict[MemberId, RelayedFrame] = dataclasses.field(default_factory=dict)
     """Its reports about members of which it had a newer frame than this node."""
-    former_claims: dict[GroupId, FormerClaim] = dataclasses.field(default_factory=dict)
+    former_claims: dict[GroupId, int] = dataclasses.field(default_factory=dict)
+    """For each group that its previous incarnation owned: until when the addresses may exist."""
     links: dict[int, tuple[int, int]] = dataclasses.field(default_factory=dict)
     """The newest sequence and its time, by link number. Only frames that arrived on the link they were sent on
     count."""

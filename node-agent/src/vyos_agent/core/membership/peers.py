@@ -17,7 +17,6 @@ from vyos_agent.core.membership.gaps import Gaps
 from vyos_agent.core.membership.peer import (
     FOREVER_AGO,
     DuplicateMember,
-    FormerClaim,
     KnownPart,
     LastFrame,
     Peer,
@@ -168,7 +167,7 @@ class Peers:
             until_ms = peer.last_ms + peer.dead_ms
             for group, entry in peer.groups.items():
                 if entry.state in OWNING:
-                    peer.former_claims[group] = FormerClaim(entry.epoch, entry.rank, until_ms)
+                    peer.former_claims[group] = until_ms
         self.changed = True
         peer.believed = peer.ever = True
         peer.incarnation = frame.incarnation

@@ -268,7 +268,7 @@ _GUARDS = {
 # -- shared by several states
 
 
-def _is_swept(m: GroupMachine, snap: GroupSnapshot, *, excluding: frozenset[Address] = frozenset()) -> bool:
+def _is_swept(m: GroupMachine, snap: GroupSnapshot, *, excluding: frozenset[Address]) -> bool:
     """Whether the kernel holds none of the group's addresses except `excluding`, by its newest answer."""
     held = snap.node.maybe_held
     return held is not None and (held - excluding).isdisjoint(m.group.addresses)

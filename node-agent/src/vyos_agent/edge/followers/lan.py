@@ -85,7 +85,7 @@ class LanFollower(Follower):
 
     def _announce(self, address: Address) -> bool:
         real = address.macvlan in self._without_macvlan
-        return self._announcer.announce((dataclasses.replace(address, mac=None) if real else address,)) > 0
+        return self._announcer.announce(dataclasses.replace(address, mac=None) if real else address)
 
     def _teach(self) -> None:
         held = [(g.state, a.macvlan) for g in self._member.node.report().groups for a in g.addresses if a.macvlan]

@@ -226,14 +226,14 @@ class HostServices:
     def _unconnected(self) -> Systemd:
         return Systemd(self._address or systemd.address(), self._hint, self._link)
 
-    def _hint(self, unit: str) -> None:
+    def _hint(self) -> None:
         for cluster in self._clusters:
             cluster.hint()
 
     def _link(self, lost: str | None) -> None:
         if lost is None:
             logger.info("host services: connected to systemd")
-            self._hint("")
+            self._hint()
         elif lost != self._lost:
             logger.warning("host services: no connection to systemd: %s; trying again", lost)
         self._lost = lost

@@ -11,7 +11,6 @@ import contextlib
 import dataclasses
 import errno
 import functools
-import logging
 import os
 import signal
 from collections.abc import AsyncIterator, Callable, Sequence
@@ -21,8 +20,6 @@ from dbus_fast import Message, MessageType, Variant
 from dbus_fast.aio import MessageBus
 
 from vyos_api.runtime.backoff import Backoff
-
-logger = logging.getLogger(__name__)
 
 SYSTEM_BUS = "unix:path=/run/dbus/system_bus_socket"
 """The host's D-Bus socket, unless DBUS_SYSTEM_BUS_ADDRESS is set (dbus-daemon(1)). The chart mounts its directory, so
@@ -121,15 +118,15 @@ class Systemd:
     Requests raise SystemdUnreachable or SystemdRefused.
     """
 
-    def __init__(self, address: str, on_unit: Callable[[str], None], on_link: Callable[[str | None], None]) -> None:
-        """`on_unit(id)` is called when a unit may have changed, `on_link(text)` when the connection is made (None) or
+    def __init__(self, address: str, on_unit: Callable[[], None], on_link: Callable[[str | None], None]) -> None:
+        """`on_unit()` is called when a unit may have changed, `on_link(text)` when the connection is made (None) or
         lost (the reason)."""
         self._address = address
         self._on_unit = on_unit
         self._on_link = on_link
         self._bus: MessageBus | None = None
         self._error = "not connected yet"
-        self._watched: dict[str, str] = {}
+        self._watched: set[str] = set()
         self._task: asyncio.Task[None] | None = None
         self._tried = asyncio.Event()
         """Set while connected, and briefly after a failed attempt to connect."""
@@ -242,13 +239,13 @@ class Systemd:
         removed = f"type='signal',sender='{SYSTEMD}',interface='{MANAGER}',member='JobRemoved',arg2='{name}'"
         for rule in (f"{changed},arg0='{UNITS}'", removed):
             await self._match(rule)
-        self._watched[path] = name
+        self._watched.add(path)
 
     async def _match(self, rule: str) -> None:
         await self._ask(Message(BUS, BUS_PATH, BUS, "AddMatch", signature="s", body=[rule]))
 
-    async def _call(self, member: str, signature: str = "", body: list[Any] | None = None) -> list[Any]:
-        return await self._ask(Message(SYSTEMD, PATH, MANAGER, member, signature=signature, body=body or []))
+    async def _call(self, member: str, signature: str, body: list[Any]) -> list[Any]:
+        return await self._ask(Message(SYSTEMD, PATH, MANAGER, member, signature=signature, body=body))
 
     async def _ask(self, message: Message) -> list[Any]:
         bus = self._bus
@@ -283,10 +280,8 @@ class Systemd:
         """Handle a message; signals show that a unit may have changed."""
         if message.message_type is not MessageType.SIGNAL:
             return
-        if message.member == "PropertiesChanged" and message.path in self._watched:
-            self._on_unit(self._watched[message.path])
-        elif message.member == "JobRemoved" and len(message.body) == 4:
-            self._on_unit(message.body[2])
+        if message.member == "JobRemoved" or (message.member == "PropertiesChanged" and message.path in self._watched):
+            self._on_unit()
         elif message.member == "NameOwnerChanged" and message.body[2] and self._bus is not None:
             self._bus.disconnect()  # systemd was restarted and has lost this process's subscription
 

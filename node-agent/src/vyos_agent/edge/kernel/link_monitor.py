@@ -64,7 +64,6 @@ class Links:
         on_link: Callable[[str, Link | None], None],
         on_address: Callable[[int | None, int], None],
         on_routing: Callable[[], None] = lambda: None,
-        make: Callable[[], Kernel] = Kernel,
     ) -> None:
         """Create the table. `on_link(name, link)` is called for each change of a link.
 
@@ -77,7 +76,6 @@ class Links:
         self._on_link = on_link
         self._on_address = on_address
         self._on_routing = on_routing
-        self._make = make
         self._table: dict[str, Link | None] = {}
         self._wanted: frozenset[str] = frozenset()
         self._worker = concurrent.futures.ThreadPoolExecutor(1, "links", realtime.use_worker_priority)
@@ -230,7 +228,7 @@ class Links:
 
     def _ask(self, names: frozenset[str]) -> dict[str, Link | None]:
         if self._kernel is None:
-            self._kernel = self._make()
+            self._kernel = Kernel()
         return {name: self._kernel.link(name) for name in names}
 
     def _set(self, name: str, link: Link | None) -> None:

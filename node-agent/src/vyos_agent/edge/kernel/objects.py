@@ -100,7 +100,7 @@ class GroupObjects:
             self._log.info("removed %s", self._present.pop(found.key).text)
 
 
-def sweep(named: Iterable[KernelObject], named_macvlans: Iterable[Macvlan] = ()) -> None:
+def sweep(named: Iterable[KernelObject], named_macvlans: Iterable[Macvlan]) -> None:
     """Remove what a former run has left, except the named objects, which their clusters adopt or remove."""
     keys = {found.key for found in named}
     try:

@@ -79,6 +79,11 @@ class Link:
     """Whether it belongs to a VRF, which has its own routing table."""
     details: Details = dataclasses.field(default=Details(), compare=False)
 
+    @property
+    def on_ethernet(self) -> bool:
+        """Whether it has a carrier and Ethernet headers, as ARP and neighbor discovery need."""
+        return self.up and self.type == ARPHRD_ETHER and len(self.mac) == 6
+
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Entry:
@@ -131,7 +136,7 @@ def place(address: Address, link: Link | None) -> tuple[str, int]:
     return address.ip, link.index if link is not None and is_link_local(address.ip) else 0
 
 
-@dataclasses.dataclass(frozen=True)
+@dataclasses.dataclass(frozen=True, slots=True)
 class Put:
     """A request to add or renew one address. With `new`, the kernel refuses if the address exists already."""
 
@@ -140,11 +145,6 @@ class Put:
     new: bool
     broadcast: str | None = None
     deprecated: bool = False
-
-    @functools.cached_property
-    def request(self) -> bytes:
-        """The encoded request."""
-        return _put(self)
 
 
 class Kernel:
@@ -200,7 +200,7 @@ class Kernel:
 
     def put(self, puts: Sequence[Put]) -> list[OSError | None]:
         """Add or renew addresses in one batch. Returns the kernel's refusal, or None, for each."""
-        return self._socket.change([put.request for put in puts])
+        return self._socket.change([_put(put) for put in puts])
 
     def remove(self, entries: Sequence[Entry]) -> list[OSError | None]:
         """Remove addresses in one batch. Returns the kernel's refusal, or None, for each."""

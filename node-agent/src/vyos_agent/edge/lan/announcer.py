@@ -12,15 +12,14 @@ import ipaddress
 import logging
 import socket
 import struct
-from collections.abc import Callable, Iterable
+from collections.abc import Callable
 
-from vyos_agent.edge.kernel.rtnetlink import Link, packed
+from vyos_agent.edge.kernel.rtnetlink import ARPHRD_ETHER, Link, packed
 from vyos_agent.guardian.process import CONTROL_PRIORITY
 from vyos_api.node_config import Address, Macvlan
 
 logger = logging.getLogger(__name__)
 
-ARPHRD_ETHER = 1
 ETH_P_ARP, ETH_P_RARP, ETH_P_IPV6 = 0x0806, 0x8035, 0x86DD
 BROADCAST = b"\xff" * 6
 ARP = struct.Struct("!HHBBH6s4s6s4s")
@@ -53,16 +52,13 @@ class Announcer:
         """Close the socket."""
         self._sock.close()
 
-    def announce(self, addresses: Iterable[Address]) -> int:
-        """Announce each address once, except on interfaces that are down. Returns the number of frames sent."""
-        sent = 0
-        for address in addresses:
-            link = self._link_named(address.interface)
-            if link is not None and link.up and link.type == ARPHRD_ETHER and len(link.mac) == 6:
-                virtual = address.macvlan
-                source = dataclasses.replace(link, name=virtual.name, mac=packed(virtual.mac)) if virtual else link
-                sent += sum(self._send(link, frame) for frame in frames(address.ip, source))
-        return sent
+    def announce(self, address: Address) -> bool:
+        """Announce an address once, unless its interface is down. Returns whether a frame was sent."""
+        link, virtual = self._link_named(address.interface), address.macvlan
+        if link is None or not link.on_ethernet:
+            return False
+        source = dataclasses.replace(link, name=virtual.name, mac=packed(virtual.mac)) if virtual else link
+        return any([self._send(link, frame) for frame in frames(address.ip, source)])
 
     def teach_switches(self, macvlan: Macvlan) -> None:
         """Broadcast a frame from a virtual MAC address that hosts ignore: reverse ARP, as QEMU and ESXi do."""

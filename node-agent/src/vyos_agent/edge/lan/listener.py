@@ -16,7 +16,7 @@ from collections.abc import Collection, Iterable, Iterator
 from typing import NamedTuple
 
 from vyos_agent.edge import socket_filter
-from vyos_agent.edge.kernel.rtnetlink import IpAddress, Link
+from vyos_agent.edge.kernel.rtnetlink import ARPHRD_ETHER, IpAddress, Link
 from vyos_agent.edge.lan import announcer
 from vyos_agent.edge.process import realtime
 
@@ -85,9 +85,9 @@ class NeighborListener:
                     data, source = sock.recvfrom(FRAME_BYTES)
                 except OSError:
                     break
-                word = None if source[2] == PACKET_OUTGOING else (_arp if kind == announcer.ETH_P_ARP else _na)(data)
-                if word is not None and word.ip in self._wanted:
-                    yield word
+                reply = None if source[2] == PACKET_OUTGOING else (_arp if kind == announcer.ETH_P_ARP else _na)(data)
+                if reply is not None and reply.ip in self._wanted:
+                    yield reply
 
     def fits(self, link: Link | None) -> bool:
         """Return whether the sockets still match the interface. A change of carrier does not matter."""
@@ -115,7 +115,7 @@ def question(ip: IpAddress, link: Link, source: ipaddress.IPv6Address | None) ->
     if isinstance(ip, ipaddress.IPv4Address):
         nobody = bytes(4)
         body = announcer.ARP.pack(
-            announcer.ARPHRD_ETHER, 0x0800, 6, 4, announcer.ARP_REQUEST, link.mac, nobody, bytes(6), ip.packed
+            ARPHRD_ETHER, 0x0800, 6, 4, announcer.ARP_REQUEST, link.mac, nobody, bytes(6), ip.packed
         )
         return announcer.BROADCAST + link.mac + struct.pack("!H", announcer.ETH_P_ARP) + body
     if source is None:
@@ -210,7 +210,7 @@ class NeighborQuery:
 
         `duplicate`: whether this node is about to use the address. `to`: the only MAC address that is asked.
         """
-        if not link.up or link.type != announcer.ARPHRD_ETHER or len(link.mac) != 6:
+        if not link.on_ethernet:
             return False
         source = ipaddress.IPv6Address(0) if duplicate else own_address(link) if ip.version == 6 else None
         frame = question(ip, link, source)

@@ -168,10 +168,9 @@ class AnswerRecord:
 class Prober:
     """Checks the addresses of all clusters, in the event loop's thread. There is one per daemon."""
 
-    def __init__(self, link_named: Callable[[str | None], Link | None], clock: Callable[[], int] = now) -> None:
+    def __init__(self, link_named: Callable[[str | None], Link | None]) -> None:
         """`link_named(name)` returns an interface, or None if it does not exist."""
         self._link_named = link_named
-        self._clock = clock
         self._loop = asyncio.get_running_loop()
         self._query = NeighborQuery()
         self._probes: list[AddressProbe] = []
@@ -196,7 +195,7 @@ class Prober:
 
     def set(self, watch: ClusterProbes, roles: Mapping[Address, Role]) -> None:
         """Set this member's roles for the addresses of one cluster."""
-        at_ms = self._clock()
+        at_ms = now()
         for address in watch.probes.keys() - roles.keys():
             del watch.probes[address]
         for address, role in roles.items():
@@ -218,7 +217,7 @@ class Prober:
         for address, mac in strangers.items():
             probe = watch.probes.get(address)
             if probe is not None and probe.role.mine:
-                self._rival(probe, mac, self._clock())
+                self._rival(probe, mac, now())
 
     async def strangers(
         self, watch: ClusterProbes, addresses: Collection[Address], living: Collection[str] = ()
@@ -287,11 +286,11 @@ class Prober:
             self._timer.cancel()
             self._timer = None
         if due_ms is not None:
-            self._timer = self._loop.call_at(max(due_ms, self._clock() + GRAIN_MS) / 1000, self._ring)
+            self._timer = self._loop.call_at(max(due_ms, now() + GRAIN_MS) / 1000, self._ring)
 
     def _ring(self) -> None:
         self._timer = None
-        at_ms = self._clock()
+        at_ms = now()
         changed: dict[ClusterProbes, None] = {}
         due = [probe for probe in self._probes if probe.next_ms <= at_ms]
         for probe in due:
@@ -424,7 +423,7 @@ class Prober:
         if probe.role.mine and reply.mac == probe.mac and reply.receiver != link.mac:
             return  # it may be this owner's own frame, which the LAN has returned
         _add_limited(probe.heard, reply.mac)
-        at_ms = self._clock()
+        at_ms = now()
         if probe.role.mine and at_ms - probe.since_ms >= FIRST_MS:
             self._rival(probe, reply.mac, at_ms)
 

@@ -47,11 +47,6 @@ class Queued(logging.handlers.QueueHandler):
         self._thread = threading.Thread(target=self._write, name="log", daemon=True)
         self._thread.start()
 
-    @property
-    def empty(self) -> bool:
-        """Return whether the writing thread has taken every record."""
-        return self._records.empty()
-
     def prepare(self, record: logging.LogRecord) -> logging.LogRecord:
         """Format the message now, because its arguments may change before it is written."""
         record.msg, record.args = record.getMessage(), None

@@ -43,9 +43,7 @@ _ARRIVAL = operator.attrgetter("at_ms")
 class Reader:
     """Reads several sockets together, and dates their frames."""
 
-    def __init__(
-        self,
-    ) -> None:
+    def __init__(self) -> None:
         self._sockets: dict[int, tuple[LinkName, socket.socket]] = {}
         self._poll = select.poll()
         self._drained_ms: int | None = None
