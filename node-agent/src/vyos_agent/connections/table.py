@@ -27,7 +27,6 @@ _EVENT_GROUPS = 0b111
 _ERROR, _DONE = 2, 3
 _REFUSAL = struct.Struct("=4xH2xI4xi")
 """The type and the sequence number of an answer, and its error if it is a refusal."""
-_PORT_AT = 12
 _DUMP_BYTES = 1 << 15
 """The most that the kernel puts into one datagram of a dump."""
 
@@ -64,8 +63,7 @@ class Table:
 
     def want_events(self, *, wanted: bool) -> None:
         """Set whether the events that packets and timeouts cause are received. Those of other programs always are."""
-        own = [(socket_filter.LD_W, _PORT_AT), (socket_filter.JEQ, socket.htonl(self._quiet.getsockname()[0]))]
-        of_kernel = [(socket_filter.LD_W, _PORT_AT), (socket_filter.JEQ, 0)]
+        own, of_kernel = map(socket_filter.netlink_event_of, (self._quiet.getsockname()[0], 0))
         socket_filter.attach(self.events, socket_filter.all_except(own, *([] if wanted else [of_kernel])))
 
     def read_events(self) -> list[bytes]:

@@ -70,8 +70,8 @@ class AddressPlan:
 
     def first(self, config: Config) -> Hold:
         """Return the first request: keep addresses that could be adopted, remove the others, and report what exists."""
-        self._asked = frozenset(v for g in config.groups if config.me in g.members for v in g.addresses)
-        self._objects = {g.name: g.objects for g in config.groups if config.me in g.members and g.objects}
+        self._asked = frozenset(config.addresses)
+        self._objects = {g.name: g.objects for g in config.my_groups if g.objects}
         return Hold(dict.fromkeys(self._asked, 0), self._objects)
 
     def removal(self, machines: Iterable[GroupMachine]) -> Hold | None:

@@ -79,6 +79,11 @@ LinkName = str | VirtualLink
 """A heartbeat link: the name of an interface, or a virtual link."""
 
 
+def interface_of(link: LinkName) -> str | None:
+    """Return the interface of a link, or None for unicast to the node addresses."""
+    return link if isinstance(link, str) else link.interface
+
+
 @dataclasses.dataclass(frozen=True, slots=True)
 class Keyring:
     """Heartbeat keys by id. Frames are sealed with the key `send_id`, and accepted with every key."""
@@ -120,20 +125,29 @@ class Config:
         return is_quiet(self.fence, self.quorum)
 
     @property
+    def my_groups(self) -> tuple[Group, ...]:
+        """The groups of which this node is a member."""
+        return tuple(group for group in self.groups if self.me in group.members)
+
+    @property
+    def addresses(self) -> tuple[Address, ...]:
+        """Every address that this member may have to hold."""
+        return tuple(address for g in self.my_groups for address in g.addresses)
+
+    @property
     def monitors(self) -> tuple[str, ...]:
         """Every address that this member must ping."""
-        mine = (g for g in self.groups if self.me in g.members)
-        return tuple(dict.fromkeys(address for g in mine for address in g.monitors))
+        return tuple(dict.fromkeys(address for g in self.my_groups for address in g.monitors))
 
     @property
     def objects(self) -> tuple[KernelObject, ...]:
         """Every route and rule that this member may have to add."""
-        return tuple(found for g in self.groups if self.me in g.members for found in g.objects)
+        return tuple(found for g in self.my_groups for found in g.objects)
 
     @property
     def macvlans(self) -> frozenset[Macvlan]:
         """Every macvlan that this member needs."""
-        return frozenset(found for g in self.groups if self.me in g.members for found in g.macvlans)
+        return frozenset(found for g in self.my_groups for found in g.macvlans)
 
     def address_links(self, group: Group) -> tuple[int, ...]:
         """Return the numbers of the heartbeat links whose interfaces carry addresses of this group."""

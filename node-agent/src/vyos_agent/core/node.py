@@ -49,7 +49,7 @@ from vyos_agent.core.membership.gaps import Gaps
 from vyos_agent.core.membership.path_change import Staging
 from vyos_agent.core.membership.peer import FOREVER_AGO
 from vyos_agent.core.membership.peers import Peers
-from vyos_agent.core.model import NEVER_MS, Config, Drop, Ending, LinkName, MemberId, group_id, wire_id
+from vyos_agent.core.model import NEVER_MS, Config, Drop, Ending, LinkName, MemberId, group_id, interface_of, wire_id
 from vyos_agent.core.ownership.handover import RESEND_MS
 from vyos_agent.core.quorum_rule import QuorumRule
 from vyos_agent.core.report import NodeReport
@@ -204,11 +204,7 @@ class Node:
             links=self._health.links(self.config),
             mute=self._contact.mute,
             monitors={address: self._health.monitors.get(address) for address in self.config.monitors},
-            checks={
-                g.name: self._health.checks.of(g)
-                for g in self.config.groups
-                if (g.checks or g.has_objects) and self.config.me in g.members
-            },
+            checks={g.name: self._health.checks.of(g) for g in self.config.my_groups if g.checks or g.has_objects},
             quorum=self._quorum.shown,
         )
 
@@ -287,7 +283,7 @@ class Node:
         if before != after:
             self.revision += 1
         if drop is None:
-            here = datagram.interface if isinstance(datagram.interface, str) else datagram.interface.interface
+            here = interface_of(datagram.interface)
             if peer is not None and frame.link == link and peer.sources.get(here, "") != datagram.source:
                 peer.sources[here] = datagram.source
                 self.revision += 1

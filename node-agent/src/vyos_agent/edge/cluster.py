@@ -263,7 +263,7 @@ class Cluster:
 
     def force(self, command: Force, group: str | None) -> bool:
         """Apply an administrator's command. Returns whether it applies to a group of this member."""
-        mine = [g.name for g in self.desired.core.groups if self.desired.core.me in g.members]
+        mine = [g.name for g in self.desired.core.my_groups]
         if not mine or group not in (None, *mine):
             return False
         About(logger, f"{self.desired.config.cluster}/{group or '*'}").info("%s requested", command.value)

@@ -19,6 +19,8 @@ header's length into X; jump always or on a condition; return."""
 JNE = 0x1_0000 | JEQ
 """JEQ with its jumps exchanged. The kernel gets the low 16 bits."""
 TAKE_ALL = 0xFFFF
+_PORT_AT = 12
+"""The position of the port ID in a netlink message (struct nlmsghdr)."""
 CHECKS = {JEQ: (0, 1), JGE: (0, 1), JGT: (1, 0), JNE: (1, 0)}
 """Whether to skip the rest of the block (1) or not (0), if the check is true and if it is false."""
 
@@ -41,6 +43,11 @@ def program(checks: Sequence[Instruction], alternatives: Sequence[Sequence[Instr
 def all_except(*alternatives: Sequence[Instruction]) -> bytes:
     """Return a program that drops packets that pass all checks of one alternative, and accepts all others."""
     return b"".join(_block(checks) + _DROP for checks in alternatives) + _TAKE
+
+
+def netlink_event_of(port: int) -> list[Instruction]:
+    """Return the checks for netlink events that the socket with this port ID has caused. 0 is the kernel itself."""
+    return [(LD_W, _PORT_AT), (JEQ, socket.htonl(port))]
 
 
 def _block(checks: Sequence[Instruction]) -> bytes:

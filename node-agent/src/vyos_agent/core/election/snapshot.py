@@ -82,8 +82,7 @@ class LocalHealth:
 
     def links(self, config: Config) -> dict[LinkName, bool]:
         """Return the carrier of every heartbeat interface, then of the other interfaces of this node's addresses."""
-        addresses = (v for g in config.groups if config.me in g.members for v in g.addresses)
-        mine = {v.interface for v in addresses if v.interface is not None}
+        mine = {v.interface for v in config.addresses if v.interface is not None}
         return {name: self.up(name) for name in dict.fromkeys([*config.interfaces, *sorted(mine)])}
 
 

@@ -165,8 +165,7 @@ def apart(new: DesiredCluster, other: DesiredCluster) -> None:
 
 def _with_mac(config: Config) -> Iterable[Address]:
     """Return one address for each virtual MAC address and interface of this member."""
-    found = (address for group in config.groups if config.me in group.members for address in group.addresses)
-    return {(address.interface, address.mac): address for address in found if address.mac}.values()
+    return {(address.interface, address.mac): address for address in config.addresses if address.mac}.values()
 
 
 def shares(new: DesiredCluster, other: DesiredCluster) -> bool:

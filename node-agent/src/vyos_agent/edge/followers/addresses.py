@@ -54,8 +54,7 @@ class AddressFollower(Follower):
     def deviations(self) -> Iterator[Deviation]:
         for address in self._failed:
             yield Deviation(DeviationKind.ADDRESS, address.text, "Failed")
-        core = self._member.desired.core
-        for address in (a for g in core.groups if core.me in g.members for a in g.addresses if a.interface is None):
+        for address in (a for a in self._member.desired.core.addresses if a.interface is None):
             yield Deviation(DeviationKind.ADDRESS, f"{address.ip}/{address.prefix}", "NoInterface")
         for address, interface in self._occupied.items():
             cure = "remove it there, or take it out of the cluster"

@@ -31,7 +31,7 @@ class ConnectionFollower(Follower):
     """The connection sync of one cluster."""
 
     def __init__(self, member: Member, process: SyncProcess, links: Links) -> None:
-        self.catching_up = any(self._syncs(member, group) for group in member.desired.core.groups)
+        self.catching_up = any(group.connection_sync is not None for group in member.desired.core.my_groups)
         """Whether this member has just started, and still waits for its first copy of a group's connections."""
         self._member = member
         self._process = process
@@ -65,10 +65,6 @@ class ConnectionFollower(Follower):
         self._owners = {}
         self._process.listeners.discard(self._review)
         self._process.forget(self._id)
-
-    @staticmethod
-    def _syncs(member: Member, group: Group) -> bool:
-        return group.connection_sync is not None and member.desired.core.me in group.members
 
     def _order(self) -> None:
         desired, peers = self._member.desired, self._member.peer_addresses()

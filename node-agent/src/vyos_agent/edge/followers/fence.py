@@ -154,7 +154,7 @@ class Fence:
 
     def configure(self, core: Config) -> None:
         """Fence the addresses of this member's groups, or remove the fence if it is not configured."""
-        mine = [v for g in core.groups if core.me in g.members for v in g.addresses if v.interface is not None]
+        mine = [v for v in core.addresses if v.interface is not None]
         self._keepalive_ms = core.keepalive_ms
         life = life_ms(dead_ms=core.dead_ms, keepalive_ms=core.keepalive_ms)
         links = frozenset(link for address in mine if (link := self._find_link(address.interface)) is not None)

@@ -36,7 +36,7 @@ class HookFollower(Follower):
         core = self._member.desired.core
         former = {name: found for name, found in self._addresses.items() if name in {*self._claims, *self._offers}}
         self._addresses = former | {group.name: group.addresses for group in core.groups}
-        self._started &= {group.name for group in core.groups if core.me in group.members}
+        self._started &= {group.name for group in core.my_groups}
         return ()
 
     def perform(self, effect: Effect, at_ms: int) -> None:

@@ -39,7 +39,7 @@ class Journal(Follower):
     def history(self) -> ClusterHistory:
         """Return this member's changes of ownership."""
         config = self._member.desired.config
-        groups = {group.name for group in config.groups if config.node in group.members} | self._history.groups
+        groups = {group.name for group in self._member.desired.core.my_groups} | self._history.groups
         return ClusterHistory(config.cluster, self._since_ms, tuple(sorted(groups)), self._history.report())
 
     def _decided(self, d: Decided) -> None:

@@ -57,7 +57,7 @@ class ClusterServices:
 
         Returns the new states for the core: services of a group that this member joins may run since boot.
         """
-        self._units = {g.name: g.units for g in config.groups if g.units and config.me in g.members}
+        self._units = {g.name: g.units for g in config.my_groups if g.units}
         self._life_ms = service_lease.life_ms(dead_ms=config.dead_ms, keepalive_ms=config.keepalive_ms)
         self._keepalive_ms = config.keepalive_ms
         # A lease must not last longer than the new keepalive interval allows.

@@ -44,8 +44,6 @@ ADDRESS = struct.Struct("=20xI")
 """Index in a message about an address (struct ifaddrmsg)."""
 RTMGRP_IPV4_NETCONF = 1 << 23
 """The group for changes of rp_filter and forwarding (linux/rtnetlink.h)."""
-PORT_AT = 12
-"""The position of the port ID in a message (struct nlmsghdr)."""
 IGNORED = [checks for kind in KINDS.values() for checks in kind.IGNORED_EVENTS]
 READS_MAX = 64
 """Maximum number of datagrams read per call: a burst of events, as when pods start, must not delay heartbeats."""
@@ -129,7 +127,7 @@ class Links:
     def ignore(self, port: int) -> None:
         """Let the kernel drop the events that the socket with this port ID causes, so that they cost no CPU time."""
         assert self._sock is not None
-        caused = [(socket_filter.LD_W, PORT_AT), (socket_filter.JEQ, socket.htonl(port))]
+        caused = socket_filter.netlink_event_of(port)
         with contextlib.suppress(OSError):  # the events are then still delivered, which is harmless
             socket_filter.attach(self._sock, socket_filter.all_except(caused, *IGNORED))
 

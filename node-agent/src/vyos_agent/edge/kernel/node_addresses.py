@@ -36,6 +36,7 @@ class NodeAddresses:
         self._links = links
         self._entries: tuple[Entry, ...] | None = None
         self._families: dict[int, frozenset[int]] = {}
+        self._ips: frozenset[str] = frozenset()
         self._timer: asyncio.TimerHandle | None = None
         self._task: asyncio.Task[None] | None = None
         self._stale = False
@@ -52,7 +53,7 @@ class NodeAddresses:
                 self._timer = asyncio.get_running_loop().call_later(RETRY_S, self._begin)
             return
         before, self._entries = self._entries, found
-        self._families = {}
+        self._families, self._ips = {}, frozenset(entry.address for entry in found)
         for entry in found:
             self._families[entry.index] = self._families.get(entry.index, frozenset()) | {entry.ip.version}
         if _comparable(before) != _comparable(found):
@@ -69,6 +70,10 @@ class NodeAddresses:
     def entries(self) -> tuple[Entry, ...]:
         """The addresses without this project's mark, in the kernel's order."""
         return self._entries or ()
+
+    def has(self, ip: str) -> bool:
+        """Return whether this is one of the addresses, on any interface."""
+        return ip in self._ips
 
     def families(self, index: int) -> frozenset[int] | None:
         """Return the IP versions that an interface has addresses of, or None if they are not known yet."""

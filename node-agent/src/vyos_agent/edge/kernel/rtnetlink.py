@@ -21,7 +21,7 @@ from pyroute2.netlink.rtnl.rtmsg import rtmsg
 
 from vyos_agent.edge.kernel import routes, rules
 from vyos_agent.edge.kernel.netlink_socket import NetlinkSocket, decoded, encode
-from vyos_agent.edge.kernel.object_kind import Kind
+from vyos_agent.edge.kernel.object_kind import FAMILIES, Kind
 from vyos_api import node_config
 from vyos_api.node_config import NAME_BYTES, Address, KernelObject, Macvlan, Route, is_link_local
 
@@ -302,10 +302,6 @@ def _ip(text: str) -> IpAddress:
     return ipaddress.ip_address(text)
 
 
-def _family(ip: IpAddress) -> int:
-    return socket.AF_INET if ip.version == 4 else socket.AF_INET6
-
-
 # A takeover repeats the requests of the cluster's start, and mostly gets the same answers. The caches save 1 ms then.
 @functools.lru_cache(maxsize=1024)
 def _link_request(name: str) -> bytes:
@@ -322,7 +318,7 @@ def _addresses_request(index: int) -> bytes:
 @functools.lru_cache(maxsize=4096)
 def _route_request(address: str, source: str | None) -> bytes:
     ip = _ip(address)
-    fields = {"family": _family(ip), "dst_len": ip.max_prefixlen, "src_len": ip.max_prefixlen if source else 0}
+    fields = {"family": FAMILIES[ip.version], "dst_len": ip.max_prefixlen, "src_len": ip.max_prefixlen if source else 0}
     return encode(
         rtmsg(), rtnl.RTM_GETROUTE, 0, fields, [("RTA_DST", address), *([("RTA_SRC", source)] if source else [])]
     )
@@ -336,7 +332,7 @@ def _route(answer: bytes) -> Path:
 
 
 def _address(kind: int, flags: int, entry: Entry, *attributes: tuple[str, object]) -> bytes:
-    fields = {"family": _family(entry.ip), "prefixlen": entry.prefix, "index": entry.index}
+    fields = {"family": FAMILIES[entry.ip.version], "prefixlen": entry.prefix, "index": entry.index}
     named = (("IFA_LOCAL", entry.address), ("IFA_ADDRESS", entry.address))
     return encode(ifaddrmsg(), kind, flags, fields, (*named, *attributes))
 

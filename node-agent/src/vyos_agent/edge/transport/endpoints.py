@@ -70,11 +70,6 @@ class Endpoints:
         return bool(mine) != bool(theirs) or not theirs.items() <= mine.items()
 
 
-def interface(link: LinkName) -> str | None:
-    """Return the interface of a link, or None for unicast."""
-    return link if isinstance(link, str) else link.interface
-
-
 def endpoints_of(desired: DesiredCluster) -> Endpoints:
     """Return the endpoints and the key of a configuration."""
     config, key = desired.config, desired.keys.send

@@ -116,8 +116,8 @@ class Heartbeats:
         for frame in found:
             self._silences.pop(frame.interface, None)
         self._rejoin_if_silent(at_ms)
-        straight = self._unicast.drain(at_ms)
-        return tuple(sorted(found + straight, key=lambda f: f.at_ms)) if straight else found
+        unicast = self._unicast.drain(at_ms)
+        return tuple(sorted(found + unicast, key=lambda f: f.at_ms)) if unicast else found
 
     def send(self, datagrams: Mapping[LinkName, tuple[bytes, ...]]) -> bool:
         """Send a frame. Returns whether at least one interface or member address accepted all its parts."""
@@ -145,9 +145,13 @@ class Heartbeats:
         if interface is None:
             return self._sources.for_member(address)
         if interface in self.endpoints.addresses:
-            return self.endpoints.addresses[interface].get(self._desired.core.me)
+            return self.unicast_address(interface)
         link = self._links.get(interface)
         return None if link is None else self._sources.for_group(self.endpoints.group, link.index)
+
+    def unicast_address(self, interface: str) -> str | None:
+        """Return this node's configured address on an interface that carries frames by unicast, if it has one."""
+        return self.endpoints.addresses[interface].get(self._desired.core.me)
 
     @property
     def unicast_heard_ms(self) -> int | None:

@@ -35,3 +35,9 @@ def trouble(
         message = f"the kernel refuses heartbeats ({refusal}): look at the node's firewall and log"
         return Deviation(kind, name, "Refused", message=message, cause=refusal)
     return None
+
+
+def missing_unicast_address(name: str, address: str) -> Deviation:
+    """Return the problem of an interface for which `spec.unicastAddresses` names an address that this node lacks."""
+    message = f"this node does not have {address}: add it to {name}, or correct spec.unicastAddresses"
+    return Deviation(DeviationKind.INTERFACE, name, "NoAddress", message=message, cause=address)

@@ -6,17 +6,15 @@ import asyncio
 from collections.abc import Callable
 
 from vyos_agent.core.events import LinkChanged
-from vyos_agent.core.model import LinkName
+from vyos_agent.core.model import LinkName, interface_of
 from vyos_agent.edge.config.configure_request import DesiredCluster
 from vyos_agent.edge.kernel.link_monitor import Links
 from vyos_agent.edge.kernel.node_addresses import NodeAddresses
 from vyos_agent.edge.process.clock import now
-from vyos_agent.edge.transport.endpoints import interface
-from vyos_agent.edge.transport.link_check import trouble
+from vyos_agent.edge.transport.link_check import missing_unicast_address, trouble
 from vyos_agent.edge.transport.staged_heartbeats import StagedHeartbeats
 from vyos_api.control_protocol import Deviation
 from vyos_api.node_config import LinkProbe
-from vyos_api.states_and_reasons import DeviationKind
 
 
 class LinkStates:
@@ -80,7 +78,7 @@ class LinkStates:
 
     def _state(self, name: LinkName, desired: DesiredCluster) -> tuple[LinkChanged, Deviation | None]:
         """Return the state for the core, and why the link cannot carry heartbeats."""
-        here = interface(name)
+        here = interface_of(name)
         if here is None:
             return LinkChanged(name, self._unicast_is_up(desired), self._heartbeats.over(name).unicast_accepted), None
         mac = link.mac if (link := self._links.get(here)) is not None else b""
@@ -95,10 +93,9 @@ class LinkStates:
         group, refusal = heartbeats.endpoints.group, heartbeats.refusal(here)
         if link is None or here not in heartbeats.endpoints.addresses:
             return trouble(here, link, group, self._addresses.families(link.index) if link else None, refusal)
-        own = heartbeats.source_for(here, "")
-        if link.up and own is not None and not any(entry.address == own for entry in self._addresses.entries):
-            message = f"this node does not have {own}: add it to {here}, or correct spec.unicastAddresses"
-            return Deviation(DeviationKind.INTERFACE, here, "NoAddress", message=message, cause=own)
+        own = heartbeats.unicast_address(here)
+        if link.up and own is not None and not self._addresses.has(own):
+            return missing_unicast_address(here, own)
         return trouble(here, link, group, None, refusal)
 
     def scope(self) -> int:
@@ -123,7 +120,7 @@ class LinkStates:
 
 def watched(desired: DesiredCluster) -> set[str]:
     """Return the interfaces that a member uses, those that its checks and routes name, and its macvlans."""
-    groups = [g for g in desired.core.groups if desired.core.me in g.members]
+    groups = desired.core.my_groups
     checked = (c.probe.interface for g in groups for c in g.checks if isinstance(c.probe, LinkProbe))
     routed = (o.interface for g in groups for o in g.objects if o.interface)
     return {*interfaces(desired), *checked, *routed, *(each.name for each in desired.core.macvlans)}
@@ -131,6 +128,5 @@ def watched(desired: DesiredCluster) -> set[str]:
 
 def interfaces(desired: DesiredCluster) -> tuple[str, ...]:
     """Return every interface that a member uses: those with heartbeats, then those of its groups' addresses."""
-    groups = [g for g in desired.core.groups if desired.core.me in g.members]
-    found = (v.interface for g in groups for v in g.addresses if v.interface is not None)
+    found = (v.interface for v in desired.core.addresses if v.interface is not None)
     return tuple(dict.fromkeys([*desired.config.interfaces, *found]))

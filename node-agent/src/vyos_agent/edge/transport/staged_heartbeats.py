@@ -16,12 +16,12 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 
 from vyos_agent.core import wire
 from vyos_agent.core.events import Datagram
-from vyos_agent.core.model import Config, Keyring, LinkName, VirtualLink
+from vyos_agent.core.model import Config, Keyring, LinkName, VirtualLink, interface_of
 from vyos_agent.edge.config.configure_request import DesiredCluster
 from vyos_agent.edge.kernel.link_monitor import Links
 from vyos_agent.edge.kernel.node_addresses import NodeAddresses
 from vyos_agent.edge.kernel.rtnetlink import Link
-from vyos_agent.edge.transport.endpoints import Endpoints, endpoints_of, interface
+from vyos_agent.edge.transport.endpoints import Endpoints, endpoints_of
 from vyos_agent.edge.transport.heartbeats import Heartbeats
 from vyos_agent.edge.transport.unicast import Unicast
 from vyos_agent.guardian.plan import PreparedDatagram
@@ -47,7 +47,7 @@ class Former:
 
     def label(self, link: LinkName) -> LinkName:
         """Return the former link for the core."""
-        return VirtualLink(interface(link), self.number)
+        return VirtualLink(interface_of(link), self.number)
 
     def out(self, datagrams: Mapping[LinkName, tuple[bytes, ...]]) -> dict[LinkName, tuple[bytes, ...]]:
         """Convert frames for members that have only these endpoints and this key."""
