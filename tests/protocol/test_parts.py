@@ -6,8 +6,9 @@ import pytest
 
 from protocol.lab import SHARED
 from vyos_agent.core.addresses.lease import Adoption, witnessed
-from vyos_agent.core.membership.peer import KEPT_MS, SPARE, SentLog
-from vyos_agent.core.ownership.host_services import FailureBackoff, Services
+from vyos_agent.core.membership.sent_log import KEPT_MS, SPARE, SentLog
+from vyos_agent.core.ownership.backoff import FailureBackoff
+from vyos_agent.core.ownership.host_services import Services
 from vyos_agent.core.ownership.pending_config import PendingConfig
 from vyos_api.node_config import Address
 from vyos_api.states_and_reasons import Serving

@@ -8,9 +8,10 @@ import logging
 import pytest
 
 from testbed.netns import ip, run
+from vyos_agent.edge.kernel.link_requests import DOWN_MAX
 from vyos_agent.edge.kernel.macvlans import Macvlans
 from vyos_agent.edge.kernel.prepared_release import PreparedRelease
-from vyos_agent.edge.kernel.rtnetlink import DOWN_MAX, Kernel
+from vyos_agent.edge.kernel.rtnetlink import Kernel
 from vyos_agent.guardian.plan import ReleasePlans
 from vyos_api.node_config import Macvlan
 

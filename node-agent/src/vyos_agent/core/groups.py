@@ -7,8 +7,9 @@ from collections.abc import Mapping, ValuesView
 
 from vyos_agent.core import frame_builder, wire
 from vyos_agent.core.effects import Acquired, Decided, Offer
+from vyos_agent.core.election.local_health import LocalHealth
 from vyos_agent.core.election.ranking import strongest
-from vyos_agent.core.election.snapshot import GroupSnapshot, LocalHealth, NodeSnapshot, view
+from vyos_agent.core.election.snapshot import GroupSnapshot, NodeSnapshot, view
 from vyos_agent.core.events import Hint
 from vyos_agent.core.membership.peers import Peers
 from vyos_agent.core.model import NEVER_MS, Config, LinkName, MemberId, wire_id

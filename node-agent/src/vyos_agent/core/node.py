@@ -16,8 +16,9 @@ from vyos_agent.core import frame_builder, guardian_plan, wire
 from vyos_agent.core import report as reports
 from vyos_agent.core.address_plan import AddressPlan
 from vyos_agent.core.effects import Announce, AskLan, Effect, Hold, Offer, Persist, Prepare, Send, Serve, Stopped
+from vyos_agent.core.election.local_health import LocalHealth
 from vyos_agent.core.election.reachability import Contact
-from vyos_agent.core.election.snapshot import LocalHealth, NodeSnapshot
+from vyos_agent.core.election.snapshot import NodeSnapshot
 from vyos_agent.core.events import (
     Aligned,
     Checked,

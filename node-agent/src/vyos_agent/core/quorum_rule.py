@@ -8,9 +8,10 @@ from collections.abc import Collection
 
 from vyos_agent.core.effects import AskWitness
 from vyos_agent.core.election.snapshot import RELEASING_EPOCH
-from vyos_agent.core.membership.peer import VOTE_DRIFT, Peer
+from vyos_agent.core.membership.peer import Peer
 from vyos_agent.core.membership.peers import Peers
 from vyos_agent.core.membership.promises import FREE, GRANT_S, JOINT, PROMISED
+from vyos_agent.core.membership.sent_log import VOTE_DRIFT
 from vyos_agent.core.model import NEVER_MS, NOBODY, Config, GroupId, MemberId
 from vyos_agent.core.ownership.group import GroupMachine
 from vyos_agent.core.ownership.handover import RESEND_MS

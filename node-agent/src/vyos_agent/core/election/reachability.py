@@ -7,7 +7,7 @@ makes no claim at all until it hears a member ([LINK-4]).
 
 from __future__ import annotations
 
-from vyos_agent.core.election.snapshot import LocalHealth
+from vyos_agent.core.election.local_health import LocalHealth
 from vyos_agent.core.membership.peers import Peers
 from vyos_agent.core.model import Config
 

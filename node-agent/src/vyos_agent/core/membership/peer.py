@@ -1,8 +1,7 @@
-"""What this node knows about one other member, and when it sent each of its own frames."""
+"""What this node knows about one other member."""
 
 from __future__ import annotations
 
-import bisect
 import dataclasses
 
 import msgspec
@@ -154,66 +153,3 @@ def ahead(low: int, sequence: int) -> int:
     """Return how far a sequence, given by its low 32 bits, is ahead of another one; negative: it is behind."""
     forward = (low - sequence) & wire.LOW_32
     return forward if forward < HALF else forward - (wire.LOW_32 + 1)
-
-
-KEPT_MS = 70_000
-"""How long sent sequences are remembered. This is longer than the largest age in a frame (65.5 s), so that an
-acknowledgement can be dated even after a long partition."""
-VOTE_DRIFT = 100
-"""Because clocks drift, an owner counts a vote for a shorter time than the voter keeps it: by 1 / VOTE_DRIFT."""
-SPARE = 256
-"""How many expired entries accumulate before they are deleted together."""
-
-
-class SentLog:
-    """The time at which this node sent each sequence. It shows how old an acknowledgement is."""
-
-    def __init__(self) -> None:
-        self.newest = 0
-        self._forgotten = 0
-        self._sequences: list[int] = []
-        self._sent_ms: list[int] = []
-        self._dead_ms: list[int] = []
-
-    def sent(self, newest: int, now: int, dead_ms: int = 0) -> None:
-        """Record that all sequences up to `newest` were sent now, in frames with this dead interval."""
-        self.newest = newest
-        self._sequences.append(newest)
-        self._sent_ms.append(now)
-        self._dead_ms.append(dead_ms)
-        if len(self._sent_ms) >= SPARE and self._sent_ms[SPARE - 1] < now - KEPT_MS:
-            old = bisect.bisect_left(self._sent_ms, now - KEPT_MS)
-            self._forgotten = self._sequences[old - 1]
-            del self._sequences[:old], self._sent_ms[:old], self._dead_ms[:old]
-
-    def skip(self, count: int) -> None:
-        """Count the next sequences as sent with the newest frame, because the guardian has used some of them."""
-        self.newest += count
-        self._sequences[-1:] = [self.newest]
-
-    def _index(self, sequence: int) -> int | None:
-        """Return the place of a sequence in the lists; None: sent too long ago, or never."""
-        return bisect.bisect_left(self._sequences, sequence) if self._forgotten < sequence <= self.newest else None
-
-    def at_ms(self, sequence: int) -> int | None:
-        """Return when a sequence was sent; None: too long ago, or never."""
-        if sequence == self.newest and self._sent_ms:
-            return self._sent_ms[-1]
-        index = self._index(sequence)
-        return None if index is None else self._sent_ms[index]
-
-    def vote_end_ms(self, sequence: int) -> int:
-        """Return when a vote that acknowledges this sequence expires ([QUORUM-4]); 0: unknown.
-
-        The voter keeps it longer: for the frame's dead interval after it has received the frame.
-        """
-        index = self._index(sequence)
-        if index is None:
-            return 0
-        dead_ms = self._dead_ms[index]
-        return self._sent_ms[index] + dead_ms - dead_ms // VOTE_DRIFT
-
-    def whole(self, low: int) -> int | None:
-        """Return the full sequence for these low 32 bits; None: this incarnation sent no such frame."""
-        sequence = self.newest - ((self.newest - low) & wire.LOW_32)
-        return sequence if sequence > 0 else None

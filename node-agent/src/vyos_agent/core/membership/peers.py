@@ -21,9 +21,9 @@ from vyos_agent.core.membership.peer import (
     LastFrame,
     Peer,
     RelayedFrame,
-    SentLog,
     is_newer,
 )
+from vyos_agent.core.membership.sent_log import SentLog
 from vyos_agent.core.model import NEVER_MS, Drop, GroupId, MemberId
 from vyos_api.states_and_reasons import OWNING, State
 

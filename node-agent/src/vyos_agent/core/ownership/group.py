@@ -30,8 +30,9 @@ from vyos_agent.core.election.ranking import Claim, strongest, wait_ms
 from vyos_agent.core.election.snapshot import GroupSnapshot, Standing
 from vyos_agent.core.model import NEVER_MS, MemberId, group_id
 from vyos_agent.core.ownership import handover
+from vyos_agent.core.ownership.backoff import FailureBackoff
 from vyos_agent.core.ownership.connection_copy import ConnectionCopy
-from vyos_agent.core.ownership.host_services import FailureBackoff, Services
+from vyos_agent.core.ownership.host_services import Services
 from vyos_agent.core.ownership.move_policy import MovePolicy
 from vyos_agent.core.ownership.pending_config import PendingConfig
 from vyos_agent.core.ownership.relocation import Relocated

@@ -17,7 +17,7 @@ from collections.abc import Iterable
 
 from vyos_agent.core.election import ranking
 from vyos_agent.core.election.snapshot import GroupSnapshot, Standing
-from vyos_agent.core.membership.peer import SentLog
+from vyos_agent.core.membership.sent_log import SentLog
 from vyos_agent.core.model import NOBODY, Cause, MemberId, member_ids
 from vyos_agent.core.wire import Handover
 from vyos_api.node_config import Group

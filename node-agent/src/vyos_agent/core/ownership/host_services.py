@@ -1,4 +1,4 @@
-"""The host services of one group on this node, and the backoff after a failure."""
+"""The host services of one group on this node."""
 
 from __future__ import annotations
 
@@ -6,44 +6,6 @@ from collections.abc import Iterable
 
 from vyos_agent.core.model import MemberId
 from vyos_api.states_and_reasons import Serving
-
-BACKOFF_MS = 30_000
-"""How long a member backs off after its first failure. The time doubles with each further failure ([MOVE-5])."""
-BACKOFF_MAX_MS = 3_600_000
-"""The longest backoff, and the time without a failure after which it starts at `BACKOFF_MS` again."""
-RETRY_MS = 1_000
-"""After n earlier failures, a member does not claim a released group for 2^n - 1 times this ([ELECT-10])."""
-
-
-class FailureBackoff:
-    """An exponential backoff: 30 s x 2^n, at most an hour."""
-
-    def __init__(self) -> None:
-        self.until_ms = 0
-        self.retry_ms = 0
-        """Until when this member does not claim a group that another member has released."""
-        self.reclaim_ms = 0
-        """Until when it does not claim a group that it has released itself. This time does not grow, because the group
-        has no owner meanwhile."""
-        self._failures = 0
-
-    def active(self, now: int) -> bool:
-        """Whether the backoff is running."""
-        return now < self.until_ms
-
-    def fail(self, now: int, *, addresses: bool = False) -> None:
-        """Record a failure, and start a longer backoff. `addresses`: the member could not hold them."""
-        if now - self.until_ms >= BACKOFF_MAX_MS:
-            self._failures = 0
-        self.until_ms = now + min(BACKOFF_MAX_MS, BACKOFF_MS << self._failures)
-        if addresses:
-            self.retry_ms = now + min(BACKOFF_MS, (RETRY_MS << self._failures) - RETRY_MS)
-        self.reclaim_ms = now + BACKOFF_MS
-        self._failures = min(self._failures + 1, BACKOFF_MAX_MS.bit_length())
-
-    def reset(self) -> None:
-        """Forget all failures, after a user's command."""
-        self.until_ms = self.retry_ms = self.reclaim_ms = self._failures = 0
 
 
 class Services:

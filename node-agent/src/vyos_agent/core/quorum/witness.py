@@ -9,7 +9,7 @@ import dataclasses
 
 from vyos_agent.core.effects import AskWitness
 from vyos_agent.core.events import WitnessAnswered
-from vyos_agent.core.membership.peer import VOTE_DRIFT
+from vyos_agent.core.membership.sent_log import VOTE_DRIFT
 from vyos_agent.core.model import Config
 from vyos_api.states_and_reasons import WitnessAnswer, WitnessState
 

@@ -9,34 +9,34 @@ ruleset` with 3,000 chains did not finish within 30 s.
 
 A virtual MAC address is fenced as a whole, on the real interface, which all frames of its macvlan pass.
 
-The nft program loads the ruleset. A daemon in a container runs the host's nft.
+The nft program loads the rules of `edge.kernel.fence_rules`. A daemon in a container runs the host's nft.
 """
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
-import dataclasses
 import errno
 import hashlib
 import ipaddress
 import logging
-import re
 import socket
 import struct
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable
 
 from vyos_agent.core.effects import Effect, Hold, RenewFence
 from vyos_agent.core.model import Config
 from vyos_agent.edge.followers.follower import Change, Follower, Member, Notice
 from vyos_agent.edge.host import hooks
 from vyos_agent.edge.host.hooks import Executor
+from vyos_agent.edge.kernel import fence_rules
+from vyos_agent.edge.kernel.fence_rules import MARK, PROTOCOL, Wanted
 from vyos_agent.edge.kernel.rtnetlink import Link, packed
 from vyos_agent.edge.kernel.ruleset import PREFIX, Ruleset, Table, Tables
 from vyos_agent.edge.lan import announcer
 from vyos_agent.edge.process.clock import now
 from vyos_api.control_protocol import Deviation
-from vyos_api.node_config import Address, is_link_local
+from vyos_api.node_config import Address
 from vyos_api.runtime.log_format import About
 from vyos_api.states_and_reasons import DeviationKind
 from vyos_api.states_and_reasons import Fence as FenceKind
@@ -45,9 +45,6 @@ logger = logging.getLogger(__name__)
 
 NFT = "/usr/sbin/nft"
 NFT_S = 10.0
-MARK = 0x7679
-PROTOCOL = 253
-"""Reserved for experiments (RFC 3692). Together with the mark and the destination, it identifies our renewals."""
 SO_MARK = 36
 NOWHERE = b"\x02\x00\x00\x00\x00\x00"
 """A hardware address that no host has."""
@@ -57,25 +54,12 @@ ticks (4 ms at 250 Hz)."""
 AGAIN_S, REMOVED_AGAIN_S = 30.0, 1.0
 """The delays before another attempt: if nft has failed, and if its table was removed at once."""
 REMOVED = "another program has removed the table"
-UNQUOTABLE = frozenset('"*\\')
-"""Characters that the kernel allows in interface names, but that nft's quoted strings cannot contain."""
 
 
 def life_ms(*, dead_ms: int, keepalive_ms: int) -> int:
     """Return how long an address answers without a renewal: until a member that missed the owner's last two frames may
     take over, but always longer than a keepalive interval."""
     return max(dead_ms - 2 * keepalive_ms, keepalive_ms + min(keepalive_ms, STALL_MS))
-
-
-@dataclasses.dataclass(frozen=True, slots=True)
-class Wanted:
-    """The contents of a table."""
-
-    addresses: frozenset[Address]
-    links: frozenset[tuple[int, str]]
-    """Indexes and names of the interfaces. A chain disappears with its interface, so a new interface needs a new
-    chain."""
-    life_ms: int
 
 
 FOREIGN = Wanted(frozenset(), frozenset(), 0)
@@ -205,7 +189,7 @@ class Fence:
         while self._wanted != self._loaded:
             self._moved.clear()
             wanted, began_ms = self._wanted, self._clock()
-            text = _unquotable(wanted) or await self._load(wanted)
+            text = fence_rules.unquotable(wanted) or await self._load(wanted)
             if not text:
                 self._loaded = wanted
                 # The new table does not contain these renewals. An owner renews in each keepalive interval, so an older
@@ -261,30 +245,13 @@ class Fence:
             if error.errno not in (errno.ENOBUFS, errno.ENETDOWN, errno.ENXIO, errno.ENODEV):
                 raise  # ENOBUFS: the rule has dropped the packet, as intended
 
-    # -- the ruleset
-
     def _text(self, wanted: Wanted | None) -> str:
         """Return one transaction that replaces the table and includes the addresses that are live now."""
-        gone = f"add table netdev {self._table}; delete table netdev {self._table}"
         if wanted is None:
-            return gone
-        at_ms, life = self._clock(), wanted.life_ms
-        left_ms = {v: life - (at_ms - self._renewed_ms[v]) for v in wanted.addresses if v in self._renewed_ms}
-        zones: dict[str, list[Address]] = {"4": [], "6": []}
-        for address in sorted(wanted.addresses, key=lambda v: v.scoped):
-            zones.setdefault(self._zone(address), []).append(address)
-            if address.mac is not None and (link := self._find_link(address.interface)) is not None:
-                zones.setdefault(f"mac_{link.index}", []).append(address)
-        alive = {v: ms for v, ms in left_ms.items() if ms > 0}
-        body = f"{_sets(zones, alive, life)} {_chains(sorted(wanted.links), zones, life)}"
-        return f"{gone}; table netdev {self._table} {{ {body} }}"
-
-    def _zone(self, address: Address) -> str:
-        """Return the suffix of the sets that contain an address: each interface has its own for link-local ones."""
-        if is_link_local(address.ip):
-            link = self._find_link(address.interface)
-            return f"6_{link.index if link is not None else 0}"
-        return "6" if ":" in address.ip else "4"
+            return fence_rules.removal(self._table)
+        at_ms = self._clock()
+        left_ms = {v: wanted.life_ms - (at_ms - renewed_ms) for v, renewed_ms in self._renewed_ms.items()}
+        return fence_rules.replacement(self._table, wanted, left_ms, self._find_link)
 
 
 def open_socket() -> socket.socket:
@@ -292,14 +259,6 @@ def open_socket() -> socket.socket:
     sock = socket.socket(socket.AF_PACKET, socket.SOCK_RAW | socket.SOCK_NONBLOCK | socket.SOCK_CLOEXEC, 0)
     sock.setsockopt(socket.SOL_SOCKET, SO_MARK, MARK)
     return sock
-
-
-def _unquotable(wanted: Wanted | None) -> str:
-    """Return why this cannot be written as a ruleset. The kernel's name for an interface may differ from the configured
-    one."""
-    names = sorted(name for _, name in wanted.links) if wanted is not None else []
-    found = next((name for name in names if not UNQUOTABLE.isdisjoint(name)), None)
-    return "" if found is None else f"it cannot take the interface name {found!r}: rename the interface"
 
 
 def frame(address: str, mac: bytes) -> bytes:
@@ -310,69 +269,3 @@ def frame(address: str, mac: bytes) -> bytes:
         return NOWHERE + mac + struct.pack("!H", 0x0800) + head
     head = struct.pack("!IHBB16s16s", 6 << 28, 0, PROTOCOL, 1, bytes(16), ip.packed)
     return NOWHERE + mac + struct.pack("!H", announcer.ETH_P_IPV6) + head
-
-
-KEYS = {"4": "typeof ip daddr", "6": "typeof @nh,192,128", "mac": "typeof ether saddr"}
-"""IPv6 addresses are matched as raw bytes, so that targets of neighbour solicitations can be looked up in the same
-sets."""
-IS_IPV6 = "@nh,0,4 6"
-"""After `meta protocol ip6`, nft would list the raw bytes as `ip6 daddr`, and then refuse to load its own listing. That
-would break every saved copy of the router's ruleset."""
-
-
-def _sets(zones: Mapping[str, Sequence[Address]], left_ms: Mapping[Address, int], life: int) -> str:
-    found: list[str] = []
-    for zone, mine in zones.items():
-        kind = zone.partition("_")[0]
-        key, elements = KEYS[kind], {v: str(v.mac) if kind == "mac" else _element(v) for v in mine}
-        fenced = ", ".join(dict.fromkeys(elements.values()))
-        ends_ms = {element: left_ms[v] for v, element in elements.items() if v in left_ms}
-        # A renewal keeps an element's own timeout, and nft could not load a listing in which that is the shorter time.
-        alive = ", ".join(f"{element} timeout {life}ms expires {ms}ms" for element, ms in ends_ms.items())
-        found.append(f"set fenced{zone} {{ {key}; {f'elements = {{ {fenced} }};' if fenced else ''} }}")
-        flags = f"size 65535; flags dynamic,timeout; timeout {life}ms;"
-        found.append(f"set live{zone} {{ {key}; {flags} {f'elements = {{ {alive} }};' if alive else ''} }}")
-    return "; ".join(found) + ";"
-
-
-def _element(address: Address) -> str:
-    ip = ipaddress.ip_address(address.ip)
-    return str(ip) if ip.version == 4 else f"0x{int(ip):032x}"
-
-
-def _chains(links: Iterable[tuple[int, str]], zones: Iterable[str], life: int) -> str:
-    ours = f"meta mark {MARK:#x}"
-    local = "fib daddr . iif type local"  # a router that forwards packets to the owner must not drop them
-    out = [
-        f"{ours} ip protocol {PROTOCOL} ip daddr @fenced4 update @live4 {{ ip daddr timeout {life}ms }} drop",
-        f"{ours} {IS_IPV6} @nh,48,8 {PROTOCOL} @nh,192,128 @fenced6 "
-        f"update @live6 {{ @nh,192,128 timeout {life}ms }} drop",
-    ]
-    come = [
-        f"ip daddr @fenced4 ip daddr != @live4 {local} drop",
-        f"{IS_IPV6} @nh,192,128 @fenced6 @nh,192,128 != @live6 {local} drop",
-        "arp operation request arp daddr ip @fenced4 arp daddr ip != @live4 drop",
-        "icmpv6 type nd-neighbor-solicit @nh,384,128 @fenced6 @nh,384,128 != @live6 drop",
-    ]
-    text = ""
-    for number, (index, name) in enumerate(links):
-        for hook, rules in (("egress", out), ("ingress", come)):
-            head = f'type filter hook {hook} device "{name}" priority -300;'
-            link_local = [re.sub("@(fenced6|live6)", rf"@\1_{index}", r) for r in rules if "@fenced6" in r]
-            found = [*rules, *(link_local if f"6_{index}" in zones else ())]
-            if f"mac_{index}" in zones:
-                found = [*_mac_rules(hook, index, life), *found]
-            text += f"chain {hook}{number} {{ {head} {'; '.join(found)}; }} ; "
-    return text
-
-
-def _mac_rules(hook: str, index: int, life: int) -> list[str]:
-    field, fenced, live = (
-        "ether saddr" if hook == "egress" else "ether daddr",
-        f"@fencedmac_{index}",
-        f"@livemac_{index}",
-    )
-    renewal = f"meta mark {MARK:#x} {field} {fenced} update {live} {{ {field} timeout {life}ms }}"
-    # Another group may have the same MAC address in a VLAN, whose frames pass this interface with a tag.
-    drop = f"ether type {{ ip, ip6, arp }} {field} {fenced} {field} != {live} drop"
-    return [renewal, drop] if hook == "egress" else [drop]

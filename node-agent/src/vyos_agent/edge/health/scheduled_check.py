@@ -6,7 +6,7 @@ import asyncio
 import logging
 from collections.abc import Awaitable, Callable
 
-from vyos_agent.core.ownership.host_services import FailureBackoff
+from vyos_agent.core.ownership.backoff import FailureBackoff
 from vyos_agent.edge.health.verdict import CheckVerdict
 from vyos_agent.edge.process.clock import now
 from vyos_api.node_config import Check

@@ -20,7 +20,7 @@ from typing import NamedTuple
 from pyroute2.netlink import NLM_F_CREATE, NLM_F_EXCL, rtnl
 from pyroute2.netlink.rtnl.ifinfmsg import ifinfmsg
 
-from vyos_agent.edge.kernel import rtnetlink
+from vyos_agent.edge.kernel import link_requests, rtnetlink
 from vyos_agent.edge.kernel.netlink_socket import encode
 from vyos_agent.edge.kernel.prepared_release import PreparedRelease
 from vyos_agent.edge.kernel.rtnetlink import Entry, Kernel, Link, Put
@@ -113,18 +113,18 @@ class Macvlans:
 
     def set_up(self, kernel: Kernel, index: int) -> None:
         """Set one of the macvlans up. Raises OSError."""
-        kernel.change([rtnetlink.switching(index, up=True)])
+        kernel.change([link_requests.up_or_down(index, up=True)])
         self._up.add(index)
 
     def set_down_unless(self, kernel: Kernel, addresses: Iterable[Entry]) -> None:
         """Set the macvlans down that have none of these addresses. Many are deleted; `prepare` creates them again."""
         unused = self._up and self._up.difference(entry.index for entry in addresses)
         self._up = self._up - unused
-        if len(unused) > rtnetlink.DOWN_MAX and self._remove(kernel, unused):
+        if len(unused) > link_requests.DOWN_MAX and self._remove(kernel, unused):
             return
         for index in unused:
             with contextlib.suppress(OSError):  # the kernel refuses only if it has been deleted
-                kernel.change([rtnetlink.switching(index, up=False)])
+                kernel.change([link_requests.up_or_down(index, up=False)])
 
     def remove_unwanted(self, kernel: Kernel) -> None:
         """Delete the macvlans that `prepare` was not asked for, once they are down."""
@@ -225,7 +225,7 @@ def _create(kernel: Kernel, wanted: Macvlan, parent: Link, existing: Iterable[Li
     if link is None:
         raise OSError(errno.ENODEV, f"another program has removed {wanted.name}")
     with contextlib.suppress(OSError):  # the kernel has no IPv6
-        kernel.change([rtnetlink.no_link_local(link.index)])
+        kernel.change([link_requests.no_link_local(link.index)])
     return link
 
 
@@ -234,14 +234,14 @@ def _delete(kernel: Kernel, links: Collection[Link]) -> None:
     if not links:
         return
     try:
-        kernel.change(rtnetlink.deletion(frozenset(link.index for link in links)))
+        kernel.change(link_requests.deletion(frozenset(link.index for link in links)))
     except OSError as error:
         if error.errno != errno.ENODEV:  # the guardian or another program has deleted one, and the others are gone now
             raise
     in_use = {mark.parent for link in kernel.macvlans() if (mark := _mark(link))}
     for mark in {mark for link in links if (mark := _mark(link)) and mark.parent not in in_use}:
         former = dict(zip(Mark._fields[1:], mark[1:], strict=True))
-        kernel.change([rtnetlink.ipv4_change(mark.parent, former)])
+        kernel.change([link_requests.ipv4_change(mark.parent, former)])
 
 
 def _of_all(name: str) -> int:
@@ -253,4 +253,4 @@ def _of_all(name: str) -> int:
 def _changes(link: Link, wanted: Mapping[str, int]) -> list[bytes]:
     """Return no request if nothing differs: each one causes an event, and each event another `prepare`."""
     differing = {name: value for name, value in wanted.items() if link.details.ipv4.get(name, value) != value}
-    return [rtnetlink.ipv4_change(link.index, differing)] if differing else []
+    return [link_requests.ipv4_change(link.index, differing)] if differing else []

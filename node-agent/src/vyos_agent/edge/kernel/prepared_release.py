@@ -11,7 +11,7 @@ import threading
 from collections.abc import Collection, Iterable, Mapping
 
 from vyos_agent.core.effects import Objects
-from vyos_agent.edge.kernel import rtnetlink
+from vyos_agent.edge.kernel import link_requests, rtnetlink
 from vyos_agent.edge.kernel.rtnetlink import Entry
 from vyos_agent.guardian.plan import Calls, PreparedDatagram, ReleasePlans
 from vyos_api.runtime.log_format import About
@@ -125,14 +125,14 @@ class PreparedRelease:
 
     def _encode(self) -> None:
         down = unused = self._macvlans.keys() - {e.index for e in self._entries if e.place in self._kept}
-        if len(unused) > rtnetlink.DOWN_MAX:
+        if len(unused) > link_requests.DOWN_MAX:
             # One remains on each real interface, because its alias has the settings that a later run restores.
             down = set({self._macvlans[index]: index for index in unused}.values())
         self._requests = (
             *rtnetlink.object_removals(found for group in self._groups for found in self._objects.get(group, ())),
             *(rtnetlink.removal(e) for e in self._entries if e.place not in self._kept),
-            *(rtnetlink.switching(index, up=False) for index in down),
-            *(rtnetlink.deletion(frozenset(unused - down)) if unused - down else ()),
+            *(link_requests.up_or_down(index, up=False) for index in down),
+            *(link_requests.deletion(frozenset(unused - down)) if unused - down else ()),
         )
 
     def _write(self) -> None:

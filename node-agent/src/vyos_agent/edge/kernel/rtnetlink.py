@@ -14,12 +14,13 @@ import os
 import socket
 from collections.abc import Iterable, Mapping, Sequence
 
-from pyroute2.netlink import NLA_F_NESTED, NLM_F_CREATE, NLM_F_DUMP, NLM_F_EXCL, NLM_F_REPLACE, nla, nlmsg, rtnl
+from pyroute2.netlink import NLM_F_CREATE, NLM_F_DUMP, NLM_F_EXCL, NLM_F_REPLACE, rtnl
 from pyroute2.netlink.rtnl.ifaddrmsg import IFA_F_DEPRECATED, IFA_F_NODAD, IFA_F_NOPREFIXROUTE, ifaddrmsg
 from pyroute2.netlink.rtnl.ifinfmsg import IFF_LOWER_UP, IFF_RUNNING, IFF_UP, ifinfmsg
 from pyroute2.netlink.rtnl.rtmsg import rtmsg
 
 from vyos_agent.edge.kernel import routes, rules
+from vyos_agent.edge.kernel.link_requests import IPV4_SETTINGS, ipv4_change
 from vyos_agent.edge.kernel.netlink_socket import NetlinkSocket, decoded, encode
 from vyos_agent.edge.kernel.object_kind import FAMILIES, Kind
 from vyos_api import node_config
@@ -33,12 +34,6 @@ do not store it. There, a restarted daemon cannot recognize the addresses of its
 
 READY = IFF_UP | IFF_RUNNING | IFF_LOWER_UP
 """Administratively up, operationally up (RFC 2863) and with a carrier."""
-IPV4_SETTINGS = {"forwarding": 1, "rp_filter": 8, "arp_announce": 18, "arp_ignore": 19, "promote_secondaries": 20}
-"""The settings of an interface that this daemon changes, and their numbers in linux/ip.h."""
-DOWN_MAX = 8
-"""More macvlans are deleted instead of set down: the kernel needs 13 ms to set one down, and 60 ms to delete 64."""
-DOOMED = 0x76796F73
-"""The link group ("vyos") in which macvlans are deleted together."""
 RTEXT_FILTER_SKIP_STATS = 8
 ARPHRD_ETHER, ARPHRD_LOOPBACK = 1, 772
 
@@ -235,57 +230,6 @@ class Kernel:
     def promote(self, index: int) -> None:
         """Set promote_secondaries on an interface. Raises OSError."""
         self.change([ipv4_change(index, {"promote_secondaries": 1})])
-
-
-def ipv4_change(index: int, values: Mapping[str, int]) -> bytes:
-    """Encode the request that changes IPV4_SETTINGS of an interface. A container's /proc/sys is read-only."""
-    inet = {"attrs": [("IFLA_INET_CONF", {"attrs": [(name.upper(), value) for name, value in values.items()]})]}
-    return encode(
-        _Settings(), rtnl.RTM_NEWLINK, 0, {"index": index}, [("IFLA_AF_SPEC", {"attrs": [("AF_INET", inet)]})]
-    )
-
-
-def no_link_local(index: int) -> bytes:
-    """Encode the request that stops the kernel from giving an interface a link-local address (addrgenmode none)."""
-    families = {"attrs": [("AF_INET6", {"attrs": [("IFLA_INET6_ADDR_GEN_MODE", 1)]})]}
-    return encode(_Settings(), rtnl.RTM_NEWLINK, 0, {"index": index}, [("IFLA_AF_SPEC", families)])
-
-
-@functools.lru_cache(maxsize=1024)
-def switching(index: int, *, up: bool) -> bytes:
-    """Encode the request that sets an interface up or down."""
-    return encode(ifinfmsg(), rtnl.RTM_SETLINK, 0, {"index": index, "flags": IFF_UP * up, "change": IFF_UP})
-
-
-@functools.lru_cache(maxsize=256)
-def deletion(indexes: frozenset[int]) -> tuple[bytes, ...]:
-    """Encode the requests that delete interfaces together."""
-    group = [("IFLA_GROUP", DOOMED)]
-    doom = [encode(ifinfmsg(), rtnl.RTM_SETLINK, 0, {"index": index}, group) for index in indexes]
-    return (*doom, encode(ifinfmsg(), rtnl.RTM_DELLINK, 0, {"index": 0}, group))
-
-
-class _Settings(nlmsg):  # type: ignore[misc]  # pyroute2 has no types
-    """RTM_NEWLINK with IP settings. pyroute2's `ifinfmsg` supports them only in the form of the kernel's answers."""
-
-    fields = ifinfmsg.fields
-    nla_map = ((26, "IFLA_AF_SPEC", "families"),)
-
-    class families(nla):  # type: ignore[misc]
-        nla_flags = NLA_F_NESTED
-        nla_map = ((socket.AF_INET, "AF_INET", "inet"), (socket.AF_INET6, "AF_INET6", "inet6"))
-
-        class inet6(nla):  # type: ignore[misc]
-            nla_flags = NLA_F_NESTED
-            nla_map = ((8, "IFLA_INET6_ADDR_GEN_MODE", "uint8"),)
-
-        class inet(nla):  # type: ignore[misc]
-            nla_flags = NLA_F_NESTED
-            nla_map = ((1, "IFLA_INET_CONF", "settings"),)
-
-            class settings(nla):  # type: ignore[misc]
-                nla_flags = NLA_F_NESTED
-                nla_map = tuple((number, name.upper(), "uint32") for name, number in IPV4_SETTINGS.items())
 
 
 _MACVLANS_REQUEST = encode(

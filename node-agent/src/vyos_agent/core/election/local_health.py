@@ -1,0 +1,76 @@
+"""What the daemon has reported about this node: its links, monitors, checks and permanent addresses."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+
+from vyos_agent.core.election.health_checks import CheckResults
+from vyos_agent.core.election.ranking import Candidate, list_hash
+from vyos_agent.core.model import Config, LinkName, MemberId
+from vyos_api.node_config import Group
+
+
+class LocalHealth:
+    """The latest reports. Until the first one, a link counts as up, and a monitor has no verdict."""
+
+    def __init__(self) -> None:
+        self._links: dict[LinkName, bool] = {}
+        self._macs: dict[LinkName, bytes] = {}
+        self._mute: set[LinkName] = set()
+        """The interfaces that cannot send a heartbeat."""
+        self.occupied: frozenset[str] = frozenset()
+        """Addresses of the cluster that are permanently configured on this machine."""
+        self.unprepared: frozenset[str] = frozenset()
+        """Groups whose addresses this node cannot hold yet."""
+        self.in_sync: frozenset[str] = frozenset()
+        """Groups whose connections this node has."""
+        self.monitors: Mapping[str, bool] = {}
+        self.checks = CheckResults()
+
+    def record_link(self, interface: LinkName, *, up: bool, carries: bool | None = None) -> None:
+        """Record an interface's carrier. `carries`: whether it can send a heartbeat; None: it can if it is up."""
+        self._links[interface] = up
+        if carries or (carries is None and up):
+            self._mute.discard(interface)
+        else:
+            self._mute.add(interface)
+
+    def record_mac(self, interface: LinkName, mac: bytes) -> bool:
+        """Record an interface's MAC address. Returns whether it had another one before."""
+        before, self._macs[interface] = self._macs.get(interface, mac), mac
+        return before != mac
+
+    def carries(self, interfaces: Iterable[LinkName]) -> bool:
+        """Whether one of these interfaces can send a heartbeat."""
+        return not self._mute.issuperset(interfaces)
+
+    def occupies(self, group: Group) -> bool:
+        """Whether one of the group's addresses is permanently configured on this machine."""
+        return bool(self.occupied) and any(v.scoped in self.occupied for v in group.addresses)
+
+    def up(self, interface: LinkName | None) -> bool:
+        """Whether an interface has a carrier. None: no interface was found for an address."""
+        return interface is not None and self._links.get(interface, True)
+
+    def linked(self, group: Group) -> bool:
+        """Whether the interfaces of all of a group's addresses have a carrier."""
+        return all(self.up(v.interface) for v in group.addresses)
+
+    def up_links(self, interfaces: Iterable[LinkName]) -> frozenset[int]:
+        """Return the numbers of the heartbeat links that have a carrier."""
+        return frozenset(i for i, name in enumerate(interfaces) if self.up(name))
+
+    def standing(self, me: MemberId, rank: int, group: Group, *, in_sync: bool) -> Candidate:
+        """Return this node as a candidate. A monitor without a verdict counts as reachable ([ELECT-8])."""
+        reachable = sum(self.monitors.get(address) is not False for address in group.monitors)
+        lists = list_hash(group.monitors, tuple(self.checks.own(group)))
+        return Candidate(me, rank, reachable, lists, self.checks.passed(group), in_sync, self.checks.unserved(group))
+
+    def judged(self, group: Group) -> bool:
+        """Whether every monitor and every check of the group has a verdict."""
+        return all(address in self.monitors for address in group.monitors) and self.checks.judged(group)
+
+    def links(self, config: Config) -> dict[LinkName, bool]:
+        """Return the carrier of every heartbeat interface, then of the other interfaces of this node's addresses."""
+        mine = {v.interface for v in config.addresses if v.interface is not None}
+        return {name: self.up(name) for name in dict.fromkeys([*config.interfaces, *sorted(mine)])}
