@@ -141,7 +141,7 @@ LEASE = (
     Mutant(
         "adopts-without-witness",
         "a restarted member adopts only addresses that the kernel still holds with time left",
-        "witnessed",
+        "left_behind",
         "{address: ... for address in addresses if ...}",
         "{address: left_ms.get(address, 5_000) for address in addresses}",
         _L + "test_state_file_of_another_node_adopts_nothing",

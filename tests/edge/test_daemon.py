@@ -31,7 +31,7 @@ from vyos_agent.edge.followers.hooks import HookFollower
 from vyos_agent.edge.followers.journal import Journal
 from vyos_agent.edge.followers.lan import LanFollower
 from vyos_agent.edge.host.services import HostServices
-from vyos_agent.edge.kernel.address_worker import AddressKeeper
+from vyos_agent.edge.kernel.address_worker import AddressWorker
 from vyos_agent.edge.kernel.link_monitor import Links
 from vyos_agent.edge.process import cluster_lock
 from vyos_agent.edge.state_store import StateStore
@@ -99,7 +99,7 @@ async def test_fence_is_renewed_between_renewals_of_the_addresses(desk: Desk) ->
     with (
         mock.patch.object(Fence, "configure"),
         mock.patch.object(Fence, "renew") as fence_renewals,
-        mock.patch.object(AddressKeeper, "hold", autospec=True, side_effect=AddressKeeper.hold) as holds,
+        mock.patch.object(AddressWorker, "hold", autospec=True, side_effect=AddressWorker.hold) as holds,
     ):
         assert await desk.configure(first(fence="Nftables", dead_ms=300)) == []
         await until(lambda: fence_renewals.call_count > holds.call_count + 2)
@@ -624,8 +624,8 @@ async def test_cluster_that_cannot_start_leaves_nothing_behind(desk: Desk, monke
 
     with (
         monkeypatch.context() as patch,
-        mock.patch.object(AddressKeeper, "open", autospec=True, side_effect=AddressKeeper.open) as opened,
-        mock.patch.object(AddressKeeper, "close", autospec=True, side_effect=AddressKeeper.close) as closed,
+        mock.patch.object(AddressWorker, "open", autospec=True, side_effect=AddressWorker.open) as opened,
+        mock.patch.object(AddressWorker, "close", autospec=True, side_effect=AddressWorker.close) as closed,
     ):
         patch.setattr("vyos_agent.edge.cluster.Runner", broken)
         (refused,) = await desk.configure(first())

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from protocol.lab import SHARED
-from vyos_agent.core.addresses.lease import Adoption, witnessed
+from vyos_agent.core.addresses.lease import Adoption, left_behind
 from vyos_agent.core.membership.sent_log import KEPT_MS, SPARE, SentLog
 from vyos_agent.core.ownership.backoff import FailureBackoff
 from vyos_agent.core.ownership.host_services import Services
@@ -82,7 +82,7 @@ class TestPendingConfig:
 
 class TestAdoption:
     def test_only_living_peers_can_confirm_an_adoption(self) -> None:
-        assert witnessed((SHARED, OTHER), {SHARED: 1500, OTHER: 0}, quiet=False) == {SHARED: 1500}
+        assert left_behind((SHARED, OTHER), {SHARED: 1500, OTHER: 0}, quiet=False) == {SHARED: 1500}
         found = Adoption({SHARED: 1500, OTHER: 2500}, 100)
         assert (found.end_ms, found.due_ms) == (1600, 1200)
 

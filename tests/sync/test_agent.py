@@ -113,7 +113,7 @@ class TestConfigure:
         api.add(config())
         api.add(lab)
         async with daemon.life(), running(api, daemon) as agent:
-            await until(lambda: agent.world.ready and daemon.waiting)
+            await until(lambda: agent.shared.ready and daemon.waiting)
             assert daemon.running.keys() == {"edge", "lab"}
             api.remove(lab)
             await until(lambda: daemon.running.keys() == {"edge"})
@@ -128,9 +128,9 @@ class TestConfigure:
             assert api.entries(NODE_MANAGER)[-1].keys() == {"name", "agentVersion", "publicKey"}
             await asyncio.sleep(PAUSE_S)
             assert daemon.generations == {}
-            assert not agent.world.ready
+            assert not agent.shared.ready
             api.give_keys("edge", keys())
-            await until(lambda: daemon.generations == {"edge": 1} and agent.world.ready)
+            await until(lambda: daemon.generations == {"edge": 1} and agent.shared.ready)
 
     async def test_restarted_daemon_is_configured_again(self, api: FakeApi, daemon: Daemon) -> None:
         api.add(config())
@@ -391,17 +391,17 @@ class TestReady:
         api.down = True
         api.add(config())
         async with running(api, daemon) as agent:
-            assert not agent.world.ready
+            assert not agent.shared.ready
             async with daemon.life():
-                await until(lambda: agent.world.connected)
-                assert not agent.world.ready
+                await until(lambda: agent.shared.connected)
+                assert not agent.shared.ready
                 api.down = False
-                await until(lambda: agent.world.ready)
+                await until(lambda: agent.shared.ready)
                 await daemon.becomes("edge", "g1", state="Listening")
-                await until(lambda: not agent.world.ready)
+                await until(lambda: not agent.shared.ready)
                 await daemon.becomes("edge", "g1", state="Standby")
-                await until(lambda: agent.world.ready)
-            await until(lambda: not agent.world.ready)
+                await until(lambda: agent.shared.ready)
+            await until(lambda: not agent.shared.ready)
 
     async def test_ready_only_after_the_daemon_runs_its_configuration(self, api: FakeApi, daemon: Daemon) -> None:
         """The agent is ready only when the daemon runs its configuration.
@@ -412,17 +412,17 @@ class TestReady:
         daemon.takes.clear()
         async with daemon.life(), running(api, daemon) as agent:
             await until(lambda: daemon.waiting)
-            world = agent.world
-            assert world.connected
-            assert world.report is not None
-            assert world.report.clusters == ()
-            assert not world.ready
+            shared = agent.shared
+            assert shared.connected
+            assert shared.report is not None
+            assert shared.report.clusters == ()
+            assert not shared.ready
             daemon.takes.set()
-            await until(lambda: world.ready)
+            await until(lambda: shared.ready)
             api.add(config("lab", uid="uid-2"))
             daemon.takes.clear()
             await until(lambda: len(daemon.waiting[-1]["clusters"]) == 2)
-            assert not world.ready, "the agent must not be ready before the daemon runs the new cluster, too"
+            assert not shared.ready, "the agent must not be ready before the daemon runs the new cluster, too"
 
     async def test_refused_configurations_and_unreachable_daemons_do_not_block_an_upgrade(
         self, api: FakeApi, daemon: Daemon
@@ -430,7 +430,7 @@ class TestReady:
         daemon.refuse["edge"] = "groups[0]: no"
         api.add(config())
         async with daemon.life(), running(api, daemon) as agent:
-            await until(lambda: agent.world.ready)
+            await until(lambda: agent.shared.ready)
 
 
 async def test_last_report_of_a_stopping_daemon_is_written(api: FakeApi, daemon: Daemon) -> None:
@@ -440,7 +440,7 @@ async def test_last_report_of_a_stopping_daemon_is_written(api: FakeApi, daemon:
     agent = KubeSync(settings, cast(Api, api))
 
     def reported(state: str) -> bool:
-        report = agent.world.report
+        report = agent.shared.report
         return report is not None and [c.groups[0].state for c in report.clusters] == [state]
 
     async with daemon.life():

@@ -36,9 +36,9 @@ async def answering(path: Path, answer: dict[str, Any]) -> AsyncIterator[None]:
         yield
 
 
-async def page(path: Path, world: SharedState | None = None, counts: Counts | None = None) -> dict[str, float]:
+async def page(path: Path, shared: SharedState | None = None, counts: Counts | None = None) -> dict[str, float]:
     """Return the samples of the page by name and labels."""
-    text = (await metrics.MetricsPage(str(path), world or SharedState(), counts or Counts()).page()).decode()
+    text = (await metrics.MetricsPage(str(path), shared or SharedState(), counts or Counts()).page()).decode()
     found = {}
     for family in text_string_to_metric_families(text):
         for s in family.samples:
@@ -135,7 +135,7 @@ async def test_metrics_are_served_on_both_addresses(tmp_path: Path, unused_tcp_p
         agent = KubeSync(settings, cast(Api, FakeApi()))
         task = asyncio.create_task(agent.run(asyncio.Event()))
         try:
-            await until(lambda: agent.world.connected)
+            await until(lambda: agent.shared.connected)
             for address, port in (("127.0.0.1", health), ("127.0.0.2", opened)):
                 answer = await get(address, port, "/metrics")
                 assert answer.startswith("HTTP/1.1 200 OK\r\nContent-Type: text/plain; version=0.0.4")

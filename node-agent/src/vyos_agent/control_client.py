@@ -30,7 +30,7 @@ if typing.TYPE_CHECKING:
 A = typing.TypeVar("A", bound="Answer")
 
 TIMEOUT_S = 90.0
-"""Longer than the longest poll (edge/control/handlers.py)."""
+"""Longer than the longest poll (`Timeout` in vyos_api/control_protocol.py)."""
 REQUEST_MAX = 4 << 20
 """Limit of a request in bytes, including the newline (docs/control-socket.md)."""
 ANSWER_MAX = 8 << 20

@@ -108,9 +108,9 @@ async def test_new_form_replaces_the_former_one(
     for name in ("eth1", "peer1"):
         ip("link", "set", name, "up")
     edited = dataclasses.replace(old, **new)  # type: ignore[arg-type]
-    desk.keeper.rescope(desk.slot, frozenset({old}))
+    desk.worker.rescope(desk.slot, frozenset({old}))
     assert await desk.held({old: LIFE_MS}) == Held(frozenset({old}), {})
-    desk.keeper.rescope(desk.slot, frozenset({edited}))
+    desk.worker.rescope(desk.slot, frozenset({edited}))
     with watching(old.ip) as watch:
         assert await desk.held({edited: 0}) == Held(frozenset({edited}), {}), (
             "the new form keeps the remaining lifetime"
@@ -126,7 +126,7 @@ async def test_new_form_replaces_the_former_one(
 async def test_subnet_added_to_the_node_later_changes_no_address(desk: Desk) -> None:
     await desk.held({V4: LIFE_MS})
     ip("addr", "add", "10.77.0.9/24", "dev", "eth0")
-    desk.keeper.check(None)
+    desk.worker.check(None)
     await desk.held({V4: LIFE_MS})
     assert shown("10.77.0.1/") == ["eth0    inet 10.77.0.1/24 brd 10.77.0.255"]
 

@@ -15,7 +15,7 @@ from edge.support.waiting import TIMEOUT_S, until
 from testbed.netns import ip, run, veth
 from vyos_agent.core.events import Held
 from vyos_agent.edge.kernel.address_diff import Grant
-from vyos_agent.edge.kernel.address_worker import AddressKeeper, AddressScope
+from vyos_agent.edge.kernel.address_worker import AddressScope, AddressWorker
 from vyos_agent.edge.kernel.link_monitor import Links
 from vyos_agent.edge.kernel.prepared_release import PreparedRelease
 from vyos_agent.edge.kernel.rtnetlink import Entry, Kernel
@@ -40,18 +40,18 @@ class Desk:
         self.plans = ReleasePlans()
         self.release = PreparedRelease(self.plans, "edge")
         self.clock = clock or Clock()
-        self.keeper = AddressKeeper(
+        self.worker = AddressWorker(
             asyncio.get_running_loop(),
             on_crash=self.crashes.append,
             make=make,  # type: ignore[arg-type]
             clock=self.clock,
         )
         self.slot = self.open("edge", SHARED, OTHER, V6)
-        self.keeper.start()
+        self.worker.start()
 
     def open(self, name: str, *scope: Address) -> AddressScope:
         slot = AddressScope(name, frozenset(scope), self.gate, self.answers.append, self.release)
-        self.keeper.open(slot)
+        self.worker.open(slot)
         return slot
 
     def gate(self, at_ms: int) -> bool:
@@ -59,7 +59,7 @@ class Desk:
         return self.open_gate
 
     def hold(self, lifetimes: Mapping[Address, int], slot: AddressScope | None = None) -> None:
-        self.keeper.hold(slot or self.slot, lifetimes, self.clock())
+        self.worker.hold(slot or self.slot, lifetimes, self.clock())
 
     def advance(self, by_ms: int) -> None:
         assert isinstance(self.clock, Clock)
@@ -70,10 +70,10 @@ class Desk:
         done = asyncio.Event()
         unused = PreparedRelease(ReleasePlans(), "")
         probe = AddressScope("probe", frozenset(), lambda _: True, lambda _: done.set(), unused)
-        self.keeper.open(probe)
-        self.keeper.hold(probe, {}, 0)
+        self.worker.open(probe)
+        self.worker.hold(probe, {}, 0)
         await asyncio.wait_for(done.wait(), TIMEOUT_S)
-        self.keeper.close(probe)
+        self.worker.close(probe)
         return dataclasses.replace(self.answers[-1], added=frozenset()) if self.answers else None
 
     async def held(self, lifetimes: Mapping[Address, int]) -> Held | None:
@@ -87,8 +87,8 @@ async def at_work(make: Callable[[], object], clock: Callable[[], int] | None = 
     try:
         yield desk
     finally:
-        await asyncio.to_thread(desk.keeper.stop)
-        assert not desk.keeper.is_alive()
+        await asyncio.to_thread(desk.worker.stop)
+        assert not desk.worker.is_alive()
         assert desk.crashes == []
 
 
@@ -122,10 +122,10 @@ async def test_addresses_of_an_earlier_run_can_be_kept(desk: Desk, kernel: FakeK
 async def test_leftover_is_removed_when_a_configuration_names_it_again(desk: Desk, kernel: FakeKernel) -> None:
     """Seed 2/108/any: the address left the spec while the daemon was down, and a standby sends no further Hold."""
     kernel.held = {ENTRY: 30}
-    desk.keeper.rescope(desk.slot, frozenset({OTHER}))
+    desk.worker.rescope(desk.slot, frozenset({OTHER}))
     await desk.held({})
     assert kernel.held
-    desk.keeper.rescope(desk.slot, frozenset({OTHER, SHARED}))
+    desk.worker.rescope(desk.slot, frozenset({OTHER, SHARED}))
     await desk.idle()
     assert not kernel.held
 
@@ -208,7 +208,7 @@ async def test_authority_is_checked_for_each_cluster(desk: Desk, kernel: FakeKer
 async def test_failed_renewal_is_repeated_despite_a_concurrent_check(desk: Desk, kernel: FakeKernel) -> None:
     def fail() -> None:
         kernel.before_put = lambda: None
-        desk.keeper.check(None)
+        desk.worker.check(None)
         raise OSError
 
     await desk.held({SHARED: 8000})
@@ -221,7 +221,7 @@ async def test_failed_renewal_is_repeated_despite_a_concurrent_check(desk: Desk,
 async def test_late_renewal_uses_the_remaining_lifetime(desk: Desk, kernel: FakeKernel) -> None:
     await desk.held({SHARED: 8000})
     desk.advance(5000)
-    desk.keeper.hold(desk.slot, {SHARED: 8000}, desk.clock() - 1500)
+    desk.worker.hold(desk.slot, {SHARED: 8000}, desk.clock() - 1500)
     await desk.idle()
     await desk.idle()
     assert kernel.puts[-1][0].life_s == 6
@@ -232,7 +232,7 @@ async def test_repair_uses_the_lifetime_of_the_last_renewal(desk: Desk, kernel: 
         await desk.held({SHARED: 8000})
         desk.advance(2000)
     kernel.held.clear()
-    desk.keeper.check(None)
+    desk.worker.check(None)
     await desk.idle()
     assert kernel.held == {ENTRY: 6}
 
@@ -244,14 +244,14 @@ async def test_address_added_by_a_slow_call_stays_with_authority(desk: Desk, ker
 
 
 async def test_late_call_uses_the_remaining_lifetime(desk: Desk, kernel: FakeKernel) -> None:
-    desk.keeper.hold(desk.slot, {SHARED: 8000, OTHER: 8000}, desk.clock() - 2500)
+    desk.worker.hold(desk.slot, {SHARED: 8000, OTHER: 8000}, desk.clock() - 2500)
     await desk.idle()
     assert [p.life_s for p in kernel.puts[0]] == [5, 5]
 
 
 async def test_newest_request_replaces_earlier_ones(desk: Desk, kernel: FakeKernel) -> None:
     await desk.held({SHARED: 8000, OTHER: 8000})
-    with desk.keeper._lock:  # noqa: SLF001 - the worker must not run between the two requests
+    with desk.worker._lock:  # noqa: SLF001 - the worker must not run between the two requests
         desk.hold({SHARED: 8000, OTHER: 8000})
         desk.hold({SHARED: 0})
     assert await desk.idle() == Held(frozenset({SHARED}), {})
@@ -285,7 +285,7 @@ async def test_address_removed_externally_is_restored_with_its_remaining_lifetim
     await desk.held({SHARED: 8000})
     del kernel.held[ENTRY]
     desk.clock.ms += 2500
-    desk.keeper.check(2)
+    desk.worker.check(2)
     await desk.idle()
     assert kernel.held == {ENTRY: 5}
     await desk.held({SHARED: 8000})
@@ -298,7 +298,7 @@ async def test_expired_address_is_not_restored(desk: Desk, kernel: FakeKernel) -
     await desk.held({SHARED: 8000})
     del kernel.held[ENTRY]
     desk.clock.ms += 8000
-    desk.keeper.check(None)
+    desk.worker.check(None)
     assert await desk.idle() == Held(frozenset(), {})
     assert kernel.held == {}
 
@@ -306,7 +306,7 @@ async def test_expired_address_is_not_restored(desk: Desk, kernel: FakeKernel) -
 async def test_events_on_other_interfaces_are_ignored(desk: Desk, kernel: FakeKernel) -> None:
     await desk.held({SHARED: 8000})
     del kernel.held[ENTRY]
-    desk.keeper.check(9)
+    desk.worker.check(9)
     await desk.idle()
     assert kernel.held == {}, "an event on another interface must not trigger a check"
 
@@ -325,7 +325,7 @@ async def test_address_that_could_not_be_removed_is_reported_when_it_expires(des
     assert await desk.held({}) == Held(frozenset({SHARED}), {})
     kernel.broken = False
     kernel.held.clear()
-    desk.keeper.check(2)
+    desk.worker.check(2)
     assert await desk.idle() == Held(frozenset(), {})
 
 
@@ -334,10 +334,10 @@ async def test_clusters_have_independent_addresses(desk: Desk, kernel: FakeKerne
     await desk.held({SHARED: 8000})
     desk.hold({OTHER: 8000}, second)
     await desk.idle()
-    desk.keeper.rescope(desk.slot, frozenset({SHARED}))
+    desk.worker.rescope(desk.slot, frozenset({SHARED}))
     await desk.held({})
     assert [e.address for e in kernel.held] == [OTHER.ip]
-    desk.keeper.close(second)
+    desk.worker.close(second)
     await desk.idle()
     assert kernel.held == {}
 
@@ -348,7 +348,7 @@ async def test_internal_error_is_reported(kernel: FakeKernel) -> None:
     desk.hold({SHARED: 8000})
     await until(lambda: desk.crashes)
     assert isinstance(desk.crashes[0], ZeroDivisionError)
-    desk.keeper.join()
+    desk.worker.join()
 
 
 # -- with a real kernel
@@ -468,7 +468,7 @@ class TestRealKernel:
         desk.hold({two: 60_000}, second)
         assert await desk.idle() == Held(frozenset({two}), {})
         assert await desk.held({one: 60_000, SHARED: 60_000}) == Held(frozenset({one, SHARED}), {})
-        desk.keeper.close(second)
+        desk.worker.close(second)
         await desk.idle()
         assert "inet6 fe80::1/" in addresses()
         assert "inet6 fe80::1/" not in ip("addr", "show", "dev", "peer0")
@@ -484,8 +484,8 @@ class TestRealKernel:
     @pytest.mark.parametrize("address", [SHARED, V6])
     async def test_address_removed_externally_is_restored(self, desk: Desk, address: Address) -> None:
         def moved(index: int | None, port: int) -> None:
-            if port != desk.keeper.port:
-                desk.keeper.check(index)
+            if port != desk.worker.port:
+                desk.worker.check(index)
 
         links = Links(on_link=lambda name, link: None, on_address=moved)
         links.start()
@@ -498,7 +498,7 @@ class TestRealKernel:
     async def test_address_is_added_again_after_the_interface_was_recreated(self, desk: Desk) -> None:
         await desk.held({SHARED: 60_000})
         ip("link", "del", "eth0")
-        desk.keeper.check(None)
+        desk.worker.check(None)
         assert await desk.idle() == Held(frozenset(), {SHARED: "there is no interface eth0"})
         veth()
         assert await desk.held({SHARED: 60_000}) == Held(frozenset({SHARED}), {})
@@ -520,9 +520,9 @@ async def test_renewal_is_written_after_a_change(kernel: FakeKernel, cause: str)
         desk.open_gate, at_ms = True, 10
         if cause == "removed":
             kernel.held.clear()
-            desk.keeper.check(None)
+            desk.worker.check(None)
             await desk.idle()
         kernel.puts.clear()
-        desk.keeper.hold(desk.slot, {SHARED: 1000}, at_ms)
+        desk.worker.hold(desk.slot, {SHARED: 1000}, at_ms)
         await desk.idle()
     assert [put.life_s for (put,) in kernel.puts] == [1]

@@ -141,9 +141,9 @@ async def test_permanent_link_local_address_counts_on_its_interface_only(log: Lo
     ip("addr", "add", "fd00::1/64", "dev", "peer0", "nodad")
     addresses = NodeAddresses(log.table)
     await addresses.read()
-    assert addresses.for_good(Address("fe80::1", 64, "eth0")) is None
-    assert addresses.for_good(Address("fe80::1", 64, "peer0")) == "peer0"
-    assert addresses.for_good(Address("fd00::1", 64, "eth0")) == "peer0"
+    assert addresses.permanent_on(Address("fe80::1", 64, "eth0")) is None
+    assert addresses.permanent_on(Address("fe80::1", 64, "peer0")) == "peer0"
+    assert addresses.permanent_on(Address("fd00::1", 64, "eth0")) == "peer0"
 
 
 async def test_failed_netlink_socket_is_reopened(log: Log, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -29,7 +29,7 @@ from vyos_agent.edge.config.configure_request import DesiredClusters
 from vyos_agent.edge.followers import fence
 from vyos_agent.edge.host import hooks, services
 from vyos_agent.edge.kernel import node_addresses, objects
-from vyos_agent.edge.kernel.address_worker import AddressKeeper
+from vyos_agent.edge.kernel.address_worker import AddressWorker
 from vyos_agent.edge.lan import verifier
 from vyos_agent.edge.process import clock, cluster_lock
 from vyos_agent.edge.process.timer_wheel import TimerWheel
@@ -87,7 +87,7 @@ class Agent:
             daemon,
             Links=functools.partial(LinkMonitor, process),
             Ruleset=lambda run: Ruleset(host.kernel),
-            AddressKeeper=functools.partial(_Keeper, process, self.netlink),
+            AddressWorker=functools.partial(_Worker, process, self.netlink),
             TimerWheel=functools.partial(_Timers, host.phase_ms),
             ChildProcesses=lambda: self._programs,
             Monitors=lambda: self.monitors,
@@ -153,7 +153,7 @@ class _Timers(TimerWheel):
         return [self._phase_ms] * len(keepalives_ms)
 
 
-class _Keeper(AddressKeeper):
+class _Worker(AddressWorker):
     """The address worker, in a simulated thread that exists while it has work."""
 
     def __init__(self, process: Process, netlink: typing.Any, loop: typing.Any, **options: typing.Any) -> None:

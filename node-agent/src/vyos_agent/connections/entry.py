@@ -148,12 +148,13 @@ class Entry:
     @property
     def is_copy(self) -> bool:
         """Whether this is a TCP connection whose windows are not checked, as in every copy."""
-        info = self._attributes.get(_PROTOINFO, b"")
+        info = self._attributes.get(_PROTOINFO, b"")  # the flags of the two directions are at 36 and 44
         return self._tcp_state is not None and len(info) >= 48 and bool(info[36] & info[44] & _LIBERAL)
 
     def is_ahead_of(self, other: Entry) -> bool:
         """Return whether this is a later state of the connection than another one."""
-        return (self._tcp_state or 0, self._status & 6) > (other._tcp_state or 0, other._status & 6)
+        progress = _SEEN_REPLY | _ASSURED
+        return (self._tcp_state or 0, self._status & progress) > (other._tcp_state or 0, other._status & progress)
 
     # -- requests
 

@@ -155,8 +155,7 @@ class Receiver:
             await asyncio.sleep(PING_S)
 
     async def _receive(self, secured: Stream) -> None:
-        gap, whole = True, False
-        """Whether changes were missed before the last BEGIN, and whether none was since."""
+        gap, whole = True, False  # whether changes were missed before the last BEGIN, and whether none was since
         while True:
             kind, body = await secured.receive(stream.SILENCE_S)
             if kind == Kind.ENTRIES:

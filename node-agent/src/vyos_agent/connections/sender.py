@@ -182,7 +182,7 @@ class Sender:
                 if len(undumped) < UNDUMPED_MAX:
                     undumped |= {entry.original(each): each for each in events if entry.change(each) > 0}
                 if (part := next(parts, None)) is not None:
-                    self._send_entries(standbys, self._sort(part, tallies, counts=1))
+                    self._send_entries(standbys, self._sort(part, tallies, dumped=True))
                 if undumped:
                     for each in (*(part or ()), *(event for event in events if entry.change(event) < 0)):
                         undumped.pop(entry.original(each), None)
@@ -190,7 +190,7 @@ class Sender:
                 if part is None:
                     break
                 await self._drain(standbys)
-        self._sort(list(undumped.values()), tallies, counts=1)
+        self._sort(list(undumped.values()), tallies, dumped=True)
         self.tallies |= {key: tally for key, tally in tallies.items() if key in self._standbys}
         for standby in standbys:
             self._send(standby, Kind.END)
@@ -227,7 +227,7 @@ class Sender:
     def _send_events(self, events: list[bytes]) -> None:
         if not (events and self._standbys):
             return
-        found = self._sort(events + self._context.table.masters(events), self.tallies, counts=None)
+        found = self._sort(events + self._context.table.masters(events), self.tallies, dumped=False)
         lost: dict[bytes, bool] = {}
         for key, messages in found.items():
             owns = self._context.owns(key)
@@ -246,9 +246,9 @@ class Sender:
         return known.get(address, False)
 
     def _sort(
-        self, messages: list[bytes], tallies: dict[GroupKey, Tally], counts: int | None
+        self, messages: list[bytes], tallies: dict[GroupKey, Tally], *, dumped: bool
     ) -> dict[GroupKey, list[bytes]]:
-        """Return the messages by group, and count them: each as `counts`, or as the change of its event."""
+        """Return the messages by group, and count them. `dumped`: they are entries of a dump, and not events."""
         classifier = self._context.classifier
         found: dict[GroupKey, list[bytes]] = {key: [] for key in self._standbys}
         for message in messages:
@@ -257,10 +257,10 @@ class Sender:
                 if key in found:
                     found[key].append(message)
             elif (key := classifier.masqueraded(ends)) is not None and key in tallies:
-                tallies[key].masqueraded += counts or entry.change(message)
+                tallies[key].masqueraded += 1 if dumped else entry.change(message)
                 tallies[key].address = ends[3]
         for key in found.keys() & tallies.keys():
-            tallies[key].entries += len(found[key]) if counts else sum(map(entry.change, found[key]))
+            tallies[key].entries += len(found[key]) if dumped else sum(map(entry.change, found[key]))
         return found
 
     def _send_entries(self, standbys: Iterable[_Standby], found: dict[GroupKey, list[bytes]]) -> None:

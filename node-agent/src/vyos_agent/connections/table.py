@@ -32,13 +32,14 @@ _DUMP_BYTES = 1 << 15
 
 Step = Callable[[Entry, int], bytes]
 _CREATION_FIRST: Step = functools.partial(Entry.creation)
+"""`Entry.creation` as another object, because another step follows it when it is the first."""
 _NEXT_STEP: dict[Step, Step] = {
     _CREATION_FIRST: Entry.update,
     Entry.update: Entry.creation,
     Entry.creation: Entry.replacement,
     Entry.replacement: Entry.unrelated_creation,
 }
-"""What to try if the kernel refuses a request. So no record of the local entries is needed."""
+"""What to try next if the kernel refuses a request. This process therefore needs no record of the local entries."""
 
 
 class EventsLost(Exception):
@@ -50,7 +51,7 @@ class Table:
 
     def __init__(self) -> None:
         self._quiet, self._loud = _open(), _open()
-        """Changes by the first are not reported as events."""
+        """The sockets for requests. This process gets no events for the changes that it makes with `_quiet`."""
         self._fills = False
         """Whether the last entries were missing here, as in a first copy. Trying an update first doubles its time."""
         # Even a standby listens: only entries that were created while somebody listened ever cause an event.
@@ -85,7 +86,7 @@ class Table:
     def write(self, entries: Collection[Entry], *, loud: bool = False) -> list[int]:
         """Make the local entries match these. Returns the error number of each one that the kernel has refused.
 
-        `loud`: the changes cause events, as if packets had made them.
+        `loud`: this process gets events for the changes, as if packets had made them, and so passes them on.
         """
         refused: list[int] = []
         guess = _CREATION_FIRST if self._fills else Entry.update

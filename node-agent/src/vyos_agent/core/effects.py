@@ -19,7 +19,7 @@ Objects = Mapping[str, tuple[KernelObject, ...]]
 
 
 class Send(msgspec.Struct, frozen=True):
-    """Multicast a frame now: the datagrams of each heartbeat interface. Answered by `Sent` in the same turn."""
+    """Send a frame now: the datagrams of each heartbeat link. Answered by `Sent` in the same turn."""
 
     datagrams: Mapping[LinkName, tuple[bytes, ...]]
     proof: bool = False

@@ -118,7 +118,7 @@ class Unprepared:
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Refused:
-    """The groups of which this node's kernel has refused a route or a rule. Initially there are none."""
+    """The groups of which this node's kernel has refused a route, a rule or a macvlan. Initially there are none."""
 
     groups: frozenset[str]
 
@@ -159,7 +159,7 @@ class Configured:
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Hint:
-    """The highest epoch of a group that is known from the status or the disk."""
+    """The highest epoch of a group that is known from the status."""
 
     epoch: int
     owner: str | None = None
@@ -168,7 +168,7 @@ class Hint:
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Hinted:
-    """Epochs that are known from the status or the disk, by group name."""
+    """Epochs that are known from the status, by group name."""
 
     hints: Mapping[str, Hint]
 

@@ -1,4 +1,4 @@
-"""All groups of one node. `group` and `guards` describe what a single group does."""
+"""All groups of one node. `ownership.group` and `ownership.guards` describe what a single group does."""
 
 from __future__ import annotations
 
@@ -138,7 +138,7 @@ class Groups:
                 machine.announcements.burst(now, count)
 
     def hint(self, hints: Mapping[str, Hint], me: str, now: int) -> None:
-        """Apply epochs that are known from the status or the disk, by group."""
+        """Apply epochs that are known from the status, by group."""
         for name, hint in hints.items():
             machine = self._machines.get(name)
             if machine is not None:

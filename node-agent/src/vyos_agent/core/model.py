@@ -97,7 +97,7 @@ class Config:
     """The validated configuration of one cluster, as far as the core needs it."""
 
     cluster_id: bytes
-    """The UID of the VyosCluster: 16 bytes."""
+    """The cluster's identity in frames: 16 bytes of the SHA-256 of its name."""
     generation: int
     me: str
     interfaces: tuple[LinkName, ...]

@@ -46,7 +46,7 @@ from vyos_agent.edge.host.hooks import Executor, Hooks
 from vyos_agent.edge.host.services import HostServices
 from vyos_agent.edge.host.sync_process import SyncProcess
 from vyos_agent.edge.kernel import rtnetlink
-from vyos_agent.edge.kernel.address_worker import AddressKeeper
+from vyos_agent.edge.kernel.address_worker import AddressWorker
 from vyos_agent.edge.kernel.link_monitor import Links
 from vyos_agent.edge.kernel.node_addresses import NodeAddresses
 from vyos_agent.edge.kernel.prepared_release import PreparedRelease
@@ -84,7 +84,7 @@ class SharedResources:
 
     plans: ReleasePlans
     timers: TimerWheel
-    keeper: AddressKeeper
+    worker: AddressWorker
     links: Links
     addresses: NodeAddresses
     ruleset: Ruleset
@@ -133,8 +133,8 @@ class Cluster:
         self._followers: list[Follower] = [
             # The fence is first, so that a new address answers at once.
             FenceFollower(self, shared.executor, shared.ruleset, shared.links.get),
-            AddressFollower(self, shared.keeper, shared.addresses, self._release),
-            RoutingFollower(self, shared.links, shared.addresses, shared.keeper.check_objects),
+            AddressFollower(self, shared.worker, shared.addresses, self._release),
+            RoutingFollower(self, shared.links, shared.addresses, shared.worker.check_objects),
             LanFollower(self, shared.prober, shared.announcer),
             HealthFollower(self, shared.monitors, shared.checks, shared.links, self._link_states.scope),
             HookFollower(self, shared.hooks),

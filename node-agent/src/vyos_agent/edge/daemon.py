@@ -28,7 +28,7 @@ from vyos_agent.edge.host.hooks import Hooks
 from vyos_agent.edge.host.services import HostServices
 from vyos_agent.edge.host.sync_process import SyncProcess
 from vyos_agent.edge.kernel import objects
-from vyos_agent.edge.kernel.address_worker import AddressKeeper
+from vyos_agent.edge.kernel.address_worker import AddressWorker
 from vyos_agent.edge.kernel.interface_lookup import Finder
 from vyos_agent.edge.kernel.link_monitor import Links
 from vyos_agent.edge.kernel.node_addresses import NodeAddresses
@@ -59,6 +59,9 @@ CLUSTERS_MAX = PLANS_MAX
 """The guardian has a plan for each cluster."""
 CONFIRM_S = 30.0
 """How long the daemon in a new pod waits for kube-sync before it serves the clusters in its state directory."""
+COPIES_POLL_S = 0.05
+"""How often a command that waits for copies of the connections looks for them."""
+
 T = TypeVar("T")
 
 
@@ -75,7 +78,8 @@ class Daemon:
         hooks: Path | None = None,
         plans: ReleasePlans | None = None,
     ) -> None:
-        """`keep_configs`: whether the state directory keeps the configurations for the next start.
+        """`keep_configs`: whether the state directory keeps the configurations for the next start. A daemon that keeps
+        none reads a manifest on the router itself, and so runs programs as its own children.
 
         `services` decides which host services clusters may use. `hooks` is the directory of the hooks. `plans` is the
         memory that this process shares with its guardian.
@@ -88,7 +92,7 @@ class Daemon:
         self._state = state
         self._weaknesses = Weaknesses(state, self.tuning)
         self._saved: tuple[DesiredCluster, ...] = ()
-        """The clusters in the state directory, while they wait for kube-sync's word."""
+        """The clusters in the state directory, until kube-sync confirms them."""
         self._keep_configs = keep_configs
         self.instance = str(uuid.uuid4())
         """Identifies this run of the daemon."""
@@ -100,19 +104,18 @@ class Daemon:
         self._lock = asyncio.Lock()
         self._tasks: set[asyncio.Task[None]] = set()
         self._swept = False
-        self._keeper = AddressKeeper(asyncio.get_running_loop(), on_crash=self._break)
+        self._worker = AddressWorker(asyncio.get_running_loop(), on_crash=self._break)
         self._links = Links(
-            on_link=self._link_changed, on_address=self._address_moved, on_routing=self._keeper.check_objects
+            on_link=self._link_changed, on_address=self._address_moved, on_routing=self._worker.check_objects
         )
         services = services or HostServices()
-        # A daemon that reads a manifest runs on the router itself, not in a container.
         executor = services if keep_configs else ChildProcesses()
         programs = Hooks(hooks, executor)
         addresses = NodeAddresses(self._links)
         self._shared = SharedResources(
             plans=plans or ReleasePlans(),
             timers=TimerWheel(self.tuning.record_lag),
-            keeper=self._keeper,
+            worker=self._worker,
             links=self._links,
             addresses=addresses,
             ruleset=Ruleset(self._links.run),
@@ -146,10 +149,10 @@ class Daemon:
         self._state.start()
         self._links.start()
         self._shared.ruleset.start()
-        self._keeper.start()
+        self._worker.start()
         self._shared.hooks.start()
 
-    def watch_itself(self) -> None:
+    def watch_weaknesses(self) -> None:
         """Begin to report the weaknesses of this process."""
         changed = self._report_revision.compare_soon
         self._spawn(self._weaknesses.watch(lambda: [each.desired.config for each in self._running()], changed))
@@ -192,8 +195,8 @@ class Daemon:
         """Return whether the manifest of a cluster still applies: Kubernetes has never configured it here."""
         cluster_id = desired.core.cluster_id
         if cluster_id in self._supervisors and not self._supervisors[cluster_id].desired.from_file:
-            self._state.adopt(cluster_id)
-        return not self._state.is_adopted(cluster_id)
+            self._state.retire_manifest(cluster_id)
+        return not self._state.is_manifest_retired(cluster_id)
 
     async def stop(self) -> None:
         """Leave all clusters and end every thread, within a bounded time."""
@@ -213,7 +216,7 @@ class Daemon:
         await self._shared.addresses.close()
         await self._shared.ruleset.close()
         await self._links.close()
-        await asyncio.to_thread(self._keeper.stop)
+        await asyncio.to_thread(self._worker.stop)
         await asyncio.to_thread(self._state.stop)
         self._shared.announcer.close()
         self.broken.cancel()
@@ -245,7 +248,7 @@ class Daemon:
                     self._supervisors[cluster_id] = Supervisor(desired, self._shared, self._ports)
                 elif former[cluster_id].from_file and not desired.from_file:
                     About(logger, desired.config.cluster).info("Kubernetes has taken over: the file no longer applies")
-                    self._state.adopt(cluster_id)
+                    self._state.retire_manifest(cluster_id)
                 await self._supervisors[cluster_id].configure(desired)
             await self._track()
             self._align()
@@ -259,7 +262,8 @@ class Daemon:
     async def _sweep(self) -> None:
         """After the first configuration, remove the kernel objects that no cluster names. They have no lifetime."""
         if not self._swept:
-            self._swept, configs = True, [each.desired.core for each in self._running()]
+            self._swept = True
+            configs = [each.desired.core for each in self._running()]
             named, macvlans = [o for c in configs for o in c.objects], [m for c in configs for m in c.macvlans]
             await self._links.run(lambda: objects.sweep(named, macvlans))
 
@@ -348,11 +352,11 @@ class Daemon:
             self._spawn(self._locate_again())
 
     def _address_moved(self, index: int | None, port: int) -> None:
-        if port and port == self._keeper.port:
+        if port and port == self._worker.port:
             self._links.ignore(port)
             return
         self._shared.addresses.moved()
-        self._keeper.check(index)
+        self._worker.check(index)
 
     def _break(self, error: Exception) -> None:
         if not self.broken.done():
@@ -425,7 +429,7 @@ class Daemon:
             reasons = [reason for each in found for reason in each]
             if not reasons or now() >= end_ms:
                 return reasons
-            await asyncio.sleep(0.05)
+            await asyncio.sleep(COPIES_POLL_S)
 
     def force(self, command: Force, cluster: str | None, group: str | None) -> list[str]:
         """Apply an administrator's command. Returns the clusters it applies to; the report shows the outcome."""

@@ -106,7 +106,7 @@ async def _run(options: argparse.Namespace, desired: DesiredCluster | None, plan
             await daemon.configure(DesiredClusters((desired,), (), from_file=True))
         reloading = loop.create_task(_reload(options, daemon, reload_asked))
         daemon.tuning.started()
-        daemon.watch_itself()
+        daemon.watch_weaknesses()
         _notify_systemd(b"READY=1")
         await asyncio.wait([leaving.asked, daemon.broken], return_when=asyncio.FIRST_COMPLETED)
         if daemon.broken.done():

@@ -27,7 +27,7 @@ logger = logging.getLogger(__name__)
 TITLE = "vyos-cluster"
 VERSION = 1
 CONFIG, EPOCHS, ENDPOINTS = ".config", ".epochs", ".endpoints"
-ADOPTED = ".adopted"
+RETIRED = ".adopted"
 """A marker: Kubernetes has taken this cluster over from a manifest. It outlives the cluster."""
 POD = "pod"
 FILE_MAX = 4 << 20
@@ -74,7 +74,7 @@ class StateStore:
         self._todo: dict[Path, bytes | None] = {}
         self._stopping = False
         self._failing: dict[Path, str] = {}
-        self._adopted: set[bytes] = set()
+        self._retired: set[bytes] = set()
         self._configs: dict[bytes, Saved] = {}
         self._endpoints: dict[bytes, tuple[Endpoints, ...]] = {}
         self._thread = threading.Thread(target=self._run, name="state", daemon=True)
@@ -84,7 +84,7 @@ class StateStore:
         if self._directory is not None:
             self._directory.mkdir(mode=0o700, parents=True, exist_ok=True)
             self._endpoints = {i: saved.endpoints for i, saved in self._read_all(ENDPOINTS, _SavedEndpoints).items()}
-            self._adopted = {bytes.fromhex(path.stem) for path in self._files(ADOPTED)}
+            self._retired = {bytes.fromhex(path.stem) for path in self._files(RETIRED)}
             self._thread.start()
 
     def stop(self) -> None:
@@ -112,9 +112,9 @@ class StateStore:
         self._write(path, _Pod(pod))
         return before != pod
 
-    def is_adopted(self, cluster_id: bytes) -> bool:
+    def is_manifest_retired(self, cluster_id: bytes) -> bool:
         """Return whether Kubernetes has ever configured a cluster that a manifest on this node also describes."""
-        return cluster_id in self._adopted
+        return cluster_id in self._retired
 
     def clusters(self) -> list[Saved]:
         """Return all valid configurations, and report the others."""
@@ -166,10 +166,10 @@ class StateStore:
         self._endpoints[cluster_id] = endpoints
         self._write(self._path(cluster_id, ENDPOINTS), _SavedEndpoints(endpoints))
 
-    def adopt(self, cluster_id: bytes) -> None:
+    def retire_manifest(self, cluster_id: bytes) -> None:
         """Record that the manifest of a cluster is out of date, so that it does not revive a deleted cluster."""
-        self._adopted.add(cluster_id)
-        self._write(self._path(cluster_id, ADOPTED), _Pod())
+        self._retired.add(cluster_id)
+        self._write(self._path(cluster_id, RETIRED), _Pod())
 
     def forget(self, cluster_id: bytes) -> None:
         """Delete the files of a cluster that this node no longer serves."""

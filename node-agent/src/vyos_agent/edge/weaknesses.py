@@ -35,14 +35,17 @@ class Weaknesses:
         self._throttled_until_ms = 0
 
     async def watch(self, configs: Callable[[], Iterable[NodeConfig]], on_change: Callable[[], None]) -> None:
-        """Look again and again, until cancelled. `configs()`: the clusters that are served."""
+        """Update `found` every LOOK_S, until cancelled. `configs()`: the clusters that are served."""
         periods = await asyncio.to_thread(_throttled_periods)
         while True:
             await asyncio.sleep(LOOK_S)
             before, periods = periods, await asyncio.to_thread(_throttled_periods)
             if periods > before:
                 self._throttled_until_ms = now() + THROTTLED_MS
-            found = tuple(Deviation(DeviationKind.AGENT, *each[:2], message=each[2]) for each in self._find(configs()))
+            found = tuple(
+                Deviation(DeviationKind.AGENT, name, reason, message=text)
+                for name, reason, text in self._find(configs())
+            )
             if found != self.found:
                 for each in (each for each in found if each not in self.found):
                     logger.warning("%s", each.text)

@@ -12,7 +12,7 @@ from collections.abc import Mapping
 
 from vyos_agent.kube_sync import desired
 from vyos_agent.kube_sync.api.cluster_cache import Clusters
-from vyos_agent.kube_sync.api.informer import Follower
+from vyos_agent.kube_sync.api.informer import Informer
 from vyos_agent.kube_sync.api.kube_client import Api, WatchedKind, WatchedObject
 from vyos_agent.kube_sync.configurer import Configurer
 from vyos_agent.kube_sync.http_server import Answer, LoopActivity, Server, probes
@@ -42,28 +42,28 @@ class KubeSync:
 
     def __init__(self, settings: Settings, api: Api) -> None:
         self._settings = settings
-        self.world = SharedState()
-        self._clusters = Clusters(api, settings.node, self.world.changed)
+        self.shared = SharedState()
+        self._clusters = Clusters(api, settings.node, self.shared.changed)
         activity = LoopActivity()
         idle_ms = max(STUCK_MS, 2 * settings.relist_s * 1000)
         socket, node = settings.control_socket, settings.node
-        self._listener = report_listener.Listener(self.world, socket, activity.add("report", STUCK_MS))
-        self._configurer = Configurer(self.world, self._clusters, node, socket, activity.add("configure", STUCK_MS))
+        self._listener = report_listener.ReportListener(self.shared, socket, activity.add("report", STUCK_MS))
+        self._configurer = Configurer(self.shared, self._clusters, node, socket, activity.add("configure", STUCK_MS))
         # Never stored: the operator encrypts the keys again after each start, and the daemon keeps those that it has.
         self._private_key = sealed_keys.new_private_key()
         public_key = sealed_keys.public_key(self._private_key)
         mark_active = activity.add("publish", idle_ms)
-        self._publisher = Publisher(self.world, self._clusters, node, public_key, settings.relist_s, mark_active)
+        self._publisher = Publisher(self.shared, self._clusters, node, public_key, settings.relist_s, mark_active)
         mark_active = activity.add(WatchedKind.CONFIG_MAP.value, idle_ms)
-        self._follower = Follower(
+        self._informer = Informer(
             api, WatchedKind.CONFIG_MAP, settings.relist_s, self._config_maps, mark_active, self._read_again
         )
         self._witness = WitnessClient(
-            self.world, api, node, socket, settings.relist_s, lambda name: activity.add(name, idle_ms)
+            self.shared, api, node, socket, settings.relist_s, lambda name: activity.add(name, idle_ms)
         )
-        self._metrics = MetricsPage(socket, self.world, api.counts)
+        self._metrics = MetricsPage(socket, self.shared, api.counts)
         pages = {b"/metrics": self._page}
-        self._health = Server(probes(activity, lambda: self.world.ready) | pages)
+        self._health = Server(probes(activity, lambda: self.shared.ready) | pages)
         self._open = Server(pages)  # separate, so that scrapers on the LAN cannot use up the kubelet's connections
 
     async def run(self, stop: asyncio.Event) -> None:
@@ -74,7 +74,7 @@ class KubeSync:
                 group.create_task(self._configurer.run(), name="configure"),
                 group.create_task(self._publisher.run(), name="publish"),
                 group.create_task(self._witness.run(), name="witness"),
-                group.create_task(self._follower.run(), name=WatchedKind.CONFIG_MAP.value),
+                group.create_task(self._informer.run(), name=WatchedKind.CONFIG_MAP.value),
             ]
             if self._settings.health_port:
                 tasks.append(group.create_task(self._health.serve(self._settings.health_port), name="health"))
@@ -101,16 +101,16 @@ class KubeSync:
         """Wait at most STOP_MS for the daemon's last report, and publish it."""
         logger.info("stopping")
         end_ms = now_ms() + STOP_MS
-        while self.world.connected and now_ms() < end_ms:
-            await self.world.changed.wait(self.world.changed.version, end_ms - now_ms())
+        while self.shared.connected and now_ms() < end_ms:
+            await self.shared.changed.wait(self.shared.changed.version, end_ms - now_ms())
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(LAST_WRITE_MS / 1000):
-                await self._publisher.caught_up(self.world.changed.version)
+                await self._publisher.caught_up(self.shared.changed.version)
 
     def _read_again(self) -> None:
         """Compare the status with the report again: the API server may have been restored from a backup."""
-        self._clusters.outdate(self.world.configs or ())
-        self.world.changed.notify()
+        self._clusters.outdate(self.shared.configs or ())
+        self.shared.changed.notify()
 
     def _config_maps(self, objects: Mapping[str, WatchedObject]) -> None:
         node = self._settings.node
@@ -125,8 +125,8 @@ class KubeSync:
             for cluster, config in configs.items()
             if isinstance(config, desired.Config)
         }
-        before = self.world.configs or {}
-        if self.world.configs is None or (configs, keys) != (before, self.world.keys):
+        before = self.shared.configs or {}
+        if self.shared.configs is None or (configs, keys) != (before, self.shared.keys):
             self._clusters.outdate(c for c in {*before, *configs} if before.get(c) != configs.get(c))
-            self.world.configs, self.world.keys = configs, keys
-            self.world.changed.notify()
+            self.shared.configs, self.shared.keys = configs, keys
+            self.shared.changed.notify()

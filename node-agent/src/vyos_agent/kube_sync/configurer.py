@@ -36,8 +36,10 @@ Claims = Mapping[str, Mapping[str, status_entries.StatusClaim]]
 class Configurer:
     """Configures the daemon, and remembers what the daemon has received since its start."""
 
-    def __init__(self, world: SharedState, clusters: Clusters, node: str, socket: str, mark_active: MarkActive) -> None:
-        self._world = world
+    def __init__(
+        self, shared: SharedState, clusters: Clusters, node: str, socket: str, mark_active: MarkActive
+    ) -> None:
+        self._shared = shared
         self._clusters = clusters
         self._node = node
         self._socket = socket
@@ -55,7 +57,7 @@ class Configurer:
         """Configure the daemon until cancelled."""
         while True:
             self._mark_active()
-            seen = self._world.changed.version
+            seen = self._shared.changed.version
             try:
                 wait_ms = await self._once()
                 self._attempts.worked()
@@ -66,22 +68,22 @@ class Configurer:
                 wait_ms = self._attempts.failed()
             except control_client.ControlError as error:
                 wait_ms = self._attempts.failed(error)
-            await self._world.changed.wait(seen, wait_ms)
+            await self._shared.changed.wait(seen, wait_ms)
 
     async def _once(self) -> int:
         """Send changed configurations, then check for deleted clusters. Returns the delay until the next run."""
-        world = self._world
-        if world.configs is None or world.report is None or not world.connected:
+        shared = self._shared
+        if shared.configs is None or shared.report is None or not shared.connected:
             return IDLE_MS
-        if world.report.node != self._node:
-            self._show_problems({"": f"the daemon on the socket is node {world.report.node!r}, not {self._node!r}"})
+        if shared.report.node != self._node:
+            self._show_problems({"": f"the daemon on the socket is node {shared.report.node!r}, not {self._node!r}"})
             return IDLE_MS
-        known = self._known(world.report)
-        self._forget_gone(world.configs, known)
-        self._clusters.keep({*world.configs, *known})
-        want = desired.desired(world.configs, world.keys, known, self._gone)
+        known = self._known(shared.report)
+        self._forget_gone(shared.configs, known)
+        self._clusters.keep({*shared.configs, *known})
+        want = desired.desired(shared.configs, shared.keys, known, self._gone)
         self._show_problems(want.problems)
-        await self._configure(want.entries, world.report)
+        await self._configure(want.entries, shared.report)
         return await self._ask(want.ask)
 
     def _known(self, current: Report) -> dict[str, desired.Known]:
@@ -147,7 +149,7 @@ class Configurer:
             if self._problems.get(cluster) != problem:
                 log = About(logger, cluster) if cluster else logger
                 # If only the keys are missing, a cluster or this agent is new, and the operator is about to add them
-                waits = isinstance((self._world.configs or {}).get(cluster), desired.Config)
+                waits = isinstance((self._shared.configs or {}).get(cluster), desired.Config)
                 log.log(logging.INFO if waits else logging.WARNING, "%s; running clusters are not affected", problem)
         self._problems = dict(problems)
 

@@ -144,9 +144,9 @@ SUCCESS = Series(
 class MetricsPage:
     """The /metrics page of one node."""
 
-    def __init__(self, socket: str, world: SharedState, counts: Counts) -> None:
+    def __init__(self, socket: str, shared: SharedState, counts: Counts) -> None:
         self._socket = socket
-        self._world = world
+        self._shared = shared
         self._counts = counts
         self._asking = asyncio.Lock()
 
@@ -167,7 +167,7 @@ class MetricsPage:
 
     def _own(self) -> Iterator[Metric]:
         counts = self._counts
-        yield CONNECTED.of([((), self._world.connected)])
+        yield CONNECTED.of([((), self._shared.connected)])
         yield API_ERRORS.of(((code,), n) for code, n in sorted(counts.errors.items()))
         yield WRITES.of([((), counts.writes)])
         if counts.success_s:

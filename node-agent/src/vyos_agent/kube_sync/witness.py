@@ -13,7 +13,7 @@ import logging
 from collections.abc import Callable, Mapping
 
 from vyos_agent import control_client
-from vyos_agent.kube_sync.api.informer import Follower
+from vyos_agent.kube_sync.api.informer import Informer
 from vyos_agent.kube_sync.api.kube_client import CONFLICT, Api, ApiProblem, Lease, WatchedKind, WatchedObject
 from vyos_agent.kube_sync.desired import Config
 from vyos_agent.kube_sync.http_server import MarkActive
@@ -70,34 +70,40 @@ class WitnessClient:
     """Carries the daemon's questions to the API server."""
 
     def __init__(
-        self, world: SharedState, api: Api, node: str, socket: str, relist_s: int, add_loop: Callable[[str], MarkActive]
+        self,
+        shared: SharedState,
+        api: Api,
+        node: str,
+        socket: str,
+        relist_s: int,
+        add_loop: Callable[[str], MarkActive],
     ) -> None:
-        self._world = world
+        self._shared = shared
         self._api = api
         self._node = node
         self._socket = socket
         self._relist_s = relist_s
         self._add_loop = add_loop
         self._seen: dict[str, SeenLease] = {}
-        """The Leases by cluster."""
+        """The Leases by name."""
         self._logged: dict[str, str] = {}
-        """The last answer for each of these clusters."""
+        """The last answer that was logged, by cluster."""
         self._changed = Signal()
         self._attempts = Attempts(logger, "cannot receive the daemon's questions to the witness")
 
     async def run(self) -> None:
         """Wait until a cluster needs the witness, and then answer questions until cancelled."""
         while not self._needed():
-            await self._world.changed.wait(self._world.changed.version, POLL_MS)
-        follower = Follower(
+            await self._shared.changed.wait(self._shared.changed.version, POLL_MS)
+        informer = Informer(
             self._api, WatchedKind.LEASE, self._relist_s, self.update_leases, self._add_loop(WatchedKind.LEASE.value)
         )
         async with asyncio.TaskGroup() as group:
-            group.create_task(follower.run(), name=WatchedKind.LEASE.value)
+            group.create_task(informer.run(), name=WatchedKind.LEASE.value)
             group.create_task(self._serve(self._add_loop("witness")), name="witness")
 
     def _needed(self) -> bool:
-        configs = (self._world.configs or {}).values()
+        configs = (self._shared.configs or {}).values()
         return any(isinstance(config, Config) and config.quorum == Quorum.WITNESS for config in configs)
 
     def update_leases(self, objects: Mapping[str, WatchedObject]) -> None:

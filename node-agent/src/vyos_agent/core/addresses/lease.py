@@ -106,7 +106,7 @@ class Adoption:
         return self.end_ms - TOP_UP_MS
 
 
-def witnessed(addresses: tuple[Address, ...], left_ms: Mapping[Address, int], *, quiet: bool) -> dict[Address, int]:
+def left_behind(addresses: tuple[Address, ...], left_ms: Mapping[Address, int], *, quiet: bool) -> dict[Address, int]:
     """Return those of a group's addresses that are alive in the kernel, with their remaining lifetimes.
 
     A quiet address counts with the shortest lifetime, because another member may have it already ([ADOPT-7]).

@@ -448,7 +448,7 @@ class GroupMachine:
     # -- epochs
 
     def hint(self, epoch: int, other: MemberId | None, now: int) -> None:
-        """Learn an epoch from the status or the disk. `other`: the member that claimed it, if it is another one."""
+        """Learn an epoch from the status. `other`: the member that claimed it, if it is another one."""
         if other is not None:
             if epoch >= self.epoch:
                 self.status_claims.learn(other, epoch, now)
@@ -605,7 +605,7 @@ class GroupMachine:
 
     def found(self, left_ms: Mapping[Address, int], now: int, *, quiet: bool) -> None:
         """Record what a previous incarnation left in the kernel. Called once, before any decision."""
-        found = lease.witnessed(self.group.addresses, left_ms, quiet=quiet)
+        found = lease.left_behind(self.group.addresses, left_ms, quiet=quiet)
         if found and self.state is State.LISTENING:
             self.adoption = lease.Adoption(found, now)
 

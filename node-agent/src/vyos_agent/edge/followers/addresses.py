@@ -8,7 +8,7 @@ from vyos_agent.core.effects import Effect, Hold
 from vyos_agent.core.events import Held, Occupied
 from vyos_agent.edge.followers.follower import Change, Follower, Member, Notice
 from vyos_agent.edge.kernel import kube_proxy
-from vyos_agent.edge.kernel.address_worker import AddressKeeper, AddressScope
+from vyos_agent.edge.kernel.address_worker import AddressScope, AddressWorker
 from vyos_agent.edge.kernel.node_addresses import NodeAddresses
 from vyos_agent.edge.kernel.objects import MemberPath
 from vyos_agent.edge.kernel.prepared_release import PreparedRelease
@@ -21,27 +21,27 @@ class AddressFollower(Follower):
     """The shared addresses of one cluster in the kernel."""
 
     def __init__(
-        self, member: Member, keeper: AddressKeeper, node_addresses: NodeAddresses, release: PreparedRelease
+        self, member: Member, worker: AddressWorker, node_addresses: NodeAddresses, release: PreparedRelease
     ) -> None:
         self._member = member
-        self._keeper = keeper
+        self._worker = worker
         self._node_addresses = node_addresses
         self._failed: frozenset[Address] = frozenset()
         self._occupied: dict[Address, str] = {}
         """Shared addresses that the administrator has set permanently on this node, and the interface of each."""
         self._scope = AddressScope(member.desired.config.cluster, self._named(), member.may_hold, self._held, release)
-        keeper.open(self._scope)
+        worker.open(self._scope)
 
     def configure(self) -> list[Occupied]:
         self._failed = frozenset()
-        self._keeper.rescope(self._scope, self._named(), self._member.desired.core.macvlans)
+        self._worker.rescope(self._scope, self._named(), self._member.desired.core.macvlans)
         return [self._find_occupied()]
 
     def perform(self, effect: Effect, at_ms: int) -> None:
         if isinstance(effect, Hold):
             if effect.objects:
                 self._protect()
-            self._keeper.hold(self._scope, effect.lifetimes_ms, at_ms, effect.objects)
+            self._worker.hold(self._scope, effect.lifetimes_ms, at_ms, effect.objects)
 
     def observe(self, notice: Notice) -> None:
         if notice is Change.NODE_ADDRESSES:
@@ -64,17 +64,17 @@ class AddressFollower(Follower):
             yield Deviation(DeviationKind.ADDRESS, address.text, "Occupied", message=message, cause=interface)
 
     async def close(self, *, keep: bool) -> None:
-        self._keeper.close(self._scope, keep=keep)
+        self._worker.close(self._scope, keep=keep)
 
     def _protect(self) -> None:
         routed = (each for each in self._member.peer_addresses() if not is_link_local(each.address))
-        self._keeper.protect(self._scope, frozenset(MemberPath(p.member, p.address, p.source) for p in routed))
+        self._worker.protect(self._scope, frozenset(MemberPath(p.member, p.address, p.source) for p in routed))
 
     def _named(self) -> frozenset[Address]:
         return frozenset(address for group in self._member.desired.core.groups for address in group.addresses)
 
     def _find_occupied(self) -> Occupied:
-        self._occupied = {a: name for a in sorted(self._named()) if (name := self._node_addresses.for_good(a))}
+        self._occupied = {a: name for a in sorted(self._named()) if (name := self._node_addresses.permanent_on(a))}
         return Occupied(frozenset(address.scoped for address in self._occupied))
 
     def _held(self, held: Held) -> None:

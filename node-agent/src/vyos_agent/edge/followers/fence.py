@@ -32,7 +32,7 @@ from vyos_agent.edge.host.hooks import Executor
 from vyos_agent.edge.kernel import fence_rules
 from vyos_agent.edge.kernel.fence_rules import MARK, PROTOCOL, Wanted
 from vyos_agent.edge.kernel.rtnetlink import Link, packed
-from vyos_agent.edge.kernel.ruleset import PREFIX, Ruleset, Table, Tables
+from vyos_agent.edge.kernel.ruleset import PREFIX, Ruleset, Tables, TableState
 from vyos_agent.edge.lan import announcer
 from vyos_agent.edge.process.clock import now
 from vyos_api.control_protocol import Deviation
@@ -126,7 +126,7 @@ class Fence:
         self._on_change = on_change
         self._clock = clock
         self._wanted: Wanted | None = None
-        self._known: Table | None = ruleset.latest.get(self._table)
+        self._known: TableState | None = ruleset.latest.get(self._table)
         """The table as it was after it was last loaded or removed."""
         self._loaded = None if self._known is None else FOREIGN
         self._keepalive_ms = 0

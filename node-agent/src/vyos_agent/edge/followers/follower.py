@@ -2,7 +2,7 @@
 
 A follower is one concern of a cluster on this node, such as its addresses or its hooks. It makes no decisions about
 ownership: it carries out the core's effects, and reports the results as events. Followers do not know each other. To
-add one, write a subclass of `Follower`, and list it in `Cluster.__init__`.
+add one, see docs/architecture.md.
 """
 
 from __future__ import annotations
@@ -104,7 +104,7 @@ class Follower:
     """One concern of a cluster. All methods are optional, and run in the event loop's thread. Only `close` waits."""
 
     def configure(self) -> Iterable[Event]:
-        """Apply `Member.desired`, first or new. Returns events that the core must know before that configuration."""
+        """Apply `Member.desired`, at the start and after each change. Returns events that the core needs first."""
         return ()
 
     def perform(self, effect: Effect, at_ms: int) -> None:

@@ -54,7 +54,7 @@ class RoutingFollower(Follower):
         """For each group that has a refused object now."""
         self._refusals: dict[str, _Refusal] = {}
         """Those that count, by group."""
-        self._timer: asyncio.TimerHandle | None = None
+        self._retry_timer: asyncio.TimerHandle | None = None
         self._review_timer: asyncio.TimerHandle | None = None
 
     def configure(self) -> list[Refused]:
@@ -67,8 +67,8 @@ class RoutingFollower(Follower):
             self._latest, self._macvlans = notice.refused, notice.without_macvlan
             refused = (g.name for g in self._member.desired.core.groups if self._present(g))
             self._since_ms = {name: self._since_ms.get(name, now()) for name in refused}
-            if self._since_ms and self._timer is None:
-                self._timer = asyncio.get_running_loop().call_later(RETRY_S, self._retry)
+            if self._since_ms and self._retry_timer is None:
+                self._retry_timer = asyncio.get_running_loop().call_later(RETRY_S, self._retry)
         if isinstance(notice, Held) or notice in (Change.INTERFACES, Change.NODE_ADDRESSES):
             self._report()
 
@@ -78,7 +78,7 @@ class RoutingFollower(Follower):
                 yield Deviation(DeviationKind.ROUTING, found.text, "Refused", group, why)
 
     async def close(self, *, keep: bool) -> None:
-        for timer in filter(None, (self._timer, self._review_timer)):
+        for timer in filter(None, (self._retry_timer, self._review_timer)):
             timer.cancel()
 
     def _review_later(self) -> None:
@@ -90,7 +90,7 @@ class RoutingFollower(Follower):
         self._review_later()
 
     def _retry(self) -> None:
-        self._timer = asyncio.get_running_loop().call_later(RETRY_S, self._retry) if self._since_ms else None
+        self._retry_timer = asyncio.get_running_loop().call_later(RETRY_S, self._retry) if self._since_ms else None
         self._try_again()
         self._report()
 

@@ -1,1 +1,1 @@
-"""Host services and hooks, through the node's systemd."""
+"""Other programs on the node: host services, hooks, and the sync process."""

@@ -1,4 +1,4 @@
-"""Addresses and links in the kernel, over rtnetlink."""
+"""Links, addresses, routes, rules and nftables in the kernel, over netlink."""
 
 from vyos_agent.edge.kernel import lazy_package
 

@@ -62,7 +62,7 @@ class AddressScope:
         self.answer = answer
         self.release = release
         """Always contains all addresses that the kernel may have."""
-        # Protected by the keeper's lock:
+        # Protected by the worker's lock:
         self.named = named
         self.named_macvlans: frozenset[Macvlan] = frozenset()
         self.wanted: Mapping[Address, Grant] | None = None
@@ -97,7 +97,7 @@ class AddressScope:
         """The level of the last answer, if the kernel had exactly the wanted addresses."""
 
 
-class AddressKeeper(threading.Thread):
+class AddressWorker(threading.Thread):
     """The worker thread. The event loop calls its public methods, except `run`. They return immediately."""
 
     def __init__(

@@ -77,7 +77,11 @@ class Macvlans:
         self._up: set[int] = set()
 
     def prepare(self, kernel: Kernel, wanted: Collection[Macvlan]) -> dict[str, Link | None]:
-        """Create or correct these macvlans. Returns the interface for each name's addresses. Raises OSError."""
+        """Create or correct these macvlans. Raises OSError.
+
+        Returns, by the macvlan's name, the interface that gets its addresses: the macvlan itself, the real interface if
+        the macvlan is refused, or None if that is missing.
+        """
         self._wanted, self.refused = {each.name for each in wanted}, {}
         if not (wanted or self._links):
             return {}
@@ -117,7 +121,10 @@ class Macvlans:
         self._up.add(index)
 
     def set_down_unless(self, kernel: Kernel, addresses: Iterable[Entry]) -> None:
-        """Set the macvlans down that have none of these addresses. Many are deleted; `prepare` creates them again."""
+        """Set the macvlans down that have none of these addresses.
+
+        More than DOWN_MAX are deleted instead, which is faster. `prepare` creates them again.
+        """
         unused = self._up and self._up.difference(entry.index for entry in addresses)
         self._up = self._up - unused
         if len(unused) > link_requests.DOWN_MAX and self._remove(kernel, unused):

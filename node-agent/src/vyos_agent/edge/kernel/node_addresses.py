@@ -20,9 +20,9 @@ from vyos_api.node_config import Address
 
 logger = logging.getLogger(__name__)
 
-FOR_GOOD_S = 60
+PERMANENT_S = 60
 """An unmarked address with a longer lifetime was not added by this daemon: the lifetimes that it sets are shorter
-than the dead interval, which is at most 60 s."""
+than the longest dead interval."""
 SETTLE_S = 0.05
 RETRY_S = 1.0
 
@@ -79,10 +79,10 @@ class NodeAddresses:
         """Return the IP versions that an interface has addresses of, or None if they are not known yet."""
         return None if self._entries is None else self._families.get(index, frozenset())
 
-    def for_good(self, address: Address) -> str | None:
+    def permanent_on(self, address: Address) -> str | None:
         """Return the interface on which the administrator has set this address permanently, or None."""
         wanted = place(address, self._links.get(address.interface))
-        entries = [e for e in self.entries if e.place == wanted and e.left_s > FOR_GOOD_S]
+        entries = [e for e in self.entries if e.place == wanted and e.left_s > PERMANENT_S]
         return next((name for entry in entries if (name := _interface(entry)) is not None), None)
 
     def subnets(self) -> list[Subnet]:
@@ -123,4 +123,4 @@ def _interface(entry: Entry) -> str | None:
 
 def _comparable(entries: tuple[Entry, ...] | None) -> object:
     """Return what callers can query, including the lifetimes that a comparison of entries ignores."""
-    return None if entries is None else frozenset((e, e.left_s > FOR_GOOD_S) for e in entries)
+    return None if entries is None else frozenset((e, e.left_s > PERMANENT_S) for e in entries)

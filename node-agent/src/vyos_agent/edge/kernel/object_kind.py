@@ -15,7 +15,7 @@ so routing daemons take such routes for kernel routes, and can redistribute them
 FAMILIES = {4: socket.AF_INET, 6: socket.AF_INET6}
 
 
-class Kind(Protocol):
+class ObjectKind(Protocol):
     """The messages for one kind of `node_config.KernelObject`."""
 
     EVENT_GROUPS: int

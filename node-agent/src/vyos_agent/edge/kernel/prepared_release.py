@@ -124,6 +124,7 @@ class PreparedRelease:
         return True
 
     def _encode(self) -> None:
+        # The macvlans without a kept address are set down, or deleted if they are many.
         down = unused = self._macvlans.keys() - {e.index for e in self._entries if e.place in self._kept}
         if len(unused) > link_requests.DOWN_MAX:
             # One remains on each real interface, because its alias has the settings that a later run restores.

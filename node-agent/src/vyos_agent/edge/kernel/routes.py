@@ -1,4 +1,4 @@
-"""Routes as kernel objects of a group (`object_kind.Kind`)."""
+"""Routes as kernel objects of a group (`object_kind.ObjectKind`)."""
 
 from __future__ import annotations
 

@@ -22,11 +22,11 @@ from pyroute2.netlink.rtnl.rtmsg import rtmsg
 from vyos_agent.edge.kernel import routes, rules
 from vyos_agent.edge.kernel.link_requests import IPV4_SETTINGS, ipv4_change
 from vyos_agent.edge.kernel.netlink_socket import NetlinkSocket, decoded, encode
-from vyos_agent.edge.kernel.object_kind import FAMILIES, Kind
+from vyos_agent.edge.kernel.object_kind import FAMILIES, ObjectKind
 from vyos_api import node_config
 from vyos_api.node_config import NAME_BYTES, Address, KernelObject, Macvlan, Route, is_link_local
 
-KINDS: Mapping[type, Kind] = {node_config.Route: routes, node_config.RoutingRule: rules}
+KINDS: Mapping[type, ObjectKind] = {node_config.Route: routes, node_config.RoutingRule: rules}
 
 MARK = 0x76
 """IFA_PROTO of every address that this daemon adds ('v'; the kernel itself uses 1 to 3, if_addr.h). Kernels before 5.18

@@ -1,4 +1,4 @@
-"""Rules of policy routing as kernel objects of a group (`object_kind.Kind`)."""
+"""Rules of policy routing as kernel objects of a group (`object_kind.ObjectKind`)."""
 
 from __future__ import annotations
 

@@ -38,6 +38,7 @@ from vyos_agent.edge.kernel.netlink_socket import HEADER, NetlinkSocket
 logger = logging.getLogger(__name__)
 
 PREFIX = "vyos-"
+"""How the names of our tables begin: those for heartbeats, and those of the fences."""
 PAUSE_S = 0.05
 """The shortest time between two looks at the tables. kube-proxy may change the ruleset all the time."""
 READS_MAX = 64
@@ -57,7 +58,7 @@ _FAMILY = struct.Struct("!BxH")
 _ATTRIBUTE = struct.Struct("=HH")
 
 
-class Table(NamedTuple):
+class TableState(NamedTuple):
     """Enough of a table to notice that it was replaced, flushed, or loaded twice."""
 
     handle: int
@@ -65,7 +66,7 @@ class Table(NamedTuple):
     rules: int
 
 
-Tables = Mapping[str, Table]
+Tables = Mapping[str, TableState]
 """The tables whose names begin with PREFIX, by name."""
 
 
@@ -137,6 +138,7 @@ class Ruleset:
             for listener in tuple(self.listeners):
                 listener(tables)
             changes = [_removal(port) for port in unused if _table(port) in tables]
+            # A table of `_creation` has two rules. More or fewer mean that a firewall has loaded a copy, or flushed it.
             intact = {name for name, table in tables.items() if table.rules == 2}
             changes += [[*_removal(port), *_creation(port)] for port in self._ports if _table(port) not in intact]
             for requests in changes:
@@ -162,7 +164,7 @@ class Ruleset:
             name = table[_NAME].rstrip(b"\0").decode(errors="replace")
             if name.startswith(PREFIX):
                 rules = list(dump(_message(_GET_RULE, NLM_F_DUMP, {_NAME: table[_NAME]}, family=0)))
-                found[name] = Table(int.from_bytes(table.get(_HANDLE, b"")), len(rules))
+                found[name] = TableState(int.from_bytes(table.get(_HANDLE, b"")), len(rules))
         return found
 
     def _commit(self, requests: list[bytes]) -> None:

@@ -1,10 +1,9 @@
-"""Check by ARP and NDP which MAC answers for each shared address. Answers are unauthenticated, so none stops a
-takeover.
+"""Check by ARP and NDP which MAC answers for each shared address.
 
 All members send requests regularly. A standby expects one answer, from the owner's MAC, which it learns by a request
 for the address that the owner's frames come from. The owner expects no answer, and also notices unsolicited claims by
 other hosts. A standby sends its first request only to the virtual MAC, if there is one: a LAN may pass the frames from
-that address, and drop those to it.
+that address, and drop those to it. Answers are not authenticated, so none stops a takeover.
 """
 
 from __future__ import annotations

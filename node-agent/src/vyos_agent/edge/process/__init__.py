@@ -1,1 +1,1 @@
-"""The process itself: clock, state directory, locked memory and real-time scheduling, logs."""
+"""The process itself: clock, timers, locked memory and real-time scheduling, logs."""

@@ -128,7 +128,7 @@ class History:
         if after and not before:
             self._taken(decision, context)
         elif before and not after:
-            self._let_go(decision, context)
+            self._released(decision, context)
         elif before:
             self._handover(decision, context)
         elif decision.before is State.YIELDING:
@@ -191,7 +191,7 @@ class History:
             move.kind, move.outcome = MoveKind.KEPT, decision.reason
             self._close(decision.group, Step.KEPT, context.at_ms)
 
-    def _let_go(self, decision: Decided, context: MoveContext) -> None:
+    def _released(self, decision: Decided, context: MoveContext) -> None:
         move = self._open.get(decision.group)
         if move is None or decision.before not in _UNDER_WAY:
             self._moves.append(self._begin(MoveKind.RELEASED, decision, context))

@@ -49,7 +49,7 @@ class Former:
         """Return the former link for the core."""
         return VirtualLink(interface_of(link), self.number)
 
-    def out(self, datagrams: Mapping[LinkName, tuple[bytes, ...]]) -> dict[LinkName, tuple[bytes, ...]]:
+    def outgoing(self, datagrams: Mapping[LinkName, tuple[bytes, ...]]) -> dict[LinkName, tuple[bytes, ...]]:
         """Convert frames for members that have only these endpoints and this key."""
         return {
             name: tuple(
@@ -59,7 +59,7 @@ class Former:
             if self.label(name) in datagrams
         }
 
-    def taken(self, frame: Datagram, core: Config) -> Datagram | None:
+    def incoming(self, frame: Datagram, core: Config) -> Datagram | None:
         """Convert a received frame for the core.
 
         Returns None if it is not sealed with a key of these endpoints, or if the configured endpoints have the same
@@ -109,7 +109,7 @@ class StagedHeartbeats:
     async def begin(self, desired: DesiredCluster, saved: Sequence[Endpoints]) -> None:
         """Open the sockets. `saved` has the endpoints in use before a restart, newest first."""
         found = [w for w in saved if not self._endpoints.reaches(w, desired.core.keyring)]
-        former = [self._made(w, self._heartbeats_of(desired, w)) for w in found]
+        former = [self._new_former(w, self._heartbeats_of(desired, w)) for w in found]
         await self._open(desired, self._endpoints, self.current, former[:FORMER_MAX])
 
     async def apply(self, desired: DesiredCluster) -> None:
@@ -122,7 +122,7 @@ class StagedHeartbeats:
             current, former = self.current, list(self._former)
         else:
             current = self._heartbeats_of(desired, new)
-            former = [self._made(self._endpoints, self.current), *self._former]
+            former = [self._new_former(self._endpoints, self.current), *self._former]
             text = "heartbeats also use the former endpoints until every member has the new configuration"
             About(logger, desired.config.cluster).info(text)
         kept = [f for f in former if not new.reaches(f.endpoints, desired.core.keyring)][:FORMER_MAX]
@@ -142,7 +142,7 @@ class StagedHeartbeats:
         self._desired, self._endpoints, self.current, self._former = desired, endpoints, current, former
         if self._listening:
             self.listen()
-        self._number()
+        self._update_core()
 
     def forget(self) -> None:
         """Close the former endpoints and remove their links from `core`."""
@@ -151,7 +151,7 @@ class StagedHeartbeats:
         )
         self._end(self._former)
         self._former = []
-        self._number()
+        self._update_core()
 
     def listen(self) -> None:
         """Call `wake` whenever frames arrive."""
@@ -173,7 +173,7 @@ class StagedHeartbeats:
         found = [f for f in frames if not self._is_former(f.data)]
         for each in self._former:
             taken = (
-                each.taken(frame, self.core)
+                each.incoming(frame, self.core)
                 for frame in each.heartbeats.drain(at_ms)
                 if not self._is_current(frame, each)
             )
@@ -203,7 +203,7 @@ class StagedHeartbeats:
         """Yield the part of a frame that each endpoint sends."""
         yield self.current, {name: parts for name, parts in datagrams.items() if name in self._endpoints.links}
         for each in self._former:
-            if out := each.out(datagrams):
+            if out := each.outgoing(datagrams):
                 yield each.heartbeats, out
 
     @property
@@ -261,11 +261,11 @@ class StagedHeartbeats:
     def _heartbeats_of(self, desired: DesiredCluster, endpoints: Endpoints) -> Heartbeats:
         return Heartbeats(desired, endpoints, self._links, self._addresses, self._hub, self._wake)
 
-    def _made(self, found: Endpoints, heartbeats: Heartbeats) -> Former:
+    def _new_former(self, found: Endpoints, heartbeats: Heartbeats) -> Former:
         self._count += 1
         return Former(found, self._count, heartbeats)
 
-    def _number(self) -> None:
+    def _update_core(self) -> None:
         core, former = self._desired.core, self.former_links
         self.core = dataclasses.replace(core, interfaces=(*core.interfaces, *former), former=former)
 

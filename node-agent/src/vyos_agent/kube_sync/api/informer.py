@@ -23,7 +23,7 @@ EXPIRED = 410
 """HTTP status 410: the resource version is too old to watch from, so a new list is needed."""
 
 
-class Follower:
+class Informer:
     """Follows one kind of object. `publish` receives all objects by name whenever they may have changed."""
 
     def __init__(

@@ -56,7 +56,7 @@ class WatchedKind(enum.Enum):
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class WatchedObject:
-    """A ConfigMap."""
+    """What is needed of a ConfigMap. A `Lease` has no `data`."""
 
     name: str
     labels: Mapping[str, str]

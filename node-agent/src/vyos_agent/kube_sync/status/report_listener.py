@@ -18,11 +18,11 @@ GRACE_S = 10.0
 """Additional time for an answer. After that, the daemon is assumed to hang, or to have been replaced."""
 
 
-class Listener:
+class ReportListener:
     """Keeps the shared state's report up to date."""
 
-    def __init__(self, world: SharedState, socket: str, mark_active: MarkActive) -> None:
-        self._world = world
+    def __init__(self, shared: SharedState, socket: str, mark_active: MarkActive) -> None:
+        self._shared = shared
         self._socket = socket
         self._mark_active = mark_active
         self._attempts = Attempts(logger, "cannot reach the daemon")
@@ -35,9 +35,9 @@ class Listener:
                 with contextlib.closing(control_client.AsyncSession(self._socket)) as session:
                     await self._poll(session)
             except control_client.ControlError as error:
-                if self._world.connected:
-                    self._world.connected = False
-                    self._world.changed.notify()
+                if self._shared.connected:
+                    self._shared.connected = False
+                    self._shared.changed.notify()
                 await asyncio.sleep(self._attempts.failed(error) / 1000)
 
     async def _poll(self, session: control_client.AsyncSession) -> None:
@@ -51,10 +51,10 @@ class Listener:
             after = newest.revision
 
     def _heard(self, newest: Report) -> None:
-        world = self._world
-        if not world.connected:
+        shared = self._shared
+        if not shared.connected:
             logger.info("connected to the daemon on %s (version %s)", newest.node, newest.agent_version)
-        changed = newest != world.report or not world.connected
-        world.report, world.connected = newest, True
+        changed = newest != shared.report or not shared.connected
+        shared.report, shared.connected = newest, True
         if changed:
-            world.changed.notify()
+            shared.changed.notify()

@@ -63,9 +63,15 @@ class Publisher:
     """Publishes the status, and remembers what was written and what was refused."""
 
     def __init__(
-        self, world: SharedState, clusters: Clusters, node: str, public_key: str, review_s: int, mark_active: MarkActive
+        self,
+        shared: SharedState,
+        clusters: Clusters,
+        node: str,
+        public_key: str,
+        review_s: int,
+        mark_active: MarkActive,
     ) -> None:
-        self._world = world
+        self._shared = shared
         self._clusters = clusters
         self._node = node
         self._public_key = public_key
@@ -86,7 +92,7 @@ class Publisher:
         """Publish until cancelled."""
         while True:
             self._mark_active()
-            seen = self._world.changed.version
+            seen = self._shared.changed.version
             try:
                 wait_ms = await self._once()
             except ApiProblem as problem:
@@ -96,12 +102,12 @@ class Publisher:
                 logger.info("the status is up to date again")
             self._done = seen
             self._progress.notify()
-            await self._world.changed.wait(seen, wait_ms)
+            await self._shared.changed.wait(seen, wait_ms)
             await asyncio.sleep(SETTLE_MS / 1000)
 
     async def _once(self) -> int:
         """Write the entries that differ. Returns the delay until the next run."""
-        current = self._world.report
+        current = self._shared.report
         if current is None or current.node != self._node:
             return self._review_ms
         clusters = (*(c for c in current.clusters if c.uid != names.FILE_UID), *self._unserved(current))
@@ -116,11 +122,11 @@ class Publisher:
         missing, because the operator does not know this agent's public key yet."""
         served = {(c.cluster, c.uid) for c in current.clusters}
         unserved = {r.cluster for r in current.refused} | {
-            c for c, keys in self._world.keys.items() if not isinstance(keys, Keys)
+            c for c, keys in self._shared.keys.items() if not isinstance(keys, Keys)
         }
         return [
             ClusterReport.unserved(c, config.uid)
-            for c, config in (self._world.configs or {}).items()
+            for c, config in (self._shared.configs or {}).items()
             if c in unserved and isinstance(config, Config) and (c, config.uid) not in served
         ]
 
