@@ -22,7 +22,7 @@ from edge.support.waiting import until, wait
 from testbed import netns
 from testbed.netns import ip
 from vyos_agent.edge import socket_filter
-from vyos_agent.edge.kernel.rtnetlink import Kernel, Link
+from vyos_agent.edge.kernel.rtnetlink import ARPHRD_ETHER, Kernel, Link
 from vyos_agent.edge.lan import announcer, prober
 from vyos_agent.edge.lan import listener as neighbours
 from vyos_agent.edge.lan.listener import NeighborListener, NeighborQuery
@@ -430,7 +430,7 @@ async def test_refused_filter_skips_one_check_with_a_warning(
 
 async def test_probe_without_ethernet_returns_immediately(desk: Desk, lan: Lan) -> None:
     assert lan.link is not None
-    lan.link = dataclasses.replace(lan.link, type=announcer.ARPHRD_ETHER + 1)
+    lan.link = dataclasses.replace(lan.link, type=ARPHRD_ETHER + 1)
     with pytest.raises(StopIteration) as done:
         desk.prober.strangers(desk.watch, [SHARED, SHARED6]).send(None)  # fails if it waits for anything
     assert done.value.value == {}

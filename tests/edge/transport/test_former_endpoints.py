@@ -81,14 +81,14 @@ def test_frames_sent_to_former_endpoints(former: Former) -> None:
     lab = Lab(staged(former))
     _, datagrams = lab.sent[-1]
     assert list(datagrams) == ["eth9", VirtualLink("eth0", 7), VirtualLink("eth1", 7), VirtualLink(None, 7)]
-    out = former.out(datagrams)
+    out = former.outgoing(datagrams)
     assert list(out) == ["eth0", "eth1", UNICAST]
     mine = wire.unseal(datagrams["eth9"][0], lab.node.config.cluster_id, RING)
     assert isinstance(mine, wire.Frame)
     for link, parts in enumerate(out.values()):
         found = [wire.unseal(data, lab.node.config.cluster_id, Keyring(1, {1: OTHER_KEY})) for data in parts]
         assert found == [structs.replace(mine, link=link)]
-    assert former.out({"eth9": datagrams["eth9"]}) == {}, (
+    assert former.outgoing({"eth9": datagrams["eth9"]}) == {}, (
         "a frame for the new endpoints only must not be sent to the former ones"
     )
 
@@ -99,7 +99,7 @@ def test_frames_received_on_former_endpoints(former: Former, interface: str, lin
     peer = lab.scripted_peer("b")
     peer.ring = Keyring(1, {1: OTHER_KEY})
     core = lab.node.config
-    taken = former.taken(Datagram(peer.sealed(link=link), interface, 5), core)
+    taken = former.incoming(Datagram(peer.sealed(link=link), interface, 5), core)
     assert taken is not None
     assert (taken.interface, taken.at_ms) == (VirtualLink(interface, 7), 5)
     beat = wire.unseal(taken.data, core.cluster_id, core.keyring)
@@ -110,7 +110,7 @@ def test_frames_received_on_former_endpoints(former: Former, interface: str, lin
 def test_forged_frame_on_a_former_endpoint_is_dropped(former: Former) -> None:
     lab = Lab(staged(former))
     data = lab.scripted_peer("b").sealed()
-    assert former.taken(Datagram(data, "eth0", 5), lab.node.config) is None, (
+    assert former.incoming(Datagram(data, "eth0", 5), lab.node.config) is None, (
         "a frame that is sealed with the new key must not be accepted over the former endpoints"
     )
-    assert former.taken(Datagram(b"short", "eth0", 5), lab.node.config) is None
+    assert former.incoming(Datagram(b"short", "eth0", 5), lab.node.config) is None
