@@ -36,7 +36,7 @@ def test_names() -> None:
 )
 def test_short_names(node: str, short: str) -> None:
     assert names.short(node) == short
-    assert len(short) <= names.LABEL_VALUE_MAX
+    assert len(short) <= 63
 
 
 def test_short_names_are_valid_labels() -> None:

@@ -188,7 +188,7 @@ def test_stored_resource_is_a_valid_manifest() -> None:
 @pytest.mark.parametrize("path", sorted((ROOT / "examples").glob("*.yaml")), ids=lambda p: p.name)
 def test_examples_are_valid(path: object) -> None:
     found = manifest_file.read(path.read_text())  # type: ignore[attr-defined]
-    assert node_config_render.members(found.cluster.spec)[:2] == ("node1", "node2")
+    assert found.cluster.spec.members[:2] == ("node1", "node2")
 
 
 def test_seed_manifest_has_the_documented_values() -> None:

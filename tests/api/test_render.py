@@ -126,7 +126,7 @@ def test_failback_delay_of_zero_is_omitted() -> None:
 
 
 def test_config_lists_all_members() -> None:
-    everyone = node_config_render.members(cluster().spec)
+    everyone = cluster().spec.members
     assert everyone == ("node1", "node2", "node3")
     assert {node_config_render.render(cluster(), node).members for node in everyone} == {everyone}
 

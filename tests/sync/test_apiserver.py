@@ -66,7 +66,7 @@ class Operator:
         """Write the ConfigMaps for the resource's present generation, and change the key if `fill` is another one."""
         found = self.show()
         model = VyosCluster.model_validate(found)
-        for node in nodes or node_config_render.members(model.spec):
+        for node in nodes or model.spec.members:
             self.apply(self._owned(found, fakes.config_map(node_config_render.render(model, node))))
         self._fill = fill
         return found

@@ -349,7 +349,7 @@ class GroupStatus(GroupReport, frozen=True, kw_only=True):
     resources: tuple[str, ...]
     """The configured addresses, then the host services."""
     objects: tuple[str, ...] = ()
-    """The configured routes and rules."""
+    """The configured virtual MAC addresses, routes and rules."""
     monitors: dict[str, bool | None]
     """Whether this node reaches each monitor; None while undecided."""
     checks: dict[str, CheckStatus] = {}

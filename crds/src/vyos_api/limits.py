@@ -38,7 +38,7 @@ CHECKS = 8
 """Checks of one group in a spec."""
 CHECK_NAME = 63
 CHECK_INTERVAL_LEAST, CHECK_INTERVAL_MOST = "100ms", "1h"
-CHECK_TIMEOUT_MOST = "30s"
+CHECK_TIMEOUT_LEAST, CHECK_TIMEOUT_MOST = "10ms", "30s"
 CHECK_RUNS = 100
 """Runs in a row after which a check fails or passes again."""
 GROUP_CHECKS = 14

@@ -7,6 +7,8 @@ from __future__ import annotations
 
 import hashlib
 
+from vyos_api import limits
+
 GROUP = "cluster.vyos.io"
 VERSION = "v1alpha1"
 KIND = "VyosCluster"
@@ -38,6 +40,9 @@ ANNOTATION_ADDRESS = f"{GROUP}/address"
 
 FILE_UID = "file"
 """The UID of a cluster that was read from a file, and not from Kubernetes."""
+AGENT_LABELS = {"app.kubernetes.io/part-of": "vyos-cluster", "app.kubernetes.io/component": "agent"}
+AGENT_SELECTOR = ",".join(f"{key}={value}" for key, value in AGENT_LABELS.items())
+"""The labels of the agents' pods that do not depend on the name of the Helm release, and a label selector for them."""
 LABEL_HEARTBEAT = f"{GROUP}/heartbeat"
 """Label of a Node and of agents' pods. With the value "static", the heartbeat daemon runs in a static pod."""
 
@@ -55,16 +60,14 @@ OPERATOR_MANAGER = "vyos-cluster-operator"
 LEASE_MANAGER = "vyos-cluster-witness"
 """Field manager with which agents write the holder of a Lease."""
 
-LABEL_VALUE_MAX = 63
-"""Maximum length of a label value in Kubernetes (a DNS label, RFC 1123)."""
 SHORT_HEAD = 52
 SHORT_HASH = 10
-"""52 characters, '-' and 10 hex digits have LABEL_VALUE_MAX characters."""
+"""52 characters, '-' and 10 hex digits have limits.LABEL_VALUE characters."""
 
 
 def short(node: str) -> str:
     """Return a node's name, shortened to its beginning and a hash if it exceeds the 63 characters of a label value."""
-    if len(node) <= LABEL_VALUE_MAX:
+    if len(node) <= limits.LABEL_VALUE:
         return node
     digest = hashlib.sha256(node.encode()).hexdigest()[:SHORT_HASH]
     return f"{node[:SHORT_HEAD].rstrip('.-')}-{digest}"

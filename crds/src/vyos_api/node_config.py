@@ -52,6 +52,8 @@ name."""
 Mac = Annotated[str, Meta(pattern="^[0-9a-f]{2}(:[0-9a-f]{2}){5}$")]
 VRRP_MACS = {4: "00:00:5e:00:01:", 6: "00:00:5e:00:02:"}
 """The MAC addresses of VRRP by IP version, without the VRID (RFC 9568 section 7.3)."""
+MACVLAN_TEXT = "virtual MAC"
+"""How the text of a macvlan begins. A deviation has only this text to tell a macvlan from a route or a rule."""
 NAME_BYTES = 15
 """IFNAMSIZ without its NUL: a longer name of an interface can only be an alternative one."""
 
@@ -82,7 +84,7 @@ class Macvlan:
     @property
     def text(self) -> str:
         """The macvlan in messages."""
-        return f"virtual MAC {self.mac} on {self.name}"
+        return f"{MACVLAN_TEXT} {self.mac} on {self.name}"
 
 
 @dataclasses.dataclass(frozen=True, slots=True, order=True)
@@ -338,7 +340,7 @@ class Group(msgspec.Struct, frozen=True, rename="camel"):
 
 def object_texts(addresses: Iterable[Address], objects: Iterable[KernelObject]) -> tuple[str, ...]:
     """Return the virtual MAC addresses, routes and rules of a group, for people."""
-    macs = (a.macvlan.text if a.macvlan else f"virtual MAC {a.mac}" for a in addresses if a.mac)
+    macs = (a.macvlan.text if a.macvlan else f"{MACVLAN_TEXT} {a.mac}" for a in addresses if a.mac)
     return (*dict.fromkeys(macs), *(found.text for found in objects))
 
 

@@ -12,13 +12,8 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 import msgspec
 
 from vyos_api import host_units, limits, node_config, placement
-from vyos_api.models import health_checks, services, unicast, v1alpha1
+from vyos_api.models import health_checks, unicast, v1alpha1
 from vyos_api.node_config import KernelObject, NodeConfig
-
-
-def members(spec: v1alpha1.Spec) -> tuple[str, ...]:
-    """Return all members of the cluster, sorted."""
-    return tuple(sorted({m for g in spec.groups for m in g.members}))
 
 
 def render(
@@ -38,8 +33,8 @@ def render(
     the listed members.
     """
     spec, metadata = placement.ordered(cluster).spec, cluster.metadata
-    if node not in members(spec) and node not in departing:
-        raise ValueError(f"{node} is not a member of {metadata.name} (members: {', '.join(members(spec))})")
+    if node not in spec.members and node not in departing:
+        raise ValueError(f"{node} is not a member of {metadata.name} (members: {', '.join(spec.members)})")
     if not metadata.uid or metadata.generation < 1:
         raise ValueError(f"{metadata.name} has no uid or generation yet")
     objects = list(spec.kernel_objects())
@@ -68,7 +63,7 @@ def render(
         fence=spec.effective_fence,
         quorum=spec.quorum,
         conflict_policy=spec.conflict_policy,
-        nodes=_nodes(spec, (*members(spec), *departing), addresses or {}) if spec.unicast else {},
+        nodes=_nodes(spec, (*spec.members, *departing), addresses or {}) if spec.unicast else {},
         unicast_addresses=unicast.by_interface(spec.unicast_addresses),
         standby=spec.on_cordon == "Standby" and node in cordoned,
         namespaces={g.name: g.namespace_selector.rendered() for g in spec.groups if g.namespace_selector is not None},
@@ -79,7 +74,7 @@ def _nodes(
     spec: v1alpha1.Spec, names: Iterable[str], addresses: Mapping[str, Sequence[str]]
 ) -> dict[str, tuple[str, ...]]:
     """Return the addresses of these nodes, without shared addresses that Kubernetes reports as node addresses."""
-    shared = {address.ip for group in spec.groups for address in group.addresses}
+    shared = spec.shared_ips
     found = {name: tuple(a for a in addresses.get(name, ()) if a not in shared) for name in names}
     return {name: own[: limits.NODE_ADDRESSES] for name, own in found.items() if own}
 
@@ -87,15 +82,13 @@ def _nodes(
 def _group(
     cluster: str, spec: v1alpha1.Spec, group: v1alpha1.Group, objects: Iterable[KernelObject]
 ) -> node_config.Group:
-    found = [services.parse(text) for text in group.services]
-    delay = spec.dead_interval if group.failback_delay is None else group.failback_delay
     return node_config.Group(
         name=group.name,
         members=group.members,
         auto_failback=group.auto_failback,
-        failback_delay_ms=delay.ms,
+        failback_delay_ms=spec.failback_delay_ms(group),
         addresses=group.rendered_addresses(cluster),
-        units=tuple(s.name for s in found if isinstance(s, services.Unit)),
+        units=group.units,
         monitors=group.monitors,
         maintenance=group.maintenance,
         checks=tuple(_check(check) for check in group.checks),

@@ -312,7 +312,7 @@ class DeviationKind(enum.StrEnum):
     QUORUM = "Quorum"
     """This member has too few votes to own a group."""
     ADDRESS = "Address"
-    """This member cannot add a shared address."""
+    """This member cannot add a shared address. The state is usually an AddressProblem."""
     ROUTING = "Routing"
     """This member cannot add a route, a rule or a virtual MAC address."""
     CONNECTIONS = "Connections"
@@ -331,6 +331,17 @@ class DeviationKind(enum.StrEnum):
     """Something weakens the daemon as a whole. The state is a DegradedReason."""
     CONFIGURATION = "Configuration"
     """The agent refuses a configuration."""
+
+
+class AddressProblem(enum.StrEnum):
+    """The state of a deviation of the kind Address. It has another state if the kernel refuses the address."""
+
+    NO_INTERFACE = "NoInterface"
+    """The address names no interface, and no interface of the member is in its subnet."""
+    OCCUPIED = "Occupied"
+    """The node's administrator has configured the address permanently."""
+    IN_USE = "InUse"
+    """Another host on the LAN has the address, so the group's owner does not add it."""
 
 
 class Reason(enum.StrEnum):

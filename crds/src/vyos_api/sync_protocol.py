@@ -33,7 +33,7 @@ class GroupOrder(msgspec.Struct, frozen=True):
     addresses: tuple[str, ...]
     networks: tuple[str, ...] = ()
     members: tuple[str, ...] = ()
-    """None unless the group has connection sync, and this node is a member of it."""
+    """Empty unless the group has connection sync, and this node is a member of it."""
     owner: str | None = None
     epoch: int = 0
     paths: tuple[Path, ...] = ()

@@ -83,14 +83,13 @@ def static_pod(
 ) -> None:
     """Print the pod for the kubelet's directory /etc/kubernetes/manifests. Exit codes: 0, or 2 for wrong usage."""
     mounts = {"run": RUN, "state": STATE, "config": CONFIG, **({"dbus": "/run/dbus"} if host_services else {})}
-    labels = {"app.kubernetes.io/part-of": "vyos-cluster", "app.kubernetes.io/component": "agent"}
     pod = {
         "apiVersion": "v1",
         "kind": "Pod",
         "metadata": {
             "name": "vyos-cluster-heartbeat",
             "namespace": namespace,
-            "labels": labels | {names.LABEL_HEARTBEAT: "static"},
+            "labels": names.AGENT_LABELS | {names.LABEL_HEARTBEAT: "static"},
         },
         "spec": {
             "hostNetwork": True,

@@ -16,14 +16,13 @@ from typing import TypeVar
 import msgspec
 
 from vyos_agent import control_client
+from vyos_api import names
 from vyos_api.control_protocol import Answer, ReportAnswer, ReportRequest, Request
 from vyos_cluster.connect.kubectl import Kubectl, KubectlError
 from vyos_cluster.connect.target import Selection, select
 from vyos_cluster.output.diagnostics import CommandError
 from vyos_cluster.views import from_resource
 
-SELECTOR = "app.kubernetes.io/part-of=vyos-cluster,app.kubernetes.io/component=agent"
-"""Labels of the agents' pods, which do not depend on the name of the Helm release."""
 CONTAINER = "heartbeat"
 PROGRAM = ("python3", "-I", "-m", "vyos_agent.control_client")
 SOCKET = "--control="
@@ -102,7 +101,7 @@ def ask(where: Path | AgentPod, request: Request, kind: type[A]) -> A:
 def of_node(kubectl: Kubectl, node: str) -> AgentPod:
     """Return the agent of a node. Raises KubectlError."""
     namespace = kubectl.namespace
-    where = (f"--namespace={namespace}", f"--selector={SELECTOR}", f"--field-selector=spec.nodeName={node}")
+    where = (f"--namespace={namespace}", f"--selector={names.AGENT_SELECTOR}", f"--field-selector=spec.nodeName={node}")
     pods = kubectl.get("pods", *where)["items"]
     living = [p for p in pods if "deletionTimestamp" not in p["metadata"] and p["status"].get("phase") == "Running"]
     for pod, container in ((p, c) for p in living for c in p["spec"]["containers"]):

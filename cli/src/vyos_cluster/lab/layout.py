@@ -16,7 +16,7 @@ from typing import Any
 from vyos_api.manifests import manifest_file, yaml_writer
 from vyos_api.models import services
 from vyos_api.models.v1alpha1 import Group, Spec
-from vyos_api.node_config import Address
+from vyos_api.node_config import NAME_BYTES, Address
 from vyos_cluster.output.diagnostics import CommandError
 
 FAST: dict[str, object] = {
@@ -26,8 +26,6 @@ FAST: dict[str, object] = {
     "initDeadInterval": "5s",
 }
 """The intervals of examples/demo.yaml."""
-NAME_MAX = 15
-"""Maximum length of an interface name (IFNAMSIZ without the terminating NUL)."""
 SPARE = "10.254.{}.0/24"
 """Subnet of an interface that has no IPv4 shared address, because IPv4 multicast needs a source address."""
 OBJECT = "lab"
@@ -61,7 +59,6 @@ class Side:
 class Layout:
     """Everything that a lab consists of."""
 
-    cluster: str
     routers: tuple[str, ...]
     lans: tuple[Lan, ...]
     addresses: dict[str, str]
@@ -97,8 +94,10 @@ def plan(text: str, *, fast: bool = False) -> Layout:
     held = [(group, address) for group in spec.groups for address in _addresses(group)]
     names = tuple(dict.fromkeys([*spec.interfaces, *(a.interface for _, a in held if a.interface)]))
     for name in names:
-        if len(name) > NAME_MAX or name == "lo":
-            raise CommandError(f"interface {name}: a lab needs a name of at most {NAME_MAX} characters that is not lo")
+        if len(name) > NAME_BYTES or name == "lo":
+            raise CommandError(
+                f"interface {name}: a lab needs a name of at most {NAME_BYTES} characters that is not lo"
+            )
     taken = {ipaddress.ip_address(a.ip) for _, a in held} | {
         ipaddress.ip_address(m) for g in spec.groups for m in g.monitors
     }
@@ -120,7 +119,6 @@ def plan(text: str, *, fast: bool = False) -> Layout:
             notes.append(f"monitor {monitor} lies in no subnet of the lab, so no router reaches it")
     dead_ms = 3000 if fast else spec.dead_interval.ms
     return Layout(
-        cluster=found.cluster.metadata.name,
         routers=routers,
         lans=tuple(lans),
         addresses={address.ip: group.name for group, address in held},
@@ -136,13 +134,12 @@ def plan(text: str, *, fast: bool = False) -> Layout:
 
 
 def _gateway(spec: Spec, default_interface: str, taken: Collection[object]) -> tuple[Side, Side] | None:
+    """Return `Layout.gateway`. A side's host has the `via` of a route if possible, so that the route works."""
     for group in (group for group in spec.groups if group.connection_sync is not None):
         sides: dict[str, Side] = {}
         for address in (a for a in group.addresses if ":" not in a.ip):
-            name, network = (
-                address.interface or default_interface,
-                ipaddress.IPv4Network((address.ip, address.prefix), strict=False),
-            )
+            name = address.interface or default_interface
+            network = ipaddress.IPv4Network((address.ip, address.prefix), strict=False)
             routers = [ipaddress.IPv4Address(r.via) for r in group.routes if r.via and ":" not in r.via]
             free = (ip for ip in itertools.chain(routers, network.hosts()) if ip in network and ip not in taken)
             if (host := next(free, None)) is not None:
@@ -153,11 +150,10 @@ def _gateway(spec: Spec, default_interface: str, taken: Collection[object]) -> t
     return None
 
 
-def _addresses(group: Group) -> list[Address]:
-    found = list(group.addresses)
-    if not found:
+def _addresses(group: Group) -> tuple[Address, ...]:
+    if not group.addresses:
         raise CommandError(f"group {group.name}: has host services only, and a lab has none; add an address")
-    return found
+    return group.addresses
 
 
 def _units(spec: Spec) -> Iterator[str]:

@@ -83,18 +83,17 @@ def of_spec(spec: Spec, gap_ms: int | None = None) -> Iterator[Advice]:
 def _family(spec: Spec) -> Iterator[Advice]:
     """Advise against an IPv4 multicast group if heartbeat interfaces have only IPv6 shared addresses, or vice versa."""
     group = ipaddress.ip_address(spec.mcast_group)
-    lacking, shown = f"IPv{group.version}", 10 - group.version
+    lacking, other = f"IPv{group.version}", 6 if group.version == 4 else 4
     found: dict[str | None, set[int]] = {}
-    for text in (text for group_ in spec.groups for text in group_.services):
-        if isinstance(address := services.parse(text), Address):
-            found.setdefault(address.interface, set()).add(ipaddress.ip_address(address.ip).version)
-    if spec.unicast or spec.unicast_addresses or any(found.get(name) != {shown} for name in spec.interfaces):
+    for address in (address for each in spec.groups for address in each.addresses):
+        found.setdefault(address.interface, set()).add(ipaddress.ip_address(address.ip).version)
+    if spec.unicast or spec.unicast_addresses or any(found.get(name) != {other} for name in spec.interfaces):
         return
     names = ", ".join(spec.interfaces)
     text = (
-        f"{group} is {lacking}, and all addresses on {names} are IPv{shown}: an interface without an {lacking} address "
-        f"of its own carries no heartbeats then, and no group gets a first owner; name an IPv{shown} group (such as "
-        f"{_EXAMPLES[shown]}), or see to it that {names} has an {lacking} address on each member"
+        f"{group} is {lacking}, and all addresses on {names} are IPv{other}: an interface without an {lacking} address "
+        f"of its own carries no heartbeats then, and no group gets a first owner; name an IPv{other} group (such as "
+        f"{_EXAMPLES[other]}), or see to it that {names} has an {lacking} address on each member"
     )
     yield Advice("spec.mcastGroup", AdviceRule.MCAST_FAMILY, text)
 
@@ -116,7 +115,10 @@ def _dead_interval(spec: Spec, gap_ms: int | None) -> Iterator[Advice]:
         what, least_ms = (
             ("is too short: after a kill or freeze of the owner's agent, two", lease_timing.min_dead_ms(keepalive_ms))
             if lost < 0
-            else ("tolerates no lost frame: if one is lost before the owner's agent dies, two", _first_ms(keepalive_ms))
+            else (
+                "tolerates no lost frame: if one is lost before the owner's agent dies, two",
+                _tolerant_ms(keepalive_ms),
+            )
         )
         text = f"{what} routers may hold an address for a moment; {_longer(least_ms)}, or set fence: Nftables"
         yield Advice(at, AdviceRule.PROMISE, f"{said} {text}")
@@ -154,7 +156,7 @@ def _longer(least_ms: int) -> str:
     return f"as it must be less than {DEAD_UNDER_MS}, send more often (keepaliveInterval) or improve the network"
 
 
-def _first_ms(keepalive_ms: int) -> int:
+def _tolerant_ms(keepalive_ms: int) -> int:
     """Return the shortest dead interval that tolerates one lost frame."""
     dead_ms = lease_timing.min_dead_ms(keepalive_ms)
     while lease_timing.lost_frames(dead_ms=dead_ms, keepalive_ms=keepalive_ms) < 1:
@@ -163,9 +165,8 @@ def _first_ms(keepalive_ms: int) -> int:
 
 
 def _group(at: str, group: Group) -> Iterator[Advice]:
-    for interface in sorted(
-        {a.interface for a in group.rendered_addresses("") if a.interface and not str(a.device).startswith(a.interface)}
-    ):
+    macvlans = filter(None, (address.macvlan for address in group.rendered_addresses(cluster="")))
+    for interface in sorted({each.interface for each in macvlans if not each.name.startswith(each.interface)}):
         text = f"the macvlan's name loses the beginning of {interface}, so firewall rules for {interface}* miss it"
         yield Advice(f"{at}.virtualMAC", AdviceRule.MACVLAN_NAME, f"{text}; match the link group, or shorten the name")
     if len(group.monitors) == 1:
@@ -190,9 +191,8 @@ def _owner_only(at: str, group: Group) -> Iterator[Advice]:
         if any(subnet.num_addresses <= 4 and ipaddress.ip_address(text) in subnet for subnet in subnets):
             why = f"the subnet of {text} has no room for the members' own addresses, so only the owner can test it"
             yield Advice(f"{at}.monitors[{j}]", AdviceRule.OWNER_ONLY, f"{why}; use a check of the kind link")
-    units = {found.name for text in group.services if isinstance(found := services.parse(text), services.Unit)}
     for j, check in enumerate(group.checks):
-        if check.unit is not None and check.when == "Always" and host_units.full_name(check.unit.name) in units:
+        if check.unit is not None and check.when == "Always" and host_units.full_name(check.unit.name) in group.units:
             why = f"{check.unit.name} runs only on the owner, so this check fails on every standby"
             yield Advice(f"{at}.checks[{j}]", AdviceRule.OWNER_ONLY, f"{why}; remove it: a host service is watched")
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from vyos_api.control_protocol import CandidateReport, ClusterStatus, GroupStatus, StatusAnswer
-from vyos_api.states_and_reasons import DeviationKind, Liveness, State
+from vyos_api.states_and_reasons import AddressProblem, DeviationKind, Liveness, State
 from vyos_cluster.views import member_votes
 from vyos_cluster.views.group_view import IN_MAINTENANCE, LISTENS, SILENT, GroupView, Member, Presence
 
@@ -39,7 +39,7 @@ def _group(node: str, cluster: ClusterStatus, group: GroupStatus) -> GroupView:
         for rank, name in enumerate(group.members)
     )
     ips = {text.partition("/")[0] for text in group.resources}
-    in_use = [d for d in cluster.deviations if (d.kind, d.state) == (DeviationKind.ADDRESS, "InUse")]
+    in_use = [d for d in cluster.deviations if (d.kind, d.state) == (DeviationKind.ADDRESS, AddressProblem.IN_USE)]
     return GroupView(
         cluster=cluster.cluster,
         name=group.name,

@@ -8,17 +8,16 @@ from __future__ import annotations
 
 import dataclasses
 import ipaddress
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 
 from vyos_api import placement, service_checks
 from vyos_api.control_protocol import CheckStatus, ConnectionCounts, Votes
 from vyos_api.member_liveness import Death, deaths, living, milliseconds
-from vyos_api.models import services
 from vyos_api.models.status import Condition, Deviation, GroupStatus, NodeStatus
 from vyos_api.models.v1alpha1 import Group as GroupSpec
 from vyos_api.models.v1alpha1 import VyosCluster
-from vyos_api.node_config import OBJECTS_CHECK, Address, object_texts
-from vyos_api.states_and_reasons import OWNING, DeviationKind, Liveness, Serving, State
+from vyos_api.node_config import OBJECTS_CHECK, object_texts
+from vyos_api.states_and_reasons import OWNING, AddressProblem, DeviationKind, Liveness, Serving, State
 from vyos_cluster.views.from_daemon import UNIT
 from vyos_cluster.views.group_view import FLUX, IN_MAINTENANCE, LISTENS, SILENT, GroupView, Member, Presence
 
@@ -41,7 +40,7 @@ HEALTHY = {
 """The status of each condition in a healthy cluster."""
 BLOCKING: Mapping[str, tuple[str, ...]] = {
     DeviationKind.INTERFACE: ("Down", "Missing"),
-    DeviationKind.ADDRESS: ("NoInterface", "Occupied"),
+    DeviationKind.ADDRESS: (AddressProblem.NO_INTERFACE, AddressProblem.OCCUPIED),
     DeviationKind.SERVICE: (Serving.FAILED, Serving.ABSENT),
 }
 """States of deviations that prevent a member from being a candidate of the affected groups."""
@@ -156,7 +155,7 @@ class ReportedGroup:
                 DeviationKind.SERVICE: d.group == self.spec.name,
             }
             if d.state in BLOCKING.get(d.kind, ()) and concerned.get(d.kind):
-                found.append(d.text if d.state == "Occupied" else f"{d.kind} {d.text} is {d.state}")
+                found.append(d.text if d.state == AddressProblem.OCCUPIED else f"{d.kind} {d.text} is {d.state}")
         return found
 
     @property
@@ -172,12 +171,11 @@ class ReportedGroup:
             return ()
         reported = [(m, d) for m in self.living for d in _deviations(self.entries[m])]
         addresses = _places(self.spec)[1]
-        taken = [
+        found = [
             f"{m}: {d.text}"
             for m, d in reported
-            if (d.kind, d.state) == (DeviationKind.ADDRESS, "Occupied") and d.name in addresses
+            if (d.kind, d.state) == (DeviationKind.ADDRESS, AddressProblem.OCCUPIED) and d.name in addresses
         ]
-        found = list(taken)
         for kind in (DeviationKind.HEARTBEAT, DeviationKind.QUORUM):
             blocked = [(m, d.text) for m, d in reported if d.kind == kind]
             if {m for m, _ in blocked} >= set(self.living):
@@ -189,7 +187,7 @@ class ReportedGroup:
         """The addresses that the owner does not add, because another host has them."""
         reported = _deviations(self.entries.get(self.owner or ""))
         addresses = _places(self.spec)[1]
-        found = [d for d in reported if (d.kind, d.state) == (DeviationKind.ADDRESS, "InUse")]
+        found = [d for d in reported if (d.kind, d.state) == (DeviationKind.ADDRESS, AddressProblem.IN_USE)]
         return [d.text for d in found if d.name in addresses]
 
     def group(self) -> GroupView:
@@ -197,7 +195,6 @@ class ReportedGroup:
         owner, me, record = self.owner, self.node, self.record
         claim = record if record is not None and record.owner == owner else None
         members = tuple(map(self._member, self.spec.members))
-        delay = self.cluster.spec.dead_interval if self.spec.failback_delay is None else self.spec.failback_delay
         asked = me or owner
         failed = self.failed_checks(asked) if asked else {}
         checked = asked is not None and self.has_results(asked, DeviationKind.CHECK)
@@ -210,14 +207,14 @@ class ReportedGroup:
             reason=claim.reason if claim and me is None else None,
             members=members,
             ranking=_ranking(members),
-            resources=tuple(_resources(self.spec)),
+            resources=(*(a.text for a in self.spec.addresses), *(u.removesuffix(UNIT) for u in self.spec.units)),
             monitors={text: self._reached(asked, text) for text in self.spec.monitors},
             checks={
                 name: CheckStatus(False if name in failed else True if checked else None, failed.get(name, ""))
                 for name in self.checks
             },
             in_use=tuple(self.in_use),
-            failback_ms=delay.ms if self.spec.auto_failback else None,
+            failback_ms=self.cluster.spec.failback_delay_ms(self.spec) if self.spec.auto_failback else None,
             waits=self.waits,
             votes=self.votes,
             recorded=record.owner if record else None,
@@ -305,16 +302,9 @@ def _deviations(entry: NodeStatus | None) -> tuple[Deviation, ...]:
     return tuple((entry and entry.deviations) or ())
 
 
-def _resources(spec: GroupSpec) -> Iterator[str]:
-    """Yield the resources in the order of the report: addresses first."""
-    found = [services.parse(text) for text in spec.services]
-    yield from (s.text for s in found if isinstance(s, Address))
-    yield from (s.name.removesuffix(UNIT) for s in found if not isinstance(s, Address))
-
-
 def _places(spec: GroupSpec) -> tuple[frozenset[str], frozenset[str]]:
     """Return the interfaces in the group's addresses, and the addresses as deviations name them."""
-    found = [s for text in spec.services if isinstance(s := services.parse(text), Address)]
+    found = spec.addresses
     return (
         frozenset(s.interface for s in found if s.interface),
         frozenset(name for s in found for name in (s.text, f"{s.ip}/{s.prefix}")),

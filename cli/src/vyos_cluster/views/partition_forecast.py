@@ -9,7 +9,7 @@ from __future__ import annotations
 import dataclasses
 from collections.abc import Collection, Iterable
 
-from vyos_api import node_config_render, placement
+from vyos_api import placement
 from vyos_api.lease_timing import has_witness, votes_needed
 from vyos_api.models.v1alpha1 import Group, Spec, VyosCluster
 from vyos_cluster.views import failover_forecast
@@ -46,7 +46,7 @@ class Partition:
 def of_manifest(clusters: Iterable[VyosCluster], cut: Collection[str]) -> list[Partition]:
     """Return the forecast for every group if these nodes hear only each other. Raises CommandError."""
     ordered = [placement.ordered(cluster) for cluster in clusters]
-    known = {member for cluster in ordered for member in node_config_render.members(cluster.spec)}
+    known = {member for cluster in ordered for member in cluster.spec.members}
     for node in cut:
         failover_forecast.check(node, known, "in this file")
     return [
@@ -57,7 +57,7 @@ def of_manifest(clusters: Iterable[VyosCluster], cut: Collection[str]) -> list[P
 
 
 def _sides(spec: Spec, group: Group, cut: Collection[str]) -> tuple[Side, ...]:
-    members = node_config_render.members(spec)
+    members = spec.members
     able = [member for member in group.members if member not in group.maintenance]
     witness = has_witness(spec.quorum, len(members))
     needed = 0 if spec.quorum == "None" else votes_needed(len(members), witness=witness)

@@ -14,11 +14,11 @@ from vyos_cluster.vrrp.grouping import Group
 from vyos_cluster.vrrp.hook_files import HookFiles
 from vyos_cluster.vrrp.model import Check, ConversionReport, free_name, valid_name
 
-INTERVAL_LEAST_MS, INTERVAL_MOST_MS, TIMEOUT_MOST_MS = map(
-    durations.parse_ms, (limits.CHECK_INTERVAL_LEAST, limits.CHECK_INTERVAL_MOST, limits.CHECK_TIMEOUT_MOST)
-)
-TIMEOUT_LEAST_MS = 10
+INTERVAL_MS = [durations.parse_ms(text) for text in (limits.CHECK_INTERVAL_LEAST, limits.CHECK_INTERVAL_MOST)]
+TIMEOUT_MS = [durations.parse_ms(text) for text in (limits.CHECK_TIMEOUT_LEAST, limits.CHECK_TIMEOUT_MOST)]
+"""The lowest and the highest value that the API accepts."""
 REPLACED = ("keepalived.service", "conntrackd.service")
+"""Units that no longer run after the migration."""
 
 
 def monitors(group: Group, shared: set[str], at: str, report: ConversionReport) -> dict[str, Any]:
@@ -153,11 +153,11 @@ def _test(name: str, check: Check, files: HookFiles, report: ConversionReport) -
 
 def _times(check: Check, report: ConversionReport) -> dict[str, Any]:
     found: dict[str, Any] = {}
-    for field, value, least, most, spell in (
-        ("interval", check.interval_ms, INTERVAL_LEAST_MS, INTERVAL_MOST_MS, timing.text),
-        ("timeout", check.timeout_ms, TIMEOUT_LEAST_MS, TIMEOUT_MOST_MS, timing.text),
-        ("fall", check.fall, 1, limits.CHECK_RUNS, int),
-        ("rise", check.rise, 1, limits.CHECK_RUNS, int),
+    for field, value, (least, most), spell in (
+        ("interval", check.interval_ms, INTERVAL_MS, timing.text),
+        ("timeout", check.timeout_ms, TIMEOUT_MS, timing.text),
+        ("fall", check.fall, (1, limits.CHECK_RUNS), int),
+        ("rise", check.rise, (1, limits.CHECK_RUNS), int),
     ):
         found[field] = spell(min(max(value, least), most))
         if not least <= value <= most:

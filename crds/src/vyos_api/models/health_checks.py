@@ -12,6 +12,7 @@ from vyos_api.node_config import COMMAND, HTTP_HOST, HTTP_PATH
 from vyos_api.schema.cel_rules import Rule
 from vyos_api.schema.durations import Duration
 from vyos_api.schema.field_types import (
+    PLAIN_NAME,
     ApiModel,
     DurationField,
     InterfaceName,
@@ -27,7 +28,7 @@ CheckName = Annotated[
     Field(min_length=1, max_length=limits.CHECK_NAME),
     Satisfies(
         matches(
-            r"^[a-zA-Z0-9]([-a-zA-Z0-9_]*[a-zA-Z0-9])?$",
+            PLAIN_NAME,
             "a check's name is letters, digits, '-' and '_', with a letter or digit at both ends",
         )
     ),
@@ -130,9 +131,9 @@ class Check(ApiModel):
         DurationField("interval", least=limits.CHECK_INTERVAL_LEAST, most=limits.CHECK_INTERVAL_MOST, many=True),
     ] = Duration(2_000, "2s")
     """Time between two runs, 100ms to 1h."""
-    timeout: Annotated[Duration, DurationField("timeout", least="10ms", most=limits.CHECK_TIMEOUT_MOST, many=True)] = (
-        Duration(1_000, "1s")
-    )
+    timeout: Annotated[
+        Duration, DurationField("timeout", least=limits.CHECK_TIMEOUT_LEAST, most=limits.CHECK_TIMEOUT_MOST, many=True)
+    ] = Duration(1_000, "1s")
     """Time after which a run counts as failed, 10ms to 30s."""
     fall: Annotated[int, Field(ge=1, le=limits.CHECK_RUNS)] = 3
     """Number of failed runs in a row after which the check fails."""

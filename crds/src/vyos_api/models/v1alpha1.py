@@ -91,7 +91,7 @@ _QUORUM_OF_TWO = Rule(
     message="Majority needs three members or more: of two, neither would own a group when the other is down. "
     "Use Witness",
     at=".quorum",
-    holds=lambda s: s.quorum != "Majority" or len({m for g in s.groups for m in g.members}) > 2,
+    holds=lambda s: s.quorum != "Majority" or len(s.members) > 2,
 )
 
 
@@ -210,6 +210,11 @@ class Group(ApiModel):
     def addresses(self) -> tuple[Address, ...]:
         """The addresses among the services."""
         return tuple(found for text in self.services if isinstance(found := services.parse(text), Address))
+
+    @property
+    def units(self) -> tuple[str, ...]:
+        """The full names of the systemd units among the services."""
+        return tuple(found.name for text in self.services if isinstance(found := services.parse(text), services.Unit))
 
     def mac(self, cluster: str, ip: str) -> str | None:
         """Return the virtual MAC address for an address or a network, if the group has one."""
@@ -334,9 +339,23 @@ class Spec(ApiModel):
         """`fence`, or its default, which depends on `quorum`."""
         return self.fence or ("None" if self.quorum == "None" else "Lifetime")
 
+    @property
+    def members(self) -> tuple[str, ...]:
+        """The members of all groups, sorted."""
+        return tuple(sorted({member for group in self.groups for member in group.members}))
+
+    @property
+    def shared_ips(self) -> frozenset[str]:
+        """The addresses of all groups in canonical spelling, without prefix length and interface."""
+        return frozenset(address.ip for group in self.groups for address in group.addresses)
+
+    def failback_delay_ms(self, group: Group) -> int:
+        """Return the `failbackDelay` of a group, or its default."""
+        return (self.dead_interval if group.failback_delay is None else group.failback_delay).ms
+
     @model_validator(mode="after")
     def _beyond_cel(self) -> Self:
-        members = {m for g in self.groups for m in g.members}
+        members = self.members
         if len(members) > limits.MEMBERS:
             message = f"at most {limits.MEMBERS} nodes can be members of a cluster, not {len(members)}"
             raise blame((("groups",), message))
@@ -346,8 +365,7 @@ class Spec(ApiModel):
                 how = f", or once on each interface if all are named: {services.FORM}" if is_link_local(what) else ""
                 raise blame((loc, f"{what} is already held by {seen[what]}; one cluster holds it once{how}"))
             seen[what] = validation_errors.path(("spec", *loc))
-        shared = {address.ip for group in self.groups for address in group.addresses}
-        for loc, message in unicast.problems(self.unicast_addresses, self.interfaces, members, shared):
+        for loc, message in unicast.problems(self.unicast_addresses, self.interfaces, members, self.shared_ips):
             raise blame((("unicastAddresses", *loc), message))
         return self
 
@@ -377,6 +395,7 @@ class Spec(ApiModel):
                 yield from (((i, "rules", j), each) for each in rule.rendered(next(places), versions))
 
     def _held(self) -> Iterator[tuple[tuple[int | str, ...], str]]:
+        """Yield the path of each service, and the name that only one service of a cluster may have."""
         found = [(i, j, services.parse(s)) for i, group in enumerate(self.groups) for j, s in enumerate(group.services)]
         anywhere = {s.ip for _, _, s in found if isinstance(s, Address) and s.interface is None}
         for i, j, service in found:
@@ -393,7 +412,7 @@ class Metadata(LenientModel):
     name: str
     """At most 63 lower-case letters, digits and '-', with no dot: it is a label and the first part of names."""
     uid: str = ""
-    """Set by the API server. It is the salt of the heartbeat key."""
+    """Set by the API server. A cluster that is deleted and created again gets another one."""
     generation: int = 0
     """Set by the API server. It counts the changes to the spec."""
 

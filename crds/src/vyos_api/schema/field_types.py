@@ -1,7 +1,7 @@
 """Base model and field types of the API, which apply the rules of `cel_rules` to pydantic models.
 
 Each type both validates values in Python and adds its rules to the JSON schema, from which `crd` generates the CRD.
-Only this module depends on how pydantic builds its schemas; the models in `v1alpha1` and `status` use the types.
+Only this module depends on how pydantic builds its schemas; those in `vyos_api.models` use the types.
 """
 
 from __future__ import annotations
@@ -37,7 +37,8 @@ BROKEN = "rule"
 """Type of the pydantic errors that come from a Rule. Their messages need no translation."""
 
 _NODE = f"^{names.DNS_SUBDOMAIN}$"
-_GROUP = r"^[a-zA-Z0-9]([-a-zA-Z0-9_]*[a-zA-Z0-9])?$"
+PLAIN_NAME = r"^[a-zA-Z0-9]([-a-zA-Z0-9_]*[a-zA-Z0-9])?$"
+"""The name of a group or of a check."""
 _DATA_KEY = r"^[-._a-zA-Z0-9]+$"
 _SITE_SCOPE = r"^[fF][fF][0-9a-fA-F][2-5]:"
 """RFC 4291 section 2.7: the fourth digit is the scope, and 5 is site-local. Linux sends nothing to scope 1."""
@@ -222,7 +223,9 @@ NodeName = Annotated[
 GroupName = Annotated[
     str,
     Field(min_length=1, max_length=limits.GROUP_NAME),
-    Satisfies(matches(_GROUP, "a group's name is letters, digits, '-' and '_', with a letter or digit at both ends")),
+    Satisfies(
+        matches(PLAIN_NAME, "a group's name is letters, digits, '-' and '_', with a letter or digit at both ends")
+    ),
 ]
 
 SecretName = Annotated[

@@ -48,20 +48,14 @@ CONFIG_MAPS = ResourceKind("v1", "ConfigMap", "configmaps", namespaced=True, lab
 SECRETS = ResourceKind("v1", "Secret", "secrets", namespaced=True, field_selector="type!=helm.sh/release.v1")
 """Secrets, except Helm's releases, which can have a megabyte each."""
 LEASES = ResourceKind("coordination.k8s.io/v1", "Lease", "leases", namespaced=True, label_selector=names.LABEL_CLUSTER)
-PODS = ResourceKind(
-    "v1",
-    "Pod",
-    "pods",
-    namespaced=True,
-    label_selector="app.kubernetes.io/part-of=vyos-cluster,app.kubernetes.io/component=agent",
-)
-"""The agents' pods, by the labels of the chart."""
+PODS = ResourceKind("v1", "Pod", "pods", namespaced=True, label_selector=names.AGENT_SELECTOR)
 SERVICES = ResourceKind("v1", "Service", "services", namespaced=True, field_selector="spec.type=LoadBalancer")
 NAMESPACES = ResourceKind("v1", "Namespace", "namespaces", namespaced=False)
 EVENTS = ResourceKind("events.k8s.io/v1", "Event", "events", namespaced=True)
 
 WATCHED = (CLUSTERS, NODES, CONFIG_MAPS, SECRETS, LEASES, PODS, SERVICES, NAMESPACES)
-WRITTEN = {kind.name: kind for kind in (CONFIG_MAPS, SECRETS, LEASES, EVENTS)}
+WRITTEN = {kind.name: kind for kind in (CONFIG_MAPS, SECRETS, LEASES)}
+"""The kinds of the objects in `Plan.apply`, by their `kind` field."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)

@@ -16,7 +16,7 @@ import msgspec
 from vyos_api import placement
 from vyos_api.models.v1alpha1 import Spec, VyosCluster, parse
 from vyos_api.node_config import NodeConfig
-from vyos_api.node_config_render import members, render
+from vyos_api.node_config_render import render
 from vyos_api.schema.validation_errors import InvalidObject
 from vyos_operator.spec import address_conflicts, service_checks
 from vyos_operator.spec.address_conflicts import AddressOnNode
@@ -46,7 +46,7 @@ class Rendering:
     @functools.cached_property
     def members(self) -> tuple[str, ...]:
         """The members in the spec; none if it is invalid."""
-        return members(self.cluster.spec) if self.cluster is not None else ()
+        return self.cluster.spec.members if self.cluster is not None else ()
 
     @functools.cached_property
     def _ordered(self) -> VyosCluster | None:

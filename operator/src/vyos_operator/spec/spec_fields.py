@@ -1,4 +1,4 @@
-"""Paths of the fields of a spec that name a member, an interface, an address or a monitor, for messages. Pure."""
+"""Paths of the fields of a spec that a deviation or a finding is about, for messages. Pure."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from vyos_api.models import services
 from vyos_api.models.services import Unit
 from vyos_api.models.v1alpha1 import Spec
-from vyos_api.node_config import Address, is_link_local
+from vyos_api.node_config import MACVLAN_TEXT, Address, is_link_local
 from vyos_api.schema import cel_rules
 from vyos_operator.status import wording
 
@@ -82,7 +82,7 @@ def check(spec: Spec | None, group: str, name: str) -> str:
 
 def kernel_object(spec: Spec | None, group: str, text: str) -> str:
     """Return the path of a kernel object of a group, given by its text; spec.groups if there is none."""
-    if spec is not None and text.startswith("virtual MAC"):
+    if spec is not None and text.startswith(MACVLAN_TEXT):
         return next(
             (f"spec.groups[{i}].virtualMAC" for i, g in enumerate(spec.groups) if g.name == group), "spec.groups"
         )

@@ -13,7 +13,6 @@ from collections.abc import Collection
 from vyos_api.models.status import Status
 from vyos_api.models.v1alpha1 import Spec, VyosCluster
 from vyos_api.node_config import NodeConfig
-from vyos_api.node_config_render import members
 from vyos_api.states_and_reasons import AcceptedReason
 from vyos_operator import departures, key_rotation
 from vyos_operator.observed import Finding, World
@@ -132,7 +131,7 @@ def nodes_with_shared_addresses(world: World, spec: Spec) -> Finding | None:
 
 def unknown_nodes(world: World, spec: Spec) -> Finding | None:
     """Find members that are not Nodes of this Kubernetes cluster."""
-    unknown = [member for member in members(spec) if member not in world.nodes]
+    unknown = [member for member in spec.members if member not in world.nodes]
     if not unknown:
         return None
     message = (
@@ -144,7 +143,7 @@ def unknown_nodes(world: World, spec: Spec) -> Finding | None:
 
 def nodes_without_agent(world: World, spec: Spec, reported: Collection[str]) -> Finding | None:
     """Find members without an agent that have never reported. A member that loses its agent later is Degraded."""
-    absent = agent_pods.absences(members(spec), world)
+    absent = agent_pods.absences(spec.members, world)
     podless = (agent_pods.NO_POD, agent_pods.NO_DAEMON_SET)
     bare = [member for member, absence in absent.items() if absence in podless and member not in reported]
     if not bare:

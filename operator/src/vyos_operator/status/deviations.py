@@ -10,15 +10,20 @@ from vyos_api.host_units import NOT_ALLOWED
 from vyos_api.models.status import Deviation, NodeStatus
 from vyos_api.models.v1alpha1 import Spec
 from vyos_api.node_config import Group
-from vyos_api.states_and_reasons import WITNESS_TEXTS, DegradedReason, DeviationKind, FailoverReason, VerifiedReason
+from vyos_api.states_and_reasons import (
+    WITNESS_TEXTS,
+    AddressProblem,
+    DegradedReason,
+    DeviationKind,
+    FailoverReason,
+    VerifiedReason,
+)
 from vyos_operator.spec import spec_fields
 from vyos_operator.status import wording
 
-OCCUPIED = (DeviationKind.ADDRESS, "Occupied")
-"""Kind and state: the node's administrator has configured a shared address permanently."""
-IN_USE = (DeviationKind.ADDRESS, "InUse")
-"""Kind and state: another host on the LAN has a shared address, so the group's owner does not add it."""
-
+OCCUPIED = (DeviationKind.ADDRESS, AddressProblem.OCCUPIED)
+IN_USE = (DeviationKind.ADDRESS, AddressProblem.IN_USE)
+"""Pairs of kind and state."""
 SYNC_NOT_RUNNING = "SyncNotRunning"
 REASONS: Mapping[str, DegradedReason] = {
     DeviationKind.HEARTBEAT: DegradedReason.NO_HEARTBEAT_LINK,
@@ -179,15 +184,15 @@ def _interface(found: Reported, members: str, spec: Spec | None) -> str:
 def _address(found: Reported, members: str, spec: Spec | None) -> str:
     text, state, holder = found.name, found.state, found.cause
     field = spec_fields.address(spec, text)
-    if state == "Occupied":
+    if state == AddressProblem.OCCUPIED:
         on = f"{holder} of {members}" if holder else members
         return f"{text.partition('/')[0]} is configured permanently on {on}: remove it there, or remove {field}."
-    if state == "InUse":
+    if state == AddressProblem.IN_USE:
         other = f"{holder} on the LAN" if holder else "another host on the LAN"
         taken = f"{text.partition('/')[0]} belongs to {other}"
         cure = f"if that is a member, repair the heartbeats; otherwise remove it there, or remove {field}"
         return f"{taken}, so {members} does not add it: {cure}."
-    if state == "NoInterface":
+    if state == AddressProblem.NO_INTERFACE:
         return f"No interface of {members} is in the subnet of {text}: add the interface's name to {field}."
     return f"{members} cannot add {text}: the log of the agent's heartbeat container there gives the reason."
 
