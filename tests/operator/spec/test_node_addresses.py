@@ -124,3 +124,14 @@ def test_virtual_mac_of_an_older_cluster_is_refused() -> None:
     assert message(done, "Accepted").startswith("spec.groups[0].virtualMAC: ")
     done = plan.plan_for(world(with_mac("edge", "10.0.0.2/24/eth1"), other_claims=older))
     assert conditions(done)["Accepted"][0] == "True"
+
+
+def test_new_node_reconciles_the_right_cluster_beside_one_with_a_virtual_mac() -> None:
+    marked: list[str] = []
+    store = Store(Settings("release", "agents"), marked.append)
+    for name, more in (("mac", {"services": ["10.0.0.1/24/eth0"], "virtualMAC": {}}), ("edge", {})):
+        body = cluster({**group(), **more})
+        store.put(resources.CLUSTERS, {**body, "metadata": {**body["metadata"], "name": name}})
+    marked.clear()
+    store.put(resources.NODES, node("node9", ("InternalIP", SHARED)))
+    assert marked == ["edge"]

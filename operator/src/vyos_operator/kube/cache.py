@@ -316,7 +316,7 @@ class Store:
             return
         used_addresses = _used_addresses([node for node in (before, after) if node is not None], api="")
         for name, known in list(self._known.items()):
-            if any(used_addresses.owner(place.address.partition("%")[0]) for place in known.requested):
+            if known.rendering.spec is not None and any(map(used_addresses.owner, known.rendering.spec.shared_ips)):
                 self._mark(name)
 
     def _mark_all(self, found: Iterable[str]) -> None:

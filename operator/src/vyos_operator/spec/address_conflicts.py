@@ -15,10 +15,11 @@ from vyos_api.node_config import NodeConfig
 
 
 class AddressOnNode(NamedTuple):
-    """An address on a node. A link-local address includes its interface, because it is unique only there."""
+    """An IP address or a virtual MAC address on a node."""
 
     node: str
     address: str
+    """`Address.scoped` or `Macvlan.text`. Both may include an interface, so this is only compared, and never parsed."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
