@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import json
 import re
 from pathlib import Path
@@ -14,7 +15,10 @@ from typer.testing import CliRunner, Result
 
 from api import cases, objects
 from sim.checks import bounds
+from vyos_agent.edge.config import standalone_config
+from vyos_agent.edge.config.configure_request import apart
 from vyos_api import lease_timing
+from vyos_api.node_config import ConfigError
 from vyos_cluster.__main__ import app
 from vyos_cluster.linting import advice, manifest_lint
 from vyos_cluster.linting.advice import AdviceRule
@@ -312,6 +316,44 @@ def test_good_manifests_get_no_advice(rule: AdviceRule, text: str) -> None:
     if rule is AdviceRule.PROMISE and "3100ms" in text:
         rule = AdviceRule.FEW_KEEPALIVES  # at 3.1 s the guarantee has little margin, and three keepalive intervals fit
     assert [f for f in found(text) if f.rule is rule or f.level == manifest_lint.ERROR] == []
+
+
+def beside(name: str, *groups: str) -> str:
+    """Return a cluster with these groups. Each is the fields of a group in YAML's flow style, without its name."""
+    head = CLUSTER.replace("edge}", f"{name}}}").partition("    - name: g\n")[0]
+    return head + "".join(f"    - {{name: g{i}, {fields}}}\n" for i, fields in enumerate(groups))
+
+
+HERE, AWAY = "primary: node1, secondaries: [node2]", "primary: node3, secondaries: [node4]"
+ROUTE, RULE = "routes: [{to: 0.0.0.0/0, via: 10.0.0.254}]", "rules: [{from: 10.1.0.0/16, table: 7}]"
+FIRST = beside("edge", f"{HERE}, services: [10.0.0.1/24/eth0], virtualMAC: {{vrid: 7}}, {ROUTE}, {RULE}")
+PLAIN = "services: [10.0.0.2/24/eth0]"
+TOGETHER = [
+    ([f"{HERE}, {PLAIN}"], None),
+    ([f"{HERE}, services: [10.0.0.1/32/eth1]"], "spec.groups[0].services[0]"),
+    ([f"{HERE}, {PLAIN}", f"{AWAY}, services: [10.0.0.1/24/eth0]"], "spec.groups[1].services[0]"),
+    ([f"{HERE}, services: [10.0.0.2/24/eth0, 10.0.0.3/24/eth0], virtualMAC: {{vrid: 7}}"], "spec.groups[0].virtualMAC"),
+    ([f"{HERE}, services: [10.0.0.2/24], virtualMAC: {{vrid: 7}}"], "spec.groups[0].virtualMAC"),
+    ([f"{HERE}, services: [10.0.0.2/24/eth1], virtualMAC: {{vrid: 7}}"], None),
+    ([f"{HERE}, {PLAIN}, virtualMAC: {{vrid: 8}}"], None),
+    ([f"{HERE}, {PLAIN}, {ROUTE.replace('254', '253')}"], "spec.groups[0].routes[0]"),
+    ([f"{HERE}, {PLAIN}, {ROUTE.replace('254', '254, metric: 5')}"], None),
+    ([f"{HERE}, {PLAIN}, rules: [{{mark: 1, table: 7}}]"], "spec.groups[0].rules[0]"),
+    ([f"{HERE}, {PLAIN}, {RULE.replace('7', '8')}"], None),
+    ([f"{HERE}, {PLAIN}", f"{AWAY}, services: [10.0.0.3/24/eth0], virtualMAC: {{vrid: 7}}, {ROUTE}, {RULE}"], None),
+]
+
+
+@pytest.mark.parametrize(("groups", "field"), TOGETHER)
+def test_lint_names_what_a_daemon_refuses_in_two_clusters(tmp_path: Path, groups: list[str], field: str | None) -> None:
+    second, desired = beside("lab", *groups), []
+    for text in (second, FIRST):
+        (tmp_path / "cluster.yaml").write_text(SECRET + text)
+        desired.append(standalone_config.load(tmp_path / "cluster.yaml", "node1"))
+    with pytest.raises(ConfigError) if field else contextlib.nullcontext():
+        apart(*desired)
+    findings = [(f.rule, f.document, f.field) for f in found(f"{SECRET}{FIRST}---\n{second}")]
+    assert findings == ([(AdviceRule.ADDRESS_COLLISION, "VyosCluster lab", field)] if field else [])
 
 
 def test_every_rule_has_a_test_case_and_is_documented() -> None:

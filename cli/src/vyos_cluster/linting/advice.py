@@ -13,7 +13,7 @@ from collections.abc import Iterator
 from vyos_api import host_units, lease_timing, limits
 from vyos_api.models import services
 from vyos_api.models.v1alpha1 import Group, Spec
-from vyos_api.node_config import Address, is_link_local
+from vyos_api.node_config import is_link_local
 from vyos_api.node_config_render import connection_sync
 from vyos_api.schema import durations
 
@@ -96,15 +96,6 @@ def _family(spec: Spec) -> Iterator[Advice]:
         f"{_EXAMPLES[other]}), or see to it that {names} has an {lacking} address on each member"
     )
     yield Advice("spec.mcastGroup", AdviceRule.MCAST_FAMILY, text)
-
-
-def claims(spec: Spec) -> Iterator[tuple[str, str, tuple[str, ...]]]:
-    """Yield the field of each address, the address as the operator compares it, and the members that may hold it."""
-    for i, group in enumerate(spec.groups):
-        for j, text in enumerate(group.services):
-            found = services.parse(text)
-            if isinstance(found, Address):
-                yield f"spec.groups[{i}].services[{j}]", found.scoped, group.members
 
 
 def _dead_interval(spec: Spec, gap_ms: int | None) -> Iterator[Advice]:

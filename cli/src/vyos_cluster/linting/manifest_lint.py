@@ -14,9 +14,9 @@ from typing import Any
 from vyos_api import limits, names
 from vyos_api.manifests import manifest_file
 from vyos_api.models import v1alpha1
-from vyos_api.models.v1alpha1 import Spec
+from vyos_api.models.v1alpha1 import Spec, VyosCluster
 from vyos_api.schema.validation_errors import InvalidObject
-from vyos_cluster.linting import advice
+from vyos_cluster.linting import advice, collisions
 from vyos_cluster.linting.advice import AdviceRule
 from vyos_cluster.output import reading
 from vyos_cluster.output.diagnostics import Place, Refused, printable
@@ -61,7 +61,7 @@ class LintFinding:
         }
 
 
-Checked = tuple[ManifestObject, Spec]
+Checked = tuple[ManifestObject, VyosCluster]
 
 
 def check(texts: Iterable[tuple[str, str]], gap_ms: int | None = None) -> list[LintFinding]:
@@ -73,7 +73,7 @@ def check(texts: Iterable[tuple[str, str]], gap_ms: int | None = None) -> list[L
     clusters: list[Checked] = []
     secrets: dict[str, list[ManifestObject]] = {}
     files = []
-    asked = False
+    has_cluster = False
     for file, text in texts:
         files.append(file)
         try:
@@ -85,17 +85,17 @@ def check(texts: Iterable[tuple[str, str]], gap_ms: int | None = None) -> list[L
             if not all(isinstance(item.raw.get(field), str) for field in ("apiVersion", "kind")):
                 found.append(LintFinding(item.place(), item.title, "", "must be an object with apiVersion and kind"))
             elif _is_cluster(item.raw):
-                asked = True
-                spec = _spec(item, found)
-                clusters += [(item, spec)] if spec else []
+                has_cluster = True
+                cluster = _parsed(item, found)
+                clusters += [(item, cluster)] if cluster else []
             elif (item.raw["apiVersion"], item.raw["kind"]) == ("v1", "Secret"):
                 found += _secret(item)
                 secrets.setdefault(item.name, []).append(item)
-    if not asked and not found:
+    if not has_cluster and not found:
         found.append(LintFinding(Place(file=files[0]), "", "", f"the files contain no {names.KIND}"))
-    for item, spec in clusters:
-        found += [_find(item, a.field, a.text, a.rule) for a in advice.of_spec(spec, gap_ms)]
-        found += _reference(item, spec, secrets)
+    for item, cluster in clusters:
+        found += [_find(item, a.field, a.text, a.rule) for a in advice.of_spec(cluster.spec, gap_ms)]
+        found += _reference(item, cluster.spec, secrets)
     found += _together(clusters)
     return sorted(found, key=lambda f: (files.index(f.at.file), f.at, f.level == ADVICE, f.text))
 
@@ -109,10 +109,10 @@ def _is_cluster(raw: Mapping[str, Any]) -> bool:
     return bool(raw["kind"] == names.KIND or raw["apiVersion"].startswith(f"{names.GROUP}/"))
 
 
-def _spec(item: ManifestObject, found: list[LintFinding]) -> Spec | None:
-    """Return the spec, or None after adding its errors to `found`."""
+def _parsed(item: ManifestObject, found: list[LintFinding]) -> VyosCluster | None:
+    """Return the cluster, or None after adding its errors to `found`."""
     try:  # like the operator, ignore the status, which users do not write
-        return v1alpha1.parse({key: value for key, value in item.raw.items() if key != "status"}).spec
+        return v1alpha1.parse({key: value for key, value in item.raw.items() if key != "status"})
     except InvalidObject as error:
         for problem in error.problems:
             field, _, text = problem.partition(": ")
@@ -191,22 +191,15 @@ def _fault(secret: ManifestObject, key: str) -> str:
 def _together(clusters: list[Checked]) -> Iterator[LintFinding]:
     """Yield advice on clusters that are applied together."""
     by_name: dict[str, ManifestObject] = {}
-    held: dict[tuple[str, str], ManifestObject] = {}
-    for item, spec in clusters:
+    for number, (item, cluster) in enumerate(clusters):
         first = by_name.setdefault(item.name, item)
         if first is not item:
             text = f"is also used at {_where(first)}; the one that is applied later replaces the other"
             yield _find(item, "metadata.name", text, AdviceRule.SAME_NAME)
-        for field, address, nodes in advice.claims(spec):
-            rivals: dict[int, tuple[ManifestObject, list[str]]] = {}
-            for node in nodes:
-                rival = held.setdefault((address, node), item)
-                if rival.name != item.name:
-                    rivals.setdefault(id(rival), (rival, []))[1].append(node)
-            for rival, where in rivals.values():
-                text = f"{address} on {', '.join(where)} is also used by {rival.title} ({_where(rival)}); the "
-                more = "operator accepts the older cluster only: remove it from one of the two"
-                yield _find(item, field, text + more, AdviceRule.ADDRESS_COLLISION)
+        for rival, other in clusters[:number]:
+            for field, what, fix in collisions.between(cluster, other) if rival.name != item.name else ():
+                text = f"{what} is also used by {rival.title} ({_where(rival)}), so one of the two is refused: {fix}"
+                yield _find(item, field, text, AdviceRule.ADDRESS_COLLISION)
 
 
 def _where(item: ManifestObject) -> str:
