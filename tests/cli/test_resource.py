@@ -354,3 +354,10 @@ def test_reason_why_no_member_claims_a_group(one: Any, two_: Any, message: list[
         assert f"Nobody claims it: {'; '.join(message)}.\n" in explained(found)
     if two_ is TAKEN:
         assert view.hindrances("r2") == [f"{TAKEN['name']}: {TAKEN['message']}"]
+
+
+def test_only_the_refused_route_is_shown_as_missing() -> None:
+    routes = [{"to": "0.0.0.0/0", "via": "192.168.0.1", "metric": metric} for metric in (1, 10)]
+    good, bad = (f"route 0.0.0.0/0 via 192.168.0.1 metric {metric}" for metric in (1, 10))
+    refused = deviation("Routing", bad, "Refused", group="cluster", message="File exists")
+    assert f"    with {good}\n    wants {bad}\n" in shown(two("r1", ("Owner", refused), "Standby", routes=routes))

@@ -137,3 +137,12 @@ def test_structured_output_has_values_and_texts() -> None:
         "status": "Active on primary R1 (this node)",
         "resources": ["192.168.0.123/24/eth0", "ipsec"],
     }
+
+
+def test_only_refused_kernel_objects_are_shown_as_missing() -> None:
+    mac, route = "virtual MAC 00:00:5e:00:01:07", "route 0.0.0.0/0 via 192.168.0.1"
+    refused = {"kind": "Routing", "name": f"{mac} on eth0v7v4", "state": "Refused", "group": "cluster"}
+    found = group("r1", row("r1", "Owner"), row("r2", "Standby"), objects=[mac, route])
+    found["checks"] = {"kernel objects": {"passes": False}}
+    text = status_report.text(from_daemon.groups(seen("r1", found, deviations=[refused])))
+    assert f"    wants {mac}\n    with {route}\n" in text

@@ -60,6 +60,7 @@ def _group(node: str, cluster: ClusterStatus, group: GroupStatus) -> GroupView:
         service_state=group.service_state,
         handover=group.handover,
         objects=group.objects,
+        refused=tuple(d.name for d in cluster.deviations if (d.kind, d.group) == (DeviationKind.ROUTING, group.name)),
         connections=group.connections,
     )
 

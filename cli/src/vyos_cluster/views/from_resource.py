@@ -111,6 +111,7 @@ class ReportedGroup:
         if not count:
             return False
         passed, all_ = map(int, count.split("/"))
+        # A group with a refused route fails one check, which has no deviation of the kind Check.
         refusing = {
             d.group for d in _deviations(entry) if d.kind == DeviationKind.ROUTING and kind == DeviationKind.CHECK
         }
@@ -129,9 +130,8 @@ class ReportedGroup:
 
     def failed_checks(self, member: str) -> dict[str, str]:
         """Return why health checks of the group fail on a member, by the name of the check."""
-        reported = [d for d in _deviations(self.entries.get(member)) if d.group == self.spec.name]
-        refused = "; ".join(f"{d.name}: {d.message}" for d in reported if d.kind == DeviationKind.ROUTING)
-        failed = {d.name: d.message for d in reported if d.kind == DeviationKind.CHECK}
+        refused = "; ".join(f"{d.name}: {d.message}" for d in self._reported(member, DeviationKind.ROUTING))
+        failed = {d.name: d.message for d in self._reported(member, DeviationKind.CHECK)}
         return failed | ({OBJECTS_CHECK: refused} if refused else {})
 
     @property
@@ -222,6 +222,7 @@ class ReportedGroup:
             paused=self.cluster.spec.paused,
             placement=self.cluster.spec.placement,
             objects=self.objects,
+            refused=tuple(d.name for d in self._reported(asked or "", DeviationKind.ROUTING)),
             connections=ConnectionCounts() if self.spec.connection_sync else None,
         )
 
@@ -249,6 +250,10 @@ class ReportedGroup:
             if state is None or not self.spec.connection_sync
             else self.entries[name].in_sync(self.spec.name) or state in OWNING,
         )
+
+    def _reported(self, member: str, kind: DeviationKind) -> list[Deviation]:
+        """Return a member's deviations of one kind about this group."""
+        return [d for d in _deviations(self.entries.get(member)) if (d.kind, d.group) == (kind, self.spec.name)]
 
     def _reached(self, member: str | None, text: str) -> bool | None:
         if member is None or member not in self.entries:

@@ -103,7 +103,9 @@ class GroupView:
     """The state of `node`."""
     service_state: str | None = None
     objects: tuple[str, ...] = ()
-    """The routes and rules."""
+    """The virtual MAC addresses, routes and rules."""
+    refused: tuple[str, ...] = ()
+    """Those that the kernel of `node` or of the owner refuses, as its deviations name them."""
     connections: ConnectionCounts | None = None
     """None without connection sync. The status of the resource has no numbers."""
     handover: HandoverReport | None = None
@@ -125,6 +127,10 @@ class GroupView:
             roles = f"neither primary ({primary}) nor secondary ({', '.join(secondaries)})"
             raise CommandError(f"Error: this node ({self.node}) is {roles}")
         return found
+
+    def lacks(self, found: str) -> bool:
+        """Return whether one of `objects` is refused. For a virtual MAC, only the refusal may name an interface."""
+        return any(name == found or name.startswith(f"{found} on ") for name in self.refused)
 
     def role(self, name: str) -> str:
         """Return "primary" or "secondary"."""

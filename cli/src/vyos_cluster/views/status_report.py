@@ -12,7 +12,6 @@ from collections.abc import Sequence
 from typing import Any
 
 from vyos_api.control_protocol import CheckStatus
-from vyos_api.node_config import OBJECTS_CHECK
 from vyos_api.states_and_reasons import OWNING, State
 from vyos_cluster.views import connection_sync, member_votes
 from vyos_cluster.views.group_view import FLUX, GroupView, Member, Presence
@@ -58,8 +57,8 @@ def _block(group: GroupView, *, named: bool) -> str:
     lines += [f"  Connections: {line}"] if (line := connection_sync.line(group)) else []
     lines += [f"  {line}" for line in member_votes.lines(group.votes)]
     lines += ["", f"  Resources [{' '.join(group.resources)}]:", f"    {_resources(group, phase)}"]
-    refused = OBJECTS_CHECK in group.checks and group.checks[OBJECTS_CHECK].passes is False
-    return "\n".join([*lines, *(f"    {'wants' if refused else 'with'} {found}" for found in group.objects), "", ""])
+    lines += [f"    {'wants' if group.lacks(found) else 'with'} {found}" for found in group.objects]
+    return "\n".join([*lines, "", ""])
 
 
 def _row(group: GroupView) -> dict[str, Any]:
