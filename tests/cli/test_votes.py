@@ -7,8 +7,7 @@ from rich.console import Console, RenderableType
 from cli.clusters import cluster, entry, record, spec
 from cli.members import group, row, status
 from vyos_api.control_protocol import StatusAnswer
-from vyos_cluster.commands import watch
-from vyos_cluster.views import explanation, from_daemon, from_resource, live_table, status_report
+from vyos_cluster.views import daemon_table, explanation, from_daemon, from_resource, resource_table, status_report
 
 
 def printed(picture: RenderableType) -> str:
@@ -33,5 +32,5 @@ def test_votes_are_shown(witness: str | None, suffix: str) -> None:
     assert [found["quorum"] for found in status_report.rows(groups)] == [{"r1": quorum}] * 2
     for found in map(explanation.row, (view.group(), *from_daemon.groups(answer))):
         assert (found["why"][-1], found["quorum"]) == (f"{line}.", {"r1": quorum})
-    for picture in (live_table.picture([resource]), watch.picture(answer)):
+    for picture in (resource_table.picture([resource]), daemon_table.picture(answer)):
         assert f"edge: {line}\n" in printed(picture)

@@ -18,7 +18,7 @@ from vyos_api.control_protocol import StatusAnswer
 from vyos_cluster.__main__ import app
 from vyos_cluster.commands import watch
 from vyos_cluster.connect.kubectl import Kubectl
-from vyos_cluster.views import live_table
+from vyos_cluster.views import daemon_table, resource_table
 
 
 def shown(owner: str | None, peer: str, *deviations: dict[str, Any], width: int = 140, colour: bool = False) -> str:
@@ -37,7 +37,7 @@ def shown(owner: str | None, peer: str, *deviations: dict[str, Any], width: int 
     edge["peers"] = [{"name": "r2", "state": peer, "links": ["eth0", "eth1"]}]
     console = Console(width=width, force_terminal=colour, color_system="standard" if colour else None)
     with console.capture() as capture:
-        console.print(watch.picture(msgspec.convert(answer, StatusAnswer)))
+        console.print(daemon_table.picture(msgspec.convert(answer, StatusAnswer)))
     return capture.get()
 
 
@@ -109,7 +109,7 @@ def test_view_of_a_vyoscluster_status() -> None:
     found = two("r1", "Owner", "Standby")
     console = Console(width=160)
     with console.capture() as capture:
-        console.print(live_table.picture([found]))
+        console.print(resource_table.picture([found]))
     text = capture.get()
     assert line(text, "edge/cluster")[:4] == ["edge/cluster", "r1", "7", "PeerDead"]
     assert line(text, "edge     r1")[2:4] == ["Alive", "cluster:Owner"]
@@ -121,6 +121,12 @@ def test_degraded_conditions_are_shown_first() -> None:
     found = cluster([spec("r1", "r2")], groups=[record("r1")], nodes=[entry("r1", "Owner", "r1")], conditions=[broken])
     console = Console(width=160)
     with console.capture() as capture:
-        console.print(live_table.picture([found]))
+        console.print(resource_table.picture([found]))
     assert capture.get().startswith("edge: Degraded is True: MemberDown: r9 is")
     assert "\x1b" not in capture.get()
+
+
+def test_control_characters_from_a_daemon_do_not_reach_the_terminal() -> None:
+    text = shown("r1", "Alive", {"kind": "Check", "name": "web", "state": "Failed", "message": "status \x1b[2J"})
+    assert "status" in text
+    assert "\x1b" not in text

@@ -100,7 +100,7 @@ def _from_daemon(socket: Path, target: str | None) -> Result:
         "deviations": [{"cluster": c, **_fields(d)} for c, d in deviations],
         "refused": msgspec.to_builtins(refusing),
     }
-    wrong = [f"{c}: {d.kind} {d.text}: {d.state}" for c, d in deviations]
+    wrong = [from_daemon.line(c, d) for c, d in deviations]
     refused = [f"{r.cluster}, generation {r.generation}: {r.message}" for r in refusing]
     below = _block("Needs attention", wrong) + _block("Refused configurations (the former one stays in use)", refused)
     return groups, data, below

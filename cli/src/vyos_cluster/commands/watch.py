@@ -14,19 +14,17 @@ from typing import Annotated
 
 import typer
 from msgspec.structs import replace
-from rich.console import Console, Group, RenderableType
+from rich.console import Console, RenderableType
 from rich.live import Live
 from rich.text import Text
 
 from vyos_agent import control_client
 from vyos_api.control_protocol import StatusAnswer, StatusRequest
-from vyos_api.states_and_reasons import Liveness
 from vyos_cluster.connect.daemon import refusals
 from vyos_cluster.connect.kubectl import Kubectl, KubectlError
 from vyos_cluster.connect.options import selects_target
 from vyos_cluster.connect.target import Target, select
-from vyos_cluster.output.formats import table
-from vyos_cluster.views import connection_sync, from_daemon, live_table, member_votes
+from vyos_cluster.views import daemon_table, resource_table
 
 INTERVAL_S, API_INTERVAL_S = 0.2, 1.0
 """Minimum intervals between two queries, of a daemon and of Kubernetes. The latter lists all VyosClusters each time."""
@@ -37,45 +35,6 @@ ANSWER_S = 5.0
 """Time limit for an answer of the daemon, including POLL_MS. If the daemon hangs, its last answer is out of date."""
 PIPE_WIDTH = 100_000
 """A pipe has no width. Rich assumes 80 columns, and would wrap long rows."""
-PASSED = {True: ("Passes", "green"), False: ("Fails", "red"), None: ("Undecided", "")}
-REACHED = {True: ("Reachable", "green"), False: ("Unreachable", "red"), None: ("Undecided", "")}
-
-
-def picture(answer: StatusAnswer) -> RenderableType:
-    """Return the deviations, and tables of groups, peers, links, monitors and health checks, from a daemon's answer."""
-    groups = table(f"Groups, seen by {answer.node}", "group", "owner", "epoch", "why", "here", "holds", "best first")
-    peers = table("Peers", "cluster", "peer", "state", "heard over")
-    links, monitors = table("Links", "cluster", "link", "state"), table("Monitors", "group", "monitor", "state")
-    checks = table("Health checks", "group", "check", "state")
-    for cluster in answer.clusters:
-        for link, up in cluster.interfaces.items():
-            links.add_row(Text(cluster.cluster), Text(link), Text("Up", "green") if up else Text("Down", "red"))
-        for group in cluster.groups:
-            name = Text(f"{cluster.cluster}/{group.name}")
-            owner = Text(group.owner, "green") if group.owner else Text("nobody", "red")
-            holds = " ".join(group.addresses + group.services)
-            ranked = " ".join(c.name for c in group.candidates if c.candidate)
-            cells = [str(group.epoch or ""), group.reason or "", group.state, holds, ranked]
-            groups.add_row(name, owner, *map(Text, cells))
-            for monitor, reached in group.monitors.items():
-                monitors.add_row(name, Text(monitor), Text(*REACHED[reached]))
-            for check, result in group.checks.items():
-                checks.add_row(name, Text(check), Text(*PASSED[result.passes]))
-        for peer in cluster.peers:
-            state = Text(peer.state, "green" if peer.state == Liveness.ALIVE else "red")
-            peers.add_row(Text(cluster.cluster), Text(peer.name), state, Text(" ".join(peer.links)))
-    wrong = [Text(f"{c.cluster}: {d.kind} {d.text}: {d.state}", "red") for c in answer.clusters for d in c.deviations]
-    votes = [
-        Text(f"{c.cluster}: {line}")
-        for c in answer.clusters
-        for line in member_votes.lines(member_votes.of_daemon(answer.node, c))
-    ]
-    lines = ((group, connection_sync.line(group)) for group in from_daemon.groups(answer))
-    copies = [Text(f"{group.cluster}/{group.name}: connections: {line}") for group, line in lines if line]
-    # deviations are first, because a terminal that is too short shows only the top
-    return Group(
-        *wrong, groups, peers, *(found for found in (links, monitors, checks) if found.row_count), *copies, *votes
-    )
 
 
 @selects_target
@@ -111,7 +70,7 @@ def command(
 def _of_kubernetes(kubectl: Kubectl, target: str | None) -> RenderableType:
     clusters, errors = kubectl.clusters()
     selection = select(target, [(c.metadata.name, g.name) for c in clusters for g in c.spec.groups], None, errors)
-    return live_table.picture(clusters, errors if target is None else (), selection)
+    return resource_table.picture(clusters, errors if target is None else (), selection)
 
 
 def _follow(console: Console, query: Callable[[], RenderableType], interval_s: float) -> None:
@@ -153,9 +112,11 @@ class _Router:
         answer = self._session.ask(StatusRequest(after, POLL_MS), StatusAnswer)
         self._revision = answer.revision
         if not answer.clusters:  # the daemon may have just started
-            return picture(answer)
+            return daemon_table.picture(answer)
         selection = select(self._target, [(c.cluster, g.name) for c in answer.clusters for g in c.groups], answer.node)
         narrowed = (
             replace(c, groups=tuple(g for g in c.groups if selection.has(c.cluster, g.name))) for c in answer.clusters
         )
-        return picture(replace(answer, clusters=tuple(c for c in narrowed if c.groups or self._target is None)))
+        return daemon_table.picture(
+            replace(answer, clusters=tuple(c for c in narrowed if c.groups or self._target is None))
+        )

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from vyos_api.control_protocol import CandidateReport, ClusterStatus, GroupStatus, StatusAnswer
+from vyos_api.control_protocol import CandidateReport, ClusterStatus, Deviation, GroupStatus, StatusAnswer
 from vyos_api.states_and_reasons import AddressProblem, DeviationKind, Liveness, State
 from vyos_cluster.views import member_votes
 from vyos_cluster.views.group_view import IN_MAINTENANCE, LISTENS, SILENT, GroupView, Member, Presence
@@ -29,6 +29,11 @@ UNIT = ".service"
 def groups(answer: StatusAnswer) -> list[GroupView]:
     """Return every group of the answer."""
     return [_group(answer.node, cluster, group) for cluster in answer.clusters for group in cluster.groups]
+
+
+def line(cluster: str, deviation: Deviation) -> str:
+    """Return a deviation as one line, for `show status` and `watch`."""
+    return f"{cluster}: {deviation.kind} {deviation.text}: {deviation.state}"
 
 
 def _group(node: str, cluster: ClusterStatus, group: GroupStatus) -> GroupView:

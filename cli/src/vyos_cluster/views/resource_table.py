@@ -36,11 +36,8 @@ def picture(clusters: Sequence[VyosCluster], errors: Sequence[str] = (), selecti
         for view in views:
             groups.add_row(*_group(view))
             if view.spec.connection_sync:
-                notes.append(
-                    _plain(
-                        f"{cluster.metadata.name}/{view.spec.name}: connections: {connection_sync.line(view.group())}"
-                    )
-                )
+                copies = connection_sync.line(view.group())
+                notes.append(_plain(f"{cluster.metadata.name}/{view.spec.name}: connections: {copies}"))
         for name in dict.fromkeys(member for view in views for member in view.spec.members):
             members.add_row(*_member(views, name))
         reported = {name: found for view in views for name, found in view.votes.items()}

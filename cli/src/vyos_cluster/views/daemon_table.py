@@ -1,0 +1,52 @@
+"""The tables of `watch` for the answer of one daemon: groups, peers, links, monitors and health checks."""
+
+from __future__ import annotations
+
+from rich.console import Group, RenderableType
+from rich.text import Text
+
+from vyos_api.control_protocol import StatusAnswer
+from vyos_api.states_and_reasons import Liveness
+from vyos_cluster.output.diagnostics import printable
+from vyos_cluster.output.formats import table
+from vyos_cluster.views import connection_sync, from_daemon, member_votes
+
+PASSED = {True: ("Passes", "green"), False: ("Fails", "red"), None: ("Undecided", "")}
+REACHED = {True: ("Reachable", "green"), False: ("Unreachable", "red"), None: ("Undecided", "")}
+
+
+def picture(answer: StatusAnswer) -> RenderableType:
+    """Return the deviations, and the tables."""
+    groups = table(f"Groups, seen by {answer.node}", "group", "owner", "epoch", "why", "here", "holds", "best first")
+    peers = table("Peers", "cluster", "peer", "state", "heard over")
+    links, monitors = table("Links", "cluster", "link", "state"), table("Monitors", "group", "monitor", "state")
+    checks = table("Health checks", "group", "check", "state")
+    for cluster in answer.clusters:
+        for link, up in cluster.interfaces.items():
+            links.add_row(Text(cluster.cluster), Text(link), Text("Up", "green") if up else Text("Down", "red"))
+        for group in cluster.groups:
+            name = Text(f"{cluster.cluster}/{group.name}")
+            owner = Text(group.owner, "green") if group.owner else Text("nobody", "red")
+            holds = " ".join(group.addresses + group.services)
+            ranked = " ".join(c.name for c in group.candidates if c.candidate)
+            cells = [str(group.epoch or ""), group.reason or "", group.state, holds, ranked]
+            groups.add_row(name, owner, *map(Text, cells))
+            for monitor, reached in group.monitors.items():
+                monitors.add_row(name, Text(monitor), Text(*REACHED[reached]))
+            for check, result in group.checks.items():
+                checks.add_row(name, Text(check), Text(*PASSED[result.passes]))
+        for peer in cluster.peers:
+            state = Text(peer.state, "green" if peer.state == Liveness.ALIVE else "red")
+            peers.add_row(Text(cluster.cluster), Text(peer.name), state, Text(" ".join(peer.links)))
+    wrong = [Text(printable(from_daemon.line(c.cluster, d)), "red") for c in answer.clusters for d in c.deviations]
+    votes = [
+        Text(f"{c.cluster}: {line}")
+        for c in answer.clusters
+        for line in member_votes.lines(member_votes.of_daemon(answer.node, c))
+    ]
+    lines = ((group, connection_sync.line(group)) for group in from_daemon.groups(answer))
+    copies = [Text(f"{group.cluster}/{group.name}: connections: {line}") for group, line in lines if line]
+    # deviations are first, because a terminal that is too short shows only the top
+    return Group(
+        *wrong, groups, peers, *(found for found in (links, monitors, checks) if found.row_count), *copies, *votes
+    )
