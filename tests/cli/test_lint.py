@@ -20,7 +20,7 @@ from vyos_agent.edge.config.configure_request import apart
 from vyos_api import lease_timing
 from vyos_api.node_config import ConfigError
 from vyos_cluster.__main__ import app
-from vyos_cluster.linting import advice, manifest_lint
+from vyos_cluster.linting import manifest_lint
 from vyos_cluster.linting.advice import AdviceRule
 from vyos_cluster.output.diagnostics import printable
 
@@ -384,7 +384,7 @@ def test_tolerated_lost_heartbeats_match_the_simulator(keepalive_ms: int, more_m
     lost = lease_timing.lost_frames(dead_ms=dead_ms, keepalive_ms=keepalive_ms)
     assert lost == bounds.allowance(dead_ms, keepalive_ms), "the result must equal the simulator's independent formula"
     assert (lost >= 0) == (dead_ms >= lease_timing.min_dead_ms(keepalive_ms))
-    assert (lost >= 1) == (dead_ms >= advice._first_ms(keepalive_ms))  # noqa: SLF001 - the advice omits values above the limit
+    assert (lost >= 1) == (dead_ms >= lease_timing.min_tolerant_dead_ms(keepalive_ms))
 
 
 def test_one_matching_secret_is_sufficient() -> None:

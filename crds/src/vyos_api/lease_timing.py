@@ -57,6 +57,14 @@ def min_dead_ms(keepalive_ms: int) -> int:
     return max(shortest_ms, 2 * keepalive_ms + 1)
 
 
+def min_tolerant_dead_ms(keepalive_ms: int) -> int:
+    """Return the shortest dead interval for which `lost_frames` is at least 1."""
+    dead_ms = min_dead_ms(keepalive_ms)
+    while lost_frames(dead_ms=dead_ms, keepalive_ms=keepalive_ms) < 1:
+        dead_ms += 1
+    return dead_ms
+
+
 def min_quorum_dead_ms(keepalive_ms: int) -> int:
     """Return the shortest dead interval with which an owner that needs votes survives one lost frame.
 

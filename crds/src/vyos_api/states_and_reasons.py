@@ -312,7 +312,7 @@ class DeviationKind(enum.StrEnum):
     QUORUM = "Quorum"
     """This member has too few votes to own a group."""
     ADDRESS = "Address"
-    """This member cannot add a shared address. The state is usually an AddressProblem."""
+    """This member cannot add a shared address. The state is an AddressProblem."""
     ROUTING = "Routing"
     """This member cannot add a route, a rule or a virtual MAC address."""
     CONNECTIONS = "Connections"
@@ -334,8 +334,10 @@ class DeviationKind(enum.StrEnum):
 
 
 class AddressProblem(enum.StrEnum):
-    """The state of a deviation of the kind Address. It has another state if the kernel refuses the address."""
+    """The state of a deviation of the kind Address."""
 
+    FAILED = "Failed"
+    """The kernel refuses the address."""
     NO_INTERFACE = "NoInterface"
     """The address names no interface, and no interface of the member is in its subnet."""
     OCCUPIED = "Occupied"

@@ -103,14 +103,11 @@ def _dead_interval(spec: Spec, gap_ms: int | None) -> Iterator[Advice]:
     keepalive_ms, dead_ms = spec.keepalive_interval.ms, spec.dead_interval.ms
     lost = lease_timing.lost_frames(dead_ms=dead_ms, keepalive_ms=keepalive_ms)
     if spec.effective_fence == "Lifetime" and lost < 1:
-        what, least_ms = (
-            ("is too short: after a kill or freeze of the owner's agent, two", lease_timing.min_dead_ms(keepalive_ms))
-            if lost < 0
-            else (
-                "tolerates no lost frame: if one is lost before the owner's agent dies, two",
-                _tolerant_ms(keepalive_ms),
-            )
-        )
+        what = "tolerates no lost frame: if one is lost before the owner's agent dies, two"
+        least_ms = lease_timing.min_tolerant_dead_ms(keepalive_ms)
+        if lost < 0:
+            what = "is too short: after a kill or freeze of the owner's agent, two"
+            least_ms = lease_timing.min_dead_ms(keepalive_ms)
         text = f"{what} routers may hold an address for a moment; {_longer(least_ms)}, or set fence: Nftables"
         yield Advice(at, AdviceRule.PROMISE, f"{said} {text}")
     least_ms = (LOST_FRAMES + 1) * keepalive_ms
@@ -145,14 +142,6 @@ def _longer(least_ms: int) -> str:
     if least_ms < DEAD_UNDER_MS:
         return f"write {least_ms} (milliseconds) or more"
     return f"as it must be less than {DEAD_UNDER_MS}, send more often (keepaliveInterval) or improve the network"
-
-
-def _tolerant_ms(keepalive_ms: int) -> int:
-    """Return the shortest dead interval that tolerates one lost frame."""
-    dead_ms = lease_timing.min_dead_ms(keepalive_ms)
-    while lease_timing.lost_frames(dead_ms=dead_ms, keepalive_ms=keepalive_ms) < 1:
-        dead_ms += 1
-    return dead_ms
 
 
 def _group(at: str, group: Group) -> Iterator[Advice]:
