@@ -8,9 +8,9 @@ import dataclasses
 import datetime
 from typing import Any
 
-from vyos_operator import plan
-from vyos_operator.kube import cache
+from vyos_operator import manifests, plan
 from vyos_operator.observed import Body, Plan, World
+from vyos_operator.spec import address_conflicts
 from vyos_operator.spec.address_conflicts import AddressOnNode, AddressRequest
 
 Json = dict[str, Any]
@@ -88,7 +88,7 @@ def carried_out(before: World, done: Plan | None = None) -> World:
     if done.status is not None:
         agents = {k: v for k, v in (body.get("status") or {}).items() if k in ("nodes", "groups")}
         body["status"] = copy.deepcopy(dict(done.status)) | agents
-    held = frozenset().union(*map(cache.held, maps.values()))
+    held = frozenset().union(*(address_conflicts.held(manifests.config_of(body)) for body in maps.values()))
     return dataclasses.replace(
         before, cluster=body, config_maps=tuple(maps.values()), key_secret=keys, witness=witness, held=held
     )

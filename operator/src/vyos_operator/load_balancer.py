@@ -190,7 +190,7 @@ def of_body(body: Body) -> Service | None:
 
 
 def groups(config: NodeConfig) -> Groups:
-    """Return the addresses of each group that clients outside the link can use."""
+    """Return what each group offers. Link-local addresses are left out: clients outside the link cannot use them."""
     return {
         group.name: Offer(
             tuple(

@@ -1,15 +1,16 @@
-"""Builds the objects that the operator writes, and compares them with existing ones. Pure."""
+"""Builds the objects that the operator writes, reads them back, and compares them with existing ones. Pure."""
 
 from __future__ import annotations
 
 import base64
 import datetime
 import hashlib
+import ipaddress
 from collections.abc import Mapping
 from typing import Any
 
 from vyos_api import names
-from vyos_api.node_config import KeySet, NodeConfig, to_json
+from vyos_api.node_config import KeySet, NodeConfig, from_json, to_json
 from vyos_operator.kube import resources
 from vyos_operator.observed import Body, World
 
@@ -28,6 +29,18 @@ def config_map(config: NodeConfig, namespace: str) -> Body:
     meta["annotations"] = {names.ANNOTATION_NODE: config.node}
     data = {names.CONFIG_KEY: to_json(config)}
     return {**resources.CONFIG_MAPS.type_meta, "metadata": meta, "data": data}
+
+
+def config_of(config_map: Body) -> NodeConfig | None:
+    """Return the configuration in a ConfigMap; None if it is unreadable or has an invalid address."""
+    try:
+        config = from_json(NodeConfig, (config_map.get("data") or {}).get(names.CONFIG_KEY, ""))
+        for group in config.groups:
+            for address in group.addresses:
+                ipaddress.ip_address(address.ip)
+    except ValueError:  # includes ConfigError
+        return None
+    return config
 
 
 def inherit(body: Body, cluster: Body) -> Body:

@@ -3,48 +3,26 @@
 from __future__ import annotations
 
 import dataclasses
-import datetime
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Collection, Iterable
 from typing import Any
 
 from pydantic import ValidationError
 
 from vyos_api import names
 from vyos_api.member_liveness import milliseconds
-from vyos_api.models.status import Deviation, GroupStatus, Status
+from vyos_api.models.status import Status
 from vyos_api.node_config import NodeConfig
-from vyos_api.states_and_reasons import AcceptedReason, ConditionType, EventAction, ProgrammedReason, Reason
-from vyos_operator import key_rotation, manifests
+from vyos_operator import events, key_rotation, manifests
 from vyos_operator.key_rotation import Rotation, rotate
 from vyos_operator.key_sealing import Sealing
 from vyos_operator.kube import resources
 from vyos_operator.observed import Body, Plan, Ref, World
 from vyos_operator.spec import last_known, spec_fields, validation
 from vyos_operator.spec.validation import ValidationResult
-from vyos_operator.status import agent_pods, conditions, deviations, health
+from vyos_operator.status import agent_pods, conditions, health
 
-EVENT_AGE_MAX_S = 600
-"""The maximum age of a change that is reported in an Event, so that a restarted operator does not repeat old ones."""
 REPORTED_S = 10
 """The time after a move in which all members report the new owner. This usually takes less than a second."""
-ACTIONS: dict[str, str] = {
-    Reason.FIRST_CLAIM: EventAction.FIRST_CLAIM,
-    Reason.PEER_DEAD: EventAction.TAKEOVER,
-    Reason.PEER_LEFT: EventAction.TAKEOVER,
-    Reason.PEER_RELEASED: EventAction.TAKEOVER,
-    Reason.HANDOVER_REQUESTED: EventAction.HANDOVER,
-    Reason.MONITORS_LOST: EventAction.HANDOVER,
-    Reason.CHECK_FAILED: EventAction.HANDOVER,
-    Reason.MAINTENANCE: EventAction.HANDOVER,
-    Reason.CORDONED: EventAction.HANDOVER,
-    Reason.SERVICE_FAILED: EventAction.HANDOVER,
-    Reason.FAILBACK: EventAction.FAILBACK,
-    Reason.SETTLED: EventAction.SETTLEMENT,
-}
-"""The `action` of an Event. Its `reason` is the same as in the status and in the agents' logs."""
-CONNECTIONS_LOST = "ConnectionsLost"
-STAYS = (Reason.ADOPTED, Reason.EPOCH_RAISED)
-"""Reasons for a new epoch without a new owner, for which there is no Event."""
 
 
 def plan_for(world: World) -> Plan:
@@ -62,7 +40,7 @@ def plan_for(world: World) -> Plan:
         return Plan(apply=_to_apply(_children(world, verdict, None, sealing)), holds=holds, unreadable_status=True)
     running = verdict.configs[0] if verdict.configs else _running(world)
     moved = _just_moved(world, known)
-    state = _state(world, running, known, moved) if running else None
+    state = _health(world, running, known, moved) if running else None
     rotation = _rotation(world, verdict, known, state)
     children = _children(world, verdict, rotation, sealing)
     now = conditions.timestamp(world.now)
@@ -83,13 +61,7 @@ def plan_for(world: World) -> Plan:
         apply=_to_apply(children),
         delete=_to_delete(world, verdict),
         prune=_to_prune(known, verdict),
-        events=(
-            *_verdict_events(world, verdict, known),
-            *_pause_events(world, fields, known),
-            *_witness_events(world),
-            *_ownership_events(world, running, known),
-            *_deviation_events(world, running, known),
-        ),
+        events=events.of_cluster(world, verdict, fields, running, known),
         status=None if conditions.same(fields, raw) else fields,
         holds=holds,
         again_s=REPORTED_S if moved else None,
@@ -102,7 +74,7 @@ def _just_moved(world: World, known: Status) -> frozenset[str]:
     return frozenset(g.name for g in known.groups if abs(now_ms - milliseconds(g.since)) < REPORTED_S * 1000)
 
 
-def _state(world: World, running: NodeConfig, known: Status, moved: Collection[str]) -> health.Health:
+def _health(world: World, running: NodeConfig, known: Status, moved: Collection[str]) -> health.Health:
     absent = agent_pods.absences(running.members, world)
     # The spec is better for the names of fields, because `running` may have the members in another order
     groups = [group.members for group in (world.rendered().spec or running).groups]
@@ -183,110 +155,6 @@ def _to_prune(known: Status, verdict: ValidationResult) -> tuple[str, ...]:
         *(names.node_manager(n.name) for n in known.nodes if n.name not in configured),
         *(names.group_manager(g.name) for g in known.groups if g.name not in groups),
     )
-
-
-def _verdict_events(world: World, verdict: ValidationResult, known: Status) -> tuple[Body, ...]:
-    """Return an Event if the Accepted condition changes."""
-    generation = world.cluster["metadata"].get("generation", 0)
-    result = conditions.accepted(generation, verdict)
-    before = next((c for c in known.conditions if c.type == ConditionType.ACCEPTED), None)
-    if before is not None and (before.status, before.reason, before.message) == (
-        result.status,
-        result.reason,
-        result.message,
-    ):
-        return ()
-    after = before.model_dump_json() if before is not None else ""
-    identity = ("verdict", result.status, result.reason, result.message, after)
-    warning = result.reason != AcceptedReason.ACCEPTED
-    note = result.message if not warning else f"generation {generation}: {result.message}"
-    return (manifests.event(world, *identity, action=result.reason, reason=result.reason, note=note, warning=warning),)
-
-
-def _pause_events(world: World, fields: Body, known: Status) -> Iterator[Body]:
-    """Yield an Event for each generation that is not applied because of `spec.paused`."""
-    before = {(c.type, c.message) for c in known.conditions}
-    for condition in fields["conditions"]:
-        reason, note = condition["reason"], condition["message"]
-        if reason == ProgrammedReason.PAUSED and (condition["type"], note) not in before:
-            identity = ("paused", str(condition["observedGeneration"]))
-            yield manifests.event(world, *identity, action=reason, reason=reason, note=note, warning=False)
-
-
-def _witness_events(world: World) -> Iterator[Body]:
-    """Yield an Event for each recent change of the vote of the Kubernetes API."""
-    for member, reason, note, warning, version, seen in world.witness_changes:
-        if (world.now - seen).total_seconds() < EVENT_AGE_MAX_S:
-            identity = ("witness", member, version)
-            yield manifests.event(world, *identity, action=reason, reason=reason, note=note, warning=warning)
-
-
-def _ownership_events(world: World, running: NodeConfig | None, known: Status) -> Iterator[Body]:
-    """Yield an Event for each new owner, identified by its epoch."""
-    groups = {group.name for group in running.groups} if running else set()
-    for group in known.groups:
-        if group.name in groups and group.reason and group.reason not in STAYS and _is_news(world, group):
-            yield manifests.event(
-                world,
-                *("owner", group.name, group.owner, str(group.epoch)),
-                action=ACTIONS.get(group.reason, group.reason),
-                reason=group.reason,
-                note=f"{_move(world, group)} (epoch {group.epoch}).",
-                warning=group.reason == Reason.PEER_DEAD,
-            )
-            if group.connections_lost:
-                identity = ("connections", group.name, group.owner, str(group.epoch))
-                note = (
-                    f"{group.owner} was not in sync when it took over group {group.name}, so connections may be lost."
-                )
-                yield manifests.event(
-                    world, *identity, action=CONNECTIONS_LOST, reason=CONNECTIONS_LOST, note=note, warning=True
-                )
-
-
-def _deviation_events(world: World, running: NodeConfig | None, known: Status) -> Iterator[Body]:
-    """Yield an Event for each deviation that has one, identified by its start."""
-    for entry in known.nodes if running else ():
-        for found in entry.deviations or ():
-            reason = deviations.event_reason(found.kind, found.state)
-            if reason and running and entry.name in running.members and _is_news(world, found):
-                reported = deviations.of_entry(entry, found)
-                identity = ("deviation", entry.name, found.text, found.since or "")
-                (note,) = deviations.explain([reported], world.rendered().spec)
-                yield manifests.event(world, *identity, action=reason, reason=reason, note=note, warning=True)
-
-
-def _move(world: World, group: GroupStatus) -> str:
-    """Return a sentence that says why a group has its owner. It begins with the cause."""
-    owner, name = group.owner, f"group {group.name}"
-    former = world.former.get(group.name)
-    other = former if former and former != owner else ""
-    who = other or "the previous owner"
-    took = f"{owner} took over {name}"
-    causes = {
-        # If it owned the group before another member was recorded, the reason of its claim stays ([EPOCH-5]).
-        Reason.FIRST_CLAIM: f"{owner} owned {name} before {other} was recorded as its owner, and keeps it"
-        if other
-        else f"{name} had no owner, so {owner} claimed it",
-        Reason.PEER_DEAD: f"{who} sent no heartbeats for the dead interval, so {took}",
-        Reason.PEER_LEFT: f"{who} left the cluster, so {took}",
-        Reason.PEER_RELEASED: f"{who} released {name}, so {owner} took it over",
-        Reason.HANDOVER_REQUESTED: f"a user requested the handover, so {took} from {who}",
-        Reason.MONITORS_LOST: f"{owner} reaches more monitors than {who}, so it took over {name}",
-        Reason.CHECK_FAILED: f"a health check failed on {who}, so {took}",
-        Reason.MAINTENANCE: f"{who} is in maintenance, so {took}",
-        Reason.CORDONED: f"{who} is cordoned, so {took}",
-        Reason.SERVICE_FAILED: f"a host service failed on {who}, so {took}",
-        Reason.FAILBACK: f"{owner} is preferred to {who} and is available again, so it took back {name}",
-        Reason.SETTLED: f"{owner} and {who} both owned {name}, so {who} released it and {owner} keeps it",
-    }
-    text = {str(reason): text for reason, text in causes.items()}.get(group.reason or "", f"{owner} owns {name}")
-    return text if text.startswith((owner, *([other] if other else []))) else text[0].upper() + text[1:]
-
-
-def _is_news(world: World, entry: GroupStatus | Deviation) -> bool:
-    since_ms = milliseconds(entry.since)
-    return since_ms / 1000 > (world.now - datetime.timedelta(seconds=EVENT_AGE_MAX_S)).timestamp()
 
 
 def _status(raw: Body) -> Status | None:

@@ -6,6 +6,7 @@ import datetime
 import pytest
 
 from vyos_operator import plan
+from vyos_operator.events import EVENT_AGE_MAX_S
 from vyos_operator.observed import World
 from vyos_operator.status.witness_changes import REPEAT_S, WitnessChanges
 
@@ -43,7 +44,7 @@ def test_each_change_has_one_event(states: str, expected: list[str]) -> None:
 
 def test_frequent_and_old_changes_are_not_reported() -> None:
     assert events("Unused Granted " * 5) == ["Normal WitnessGranted"]
-    assert events("Unused Granted", delay_s=plan.EVENT_AGE_MAX_S) == []
+    assert events("Unused Granted", delay_s=EVENT_AGE_MAX_S) == []
 
 
 def without_quorum(witness: str) -> World:

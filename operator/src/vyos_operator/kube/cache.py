@@ -12,9 +12,8 @@ from collections.abc import Callable, Iterable, Mapping
 from typing import Any, NamedTuple
 
 from vyos_api import names
-from vyos_api.node_config import NodeConfig, from_json
 from vyos_api.runtime.resource_version import is_newer
-from vyos_operator import load_balancer
+from vyos_operator import load_balancer, manifests
 from vyos_operator.kube import resources
 from vyos_operator.kube.resources import ResourceKind, ResourceWatch
 from vyos_operator.load_balancer import ServicesPlan
@@ -42,11 +41,19 @@ class _Ownership(NamedTuple):
     former: str | None
 
 
+class _Revision(NamedTuple):
+    """What the facts that are derived from a VyosCluster depend on."""
+
+    uid: str
+    generation: int
+    deleting: bool
+
+
 @dataclasses.dataclass(slots=True)
 class _Known:
     """Facts derived from a VyosCluster, and the owners of its groups."""
 
-    generation: tuple[str, int, bool]
+    revision: _Revision
     members: frozenset[str]
     secret: str | None
     requested: frozenset[AddressOnNode]
@@ -195,7 +202,7 @@ class Store:
 
     def _groups(self, name: str) -> load_balancer.Groups | None:
         """Return the groups in the newest configuration of a cluster's members; None if there is none."""
-        uid = self._known[name].generation[0]
+        uid = self._known[name].revision.uid
         found = [body["groups"] for body in self._belonging(resources.CONFIG_MAPS, name) if body["groups"]]
         mine = [(generation, groups) for of, generation, groups in found if of == uid]
         return max(mine, key=lambda each: each[0])[1] if mine else None
@@ -257,12 +264,12 @@ class Store:
             self._known.pop(name, None)
         else:
             meta = body["metadata"]
-            generation = (meta.get("uid", ""), meta.get("generation", 0), "deletionTimestamp" in meta)
+            revision = _Revision(meta.get("uid", ""), meta.get("generation", 0), "deletionTimestamp" in meta)
             known = self._known.get(name)
-            changed = known is None or known.generation != generation
+            changed = known is None or known.revision != revision
             if known is None or changed:
-                same_life = known if known and known.generation[0] == generation[0] else None
-                known = self._known[name] = _remember(body, generation, same_life)
+                before = known if known and known.revision.uid == revision.uid else None
+                known = self._known[name] = _remember(body, revision, before)
             _record_owners(known, body)
             known.witness.observe(body, datetime.datetime.now(datetime.UTC))
             self._mark(name)
@@ -355,10 +362,10 @@ def _trimmed(kind: ResourceKind, body: Body, services: bool) -> Body:
         node = (body.get("spec") or {}).get("nodeName") or ""
         return {"metadata": meta, "of": node or None, "absence": agent_pods.of_pod(body), "half": agent_pods.half(body)}
     if kind is resources.CONFIG_MAPS:
-        config = _config(body)
+        config = manifests.config_of(body)
         groups = (config.uid, config.generation, load_balancer.groups(config)) if config and services else None
         cluster = (meta.get("labels") or {}).get(names.LABEL_CLUSTER)
-        return {**body, "metadata": meta, "of": cluster, "held": _held(config), "groups": groups}
+        return {**body, "metadata": meta, "of": cluster, "held": address_conflicts.held(config), "groups": groups}
     if kind is resources.LEASES:
         return {**resources.LEASES.type_meta, "metadata": meta}
     if kind is resources.SERVICES:
@@ -435,13 +442,14 @@ def _record_owners(known: _Known, body: Body) -> None:
             known.owners[group] = _Ownership(entry["owner"], epoch, former)
 
 
-def _remember(body: Body, generation: tuple[str, int, bool], before: _Known | None) -> _Known:
+def _remember(body: Body, revision: _Revision, before: _Known | None) -> _Known:
+    """Derive the facts of a cluster. `before`: those of its previous generation, whose history is kept."""
     rendering = Rendering(body)
     fresh = _Known(
-        generation=generation,
+        revision=revision,
         members=frozenset(rendering.members),
-        secret=_reference(body),
-        requested=frozenset() if generation[2] else rendering.requested,
+        secret=_secret_name(body),
+        requested=frozenset() if revision.deleting else rendering.requested,
         rendering=rendering,
     )
     if before is None:
@@ -449,31 +457,9 @@ def _remember(body: Body, generation: tuple[str, int, bool], before: _Known | No
     return dataclasses.replace(fresh, planned=before.planned, owners=before.owners, witness=before.witness)
 
 
-def _reference(body: Body) -> str | None:
+def _secret_name(body: Body) -> str | None:
+    """Return the name of the Secret that a VyosCluster refers to, even if its spec is invalid."""
     value: Any = body.get("spec")
     for key in ("preSharedSecret", "secretKeyRef", "name"):
         value = value.get(key) if isinstance(value, Mapping) else None
     return value if isinstance(value, str) else None
-
-
-def held(config_map: Body) -> frozenset[AddressOnNode]:
-    """Return the addresses that a ConfigMap allows its member to hold; none if it is unreadable."""
-    return _held(_config(config_map))
-
-
-def _held(config: NodeConfig | None) -> frozenset[AddressOnNode]:
-    if config is None:
-        return frozenset()
-    return frozenset(place for place in address_conflicts.places(config) if place.node == config.node)
-
-
-def _config(config_map: Body) -> NodeConfig | None:
-    """Return the configuration in a ConfigMap; None if it is unreadable or has an invalid address."""
-    try:
-        config = from_json(NodeConfig, (config_map.get("data") or {}).get(names.CONFIG_KEY, ""))
-        for group in config.groups:
-            for address in group.addresses:
-                ipaddress.ip_address(address.ip)
-    except ValueError:  # includes ConfigError
-        return None
-    return config

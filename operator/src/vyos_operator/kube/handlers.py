@@ -102,9 +102,8 @@ def settings() -> kopf.OperatorSettings:
     """Return settings with which kopf neither writes, nor scans for resources, nor gives up."""
     found = kopf.OperatorSettings()
     found.posting.enabled = False
-    found.scanning.disabled = (
-        True  # needs more permissions, and misses a CRD that is installed later; main waits for it
-    )
+    # Scanning needs more permissions, and misses a CRD that is installed later. `__main__` waits for the CRD instead.
+    found.scanning.disabled = True
     found.peering.standalone = True
     found.persistence.diffbase_storage = NoDiffs()
     found.queueing.idle_timeout = 1.0  # the idle worker of each object delays the shutdown by this

@@ -1,26 +1,7 @@
 """The operator's client for the API server: login, lists and writes. kopf watches with the same credentials.
 
-Required permissions:
-
-  ClusterRole              cluster.vyos.io  vyosclusters         get, list, watch
-                           cluster.vyos.io  vyosclusters/status  patch
-                           core             nodes                get, list, watch
-  Role, agents' namespace  core             configmaps, secrets  get, list, watch, create, patch, delete
-                           core             pods                 get, list, watch
-                           coordination.k8s.io  leases           get, list, watch, create, patch
-  Role, own namespace      core             secrets              get, list, watch
-                           coordination.k8s.io  leases           get, create, update (only its own; see `election`)
-  Role, default            events.k8s.io    events               create
-
-With SERVICES_ENABLED=true, also:
-
-  ClusterRole              core             services             get, list, watch
-                           core             services/status      patch
-                           events.k8s.io    events               create
-
-`read` and `request` are also used by `helm test`, with its own ServiceAccount.
-
-Server-side apply needs `create` and `patch` for new objects. Only ConfigMaps of former members are deleted.
+The chart's templates/operator-rbac.yaml grants the permissions. Server-side apply needs both `create` and `patch`.
+`helm test` and the last step of `helm uninstall` also use this client, each with its own ServiceAccount.
 """
 
 from __future__ import annotations

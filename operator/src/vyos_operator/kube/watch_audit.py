@@ -68,14 +68,14 @@ class WatchAudit:
 
     def __init__(
         self,
-        cluster: KubeClient,
+        api: KubeClient,
         store: Store,
         liveness: ProcessHealth,
         watches: Iterable[ResourceWatch],
         *,
         every_s: float,
     ) -> None:
-        self._cluster = cluster
+        self._api = api
         self._store = store
         self._liveness = liveness
         self._watches = tuple(watches)
@@ -92,7 +92,7 @@ class WatchAudit:
             logged = ""
             while True:
                 try:
-                    missed = compare(await self._cluster.versions(watch), self._store.versions(watch)).missed
+                    missed = compare(await self._api.versions(watch), self._store.versions(watch)).missed
                     if all(shown is not None for shown in missed.values()):
                         break
                 except Retry as error:
@@ -117,13 +117,13 @@ class WatchAudit:
         """Compare one watch with the API server's list, and again after GRACE_S if they differ."""
         topic = f"watch of {watch}"
         try:
-            shown, listed = self._store.versions(watch), await self._cluster.versions(watch)
+            shown, listed = self._store.versions(watch), await self._api.versions(watch)
             for name in (name for name in listed.keys() & shown.keys() if is_older(listed[name][1], shown[name][1])):
                 restore.start_again(f"{name} ({watch})")
             before = compare(listed, self._store.versions(watch))
             if before:
                 await asyncio.sleep(GRACE_S)
-                after = compare(await self._cluster.versions(watch), self._store.versions(watch))
+                after = compare(await self._api.versions(watch), self._store.versions(watch))
                 before = lasting(before, after)
         except Retry as error:
             logger.warning("cannot compare the %s with a list: %s", topic, error)

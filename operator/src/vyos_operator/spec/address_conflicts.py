@@ -56,6 +56,11 @@ def places(config: NodeConfig) -> frozenset[AddressOnNode]:
     )
 
 
+def held(config: NodeConfig | None) -> frozenset[AddressOnNode]:
+    """Return what a configuration allows its own member to hold; nothing if the configuration is unreadable."""
+    return frozenset(place for place in places(config) if place.node == config.node) if config else frozenset()
+
+
 def conflicts(mine: AddressRequest, others: Iterable[AddressRequest]) -> tuple[Conflict, ...]:
     """Return the addresses that `mine` asks for but does not get, sorted by address and node."""
     found = []

@@ -10,19 +10,15 @@ from collections.abc import Collection, Iterator, Mapping
 
 from msgspec.structs import replace
 
-from vyos_api import names
-from vyos_api.node_config import ConfigError, NodeConfig, from_json
+from vyos_api.node_config import NodeConfig
+from vyos_operator import manifests
 from vyos_operator.observed import World
 
 
 def configs(world: World) -> Iterator[NodeConfig]:
     """Yield the readable configurations in the ConfigMaps of this cluster."""
-    for body in world.config_maps:
-        try:
-            config = from_json(NodeConfig, (body.get("data") or {}).get(names.CONFIG_KEY, ""))
-        except ConfigError:
-            continue
-        if config.uid == world.cluster["metadata"].get("uid"):
+    for config in map(manifests.config_of, world.config_maps):
+        if config is not None and config.uid == world.cluster["metadata"].get("uid"):
             yield config
 
 

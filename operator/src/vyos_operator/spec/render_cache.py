@@ -1,7 +1,7 @@
 """Caches the configurations that follow from each generation of a spec. No API access.
 
-The status of a VyosCluster changes far more often than its spec. With 1,000 clusters, the operator spent most of its
-time parsing specs and rendering the same configurations again.
+The status of a VyosCluster changes far more often than its spec. Without this cache, an operator with 1,000
+clusters spends most of its time parsing specs and rendering the same configurations again.
 """
 
 from __future__ import annotations

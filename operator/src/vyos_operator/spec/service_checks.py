@@ -42,15 +42,10 @@ def add(config: NodeConfig, services: LocalServices, addresses: Sequence[str]) -
 
     The checks of the spec come first. If a group has too many, those of the youngest Services are omitted.
     """
-    groups = (
-        msgspec.structs.replace(
-            group,
-            checks=(*group.checks, *(_check(s, addresses) for s in services.get(group.name, ())))[
-                : limits.GROUP_CHECKS
-            ],
-        )
-        for group in config.groups
-    )
+    groups = []
+    for group in config.groups:
+        checks = (*group.checks, *(_check(service, addresses) for service in services.get(group.name, ())))
+        groups.append(msgspec.structs.replace(group, checks=checks[: limits.GROUP_CHECKS]))
     return msgspec.structs.replace(config, groups=tuple(groups))
 
 

@@ -42,10 +42,11 @@ MISSING_HALF = {
         dead=False,
     ),
 }
+"""On a Node with a static pod, the agent consists of two pods. This is its absence if one of them is missing."""
 
 
 def half(pod: Body) -> str | None:
-    """Return the only container of a static pod, or of the pod beside it; None for a whole agent."""
+    """Return which half of an agent a pod is: HEARTBEAT (a static pod) or KUBE_SYNC; None if it has both containers."""
     found = [container.get("name") for container in (pod.get("spec") or {}).get("containers") or ()]
     return next((name for name in MISSING_HALF if name in found and not MISSING_HALF.keys() <= set(found)), None)
 

@@ -323,12 +323,12 @@ def _split(health: Health) -> str:
 
 
 def _condition(result: Result, before: Condition | None, generation: int, now: str) -> dict[str, Any]:
-    moved = before is None or before.status != result.status
+    since = before.last_transition_time if before is not None and before.status == result.status else now
     return {
         "type": str(result.type),
         "status": result.status,
         "observedGeneration": generation,
-        "lastTransitionTime": now if moved or before is None else before.last_transition_time,
+        "lastTransitionTime": since,
         "reason": str(result.reason),
         "message": result.message[: limits.CONDITION_MESSAGE],
     }
