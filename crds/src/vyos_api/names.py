@@ -11,6 +11,7 @@ from vyos_api import limits
 
 GROUP = "cluster.vyos.io"
 VERSION = "v1alpha1"
+API_VERSION = f"{GROUP}/{VERSION}"
 KIND = "VyosCluster"
 PLURAL = "vyosclusters"
 

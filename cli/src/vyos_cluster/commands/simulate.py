@@ -9,15 +9,13 @@ import typer
 
 from vyos_api import names
 from vyos_api.control_protocol import StatusAnswer, StatusRequest
-from vyos_api.models.v1alpha1 import VyosCluster, parse
-from vyos_api.schema.validation_errors import InvalidObject
+from vyos_api.models.v1alpha1 import VyosCluster
 from vyos_cluster.connect.agent_pod import ask
 from vyos_cluster.connect.daemon import OptionalSocket, refusals
 from vyos_cluster.connect.target import Target, select
 from vyos_cluster.output import reading
 from vyos_cluster.output.diagnostics import Refused
 from vyos_cluster.output.formats import Form, Output, show
-from vyos_cluster.output.reading import ManifestObject
 from vyos_cluster.views import failover_forecast, partition_forecast
 
 LEFT_ALONE = 3
@@ -87,11 +85,4 @@ def _clusters(file: str) -> list[VyosCluster]:
         documents = reading.objects(reading.read(file), title)
     except Refused as error:
         raise error.within(title) from None
-    return [_parsed(document) for document in documents if document.raw.get("kind") == names.KIND]
-
-
-def _parsed(document: ManifestObject) -> VyosCluster:
-    try:
-        return parse(document.raw)
-    except InvalidObject as error:
-        raise Refused(*((document.place(p.partition(": ")[0]), p) for p in error.problems)) from None
+    return [document.cluster() for document in documents if document.raw.get("kind") == names.KIND]

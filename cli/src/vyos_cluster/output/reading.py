@@ -8,6 +8,8 @@ from collections.abc import Mapping
 from typing import Any
 
 from vyos_api.manifests import yaml_documents
+from vyos_api.models.v1alpha1 import VyosCluster, parse
+from vyos_api.schema.validation_errors import InvalidObject
 from vyos_cluster.output.diagnostics import Place, Refused
 
 MIB_MOST = 4
@@ -34,6 +36,17 @@ class ManifestObject:
     def place(self, field: str = "") -> Place:
         """Return the position of a field."""
         return Place(*self.document.place(".".join(filter(None, (self.below, field)))), file=self.file)
+
+    def fault(self, problem: str) -> tuple[Place, str]:
+        """Return a message that begins with the path of a field, together with the position of that field."""
+        return self.place(problem.partition(": ")[0]), problem
+
+    def cluster(self) -> VyosCluster:
+        """Parse the object as a VyosCluster. Raises Refused."""
+        try:
+            return parse(self.raw)
+        except InvalidObject as error:
+            raise Refused(*map(self.fault, error.problems)) from None
 
 
 def objects(text: str, file: str = "") -> list[ManifestObject]:

@@ -9,7 +9,7 @@ from typing import Any
 
 from vyos_api import host_units, limits
 from vyos_api.schema import durations
-from vyos_cluster.vrrp import links, timing
+from vyos_cluster.vrrp import timing
 from vyos_cluster.vrrp.grouping import Group
 from vyos_cluster.vrrp.hook_files import HookFiles
 from vyos_cluster.vrrp.model import Check, ConversionReport, free_name, valid_name
@@ -95,7 +95,7 @@ def _tracked(group: Group, report: ConversionReport) -> list[tuple[str, Check]]:
             if instance.interface and instance.tracks_interface:
                 tracked.append((node, Check.of_link(instance.interface)))
     held = {
-        node: {links.interface_of(i, address) for i in group.on(node) for address in i.addresses.values()}
+        node: {i.interface_of(address) for i in group.on(node) for address in i.addresses.values()}
         for node in group.order
     }
     if len(held[group.order[0]]) > 1:

@@ -116,12 +116,12 @@ def _addresses(virtual: VirtualRouter, report: ConversionReport) -> list[Held]:
 def _service(held: Held, group: Group, report: ConversionReport) -> str:
     """Return an address as a service, and report differences between the routers."""
     (node, (instance, address)), *others = held.items()
-    ip, interface = address.network.ip, links.interface_of(instance, address)
+    ip, interface = address.network.ip, instance.interface_of(address)
     if missing := [member for member in group.order if member not in held]:
         text = f"{ip} is configured on {', '.join(held)} only, but {', '.join(missing)} will take it too"
         report.add_note(address.at, text)
     for other, (its_instance, its_address) in others:
-        its_interface = links.interface_of(its_instance, its_address)
+        its_interface = its_instance.interface_of(its_address)
         links.compare((node, interface), (other, its_interface), its_address.at, report)
         if its_address.network != address.network:
             report.add_note(its_address.at, f"{ip} has another prefix length on {node}, which is used")

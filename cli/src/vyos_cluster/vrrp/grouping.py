@@ -144,7 +144,7 @@ def _virtual_routers(
     for router in routers:
         rest = []
         for name, instance in router.instances.items():
-            matches = [v for key in keys(instance) if (v := by_address.get(key)) and router.node not in v.instances]
+            matches = [v for key in _keys(instance) if (v := by_address.get(key)) and router.node not in v.instances]
             if matches:
                 matches[0].instances[router.node] = instance
                 by_instance[router.node, name] = matches[0]
@@ -160,15 +160,14 @@ def _virtual_routers(
         for name, instance in router.instances.items():
             virtual = by_instance[router.node, name]
             by_name.setdefault(name, virtual)
-            for key in keys(instance):
+            for key in _keys(instance):
                 by_address.setdefault(key, virtual)
     return found, by_instance
 
 
-def keys(instance: Instance) -> list[Key]:
+def _keys(instance: Instance) -> list[Key]:
     """Return what identifies the addresses of an instance. A link-local address is unique only on its interface."""
-    own = instance.interface.text if instance.interface else None
-    return [(n.ip, (a.interface or own) if n.is_link_local else None) for n, a in instance.addresses.items()]
+    return [(n.ip, instance.interface_of(a) if n.is_link_local else None) for n, a in instance.addresses.items()]
 
 
 def _order(group: Group, nodes: Sequence[str], report: ConversionReport) -> list[str]:

@@ -24,7 +24,7 @@ from vyos_cluster.vrrp.model import (
     Tracking,
 )
 from vyos_cluster.vrrp.reader import Reader
-from vyos_cluster.vyos_config.tokenizer import Word
+from vyos_cluster.vyos_config.tokenizer import Word, texts
 
 _UNDEFINED = re.compile(r"\$(\{[A-Za-z_]|[A-Za-z_])")
 _SCRIPTS = {
@@ -142,7 +142,7 @@ class _Reader(Reader):
                 case "vrrp_startup_delay":
                     self.router.startup_ms = self.seconds(statement.words, reader.DAY_S)
                 case "script_user":
-                    self.user = _texts(statement.values[:2])
+                    self.user = texts(statement.values[:2])
                 case "vmac_prefix":
                     self.vmac_prefix = word.text if (word := self.value(statement.words)) else self.vmac_prefix
                 case "vrrp_version":
@@ -165,7 +165,7 @@ class _Reader(Reader):
                 self._use_vmac(instance, statement)
         self.owner_priority(instance)
         _add_arguments(instance.tracking, "INSTANCE", name, instance.priority.value)
-        if any(s.option.text == "state" and [v.text for v in s.values[:1]] == ["MASTER"] for s in block.inner):
+        if any(s.option.text == "state" and texts(s.values[:1]) == ("MASTER",) for s in block.inner):
             self._initial_master(instance)
         versions = [self.whole(s.words, 2, 3) or self.version for s in block.inner if s.option.text == "version"]
         ipv6 = any(network.version == 6 for network in list(instance.addresses)[:1])
@@ -177,7 +177,7 @@ class _Reader(Reader):
         """Read `use_vmac [NAME] [MAC]`. The ID of the virtual router completes a MAC address of five bytes."""
         vrid = instance.vrid.value if instance.vrid else 0
         name, address = f"{self.vmac_prefix}.{vrid}", None
-        for text in _texts(statement.values):
+        for text in texts(statement.values):
             if ":" not in text:
                 name = text
             else:
@@ -187,7 +187,7 @@ class _Reader(Reader):
     def _weigh(self, instance: Instance) -> None:
         """Apply the weights as keepalived does: priorities are fixed in most sync groups, and for an address owner."""
         name = instance.name.text
-        sync = next((g for g in self.router.sync_groups.values() if name in _texts(g.members)), None)
+        sync = next((g for g in self.router.sync_groups.values() if name in texts(g.members)), None)
         in_step = sync is not None and sync.name.text not in self.weighing
         if in_step or instance.priority.value == OWNER_PRIORITY:
             where = f"in a sync group without {_SYNC_WEIGHTS[0]}" if in_step else f"with priority {OWNER_PRIORITY}"
@@ -233,7 +233,7 @@ class _Reader(Reader):
                 self._tracking(instance.tracking, statement)
 
     def _routing(self, instance: Instance, field: str, line: Statement) -> None:
-        words, at = _texts(line.words), line.option.at
+        words, at = texts(line.words), line.option.at
         ipv6 = "inet6" in words or any(":" in word for word in words)
         try:
             if field == "routes":
@@ -312,7 +312,7 @@ class _Reader(Reader):
 
     def _command(self, statement: Statement) -> Command | None:
         """Read `OPTION COMMAND [USER [GROUP]]`."""
-        text, *user = _texts(statement.values[:3]) or ("",)
+        text, *user = texts(statement.values[:3]) or ("",)
         command = Command.split(text, tuple(user) or self.user)
         return command if command.words else None
 
@@ -320,7 +320,7 @@ class _Reader(Reader):
         """Read `weight N [reverse|noreverse]` as the fields of a Check. A later source overrides an earlier one."""
         weight, reverse = 0, False
         for words in sources:
-            if _texts(words[:1]) == ("weight",):
+            if texts(words[:1]) == ("weight",):
                 unsigned = [dataclasses.replace(word, text=word.text.removeprefix("+")) for word in words]
                 weight = found.value if (found := self.whole(unsigned, -WEIGHT_MOST, WEIGHT_MOST)) else 0
                 reverse = words[2].text == "reverse" if words[2:] else reverse
@@ -338,7 +338,7 @@ class _Reader(Reader):
                 case "script":
                     command = self._command(statement)
                 case "process":
-                    words = _texts(statement.values)
+                    words = texts(statement.values)
                     command = Command(("pgrep", "-f" if words[1:] else "-x", " ".join(words)))
                 case "interval":
                     interval_ms = found.value if (found := self.seconds(statement.words, reader.DAY_S)) else interval_ms
@@ -358,7 +358,7 @@ class _Reader(Reader):
             text = f"there is no {kind} {name.text} that says what to test, so keepalived ignores it"
             self.report.add_note(name.at, f"{name.text}: {text}")
             return
-        for user in (_texts(s.values[:2]) for s in block.inner if s.option.text == "user"):
+        for user in (texts(s.values[:2]) for s in block.inner if s.option.text == "user"):
             command = dataclasses.replace(command, user=user)
         times = (interval_ms, timeout_ms or interval_ms, fall, rise)
         tracking.checks.append(Check(name.text, name.at, command, None, *times, *self._weight(weight, item.values)))
@@ -367,7 +367,3 @@ class _Reader(Reader):
 def _add_arguments(tracking: Tracking, kind: str, name: Word, priority: int) -> None:
     """Give the scripts the arguments that keepalived adds to `notify`."""
     tracking.scripts = [dataclasses.replace(s, subject=(kind, name.text), priority=priority) for s in tracking.scripts]
-
-
-def _texts(words: Sequence[Word]) -> tuple[str, ...]:
-    return tuple(word.text for word in words)

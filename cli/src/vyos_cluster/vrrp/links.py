@@ -11,18 +11,13 @@ from vyos_api.models import services
 from vyos_cluster.output.diagnostics import Place
 from vyos_cluster.vrrp import reasons
 from vyos_cluster.vrrp.grouping import Group
-from vyos_cluster.vrrp.model import Address, ConversionReport, Instance
+from vyos_cluster.vrrp.model import ConversionReport, Instance
 
 _LISTED = "unicast peer: heartbeats use unicastAddresses instead of multicast on this interface"
 _OF_NODES = (
     "unicast peer: heartbeats are sent to the addresses of the Nodes instead, because the files do not show a routable "
     "address of each member on this interface; write unicastAddresses to use others"
 )
-
-
-def interface_of(instance: Instance, address: Address) -> str | None:
-    """Return the interface of a virtual address."""
-    return address.interface or (instance.interface.text if instance.interface else None)
 
 
 def compare(first: tuple[str, str | None], other: tuple[str, str | None], at: Place, report: ConversionReport) -> None:

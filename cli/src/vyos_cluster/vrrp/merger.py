@@ -35,19 +35,8 @@ def merge(routers: Sequence[Router], names: Names, files: HookFiles, report: Con
     interfaces = links.heartbeat_interfaces(groups, report)
     unicast = links.unicast(groups, interfaces, report)
     entries = group_fields.entries(groups, interfaces, files, report)
-    cluster = {
-        "apiVersion": "cluster.vyos.io/v1alpha1",
-        "kind": "VyosCluster",
-        "metadata": {"name": names.cluster},
-        "spec": {
-            "interfaces": interfaces,
-            **timing.fields(groups, routers, report),
-            **links.multicast_group(groups),
-            **unicast,
-            "preSharedSecret": {"secretKeyRef": {"name": names.secret_name, "key": names.key}},
-            "groups": entries,
-        },
-    }
+    spec = {"interfaces": interfaces, **timing.fields(groups, routers, report), **links.multicast_group(groups)}
+    cluster = names.manifest(spec | unicast | names.reference | {"groups": entries})
     _refuse(report)
     _validate(cluster, report)
     _refuse(report)

@@ -165,6 +165,10 @@ class Instance:
         """The priority while all checks pass."""
         return max(self.priority.value, min(self.priority.value + self.bonus, OWNER_PRIORITY - 1))
 
+    def interface_of(self, address: Address) -> str | None:
+        """Return the interface of one of its virtual addresses."""
+        return address.interface or (self.interface.text if self.interface else None)
+
     @classmethod
     def named(cls, name: Word) -> Instance:
         """Return an instance with the defaults."""

@@ -12,7 +12,7 @@ from vyos_cluster.vrrp.hook_files import HookFiles
 from vyos_cluster.vrrp.model import ConversionReport, Script, ScriptEvent
 from vyos_cluster.vyos_config import conntrack_sync
 
-_HOOKS = {
+_HOOK_TEXTS = {
     ScriptEvent.MASTER: "the hook `acquire`",
     ScriptEvent.BACKUP: "the hooks `release` and `standby`",
     ScriptEvent.FAULT: "the hook `release`",
@@ -75,7 +75,7 @@ def hooks(group: Group, name: str, units: Sequence[str], files: HookFiles, repor
         files.add_scripts(name, node, [script for on, script in rest if on == node])
     for _, script in rest:
         nodes = dict.fromkeys(n for n, s in rest if (s.event, s.command.title) == (script.event, script.command.title))
-        what = f"{script.command.title} for group {name} in {_HOOKS[script.event]} of {', '.join(nodes)}"
+        what = f"{script.command.title} for group {name} in {_HOOK_TEXTS[script.event]} of {', '.join(nodes)}"
         if files.directory:
             text = f"{files.directory} runs {what}"
         elif script.event is ScriptEvent.ANY:

@@ -7,7 +7,7 @@ from typing import Any
 
 from vyos_api.models.virtual_mac import VirtualMac
 from vyos_api.node_config import Macvlan
-from vyos_cluster.vrrp import links, reasons
+from vyos_cluster.vrrp import reasons
 from vyos_cluster.vrrp.grouping import Group
 from vyos_cluster.vrrp.model import Address, ConversionReport, Instance
 
@@ -33,7 +33,7 @@ def fields(groups: Sequence[Group], report: ConversionReport) -> list[dict[str, 
 
 
 def _macvlan(instance: Instance, address: Address, mac: VirtualMac) -> Macvlan:
-    return Macvlan(links.interface_of(instance, address) or "", mac.rendered("", "", str(address.network.ip)))
+    return Macvlan(instance.interface_of(address) or "", mac.rendered("", "", str(address.network.ip)))
 
 
 def _macvlans(group: Group, mac: VirtualMac) -> set[Macvlan]:

@@ -24,7 +24,7 @@ from vyos_cluster.vrrp.model import (
 )
 from vyos_cluster.vrrp.reader import Reader
 from vyos_cluster.vyos_config import conntrack_sync, tokenizer
-from vyos_cluster.vyos_config.tokenizer import Path, Word
+from vyos_cluster.vyos_config.tokenizer import Path, Word, texts
 
 _BLOCKS = ("authentication", "garp", "global-parameters", "health-check", "track", "transition-script")
 """Nodes that have no value. In the syntax with braces, they are on a separate line."""
@@ -75,11 +75,11 @@ class _Reader(Reader):
         self.virtual_macs: dict[str, Word] = {}
         """The option `rfc3768-compatibility`, by the name of its group."""
         settings = [path[1:] for path in paths if path[0].text == "high-availability" and path[1:]]
-        disabled = [path[2] for path in settings if _texts(path[:2] + path[3:]) == ["vrrp", "group", "disable"]]
+        disabled = [path[2] for path in settings if texts(path[:2] + path[3:]) == ("vrrp", "group", "disable")]
         for group in disabled:
             self.report.add_note(group.at, f"group {group.text}: not carried: it is disabled")
         for path in settings:
-            if _texts(path[:3]) not in [["vrrp", "group", group.text] for group in disabled]:
+            if texts(path[:3]) not in [("vrrp", "group", group.text) for group in disabled]:
                 self._node(path)
         for health in self.health.values():
             self._health_check(health)
@@ -117,7 +117,7 @@ class _Reader(Reader):
             self.virtual_mac(instance, option, f"{interface}v{instance.vrid.value if instance.vrid else 0}v{version}")
 
     def _node(self, path: Path) -> None:
-        match _texts(path):
+        match texts(path):
             case ["disable", *_]:
                 text = "high-availability is disabled; remove `disable` if it should be converted"
                 self.report.fault(path[0].at, text)
@@ -163,13 +163,13 @@ class _Reader(Reader):
                 instance.peers += [peer] if (peer := self.value(words)) else []
             case "rfc3768-compatibility":
                 self.virtual_macs[instance.name.text] = words[0]
-            case "track" if _texts(words[1:]) == ["exclude-vrrp-interface"]:
+            case "track" if texts(words[1:]) == ("exclude-vrrp-interface",):
                 self.ignore_interface(instance, words[1])
             case "garp":
                 self._garp(words)
             case option if option in _ADDRESSES:
                 # With braces, the address is also on a separate line before its interface
-                interface = words[3].text if _texts(words[2:3]) == ["interface"] and words[3:] else None
+                interface = words[3].text if texts(words[2:3]) == ("interface",) and words[3:] else None
                 if address := self.value(words):
                     self.address(instance, address, interface)
             case _:
@@ -183,7 +183,7 @@ class _Reader(Reader):
 
     def _tracking(self, name: Word, tracking: Tracking, words: Path) -> None:
         """Read an option that groups and sync groups have in common."""
-        match _texts(words):
+        match texts(words):
             case ["transition-script", event, *_] if event in _SCRIPTS:
                 if (word := self.value(words[1:])) and (command := _transition(word.text)).words:
                     tracking.scripts.append(Script(_SCRIPTS[event], f"transition-script {event}", command, words[1].at))
@@ -219,19 +219,15 @@ def _transition(text: str) -> Command:
     return Command(("/bin/sh", "-c", text)) if re.search(r"[;&|<>$`*]", text) else Command.split(text)
 
 
-def _texts(words: Path) -> list[str]:
-    return [word.text for word in words]
-
-
 def _interface_addresses(paths: tuple[Path, ...]) -> Iterator[tuple[str, Ip]]:
     """Yield the interfaces and their addresses."""
     for path in paths:
-        texts = [word.text for word in path]
-        if texts[0] != "interfaces" or len(texts) < 5 or texts[-2] != "address":
+        words = texts(path)
+        if words[0] != "interfaces" or len(words) < 5 or words[-2] != "address":
             continue
-        kinds, names = texts[3:-2:2], texts[4:-2:2]
+        kinds, names = words[3:-2:2], words[4:-2:2]
         if all(kind in ("vif", "vif-s", "vif-c") for kind in kinds):
             try:
-                yield ".".join([texts[2], *names]), ipaddress.ip_interface(texts[-1]).ip
+                yield ".".join([words[2], *names]), ipaddress.ip_interface(words[-1]).ip
             except ValueError:
                 continue  # dhcp

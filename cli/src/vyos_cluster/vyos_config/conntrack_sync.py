@@ -8,7 +8,7 @@ from typing import Any
 
 from vyos_api import limits
 from vyos_cluster.output.diagnostics import Place
-from vyos_cluster.vyos_config.tokenizer import Path, Word
+from vyos_cluster.vyos_config.tokenizer import Path, Word, texts
 
 DIFFERENCE = (
     "the agents copy the connections from and to the subnets of the group's addresses, on TCP port 694; list other "
@@ -48,10 +48,10 @@ class ConntrackSync:
 
 def find(paths: Iterable[Path], mechanism: str) -> ConntrackSync | None:
     """Return the service if it has this failover mechanism: `vrrp` or `cluster`."""
-    ours = [path for path in paths if [word.text for word in path[:2]] == ["service", "conntrack-sync"]]
+    ours = [path for path in paths if texts(path[:2]) == ("service", "conntrack-sync")]
     interface = next((path[3] for path in ours if path[3:] and path[2].text == "interface"), None)
     unicast = any(path[4:] and path[4].text == "peer" for path in ours)
     for path in ours:
-        if path[5:] and (path[2].text, path[3].text) == ("failover-mechanism", mechanism):
+        if path[5:] and texts(path[2:4]) == ("failover-mechanism", mechanism):
             return ConntrackSync(path[5].text, interface, path[1].at, unicast)
     return None

@@ -11,8 +11,8 @@ import shlex
 from collections.abc import Mapping
 from typing import Any
 
-from vyos_api.models.v1alpha1 import Group, Spec, VyosCluster, parse
-from vyos_api.schema.validation_errors import InvalidObject
+from vyos_api import names
+from vyos_api.models.v1alpha1 import Group, Spec, VyosCluster
 from vyos_cluster.output import reading
 from vyos_cluster.output.diagnostics import Note, Place, Refused
 from vyos_cluster.vyos_config import manifest_objects
@@ -46,15 +46,12 @@ _BARE = re.compile(r"[-A-Za-z0-9_.:/@#%+=,$!&*~^?|;<>()\[\]]+")
 def export(text: str, commands: bool) -> tuple[str, list[Note]]:
     """Return the VyOS configuration for the VyosCluster in this YAML, and notes about what is lost. Raises Refused."""
     objects = reading.objects(text)
-    clusters = [o for o in objects if o.raw.get("kind") == "VyosCluster"]
+    clusters = [o for o in objects if o.raw.get("kind") == names.KIND]
     if len(clusters) != 1:
         raise Refused((Place(), f"exactly one VyosCluster must be given, not {len(clusters)}"))
     given = clusters[0]
-    try:
-        cluster = parse(given.raw)
-    except InvalidObject as error:
-        raise Refused(*((given.place(p.partition(": ")[0]), p) for p in error.problems)) from None
-    faults = [(given.place(p.partition(": ")[0]), p) for p in _not_carried(given.raw, cluster)]
+    cluster = given.cluster()
+    faults = [given.fault(problem) for problem in _not_carried(given.raw, cluster)]
     secret = manifest_objects.Secret.find(cluster, given, objects)
     faults += manifest_objects.faults(objects, given, secret)
     if faults or secret is None:

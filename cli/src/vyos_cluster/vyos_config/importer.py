@@ -7,6 +7,7 @@ import re
 from typing import Any
 
 from vyos_api.models.v1alpha1 import parse
+from vyos_api.names import API_VERSION, KIND
 from vyos_api.schema.validation_errors import InvalidObject
 from vyos_cluster.output.diagnostics import Note, Place, Refused
 from vyos_cluster.vyos_config.conntrack_sync import ConntrackSync
@@ -42,6 +43,15 @@ class Names:
         """The Secret's name. The default is derived from the cluster's name."""
         return self.secret or f"{self.cluster}-psk"
 
+    @property
+    def reference(self) -> dict[str, Any]:
+        """The field of a spec that refers to the Secret."""
+        return {"preSharedSecret": {"secretKeyRef": {"name": self.secret_name, "key": self.key}}}
+
+    def manifest(self, spec: dict[str, Any]) -> dict[str, Any]:
+        """Return the VyosCluster with this spec."""
+        return {"apiVersion": API_VERSION, "kind": KIND, "metadata": {"name": self.cluster}, "spec": spec}
+
 
 def names_in(source: Source) -> Names | None:
     """Return the names in the comment of an exported configuration, if there is one."""
@@ -60,19 +70,13 @@ def manifests(source: Source, names: Names, sync: ConntrackSync | None) -> tuple
         raise Refused((Place(), f"there is no `cluster` in this configuration; {VRRP_USAGE}"))
     reader = _Reader()
     for path in source.paths:
-        reader.take(path[1:], path[0])
+        reader.take(path[1:])
     if sync:
         reader.connection_sync(sync)
     where, start = reader.where, source.paths[0][0].at
     if reader.secret is None:
         reader.fault(source.paths[0][0], f"{SECRET} is required")
-    spec = reader.spec | {"preSharedSecret": {"secretKeyRef": {"name": names.secret_name, "key": names.key}}}
-    cluster = {
-        "apiVersion": "cluster.vyos.io/v1alpha1",
-        "kind": "VyosCluster",
-        "metadata": {"name": names.cluster},
-        "spec": spec,
-    }
+    cluster = names.manifest(reader.spec | names.reference)
     try:
         parse(cluster)
     except InvalidObject as error:
@@ -103,7 +107,7 @@ class _Reader:
     def fault(self, word: Word, text: str) -> None:
         self.faults.append((word.at, text))
 
-    def take(self, words: Path, above: Word) -> None:
+    def take(self, words: Path) -> None:
         if not words:
             return
         option = words[0]

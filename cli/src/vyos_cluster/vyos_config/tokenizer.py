@@ -9,7 +9,7 @@ from __future__ import annotations
 import bisect
 import dataclasses
 import re
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterable, Iterator
 
 from vyos_cluster.output.diagnostics import Place, Refused
 
@@ -73,6 +73,11 @@ class Source:
     comments: tuple[Comment, ...]
 
 
+def texts(words: Iterable[Word]) -> tuple[str, ...]:
+    """Return words without their positions."""
+    return tuple(word.text for word in words)
+
+
 def read(text: str, nodes: Collection[str] = ("cluster",), file: str = "") -> Source:
     """Return the paths that begin with one of these top-level nodes. Others are ignored. Raises Refused.
 
@@ -92,7 +97,7 @@ def read(text: str, nodes: Collection[str] = ("cluster",), file: str = "") -> So
 
 def _commands(lines: list[Path]) -> Iterator[_Line]:
     for line in lines:
-        if _SESSION.fullmatch(" ".join(word.text for word in line)):
+        if _SESSION.fullmatch(" ".join(texts(line))):
             continue
         if line[0].text != "set":
             raise Refused((line[0].at, f"only `set` commands can be read here, not {line[0].text!r}"))

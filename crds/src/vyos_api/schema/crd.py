@@ -36,7 +36,7 @@ COLUMNS = (
 """Columns of `kubectl get`. Those with priority 1 are shown only with `-o wide`."""
 
 _OBJECT = {
-    "apiVersion": {"type": "string", "description": f"{names.GROUP}/{names.VERSION}"},
+    "apiVersion": {"type": "string", "description": names.API_VERSION},
     "kind": {"type": "string", "description": names.KIND},
     "metadata": {"type": "object"},
 }

@@ -42,7 +42,7 @@ class ResourceKind:
         return "/" + "/".join([*parts, self.plural, *(p for p in (name, sub) if p)])
 
 
-CLUSTERS = ResourceKind(f"{names.GROUP}/{names.VERSION}", names.KIND, names.PLURAL, namespaced=False)
+CLUSTERS = ResourceKind(names.API_VERSION, names.KIND, names.PLURAL, namespaced=False)
 NODES = ResourceKind("v1", "Node", "nodes", namespaced=False)
 CONFIG_MAPS = ResourceKind("v1", "ConfigMap", "configmaps", namespaced=True, label_selector=names.LABEL_CLUSTER)
 SECRETS = ResourceKind("v1", "Secret", "secrets", namespaced=True, field_selector="type!=helm.sh/release.v1")
