@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from cli.test_resource import two
-from vyos_cluster.connect import agent_pod, kubectl
+from vyos_cluster.connect import agent_pod
 from vyos_cluster.connect.kubectl import Kubectl, KubectlError
 
 
@@ -63,6 +63,5 @@ def test_kubectl_that_gets_no_answer_is_ended(monkeypatch: pytest.MonkeyPatch, t
     (tmp_path / "kubectl").write_text("#!/bin/sh\nexec /bin/sleep 20\n")
     (tmp_path / "kubectl").chmod(0o755)
     monkeypatch.setenv("PATH", str(tmp_path))
-    monkeypatch.setattr(kubectl, "LIMIT_S", 0.2)
     with pytest.raises(KubectlError, match=r"kubectl got no answer within 0\.2 s; --socket queries a router directly"):
-        Kubectl().clusters()
+        Kubectl(limit_s=0.2).clusters()

@@ -5,13 +5,12 @@ from __future__ import annotations
 from pathlib import Path
 
 from vyos_api.control_protocol import StatusAnswer, StatusRequest
-from vyos_cluster.commands.show import NOT_CONFIGURED, end
 from vyos_cluster.connect.agent_pod import ask
-from vyos_cluster.connect.daemon import refusals
 from vyos_cluster.connect.kubectl import Kubectl
 from vyos_cluster.connect.options import selects_target
-from vyos_cluster.connect.target import Target, select
-from vyos_cluster.output.formats import Form, Output, show
+from vyos_cluster.connect.target import Target, select_in_resources, select_on_daemon
+from vyos_cluster.output.exits import exit_if_unhealthy, exit_on_error
+from vyos_cluster.output.formats import NOT_CONFIGURED, Form, Output, show
 from vyos_cluster.views import explanation, from_daemon, from_resource
 
 
@@ -30,15 +29,14 @@ def command(
     or the group does not exist, 2 for wrong usage.
     """
     errors: list[str] = []
-    node = None
-    with refusals("explain"):
+    with exit_on_error("explain"):
         if isinstance(where, Kubectl):
             clusters, errors = where.clusters()
+            selection = select_in_resources(target, clusters, errors)
             everything = [view.group() for view in from_resource.views(clusters, None)]
         else:
             answer = ask(where, StatusRequest(), StatusAnswer)
-            everything, node = from_daemon.groups(answer), answer.node
-        selection = select(target, [(g.cluster, g.name) for g in everything], node, errors)
+            selection, everything = select_on_daemon(target, answer), from_daemon.groups(answer)
         found = [g for g in everything if selection.has(g.cluster, g.name)]
     show(output, "".join(map(explanation.text, found)) or NOT_CONFIGURED, [explanation.row(g) for g in found])
-    end("explain", errors if target is None else [], (g.owner for g in found))
+    exit_if_unhealthy("explain", errors if target is None else [], (g.owner for g in found))

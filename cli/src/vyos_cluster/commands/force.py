@@ -14,6 +14,7 @@ import typer
 
 from vyos_agent import control_client
 from vyos_api.control_protocol import (
+    TIMEOUT_MS,
     ForceAnswer,
     ForceRequest,
     GroupReport,
@@ -24,13 +25,13 @@ from vyos_api.control_protocol import (
     StatusRequest,
 )
 from vyos_api.states_and_reasons import Force, State
-from vyos_cluster.commands.show import NOT_CONFIGURED
 from vyos_cluster.connect import agent_pod
 from vyos_cluster.connect.agent_pod import AgentPod, ask
-from vyos_cluster.connect.daemon import refusals
 from vyos_cluster.connect.kubectl import Kubectl
 from vyos_cluster.connect.options import node_of, selects_target
 from vyos_cluster.connect.target import Selection, Target
+from vyos_cluster.output.exits import exit_on_error
+from vyos_cluster.output.formats import NOT_CONFIGURED
 from vyos_cluster.views import from_daemon
 from vyos_cluster.views.failover_forecast import PredictedMove
 from vyos_cluster.views.group_view import GroupView
@@ -117,7 +118,7 @@ def standby(
 def _force(
     to: Force, where: Path | Kubectl, node: str | None, target: str | None, wait_s: float, *, insist: bool
 ) -> None:
-    with refusals("force"):
+    with exit_on_error("force"):
         daemon, selection = agent_pod.chosen(where, node, target)
         report = ask(daemon, ReportRequest(), ReportAnswer).report
         if target is None and not report.clusters:
@@ -136,10 +137,10 @@ def _follow(to: Force, where: Path | AgentPod, selection: Selection, before: Gro
     end_s = time.monotonic() + wait_s
     revision: int | None = None
     while True:
-        left_ms = max(0, min(30_000, int(1000 * (end_s - time.monotonic()))))
+        left_ms = max(0, min(TIMEOUT_MS, int(1000 * (end_s - time.monotonic()))))
         report = ask(where, ReportRequest(revision, left_ms), ReportAnswer).report
         revision, now = report.revision, _groups(report, selection)
-        left = [key for key in before if key not in now or not _there(to, report.node, now[key])]
+        left = [key for key in before if key not in now or not _has_moved(to, report.node, now[key])]
         views = from_daemon.groups(ask(where, StatusRequest(), StatusAnswer)) if left else []
         hindered = {(view.cluster, view.name): _hindrance(to, view) for view in views}
         if all(hindered.get(key) for key in left) or time.monotonic() >= end_s:
@@ -158,7 +159,7 @@ def _hindrance(to: Force, group: GroupView) -> str:
     return "; ".join(f"{m.name} cannot take it, because {' and '.join(m.hindrances)}" for m in targets)
 
 
-def _there(to: Force, node: str, group: GroupReport) -> bool:
+def _has_moved(to: Force, node: str, group: GroupReport) -> bool:
     if to is Force.ACTIVE:
         return group.owner == node and group.state == State.OWNER
     return group.owner not in (None, node) and group.state not in MOVING

@@ -12,14 +12,13 @@ import typer
 
 from vyos_api.control_protocol import HistoryAnswer, HistoryRequest, Move
 from vyos_api.states_and_reasons import reason_text
-from vyos_cluster.commands.show import NOT_CONFIGURED
 from vyos_cluster.connect import agent_pod
 from vyos_cluster.connect.agent_pod import ask
-from vyos_cluster.connect.daemon import refusals
 from vyos_cluster.connect.kubectl import Kubectl
 from vyos_cluster.connect.options import node_of, selects_target
 from vyos_cluster.connect.target import Target
-from vyos_cluster.output.formats import Form, Output, columns, show
+from vyos_cluster.output.exits import exit_on_error
+from vyos_cluster.output.formats import NOT_CONFIGURED, Form, Output, columns, show
 
 HEAD = ("decided", "group", "move", "reason", "epoch", "ms from the decision")
 STEPS = {
@@ -60,7 +59,7 @@ def command(
     node_of(where, node)
     if isinstance(where, Kubectl) and (target, node) == (None, None):
         raise typer.BadParameter("give a router with --node, or a cluster or group to query its owner")
-    with refusals("history"):
+    with exit_on_error("history"):
         daemon, selection = agent_pod.chosen(where, node, target)
         answer = ask(daemon, HistoryRequest(*selection), HistoryAnswer)
     show(output, text(answer), rows(answer))

@@ -15,9 +15,9 @@ from vyos_agent import control_client
 from vyos_api.control_protocol import Report, ReportAnswer, ReportRequest, RestartAnswer, RestartRequest
 from vyos_cluster.connect import agent_pod
 from vyos_cluster.connect.agent_pod import AgentPod, ask
-from vyos_cluster.connect.daemon import refusals
 from vyos_cluster.connect.kubectl import Kubectl, KubectlError
 from vyos_cluster.connect.options import node_of, selects_target
+from vyos_cluster.output.exits import exit_on_error
 
 BACK_S = 60.0
 """How long to wait for the daemon. Handovers, stopping host services and starting Python take seconds; a service may
@@ -41,7 +41,7 @@ def command(
     """
     if node_of(where, node) is None and not isinstance(where, Path):
         raise typer.BadParameter("give the router with --node")
-    with refusals("restart"):
+    with exit_on_error("restart"):
         found, _ = agent_pod.chosen(where, node)
         served = _served(ask(found, ReportRequest(), ReportAnswer).report)
         before = ask(found, RestartRequest(), RestartAnswer).instance

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 from pathlib import Path
 from typing import Annotated, Any
 
@@ -14,20 +14,16 @@ from vyos_api.models.status import Deviation as StatusDeviation
 from vyos_api.models.v1alpha1 import VyosCluster
 from vyos_api.states_and_reasons import DeviationKind
 from vyos_cluster.connect.agent_pod import ask
-from vyos_cluster.connect.daemon import refusals
 from vyos_cluster.connect.kubectl import Kubectl
 from vyos_cluster.connect.options import node_of, selects_target
-from vyos_cluster.connect.target import Selection, Target, select
+from vyos_cluster.connect.target import Selection, Target, select_in_resources, select_on_daemon
 from vyos_cluster.output.diagnostics import CommandError
-from vyos_cluster.output.formats import Form, Output, show
+from vyos_cluster.output.exits import exit_if_unhealthy, exit_on_error
+from vyos_cluster.output.formats import NOT_CONFIGURED, Form, Output, show
 from vyos_cluster.views import from_daemon, from_resource, status_report
 from vyos_cluster.views.group_view import GroupView
 
-OWNERLESS = 3
-"""Exit code: the state was printed, and a group has no owner."""
-NOT_CONFIGURED = "Clustering is not configured\n"
-"""The text that VyOS prints."""
-LINES = frozenset({DeviationKind.PEER, DeviationKind.MONITOR, DeviationKind.CHECK})
+SHOWN_IN_REPORT = frozenset({DeviationKind.PEER, DeviationKind.MONITOR, DeviationKind.CHECK})
 """Kinds of deviations that the report already shows."""
 
 Node = Annotated[
@@ -62,36 +58,26 @@ def status(
     """
     node_of(where, node)
     errors: list[str] = []
-    with refusals("show"):
+    with exit_on_error("show"):
         if isinstance(where, Kubectl):
             clusters, errors = where.clusters()
-            known = [(c.metadata.name, g.name) for c in clusters for g in c.spec.groups]
-            groups, data, below = _from_kubernetes(clusters, node, select(target, known, None, errors))
+            groups, data, below = _from_kubernetes(clusters, node, select_in_resources(target, clusters, errors))
         else:
             groups, data, below = _from_daemon(where, target)
         text = status_report.text(groups) + below
     show(output, text or NOT_CONFIGURED, data)
-    end("show", errors if target is None else [], (group.owner for group in groups))
-
-
-def end(command: str, errors: Sequence[str], owners: Iterable[str | None]) -> None:
-    """Print the errors and exit with 1 if there are any, or exit with OWNERLESS if a group has no owner."""
-    with refusals(command):
-        if errors:
-            raise CommandError("; ".join(errors))
-    if None in owners:
-        raise typer.Exit(OWNERLESS)
+    exit_if_unhealthy("show", errors if target is None else [], (group.owner for group in groups))
 
 
 def _from_daemon(socket: Path, target: str | None) -> Result:
     answer = ask(socket, StatusRequest(), StatusAnswer)
-    selection = select(target, [(c.cluster, g.name) for c in answer.clusters for g in c.groups], answer.node)
+    selection = select_on_daemon(target, answer)
     groups = [group for group in from_daemon.groups(answer) if selection.has(group.cluster, group.name)]
     deviations = [
         (c.cluster, d)
         for c in answer.clusters
         for d in (*(each for each in answer.weaknesses if each.name in ("", c.cluster)), *c.deviations)
-        if selection.has(c.cluster, d.group or None) and d.kind not in LINES
+        if selection.has(c.cluster, d.group or None) and d.kind not in SHOWN_IN_REPORT
     ]
     refusing = [r for r in answer.refused if selection.has(r.cluster)]
     data = {

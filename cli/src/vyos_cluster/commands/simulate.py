@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import dataclasses
+from pathlib import Path
 from typing import Annotated
 
 import typer
@@ -11,15 +12,12 @@ from vyos_api import names
 from vyos_api.control_protocol import StatusAnswer, StatusRequest
 from vyos_api.models.v1alpha1 import VyosCluster
 from vyos_cluster.connect.agent_pod import ask
-from vyos_cluster.connect.daemon import OptionalSocket, refusals
 from vyos_cluster.connect.target import Target, select
 from vyos_cluster.output import reading
 from vyos_cluster.output.diagnostics import Refused
+from vyos_cluster.output.exits import OWNERLESS, exit_on_error
 from vyos_cluster.output.formats import Form, Output, show
 from vyos_cluster.views import failover_forecast, partition_forecast
-
-LEFT_ALONE = 3
-"""Exit code: a group would have no owner."""
 
 
 def command(
@@ -31,7 +29,10 @@ def command(
         str | None,
         typer.Option("--cut", metavar="NODE,...", help="The nodes that are cut off from all others. Needs --file."),
     ] = None,
-    socket: OptionalSocket = None,
+    socket: Annotated[
+        Path | None,
+        typer.Option("--socket", envvar="VYOS_CLUSTER_SOCKET", help="Control socket of the heartbeat daemon."),
+    ] = None,
     file: Annotated[
         str | None,
         typer.Option("--file", metavar="FILE|-", help="Read this manifest, and query no daemon; - is standard input."),
@@ -50,7 +51,7 @@ def command(
         _partition(cut, file, target, output)
         return
     assert down is not None
-    with refusals("simulate"):
+    with exit_on_error("simulate"):
         if file is not None:
             moves = failover_forecast.of_manifest(_clusters(file), down)
         elif socket is not None:
@@ -62,20 +63,20 @@ def command(
     rows = [{"cluster": m.cluster, "group": m.group, "owner": m.owner, "then": m.then} for m in moves]
     show(output, "".join(f"{move.line()}\n" for move in moves), rows)
     if any(move.then is None for move in moves):
-        raise typer.Exit(LEFT_ALONE)
+        raise typer.Exit(OWNERLESS)
 
 
 def _partition(cut: str, file: str | None, target: str | None, output: Form) -> None:
     """Show the owners on both sides of a partition."""
     if file is None:
         raise typer.BadParameter("--cut needs --file, because no router knows what the others would do")
-    with refusals("simulate"):
+    with exit_on_error("simulate"):
         found = partition_forecast.of_manifest(_clusters(file), cut.split(","))
         selection = select(target, [(each.cluster, each.group) for each in found], None)
         found = [each for each in found if selection.has(each.cluster, each.group)]
     show(output, "".join(f"{group.line()}\n" for group in found), [dataclasses.asdict(group) for group in found])
     if any(all(side.owner is None for side in group.sides) for group in found):
-        raise typer.Exit(LEFT_ALONE)
+        raise typer.Exit(OWNERLESS)
 
 
 def _clusters(file: str) -> list[VyosCluster]:

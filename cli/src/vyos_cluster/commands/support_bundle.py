@@ -19,9 +19,9 @@ import typer
 from vyos_agent import control_client
 from vyos_api import __version__, names
 from vyos_cluster.connect import agent_pod
-from vyos_cluster.connect.daemon import refusals
 from vyos_cluster.connect.kubectl import RESOURCE, Kubectl, KubectlError
 from vyos_cluster.connect.options import selects_target
+from vyos_cluster.output.exits import exit_on_error
 
 LIMIT_S = 15.0
 """For each request. One to a node that is off takes this long."""
@@ -51,7 +51,7 @@ def command(
     Exit codes: 0 if the archive was written, even if parts are missing; 1 if not; 2 for wrong usage.
     """
     file = file or Path(f"vyos-cluster-{time.strftime('%Y%m%dT%H%M%SZ', time.gmtime())}.tar.gz")
-    with refusals("support-bundle"):
+    with exit_on_error("support-bundle"):
         if isinstance(where, Kubectl):
             parts = list(_of_kubernetes(dataclasses.replace(where, limit_s=LIMIT_S)))
         else:

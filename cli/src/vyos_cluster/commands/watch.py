@@ -20,10 +20,10 @@ from rich.text import Text
 
 from vyos_agent import control_client
 from vyos_api.control_protocol import StatusAnswer, StatusRequest
-from vyos_cluster.connect.daemon import refusals
 from vyos_cluster.connect.kubectl import Kubectl, KubectlError
 from vyos_cluster.connect.options import selects_target
-from vyos_cluster.connect.target import Target, select
+from vyos_cluster.connect.target import Target, select_in_resources, select_on_daemon
+from vyos_cluster.output.exits import exit_on_error
 from vyos_cluster.views import daemon_table, resource_table
 
 INTERVAL_S, API_INTERVAL_S = 0.2, 1.0
@@ -53,7 +53,7 @@ def command(
     console = Console()
     if not console.is_terminal:
         console.width = PIPE_WIDTH
-    with refusals("watch"), contextlib.ExitStack() as stack:
+    with exit_on_error("watch"), contextlib.ExitStack() as stack:
         query: Callable[[], RenderableType]
         if isinstance(where, Path):
             session = stack.enter_context(contextlib.closing(control_client.Session(where, ANSWER_S)))
@@ -69,7 +69,7 @@ def command(
 
 def _of_kubernetes(kubectl: Kubectl, target: str | None) -> RenderableType:
     clusters, errors = kubectl.clusters()
-    selection = select(target, [(c.metadata.name, g.name) for c in clusters for g in c.spec.groups], None, errors)
+    selection = select_in_resources(target, clusters, errors)
     return resource_table.picture(clusters, errors if target is None else (), selection)
 
 
@@ -113,10 +113,9 @@ class _Router:
         self._revision = answer.revision
         if not answer.clusters:  # the daemon may have just started
             return daemon_table.picture(answer)
-        selection = select(self._target, [(c.cluster, g.name) for c in answer.clusters for g in c.groups], answer.node)
+        selection = select_on_daemon(self._target, answer)
         narrowed = (
             replace(c, groups=tuple(g for g in c.groups if selection.has(c.cluster, g.name))) for c in answer.clusters
         )
-        return daemon_table.picture(
-            replace(answer, clusters=tuple(c for c in narrowed if c.groups or self._target is None))
-        )
+        clusters = tuple(c for c in narrowed if c.groups or self._target is None)
+        return daemon_table.picture(replace(answer, clusters=clusters))

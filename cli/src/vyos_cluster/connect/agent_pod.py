@@ -19,7 +19,7 @@ from vyos_agent import control_client
 from vyos_api import names
 from vyos_api.control_protocol import Answer, ReportAnswer, ReportRequest, Request
 from vyos_cluster.connect.kubectl import Kubectl, KubectlError
-from vyos_cluster.connect.target import Selection, select
+from vyos_cluster.connect.target import Selection, select_in_resources, select_on_daemon
 from vyos_cluster.output.diagnostics import CommandError
 from vyos_cluster.views import from_resource
 
@@ -78,7 +78,7 @@ def chosen(where: Path | Kubectl, node: str | None, target: str | None = None) -
         if target is None:
             return daemon, Selection()
         report = ask(daemon, ReportRequest(), ReportAnswer).report  # a spec may be invalid, or not applied yet
-        return daemon, select(target, [(c.cluster, g.name) for c in report.clusters for g in c.groups], report.node)
+        return daemon, select_on_daemon(target, report)
     except CommandError:
         views = _views(where, target)[1] if isinstance(where, Kubectl) and target is not None else []
         members = dict.fromkeys(member for view in views for member in view.spec.members)
@@ -135,7 +135,7 @@ def _views(kubectl: Kubectl, target: str | None) -> tuple[Selection, list[from_r
     """Return what the status says about the groups of one cluster. Raises CommandError if several could be meant."""
     clusters, errors = kubectl.clusters()
     views = {(v.cluster.metadata.name, v.spec.name): v for v in from_resource.views(clusters, None)}
-    selection = select(target, views, None, errors)
+    selection = select_in_resources(target, clusters, errors)
     found = [pair for pair in views if selection.has(*pair)]
     if errors and selection.cluster is None:
         raise KubectlError(

@@ -52,8 +52,7 @@ class Kubectl:
     kubeconfig: Path | None = None
     namespace: str = AGENTS
     """The namespace of the agents."""
-    limit_s: float | None = None
-    """None: LIMIT_S."""
+    limit_s: float = LIMIT_S
 
     def done(self, *words: str, stdin: str | None = None) -> Done:
         """Run kubectl, and return its result even if it fails. Raises KubectlError if it gives none."""
@@ -68,12 +67,10 @@ class Kubectl:
                 text=True,
                 check=False,
                 errors="replace",
-                timeout=self.limit_s or LIMIT_S,
+                timeout=self.limit_s,
             )
         except subprocess.TimeoutExpired:
-            message = (
-                f"{PROGRAM} got no answer within {self.limit_s or LIMIT_S:g} s; --socket queries a router directly"
-            )
+            message = f"{PROGRAM} got no answer within {self.limit_s:g} s; --socket queries a router directly"
             raise KubectlError(message) from None
         except FileNotFoundError:
             raise KubectlError(f"there is no {PROGRAM} in PATH, which is needed to query Kubernetes") from None

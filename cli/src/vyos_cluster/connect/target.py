@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from typing import Annotated, NamedTuple
 
 import typer
 
+from vyos_api.control_protocol import Report, StatusAnswer
+from vyos_api.models.v1alpha1 import VyosCluster
 from vyos_cluster.output.diagnostics import CommandError
 
 
@@ -58,3 +60,13 @@ def select(
         names = ", ".join(map("/".join, known))
         raise CommandError("; ".join([missing, *([f"choose from {names}"] if names else []), *errors]))
     return found.popitem()[1]
+
+
+def select_on_daemon(target: str | None, answer: StatusAnswer | Report) -> Selection:
+    """Return what the argument means among the groups of one daemon. Raises CommandError."""
+    return select(target, [(c.cluster, g.name) for c in answer.clusters for g in c.groups], answer.node)
+
+
+def select_in_resources(target: str | None, clusters: Iterable[VyosCluster], errors: Sequence[str]) -> Selection:
+    """Return what the argument means among the result of `Kubectl.clusters`. Raises CommandError."""
+    return select(target, [(c.metadata.name, g.name) for c in clusters for g in c.spec.groups], None, errors)

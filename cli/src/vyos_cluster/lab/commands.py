@@ -15,11 +15,11 @@ from typing import Annotated
 
 import typer
 
-from vyos_cluster.connect.daemon import refusals
 from vyos_cluster.lab import layout
 from vyos_cluster.lab.namespaces import Lab
 from vyos_cluster.lab.probes import GatewayProbe, Owners, PingProbe
 from vyos_cluster.output.diagnostics import CommandError
+from vyos_cluster.output.exits import exit_on_error
 
 PROGRAM = "vyos-cluster"
 POLL_S = 0.1
@@ -50,14 +50,14 @@ def up(
     name: Name = "lab",
 ) -> None:
     """Create the routers, start their daemons, and print what happens. Press Ctrl-C to remove everything."""
-    with refusals("lab"):
+    with exit_on_error("lab"):
         _up(_lab(name), file, fast=fast)
 
 
 @app.command()
 def down(name: Name = "lab") -> None:
     """Stop a lab, or remove what a killed one left behind."""
-    with refusals("lab"):
+    with exit_on_error("lab"):
         lab = _lab(name)
         ended = lab.end_owner()
         typer.echo("The lab was removed." if lab.sweep() or ended else f"There is no lab named {name}.")
@@ -70,28 +70,28 @@ def kill(
     name: Name = "lab",
 ) -> None:
     """Kill a router's daemon (SIGKILL). Its guardian releases the addresses, and another router takes over."""
-    with refusals("lab"):
+    with exit_on_error("lab"):
         _lab(name).kill(router, guardian=guardian)
 
 
 @app.command()
 def start(router: Router, name: Name = "lab") -> None:
     """Start a router's daemon again."""
-    with refusals("lab"):
+    with exit_on_error("lab"):
         _lab(name).start(router)
 
 
 @app.command()
 def cut(router: Router, interface: Port, name: Name = "lab") -> None:
     """Disconnect the cable of an interface."""
-    with refusals("lab"):
+    with exit_on_error("lab"):
         _lab(name).cable(router, interface, plugged=False)
 
 
 @app.command()
 def mend(router: Router, interface: Port, name: Name = "lab") -> None:
     """Connect the cable of an interface again."""
-    with refusals("lab"):
+    with exit_on_error("lab"):
         _lab(name).cable(router, interface, plugged=True)
 
 

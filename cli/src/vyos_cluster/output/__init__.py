@@ -1,1 +1,1 @@
-"""Output formats and diagnostics."""
+"""Input and output of the commands: files, formats, diagnostics and exit codes."""

@@ -13,6 +13,9 @@ from rich.table import Table
 from vyos_api.manifests import yaml_writer
 from vyos_cluster.output.diagnostics import printable
 
+NOT_CONFIGURED = "Clustering is not configured\n"
+"""The text that VyOS prints if there is no cluster."""
+
 
 class Output(enum.StrEnum):
     """Output formats."""

@@ -1,4 +1,4 @@
-"""Forecast of the owners after the loss of a node, based on a member's answer to `explain`, or on a manifest.
+"""Forecast of the owners after the loss of a node, based on a member's answer to `status`, or on a manifest.
 
 It follows the rule for a takeover after the owner's death: the best candidate becomes the owner. Later changes, such as
 a failback or a monitor that is lost together with the node, are not predicted.

@@ -17,7 +17,7 @@ from vyos_api.models.status import Condition, Deviation, GroupStatus, NodeStatus
 from vyos_api.models.v1alpha1 import Group as GroupSpec
 from vyos_api.models.v1alpha1 import VyosCluster
 from vyos_api.node_config import OBJECTS_CHECK, object_texts
-from vyos_api.states_and_reasons import OWNING, AddressProblem, DeviationKind, Liveness, Serving, State
+from vyos_api.states_and_reasons import OWNING, AddressProblem, ConditionType, DeviationKind, Liveness, Serving, State
 from vyos_cluster.views.from_daemon import UNIT
 from vyos_cluster.views.group_view import FLUX, IN_MAINTENANCE, LISTENS, SILENT, GroupView, Member, Presence
 
@@ -29,13 +29,13 @@ AWAY: Mapping[str | None, Presence] = {
 """The presence of a member for each state of a Peer deviation (docs/control-socket.md)."""
 ABSENCE = {Presence.GONE: ("gone", "it is no longer heard"), Presence.UNHEARD: ("no report", "it has not reported")}
 """A word and a clause for a member that is not heard."""
-HEALTHY = {
-    "Accepted": "True",
-    "Programmed": "True",
-    "Available": "True",
-    "Verified": "True",
-    "FailoverReady": "True",
-    "Degraded": "False",
+HEALTHY: Mapping[str, str] = {
+    ConditionType.ACCEPTED: "True",
+    ConditionType.PROGRAMMED: "True",
+    ConditionType.AVAILABLE: "True",
+    ConditionType.VERIFIED: "True",
+    ConditionType.FAILOVER_READY: "True",
+    ConditionType.DEGRADED: "False",
 }
 """The status of each condition in a healthy cluster."""
 BLOCKING: Mapping[str, tuple[str, ...]] = {
