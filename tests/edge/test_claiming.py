@@ -18,9 +18,9 @@ from testbed import netns
 from testbed.netns import ip
 from vyos_agent.edge.followers import fence
 from vyos_agent.edge.host import hooks as hooks_module
-from vyos_agent.edge.host.hooks import HookEvent
 from vyos_agent.edge.kernel.rtnetlink import Kernel, Put
 from vyos_agent.edge.lan import prober
+from vyos_api.states_and_reasons import HookEvent
 
 pytestmark = [pytest.mark.netns, pytest.mark.usefixtures("own_netns")]
 

@@ -411,6 +411,16 @@ def reason_text(name: str) -> str:
     return next((reason.text for reason in Reason if reason == name), "a reason of another release.")
 
 
+class HookEvent(enum.StrEnum):
+    """What happened to a group; also the file name of the hook that runs then."""
+
+    BEFORE_ACQUIRE = "before-acquire"
+    ACQUIRE = "acquire"
+    RELEASE = "release"
+    STANDBY = "standby"
+    CONFLICT = "conflict"
+
+
 class EventAction(enum.StrEnum):
     """What happened to a group: the `action` of an Event. The `reason` of the Event is a Reason."""
 

@@ -25,10 +25,10 @@ from vyos_agent.edge.followers.follower import Conflict
 from vyos_agent.edge.followers.hooks import HookFollower
 from vyos_agent.edge.host import hooks as module
 from vyos_agent.edge.host.child_process import ChildProcesses
-from vyos_agent.edge.host.hooks import Call, HookEvent, Hooks
+from vyos_agent.edge.host.hooks import Call, Hooks
 from vyos_agent.edge.host.services import HostServices
 from vyos_api.node_config import Address
-from vyos_api.states_and_reasons import Reason, State
+from vyos_api.states_and_reasons import HookEvent, Reason, State
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="hooks must belong to root")
 

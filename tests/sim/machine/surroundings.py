@@ -9,10 +9,10 @@ from collections.abc import Callable, Collection, Iterable, Mapping
 
 from vyos_agent.core.events import Results
 from vyos_agent.edge.followers.fence import NFT
-from vyos_agent.edge.host.hooks import HookEvent
 from vyos_agent.edge.state_store import StateStore
 from vyos_agent.edge.transport.endpoints import Endpoints
 from vyos_api.node_config import Address, NodeConfig
+from vyos_api.states_and_reasons import HookEvent
 from vyos_api.sync_protocol import ClusterOrder, GroupKey, GroupOrder, GroupState
 
 if typing.TYPE_CHECKING:

@@ -8,10 +8,9 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 from vyos_api import limits
-from vyos_api.states_and_reasons import Reason
+from vyos_api.states_and_reasons import HookEvent, Reason
 from vyos_cluster.vrrp.model import Script, ScriptEvent, free_name
 
-_HOOKS = ("before-acquire", "acquire", "release", "standby", "conflict")
 _FAULT = "|".join((Reason.LINK_LOST, Reason.CHECK_FAILED, Reason.ADD_FAILED, Reason.SERVICE_FAILED))
 _STOP = "|".join((Reason.LEAVING, Reason.REMOVED))
 _ONCE = '# VRRP runs a script once for each change of state.\n[ "$VYOS_CLUSTER_AGAIN" = 1 ] && exit 0\n'
@@ -34,7 +33,7 @@ class HookFiles:
 
     def add_check(self, name: str, line: str) -> str:
         """Add an executable with this line, and return its name. Checks with different lines get different names."""
-        taken = {*_HOOKS, *(other for other, text in self._checks.items() if text != line)}
+        taken = {*HookEvent, *(other for other, text in self._checks.items() if text != line)}
         name = free_name(name, taken, limits.CHECK_NAME)
         self._checks[name] = line
         return name
@@ -56,7 +55,8 @@ class HookFiles:
             branches = {_FAULT: fault + backup, _STOP: stop or backup, "*": backup}
             release = ['case "$VYOS_CLUSTER_REASON" in', *_branches(branches), "esac"]
         key = shlex.quote(f"{self.cluster}/{group}/{node}")
-        for hook, lines in (("acquire", calls(ScriptEvent.MASTER)), ("release", release), ("standby", backup)):
+        hooks = {HookEvent.ACQUIRE: calls(ScriptEvent.MASTER), HookEvent.RELEASE: release, HookEvent.STANDBY: backup}
+        for hook, lines in hooks.items():
             if lines:
                 self._cases[hook] = self._cases.get(hook, "") + "\n".join(_branches({key: lines})) + "\n"
 
@@ -67,7 +67,8 @@ class HookFiles:
         head = f"#!/bin/sh\n# Written by `vyos-cluster convert` for the VyosCluster {self.cluster}.\n"
         bodies = {name: f"{line}\n" for name, line in self._checks.items()}
         for hook, cases in self._cases.items():
-            bodies[hook] = f'{_ONCE if hook == "acquire" else ""}case "$2/$3/$VYOS_CLUSTER_NODE" in\n{cases}esac\n'
+            once = _ONCE if hook == HookEvent.ACQUIRE else ""
+            bodies[hook] = f'{once}case "$2/$3/$VYOS_CLUSTER_NODE" in\n{cases}esac\n'
         self.directory.mkdir(0o755, parents=True, exist_ok=True)
         ours = [p for p in self.directory.iterdir() if p.is_file() and p.read_bytes().startswith(head.encode())]
         for path in (self.directory / name for name in bodies):

@@ -8,9 +8,9 @@ from collections.abc import Mapping
 from vyos_agent.core.effects import Acquired, Decided, Effect, Offer, Prepare
 from vyos_agent.edge.followers.follower import Conflict, Follower, Member, Notice
 from vyos_agent.edge.host import hooks
-from vyos_agent.edge.host.hooks import Call, HookEvent, Hooks
+from vyos_agent.edge.host.hooks import Call, Hooks
 from vyos_api.node_config import Address
-from vyos_api.states_and_reasons import OWNING, Reason, State
+from vyos_api.states_and_reasons import OWNING, HookEvent, Reason, State
 
 
 class HookFollower(Follower):

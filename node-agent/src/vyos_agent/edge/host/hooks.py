@@ -21,7 +21,6 @@ from __future__ import annotations
 import asyncio
 import concurrent.futures
 import dataclasses
-import enum
 import logging
 import stat
 from collections.abc import Callable, Mapping
@@ -30,6 +29,7 @@ from typing import Protocol
 
 from vyos_agent.edge.process import realtime
 from vyos_api.runtime.log_format import About
+from vyos_api.states_and_reasons import HookEvent
 
 logger = logging.getLogger(__name__)
 
@@ -41,16 +41,6 @@ SCAN_S = 5.0
 QUEUE_MAX = 16
 """Events that may wait for each group; when more arrive, the oldest is dropped."""
 PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
-
-
-class HookEvent(enum.StrEnum):
-    """What happened to a group; also the executable's file name."""
-
-    BEFORE_ACQUIRE = "before-acquire"
-    ACQUIRE = "acquire"
-    RELEASE = "release"
-    STANDBY = "standby"
-    CONFLICT = "conflict"
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
