@@ -14,9 +14,10 @@ crds:
   keep: true
 
 policy:
-  # Install a ValidatingAdmissionPolicy that lets each agent change only its own node's and groups' status.
+  # Install ValidatingAdmissionPolicies that let each agent change only its own node's and groups' status, and only
+  # the Leases of its own clusters.
   enabled: true
-  # Install one that refuses a Service with externalIPs and the TCP port of a VyosCluster (694). Such a Service could
+  # Install a policy that refuses a Service with externalIPs and the TCP port of a VyosCluster (694). Such a Service could
   # intercept connection sync.
   externalIPs: true
 
