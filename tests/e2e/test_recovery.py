@@ -19,6 +19,9 @@ SHARED = "192.168.0.123"
 CLUSTER = manifest("edge", group("g", ("node1", "node2"), f"{SHARED}/24/eth0"))
 NOTICED_S = 30
 """Without noticing the restore, the status would be wrong until the next list of the agents and the operator."""
+RECREATED_S = 120
+"""No bound on the product. A namespace disappears only after its pods, which have 30 s to stop, and Kubernetes retries
+its deletion with growing delays. Afterwards, new agents must start before the cluster can settle."""
 
 
 def with_etcd_stopped(product: Product, script: str) -> None:
@@ -51,11 +54,11 @@ def test_helm_upgrade_and_the_backup_restore_what_was_deleted(product: Product, 
     testbed = product.testbed
     with product.cluster(CLUSTER) as name:
         holders.watch(SHARED)
-        testbed.kubectl("delete", what, timeout_s=120)
+        testbed.kubectl("delete", what, timeout_s=RECREATED_S)
         product.upgrade()
         testbed.kubectl("wait", "--for=condition=Established", "crd/vyosclusters.cluster.vyos.io")
         product.apply(CLUSTER)
         for kind in ("Programmed", "Available"):
-            product.wait_condition(name, kind, timeout_s=120)
+            product.wait_condition(name, kind, timeout_s=RECREATED_S)
         testbed.wait_holder(SHARED)
         print(f"\n{what}: no holder for {holders.without_holder_ms(SHARED)} ms")

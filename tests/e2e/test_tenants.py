@@ -73,6 +73,7 @@ def tenant(product: Product) -> Iterator[tuple[str, ...]]:
     kubectl("label", "namespace", TENANT, "pod-security.kubernetes.io/enforce=baseline")
     kubectl("create", "rolebinding", TENANT, f"-n{TENANT}", "--clusterrole=edit", f"--user={TENANT}")
     yield f"--as={TENANT}", f"-n{TENANT}"
+    # No bound on the product: the namespace disappears only after Kubernetes has deleted its FLOOD Services one by one.
     kubectl("delete", "namespace", TENANT, timeout_s=120)
     product.upgrade("--set=operator.services.enabled=false")
 
