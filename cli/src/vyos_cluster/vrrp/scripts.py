@@ -21,7 +21,8 @@ _HOOK_TEXTS = {
 }
 _HANDOVER = "a router that hands a group over, also because it stops or a check fails, runs only the scripts for BACKUP"
 _DIFFERENCES = {
-    ScriptEvent.FAULT: f"it runs only on an owner that releases the group because of a fault; {_HANDOVER}",
+    ScriptEvent.FAULT: f"it runs only on an owner that releases the group because of a fault, and on one that is cut "
+    f"off only when it hears its successor; {_HANDOVER}",
     ScriptEvent.STOP: f"it runs only on an owner that stops while no other member can take over; {_HANDOVER}",
     ScriptEvent.ANY: f"only an owner reports FAULT and STOP, and PRIORITY never changes; {_HANDOVER}",
 }
