@@ -11,6 +11,7 @@ import pytest
 from protocol.lab import INCARNATION, INIT, SHARED, D, K, Lab, config, owning
 from vyos_agent.core.effects import Acquired
 from vyos_agent.core.events import Configured, Forced, Held, LinkChanged
+from vyos_agent.core.model import UNICAST
 from vyos_agent.core.wire import Handover
 from vyos_api.states_and_reasons import Fence, Force, Quorum, Reason, State
 
@@ -123,6 +124,17 @@ def test_owner_without_any_carrier_removes_quiet_addresses() -> None:
     assert lab.run(20).holds() == frozenset()
     lab.feed(LinkChanged("eth0", up=True))
     assert lab.run(2 * INIT).holds() == {SHARED}
+
+
+@pytest.mark.rule("LINK-6")
+def test_unicast_does_not_delay_the_removal() -> None:
+    """The unicast link counts as up for a dead interval after its last frame, because that may use any interface."""
+    lab, (peer,) = owning(config_=config(fence=Fence.NONE, interfaces=("eth0", UNICAST)))
+    peer.stop_sending()
+    lab.feed(LinkChanged("eth0", up=False))
+    assert lab.run(D + K).holds() == {SHARED}
+    lab.feed(LinkChanged(UNICAST, up=False))
+    assert lab.run(10).holds() == frozenset()
 
 
 @pytest.mark.rule("ARP-6")

@@ -7,7 +7,7 @@ import pytest
 from sim.build import SHARED, group
 from sim.cluster import D, K, cluster, moves, reasons, transcript
 from sim.machine.kernel import LATE_MS
-from vyos_agent.core.events import Forced
+from vyos_agent.core.events import Aligned, Forced, LinkChanged
 from vyos_api.node_config import Address
 from vyos_api.states_and_reasons import Force, Quorum, Reason, State
 
@@ -151,6 +151,20 @@ def test_addresses_stay_if_no_other_member_can_take_over() -> None:
     world.run(30_000)
     assert world.without_holder_ms(since, other) == 0, transcript(world)
     assert world.overlap_ms(since) == 0
+
+
+@pytest.mark.rule("GUARD-4")
+def test_guardian_knows_of_a_new_candidate_before_the_next_heartbeat() -> None:
+    world = cluster("ab", guarded=True, keepalive_ms=5_000, dead_ms=20_000, init_dead_ms=20_000)
+    world.hosts["b"].feed(LinkChanged("eth0", up=False, carries=True))
+    world.run(100)
+    world.hosts["a"].feed(Aligned(world.now % 5_000))
+    world.run(5_100)
+    world.hosts["b"].feed(LinkChanged("eth0", up=True))
+    world.run(100)
+    world.hosts["a"].kill()
+    world.run(500)
+    assert world.holders() == {"b"}, transcript(world)
 
 
 @pytest.mark.rule("GUARD-4")

@@ -29,8 +29,8 @@ class Outcome:
     acquired: tuple[Acquired, ...]
     news: bool
     """A frame must be sent at once."""
-    relayed: bool
-    """Another member's claim appeared or ended, which must be passed on soon."""
+    soon: bool
+    """A frame must be sent soon: to pass on another member's claim, or because the guardian's task has changed."""
     moved: bool
     """The report has changed."""
 
@@ -151,10 +151,12 @@ class Groups:
         reachable = frozenset(p.id for p in peers.living() if p.heard_on & up)
         decided: list[Decided] = []
         acquired: list[Acquired] = []
-        news = relayed = moved = False
+        news = soon = moved = False
         for name, machine in list(self._machines.items()):
             before, copies, doubted = _shown(machine), self._copies(name), machine.copy.in_doubt
             reported = view(peers, machine.group, reachable, node.config.generation, node.now)
+            if machine.state in OWNING and (last := self._snapshots.get(name)) is not None:
+                soon |= bool(last.view.candidates) != bool(reported.candidates)  # [GUARD-4]
             current = machine.state in OWNING or name in self._health.in_sync
             machine.copy.update(reported, node.now, enabled=machine.group.connection_sync is not None, current=current)
             news |= machine.copy.in_doubt and not doubted  # the frame asks the owner for an answer
@@ -177,7 +179,7 @@ class Groups:
             old, new = self.entries.get(name), frame_builder.entry(machine, snap)
             self.entries[name] = new
             news |= frame_builder.is_news(old, new)
-            relayed |= frame_builder.is_relayed_news(old, new)
+            soon |= frame_builder.is_relayed_news(old, new)
             changes = machine.take_decided()
             moved |= bool(changes) or _shown(machine) != before or copies != self._copies(name)
             decided += changes
@@ -189,7 +191,7 @@ class Groups:
             self._give_up_relocated(machine, node)
         self.awaits_ack = any(m.awaits_ack for m in self.all)
         self.summarize()
-        return Outcome(tuple(decided), tuple(acquired), news, relayed, moved)
+        return Outcome(tuple(decided), tuple(acquired), news, soon, moved)
 
     def _copies(self, name: str) -> set[MemberId]:
         """Return the other members that are in sync, by the last snapshot."""

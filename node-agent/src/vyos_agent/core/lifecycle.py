@@ -86,6 +86,7 @@ class StallGuard:
     def __init__(self) -> None:
         self.sleep: Sleep | None = None
         self._isolated_since_ms: int | None = None
+        self._unplugged_since_ms: int | None = None
 
     @property
     def awake(self) -> bool:
@@ -116,10 +117,17 @@ class StallGuard:
         heard = [p for p in peers.living() if p.last_ms >= self.sleep.since_ms]
         return bool(heard) and all(p.acked > self.sleep.ack_floor for p in heard)
 
-    def record_carrier(self, *, up: bool, now: int, dead_ms: int) -> bool:
-        """Record whether any heartbeat link has a carrier. Returns whether this ends an isolation."""
+    def record_carrier(self, *, up: bool, plugged: bool, now: int, dead_ms: int) -> bool:
+        """Record whether any heartbeat link is `up`, and whether an interface among them is `plugged` in.
+
+        Returns whether this ends an isolation.
+        """
+        unplugged_ms = now if self._unplugged_since_ms is None else self._unplugged_since_ms
+        self._unplugged_since_ms = None if plugged else unplugged_ms
         if not up:
-            self._isolated_since_ms = now if self._isolated_since_ms is None else self._isolated_since_ms
+            if self._isolated_since_ms is None:
+                # Unicast goes down only when it has been silent for a dead interval. That time counts, too.
+                self._isolated_since_ms = max(unplugged_ms, now - dead_ms)
             return False
         was_isolated = self.isolated(now, dead_ms)
         self._isolated_since_ms = None

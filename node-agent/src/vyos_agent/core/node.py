@@ -330,8 +330,9 @@ class Node:
                 machine.addresses_added(now, self.config.announce_count)
 
     def _record_carrier(self, now: int) -> None:
-        up = bool(self._health.up_links(self.config.interfaces))
-        if self._stall_guard.record_carrier(up=up, now=now, dead_ms=self.config.dead_ms):
+        up = [link for link in self.config.interfaces if self._health.up(link)]
+        plugged = any(map(interface_of, up))
+        if self._stall_guard.record_carrier(up=bool(up), plugged=plugged, now=now, dead_ms=self.config.dead_ms):
             self._fall_asleep(now, Reason.SLEPT, spare_linked=True)
 
     def _configure(self, config: Config, now: int) -> None:
@@ -473,7 +474,7 @@ class Node:
         if any(d.reason is Reason.NO_QUORUM for d in outcome.decided):
             self._quorum.record_loss(self._peers)
         self.revision += outcome.moved
-        if outcome.relayed:
+        if outcome.soon:
             self._answers.ask(now)
         asked = self._groups.ask_lan(now)
         out.extend([AskLan(asked)] if asked else [])
