@@ -200,4 +200,5 @@ def _configuration(kind: Kind, node: str, *, virtual_mac: bool) -> dict[str, Any
         manifest.write(kind.manifest(virtual_mac=virtual_mac))
         manifest.flush()
         item = standalone_config.load(Path(manifest.name), node)
-    return {"config": node_config.to_dict(item.config), "keys": node_config.to_dict(item.keys)}
+    resource = {"uid": kind.cluster}  # the daemon does not save a configuration that is marked as that of a file
+    return {"config": node_config.to_dict(item.config) | resource, "keys": node_config.to_dict(item.keys) | resource}
