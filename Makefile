@@ -126,28 +126,22 @@ mutants: setup ## remove each safeguard of the core, and check that a test fails
 
 # Variables that limit a run, as in make bench SYSTEMS="vyoscluster keepalived-v3" SETTINGS=B FAULTS=power-off N=3
 option = $(if $($(1)),--$(2) $($(1)))
-LIMITS = $(call option,SYSTEMS,systems) $(call option,SETTINGS,settings) $(call option,FAULTS,faults) \
-  $(call option,N,n) $(call option,LANES,lanes) $(call option,GROUPS,groups) $(call option,CLUSTERS,clusters)
 
 .PHONY: bench
-bench: setup ## compare failover with other systems, two hours (WHAT=gateway, failover and more: benchmarks/README.md)
+bench: setup ## compare with keepalived and heartbeat for 45 minutes, and write docs/benchmarks.md (benchmarks/README.md)
 	@$(call choice,BENCH,WHAT)
 WHAT = all
-# The limits of a run name the systems, settings and faults of the failover benchmark
-BENCH_all = $(BENCH_failover)$(if $(strip $(LIMITS)),, && $(BENCH_gateway))
-BENCH_gateway = $(RUN) benchmarks.gateway $(call option,SYSTEMS,systems) $(call option,FAULTS,faults) $(call option,N,n) \
-  $(call option,IDLE,idle)
-BENCH_failover = $(RUN) benchmarks.failover bench $(LIMITS)
-BENCH_defaults = $(RUN) benchmarks.failover defaults $(LIMITS)
-BENCH_large = $(RUN) benchmarks.failover large $(call option,MEMBERS,members) $(call option,GROUPS,groups) \
-  $(call option,LANES,lanes)
-BENCH_scale = $(RUN) benchmarks.scale --clusters $${CLUSTERS:-1000} --quiet-minutes $${QUIET:-10} $${WITNESS:+--witness}
-BENCH_page = $(RUN) benchmarks.failover page
+BENCH_all = $(RUN) benchmarks $(WHAT) $(call option,SYSTEMS,systems) $(call option,SETTINGS,settings) \
+  $(call option,FAULTS,faults) $(call option,N,n)
+BENCH_failover = $(BENCH_all)
+BENCH_rest = $(BENCH_all)
+BENCH_gateway = $(BENCH_all)
+BENCH_draw = $(BENCH_all)
+BENCH_scale = $(RUN) benchmarks.scale --clusters $${CLUSTERS:-1000} --quiet-minutes $${QUIET:-10}
 
 .PHONY: soak
-soak: setup ## measure the idle daemon for 30 minutes, then 10 with all CPUs busy (REST_MINUTES, LOAD_MINUTES)
-	@$(RUN) benchmarks.failover soak $(call option,SYSTEMS,systems) $(call option,REST_MINUTES,rest-minutes) \
-	  $(call option,LOAD_MINUTES,load-minutes)
+soak: setup ## check that no group moves and no memory grows: REST_MINUTES (30) at rest, LOAD_MINUTES (10) with busy CPUs
+	@$(RUN) benchmarks.soak --rest-minutes $${REST_MINUTES:-30} --load-minutes $${LOAD_MINUTES:-10}
 
 ##@ Edit
 

@@ -1,1 +1,1 @@
-"""The failover benchmark: our daemon compared with heartbeat, keepalived and ucarp, in the same network."""
+"""Failovers and costs at rest of a pair of routers: our daemon, keepalived and heartbeat, in the same network."""

@@ -1,7 +1,7 @@
 """Lanes: processes that run jobs in parallel, each with its own network.
 
-Trials mostly wait, so one machine can run several lanes. README.md says how many do not disturb the results. Each lane
-requests its next job through a pipe. When the run ends or is killed, the lanes remove their networks.
+Trials mostly wait, so one machine can run several lanes. Each lane requests its next job through a pipe. When the run
+ends or is killed, the lanes remove their networks.
 """
 
 from __future__ import annotations
@@ -22,12 +22,11 @@ from pathlib import Path
 from types import FrameType
 from typing import Any
 
-from benchmarks.failover import idle_cost, large
-from benchmarks.failover.environment import cage
-from benchmarks.failover.environment.cage import CageError
-from benchmarks.failover.environment.lan import PREFIX, Lan, lan
-from benchmarks.failover.environment.probe import Prober
-from benchmarks.failover.plan import Job, Large, Rest, Work
+from benchmarks.failover import cage, rest
+from benchmarks.failover.cage import CageError
+from benchmarks.failover.lan import PREFIX, Lan, lan
+from benchmarks.failover.plan import Job
+from benchmarks.failover.probe import Prober
 from benchmarks.failover.session import Unsteady, session
 from testbed.shell import TestbedError, progress
 
@@ -35,8 +34,11 @@ END_S = 15
 Send = Callable[[str, Any], None]
 
 
-def work(count: int, todo: Sequence[Work], deadline_s: float, take: Send) -> list[Work]:
-    """Run the jobs, and return those that were not started in time. `take` receives the lanes' messages."""
+def work(count: int, todo: Sequence[Job], deadline_s: float, take: Send) -> None:
+    """Run the jobs in `count` lanes, until the deadline (`time.monotonic`).
+
+    `take` receives each "trial", each row at "rest", and a text for each job that has "failed".
+    """
     left = list(todo)
     with _lanes(count, deadline_s) as lanes:
         open_ = dict(lanes)
@@ -44,11 +46,10 @@ def work(count: int, todo: Sequence[Work], deadline_s: float, take: Send) -> lis
             for ready in connection.wait(list(open_)):
                 if isinstance(ready, Connection):
                     _answer(ready, open_, left, deadline_s, take)
-    return left
 
 
 def _answer(
-    pipe: Connection, open_: dict[Connection, ForkProcess], left: list[Work], deadline_s: float, take: Send
+    pipe: Connection, open_: dict[Connection, ForkProcess], left: list[Job], deadline_s: float, take: Send
 ) -> None:
     try:
         what, content = pipe.recv()
@@ -111,9 +112,6 @@ def _lane(number: int, pipe: Connection, others: list[Connection], deadline_s: f
                 job = pipe.recv()
                 if job is None:
                     return
-                if isinstance(job, Large):
-                    send("large", large.measure(job, Path(directory)))
-                    continue
                 _carry_out(job, wires, prober, Path(directory), deadline_s, send)
     except (BrokenPipeError, EOFError):
         sys.exit(1)
@@ -122,27 +120,22 @@ def _lane(number: int, pipe: Connection, others: list[Connection], deadline_s: f
         sys.exit(1)
 
 
-def _carry_out(job: Job | Rest, wires: Lan, prober: Prober, directory: Path, deadline_s: float, send: Send) -> None:
+def _carry_out(job: Job, wires: Lan, prober: Prober, directory: Path, deadline_s: float, send: Send) -> None:
     at_s = time.monotonic()
-    links = job.links if isinstance(job, Job) else 1
-    groups, separate = (job.groups, job.separate) if isinstance(job, Rest) else (1, False)
     try:
-        with session(
-            wires, prober, directory, job.system, job.setting, links=links, groups=groups, separate=separate
-        ) as s:
-            if isinstance(job, Rest):
-                for figures in idle_cost.measure(s, wires):
-                    send("rest", figures)
-            else:
-                for trial in s.trials(Counter(dict(job.wanted))):
-                    send("trial", trial)
-                    if time.monotonic() > deadline_s:
-                        progress(f"{job}: stopped, because the time is over")
-                        break
-    except (Unsteady, CageError) as error:
+        with session(wires, prober, directory, job.system, job.setting, links=job.links, groups=job.groups) as pair:
+            if not job.wanted:
+                for row in rest.measure(pair, wires):
+                    send("rest", row)
+            for trial in pair.trials(Counter(job.wanted)):
+                send("trial", trial)
+                if time.monotonic() > deadline_s:
+                    break
+    except (Unsteady, CageError, TestbedError) as error:
         progress(f"{job}: failed: {error}")
-        send("lost", str(job))
-    send("done", f"{job}: {time.monotonic() - at_s:.0f} s")
+        send("failed", str(job))
+    else:
+        progress(f"{job}: {time.monotonic() - at_s:.0f} s")
 
 
 def _leave(number: int, frame: FrameType | None) -> None:

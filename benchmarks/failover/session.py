@@ -17,16 +17,14 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any, assert_never
 
-from benchmarks.failover.environment import oom, storm
-from benchmarks.failover.environment.cage import Cage
-from benchmarks.failover.environment.lan import NODES, Lan, mac
-from benchmarks.failover.environment.probe import Prober
-from benchmarks.failover.results import timeline
-from benchmarks.failover.results.timeline import Course
+from benchmarks.failover import timeline
+from benchmarks.failover.cage import Cage
+from benchmarks.failover.lan import NODES, Lan
+from benchmarks.failover.probe import Prober
 from benchmarks.failover.systems import SYSTEMS
-from benchmarks.failover.systems.base import NotAvailable, System
-from benchmarks.failover.words import CRASHES, DEADLY, HEALED, SETTINGS, STORMS, Fault
-from testbed.shell import progress
+from benchmarks.failover.systems.base import System
+from benchmarks.failover.timeline import Course
+from benchmarks.failover.words import DEADLY, HEALED, SETTINGS, Fault
 
 OLD, NEW = NODES
 Trial = dict[str, Any]
@@ -59,22 +57,17 @@ class Session:
         self._cages: dict[str, Cage] = {}
 
     def trials(self, wanted: Counter[Fault]) -> Iterator[Trial]:
-        """Run this number of trials for each fault, except faults that the system does not support. Raises Unsteady."""
+        """Run this number of trials for each fault. Raises Unsteady."""
         left = Counter({fault: n for fault, n in wanted.items() if n > 0})
         while left:
             fault = self._next(left)
             left -= Counter({fault: 1})
-            try:
-                yield self._trial(fault)
-            except NotAvailable as error:
-                del left[fault]
-                progress(f"{self.system.name} {self.system.setting.name} {fault}: not available: {error}")
+            yield self._trial(fault)
 
     def start(self, node: str) -> None:
         """Start a router's daemon."""
         s = self.system
         self._cages[node] = Cage(self._lan.places[node], node, s.setup(node), s.command(node), s.log(node))
-        s.started(node)
 
     def end(self, node: str) -> None:
         """Kill a router's daemon, remove its addresses, and restore its links."""
@@ -130,17 +123,8 @@ class Session:
         watcher.changes.clear()
         load = os.getloadavg()[0]
         lan.forget()
-        stranger = None
-        if fault in STORMS:
-            stranger = storm.Storm(lan.places["x"], fault, owner=mac(OLD), stranger=mac("x"))
-        dropped, refused = 0, None
-        if stranger is not None:
-            dropped, refused = storm.kernel_drops(lan.places[new]), system.refused(new)
-        figures: Trial = {}
         self._prober.begin()
         try:
-            if stranger is not None:
-                stranger.begin()
             self._sleep_ms(max(BEFORE_MIN_MS, 1.2 * system.setting.keepalive_ms) + self._phase_ms())
             held = frozenset(watcher.owners())
             pids = self.system.victims(self._cages[OLD]) if OLD in self._cages else []
@@ -155,11 +139,6 @@ class Session:
                 ok = self._settled() and ok
         finally:
             seen = self._prober.finish()
-            if stranger is not None:
-                figures = stranger.end()
-                figures["storm_kernel_drops"] = storm.kernel_drops(lan.places[new]) - dropped
-                if refused is not None:
-                    figures["storm_read"] = (system.refused(new) or 0) - refused
         course = Course(fault, system.dead_ms, fault_ns, heal_ns, old, new, held, tuple(watcher.changes), seen)
         trial: Trial = {
             "system": system.name,
@@ -172,7 +151,6 @@ class Session:
             "at": time.strftime("%Y-%m-%dT%H:%M:%S"),
             **timeline.measure(course),
             "dead_ms": round(system.dead_ms, 1),
-            **figures,
             "changes": [[c.node, c.holds, round((c.at_ns - fault_ns) / 1e6, 1)] for c in watcher.changes[:20]],
         }
         self._mend(fault)
@@ -185,7 +163,7 @@ class Session:
             return
         assert cage is not None
         match fault:
-            case Fault.POWER_OFF | Fault.REPLAYED | Fault.GARBLED | Fault.FILTERED | Fault.FORGED:
+            case Fault.POWER_OFF:
                 cage.kill()
                 lan.plug(OLD, up=False)
             case Fault.LINK_CUT:
@@ -193,8 +171,6 @@ class Session:
             case Fault.KILL | Fault.FREEZE:
                 for pid in pids:
                     os.kill(pid, signal.SIGKILL if fault is Fault.KILL else signal.SIGSTOP)
-            case Fault.OOM:
-                oom.kill(pids)
             case Fault.STOP:
                 self.system.stop(cage)
             case Fault.SWITCHOVER:
@@ -218,13 +194,13 @@ class Session:
 
         # a frozen owner's kernel may still answer the client, and a failback may soon undo a planned move
         ok = self._wait(
-            taken if fault in (Fault.FREEZE, *CRASHES) else moved,
+            taken if fault in (Fault.FREEZE, Fault.KILL) else moved,
             limit_s,
             0 if fault is Fault.SWITCHOVER else AFTER_MS,
         )
         if fault is Fault.SWITCHOVER:
             self._sleep_ms(AFTER_MS)
-        if fault in CRASHES:
+        if fault is Fault.KILL:
             self._wait(lambda: not self._lan.watcher.holds[OLD], STALE_MAX_MS / 1000, 0)
             self._sleep_ms(AFTER_MS)
         if fault is Fault.FREEZE:
@@ -258,9 +234,8 @@ class Session:
         """Undo the fault, unless the pair recovers by itself."""
         if fault in DEADLY:
             self.end(OLD)
-        elif fault is Fault.SWITCHOVER and not self.system.switch_back(self._cages[OLD]):
-            for node in NODES:
-                self.end(node)
+        elif fault is Fault.SWITCHOVER:
+            self.system.switch_back(self._cages[OLD])
 
     def _ready_for_failback(self) -> None:
         if set(self._cages) != {NEW}:
@@ -309,20 +284,10 @@ class Session:
 
 @contextlib.contextmanager
 def session(
-    lan: Lan,
-    prober: Prober,
-    directory: Path,
-    name: str,
-    setting: str,
-    *,
-    links: int = 1,
-    groups: int = 1,
-    separate: bool = False,
+    lan: Lan, prober: Prober, directory: Path, name: str, setting: str, *, links: int = 1, groups: int = 1
 ) -> Iterator[Session]:
     """Run a session during a `with` block."""
-    found = Session(
-        lan, prober, SYSTEMS[name](SETTINGS[setting], directory, links=links, groups=groups, separate=separate)
-    )
+    found = Session(lan, prober, SYSTEMS[name](SETTINGS[setting], directory, links=links, groups=groups))
     try:
         yield found
     finally:

@@ -11,10 +11,11 @@ from edge.support.gateway import INSIDE, OUTSIDE, Gateway
 from edge.support.lan import Router
 from edge.support.waiting import wait
 from testbed import netns
+from vyos_agent.connections.entry import PASS_S
 
 CONNTRACKD = """Sync {{
   Mode FTFW {{
-    DisableExternalCache {direct}
+    DisableExternalCache on
   }}
   UDP {{
     IPv4_address {own}
@@ -45,6 +46,7 @@ General {{
 """
 KEEPALIVED = """global_defs {{
   vrrp_version 3
+  vrrp_higher_prio_send_advert true
   script_user root
 }}
 vrrp_instance gateway {{
@@ -63,6 +65,7 @@ vrrp_instance gateway {{
 VMAC = "00:00:5e:00:01:33"
 KEEPALIVED_VMAC = """global_defs {{
   vrrp_version 3
+  vrrp_higher_prio_send_advert true
 }}
 vrrp_sync_group gateway {{
   group {{
@@ -91,8 +94,8 @@ SCRIPTS = {"primary": "cfRB", "backup": "tn"}
 class System(abc.ABC):
     """A way to run the two routers."""
 
-    drops_stray = False
-    """Whether its firewall drops packets of unknown connections, instead of answering with a reset."""
+    idle_s: int
+    """For how long its CPU time with idle connections is measured."""
 
     def __init__(self, routers: Gateway) -> None:
         self.routers = routers
@@ -115,6 +118,8 @@ class System(abc.ABC):
 
 
 class Ours(System):
+    idle_s = PASS_S  # contains one complete copy
+
     def start(self) -> None:
         self.routers.spec["groups"][0]["connectionSync"] = {}
         self.routers.start_all()
@@ -131,16 +136,16 @@ class Ours(System):
 
 
 class Keepalived(System):
-    """With conntrackd as its own script sets it up: the standby keeps the entries in a cache until it takes over."""
+    """With conntrackd writing straight into the standby's kernel. With its default cache, connections get lost."""
 
-    direct, configuration = "off", KEEPALIVED
+    idle_s, configuration = 20, KEEPALIVED
 
     def start(self) -> None:
         routers = self.routers
         for router, other in zip(routers.routers, reversed(routers.routers), strict=True):
             own, peer = (routers.own_address(each).partition("/")[0] for each in (router, other))
             path = router.directory / "conntrackd.conf"
-            path.write_text(CONNTRACKD.format(direct=self.direct, own=own, other=peer, directory=router.directory))
+            path.write_text(CONNTRACKD.format(own=own, other=peer, directory=router.directory))
             for state, options in SCRIPTS.items():
                 (router.directory / state).write_text(
                     "#!/bin/sh\n" + "".join(f"conntrackd -C {path} -{o}\n" for o in options)
@@ -169,7 +174,7 @@ class Keepalived(System):
 
     def _prefer(self, preferred: Router) -> None:
         for router in self.routers.routers:
-            priority = 250 if router is preferred else 240  # a high one has a short skew time
+            priority = 254 if router is preferred else 253  # the highest ones have the shortest skew time
             text = self.configuration.format(
                 priority=priority, inside=INSIDE, outside=OUTSIDE, directory=router.directory
             )
@@ -185,12 +190,6 @@ class Keepalived(System):
         )
 
 
-class KeepalivedAtItsBest(Keepalived):
-    """With conntrackd writing straight into the standby's kernel, and a firewall that drops stray packets."""
-
-    direct, drops_stray = "on", True
-
-
 class OursWithVirtualMac(Ours):
     def start(self) -> None:
         self.routers.spec["groups"][0]["virtualMAC"] = {"vrid": 51}
@@ -198,7 +197,7 @@ class OursWithVirtualMac(Ours):
         super().start()
 
 
-class KeepalivedWithVirtualMac(KeepalivedAtItsBest):
+class KeepalivedWithVirtualMac(Keepalived):
     configuration = KEEPALIVED_VMAC
 
     def start(self) -> None:
@@ -210,8 +209,4 @@ WITH_VIRTUAL_MAC: dict[str, type[System]] = {
     "vyoscluster-vmac": OursWithVirtualMac,
     "keepalived-vmac": KeepalivedWithVirtualMac,
 }
-SYSTEMS: dict[str, type[System]] = {
-    "vyoscluster": Ours,
-    "keepalived": Keepalived,
-    "keepalived-best": KeepalivedAtItsBest,
-}
+SYSTEMS: dict[str, type[System]] = {"vyoscluster": Ours, "keepalived-best": Keepalived}

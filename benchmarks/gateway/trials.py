@@ -11,25 +11,19 @@ import tempfile
 import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
-from typing import Any
 
-from benchmarks.gateway.systems import SYSTEMS, WITH_VIRTUAL_MAC, Ours, System
+from benchmarks import cost
+from benchmarks.gateway.systems import SYSTEMS, WITH_VIRTUAL_MAC, System
+from benchmarks.results import Row
 from edge.support.gateway import SERVER, gateway
-from edge.support.waiting import wait
 from testbed import netns
+from testbed.shell import TestbedError
 
-Row = dict[str, Any]
 CONNECTIONS = 15_000
-FLOWS, FLOWS_PER_S = 200_000, 20_000
+FLOWS, FLOWS_PER_S, FLOWS_PER_SOCKET = 200_000, 20_000, 10
 ETH_P_ALL, VRRP = 3, 112
 REST_S = 2
-"""The time that each system gets to copy the last connections, and between two moves."""
-
-
-def _there_and_back(system: System) -> None:
-    system.move_to(system.routers.routers[1])
-    time.sleep(REST_S)
-    system.move_to(system.routers.routers[0])
+"""The time that each system gets to copy the last connections."""
 
 
 def _silent_power_off(system: System) -> None:
@@ -49,7 +43,6 @@ FAULTS: dict[str, Callable[[System], None]] = {
     "power-off": lambda system: system.routers.power_off(system.routers.routers[0]),
     "kill": lambda system: system.kill(system.routers.routers[0]),
     "switchover": lambda system: system.move_to(system.routers.routers[1]),
-    "there-and-back": _there_and_back,
 }
 VIRTUAL_MAC_FAULTS = {"silent power-off": _silent_power_off} | {
     name: FAULTS[name] for name in ("power-off", "switchover")
@@ -58,14 +51,14 @@ VIRTUAL_MAC_FAULTS = {"silent power-off": _silent_power_off} | {
 
 
 @contextlib.contextmanager
-def _running(name: str, *, drops_stray: bool = False) -> Iterator[System]:
+def _running(name: str) -> Iterator[System]:
     # keepalived refuses scripts below a directory that others can write
     with (
         tempfile.TemporaryDirectory(prefix="vcb-", dir="/run") as directory,
         gateway(Path(directory), keepaliveInterval=100, deadInterval=300) as routers,
     ):
         system = (SYSTEMS | WITH_VIRTUAL_MAC)[name](routers)
-        routers.load_firewall(drops_stray=drops_stray or system.drops_stray)
+        routers.load_firewall()
         try:
             system.start()
             yield system
@@ -74,12 +67,13 @@ def _running(name: str, *, drops_stray: bool = False) -> Iterator[System]:
                 routers.power_off(router)
 
 
-def survival(name: str, fault: str, connections: int = CONNECTIONS) -> Row:
+def survival(name: str, fault: str) -> Row:
     """Count the connections that survive a fault, and measure the median stall of the busy ones."""
     with _running(name) as system:
         opened = system.routers.connect(0)
-        opened.open(connections)
-        before = opened.check()
+        opened.open(CONNECTIONS)
+        if (before := opened.check()).survived != CONNECTIONS:
+            raise TestbedError(f"before the fault, only {before}")
         time.sleep(REST_S)
         FAULTS[fault](system)
         time.sleep(1)
@@ -97,7 +91,7 @@ def survival(name: str, fault: str, connections: int = CONNECTIONS) -> Row:
 
 def outage(name: str, fault: str) -> Row:
     """Send a datagram through the routers each millisecond, and count those that a fault loses or duplicates."""
-    with _running(name, drops_stray=True) as system:
+    with _running(name) as system:
         traffic = system.routers.traffic
         traffic.probe_s = 0.001
         time.sleep(1)  # the announcements of the start must be over
@@ -122,67 +116,53 @@ def _await_heartbeat() -> None:
 
 
 def opening(name: str, fault: str) -> Row:
-    """Open 1,000 connections a second during a fault. `oldest_ms`: how long before it the first lost one was opened."""
-    with _running(name, drops_stray=True) as system:
+    """Open 1,000 connections a second during a fault, and count those that are lost."""
+    with _running(name) as system:
         opened = system.routers.connect(50)
         opened.open(3_000, per_second=1_000)
         time.sleep(1.5)
-        fault_s = time.monotonic()
+        # `power_off` stops only our processes before it unplugs the router, which would forward without copying.
+        system.routers.port(system.routers.routers[0], "down")
         FAULTS[fault](system)
         found = opened.check()
-    oldest_ms = round(1000 * (fault_s - min(found.lost_s))) if found.lost_s else None
-    return {"trial": "opening", "system": name, "fault": fault, "lost": len(found.lost_s), "oldest_ms": oldest_ms}
+    return {"trial": "opening", "system": name, "fault": fault, "lost": len(found.lost_s)}
 
 
-def cost(name: str, per_socket: int, idle_s: int = 0, flows: int = FLOWS) -> Row:
-    """Measure the copying of new UDP flows. For our system also its idle time, and the restart of its standby."""
+def copying(name: str) -> Row:
+    """Measure the processes that copy connections: while UDP flows are opened, and then while these are idle.
+
+    A list in the row has the values of the owner and of the standby.
+    """
     with _running(name) as system:
-        owner, standby = both = system.routers.routers
+        both = system.routers.routers
         for router in both:
             router.exec("sysctl", "-qw", "net.netfilter.nf_conntrack_udp_timeout=900")
         copiers = [system.copier(router) for router in both]
-        before_s, begun_s = sum(map(_cpu_s, copiers)), time.monotonic()
-        netns.within(system.routers.client.place, lambda: _send(flows, per_socket))
-        row: Row = {
+        before = cost.cpu_ns(copiers)
+        netns.within(system.routers.client.place, _send)
+        time.sleep(REST_S)
+        cpu_us = cost.used_ns(before, cost.cpu_ns(copiers)) / FLOWS / 1e3
+        idle = {pid: cost.cpu_ns([pid]) for pid in copiers}
+        time.sleep(system.idle_s)
+        idle_ms = [cost.used_ns(idle[pid], cost.cpu_ns([pid])) / 1e6 for pid in copiers]
+        return {
             "trial": "cost",
             "system": name,
-            "per_socket": per_socket,
-            "per_s": round(flows / (time.monotonic() - begun_s)),
+            "cpu_us": round(cpu_us, 1),
+            "idle_ms_per_s": [round(ms / system.idle_s, 2) for ms in idle_ms],
+            "mib": [*map(_peak_mib, copiers)],
+            "entries": [int(router.exec("conntrack", "-C")) for router in both],
         }
-        time.sleep(REST_S)
-        row["cpu_us"] = round((sum(map(_cpu_s, copiers)) - before_s) / flows * 1e6, 1)
-        row |= {"entries": [int(router.exec("conntrack", "-C")) for router in both], "mib": [*map(_peak_mib, copiers)]}
-        if isinstance(system, Ours):
-            row["late"] = sum((router.ask("metrics") or {})["metrics"]["process"]["loopLate"] for router in both)
-            if idle_s:
-                before = [*map(_cpu_s, copiers)]
-                time.sleep(idle_s)
-                row["idle_ms_per_s"] = [
-                    round((_cpu_s(p) - s) / idle_s * 1000, 1) for p, s in zip(copiers, before, strict=True)
-                ]
-            standby.end()
-            standby.exec("conntrack", "-F")
-            begun_s = time.monotonic()
-            system.routers.start(standby)
-            wait(lambda: any(group["inSync"] for group in standby.cluster()["groups"]), "the copy", 120)
-            row["restart_s"] = round(time.monotonic() - begun_s, 1)
-            row["mib"] = [max(row["mib"][i], _peak_mib(system.copier(r))) for i, r in enumerate((owner, standby))]
-    return row
 
 
-def _send(flows: int, per_socket: int) -> None:
+def _send() -> None:
     begun_s = time.monotonic()
-    for first in range(0, flows, per_socket):
+    for first in range(0, FLOWS, FLOWS_PER_SOCKET):
         with socket.socket(type=socket.SOCK_DGRAM) as sock:
-            for number in range(first, min(flows, first + per_socket)):
+            for number in range(first, first + FLOWS_PER_SOCKET):
                 sock.sendto(b"", (SERVER, 1_024 + number % 50_000))
                 if number % 100 == 0:
                     time.sleep(max(0.0, begun_s + number / FLOWS_PER_S - time.monotonic()))
-
-
-def _cpu_s(pid: int) -> float:
-    user, system = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[11:13]
-    return (int(user) + int(system)) / os.sysconf("SC_CLK_TCK")
 
 
 def _peak_mib(pid: int) -> int:

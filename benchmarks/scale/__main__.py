@@ -18,7 +18,7 @@ import time
 from collections.abc import Sequence
 from pathlib import Path
 
-from benchmarks.scale import installation, machine, witness
+from benchmarks.scale import installation, machine
 from benchmarks.scale.fleet import Fleet
 from benchmarks.scale.http import Http, connected
 from sync.fakes import Daemon
@@ -55,13 +55,12 @@ def main(argv: Sequence[str]) -> int:
     parser.add_argument("--edits", type=int, default=300)
     parser.add_argument("--moves", type=int, default=40)
     parser.add_argument("--quiet-minutes", type=float, default=10.0)
-    parser.add_argument("--witness", action="store_true", help="measure quorum: Witness instead; needs root")
     parser.add_argument("--out", type=Path, default=REPO / "build" / "bench-scale.json")
     options = parser.parse_args(argv)
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))  # so that SIGTERM runs the cleanup
     rows: dict[str, object] = {"load before": os.getloadavg()}
     with apiserver() as server, tempfile.TemporaryDirectory(prefix="vyos-cluster-scale-") as folder:
-        rows |= asyncio.run((witness.run if options.witness else _run)(server, Path(folder), options))
+        rows |= asyncio.run(_run(server, Path(folder), options))
     rows["load after"] = os.getloadavg()
     rows["missed"] = [name for name, most in TARGETS.items() if float(str(rows.get(name, 0))) > most]
     options.out.parent.mkdir(exist_ok=True)

@@ -76,7 +76,7 @@ async def _node(http: Http, name: str) -> None:
     await http.request("PATCH", f"{path}/agent-{name}/status", status, "application/merge-patch+json")
 
 
-def cluster(number: int, nodes: list[str], size: int, **spec: str) -> Json:
+def cluster(number: int, nodes: list[str], size: int) -> Json:
     """Return a cluster of one group with `size` members. Consecutive clusters use consecutive nodes."""
     members = [nodes[(number * size + i) % len(nodes)] for i in range(size)]
     address = f"10.{number // 250}.{number % 250}.100/24/eth0"
@@ -89,7 +89,6 @@ def cluster(number: int, nodes: list[str], size: int, **spec: str) -> Json:
             "interfaces": ["eth0"],
             "preSharedSecret": {"secretKeyRef": {"name": "psk", "key": "secret"}},
             "groups": [group],
-            **spec,
         },
     }
 

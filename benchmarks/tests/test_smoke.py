@@ -12,11 +12,9 @@ from pathlib import Path
 
 import pytest
 
-from benchmarks.failover import idle_cost
-from benchmarks.failover.environment import oom
-from benchmarks.failover.environment.lan import NODES, SHARED, Lan, Watcher, lan
-from benchmarks.failover.environment.probe import Prober
-from benchmarks.failover.results import rows
+from benchmarks.failover import rest, rows
+from benchmarks.failover.lan import NODES, SHARED, Lan, Watcher, lan
+from benchmarks.failover.probe import Prober
 from benchmarks.failover.session import Session, session
 from benchmarks.failover.words import Fault
 from edge.support.waiting import wait
@@ -45,7 +43,7 @@ def test_a_power_off_and_the_failback_after_it(pair: Session, wires: Lan) -> Non
     trials = list(pair.trials(Counter({Fault.POWER_OFF: 1, Fault.FAILBACK: 1})))
     assert [t["fault"] for t in trials] == ["power-off", "failback"]
     assert all(t["ok"] and t["valid"] for t in trials), trials
-    power_off, failback = rows.rows(trials, {})
+    power_off, failback = rows.rows(trials)
     assert power_off["median_ms"] > 100, "a takeover must take at least the dead interval, less one keepalive interval"
     assert power_off["lost_median"] > 100
     assert 0 < power_off["over_dead_median_ms"] + power_off["dead_ms"] < 2_000
@@ -53,24 +51,10 @@ def test_a_power_off_and_the_failback_after_it(pair: Session, wires: Lan) -> Non
     assert wires.watcher.owners() == {"r1"}
 
 
-def test_the_guardian_survives_an_oom_kill_of_the_daemon(pair: Session) -> None:
-    (trial,) = pair.trials(Counter({Fault.OOM: 1}))
-    assert (trial["ok"], trial["valid"], trial["both_ms"]) == (True, True, 0), trial
-    assert f"vcb-{os.getpid()}" not in [group.name for group in oom.groups()]
-
-
-def test_a_failed_oom_kill_leaves_no_cgroup() -> None:
-    with pytest.raises(FileNotFoundError):
-        oom.kill([2**22 + 1])  # higher than any PID
-    assert f"vcb-{os.getpid()}" not in [group.name for group in oom.groups()]
-
-
 def test_the_cost_of_a_pair_at_rest(pair: Session, wires: Lan) -> None:
-    owner, standby = idle_cost.measure(pair, wires, seconds=1.0)
+    owner, standby = rest.measure(pair, wires, seconds=1.0, calm_s=2.0)
     assert (owner["role"], standby["role"]) == ("owner", "standby")
-    assert 0 < owner["owned_ms"] < 10_000
     for one in (owner, standby):
-        assert one["start_lag_ms"] >= 0
         assert one["processes"] == 2, "the daemon and its guardian"
         assert 5 * 1024 < one["memory_kib"] < 100 * 1024
         assert one["cpu_ms_per_s"] > 0

@@ -6,10 +6,10 @@ import array
 
 import pytest
 
-from benchmarks.failover.environment.lan import Change
-from benchmarks.failover.environment.probe import Seen
-from benchmarks.failover.results import timeline
-from benchmarks.failover.results.timeline import Course
+from benchmarks.failover import timeline
+from benchmarks.failover.lan import Change
+from benchmarks.failover.probe import Seen
+from benchmarks.failover.timeline import Course
 from benchmarks.failover.words import Fault
 
 MS = 1_000_000

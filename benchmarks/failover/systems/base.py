@@ -8,15 +8,9 @@ import signal
 from pathlib import Path
 from typing import ClassVar
 
-from benchmarks.failover.environment.cage import Cage
-from benchmarks.failover.environment.lan import SHARED_ADDRESSES
+from benchmarks.failover.cage import Cage
+from benchmarks.failover.lan import SHARED_ADDRESSES
 from benchmarks.failover.words import Setting
-
-
-class NotAvailable(Exception):
-    """The system does not support this. The message says what is missing. The row is left out, and the message is
-    printed.
-    """
 
 
 class System(abc.ABC):
@@ -24,8 +18,6 @@ class System(abc.ABC):
 
     name: ClassVar[str]
     """The name in build/bench.json."""
-    settings: ClassVar[tuple[str, ...]]
-    """The supported settings."""
     packages: ClassVar[tuple[str, ...]] = ()
     """Debian packages. Each result contains their versions."""
     second_link: ClassVar[bool] = False
@@ -37,14 +29,10 @@ class System(abc.ABC):
     rest_partition_ms: ClassVar[int] = 0
     """Extra time before a partition, for the same reason."""
 
-    def __init__(
-        self, setting: Setting, directory: Path, *, links: int = 1, groups: int = 1, separate: bool = False
-    ) -> None:
+    def __init__(self, setting: Setting, directory: Path, *, links: int = 1, groups: int = 1) -> None:
         self.setting = setting
         self.links = links
         self.addresses = SHARED_ADDRESSES[:groups]
-        self.separate = separate
-        """Whether each group is a cluster of its own. With VRRP, this makes no difference."""
         self._directory = directory
 
     @classmethod
@@ -87,13 +75,9 @@ class System(abc.ABC):
     def command(self, node: str) -> str:
         """Return the shell command that starts the daemon."""
 
-    def started(self, node: str) -> None:
-        """Finish the configuration after the daemon was started."""
-        return
-
+    @abc.abstractmethod
     def main(self, cage: Cage) -> int:
         """Return the process that receives signals."""
-        return cage.named(self.name.encode())
 
     def victims(self, cage: Cage) -> list[int]:
         """Return the processes that a kill or a freeze affects."""
@@ -103,22 +87,14 @@ class System(abc.ABC):
         """Return True if the daemon itself reports no errors. Systems without such a report return True."""
         return True
 
-    def loop_lag_ms(self, node: str) -> float | None:
-        """Return the longest delay of the daemon's event loop in the last minute, if it reports this."""
-        return None
-
-    def refused(self, node: str) -> int | None:
-        """Return how many frames the daemon has received and refused, or None if it does not report this."""
-        return None
-
     def stop(self, cage: Cage) -> None:
         """Ask the daemon to stop, without waiting for it."""
         os.kill(self.main(cage), signal.SIGTERM)
 
+    @abc.abstractmethod
     def switch(self, cage: Cage) -> None:
-        """Ask r1 to release its groups, without waiting for it. Raises NotAvailable."""
-        raise NotAvailable(f"{self.name} has no command for a planned move")
+        """Ask r1 to release its groups, without waiting for it."""
 
-    def switch_back(self, cage: Cage) -> bool:
-        """Ask r1 to take its groups back. Return False if this needs a restart."""
-        return False
+    @abc.abstractmethod
+    def switch_back(self, cage: Cage) -> None:
+        """Ask r1 to take its groups back, without waiting for it."""

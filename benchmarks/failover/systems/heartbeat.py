@@ -6,8 +6,8 @@ without it, heartbeat treats the frames of a restarted peer as replayed.
 
 from __future__ import annotations
 
-from benchmarks.failover.environment.cage import Cage
-from benchmarks.failover.environment.lan import LINKS
+from benchmarks.failover.cage import Cage
+from benchmarks.failover.lan import LINKS
 from benchmarks.failover.systems.base import System
 
 GROUP, PORT = "239.251.252.253", 694
@@ -18,7 +18,6 @@ class Heartbeat(System):
     """The system that VyOS clustering used."""
 
     name = "heartbeat"
-    settings = ("A", "B", "C", "D3", "default")
     packages = ("heartbeat", "resource-agents", "cluster-glue")
     calm_ms = 5_000
     """After a partition, both routers release the address about 2 s later."""
@@ -66,6 +65,5 @@ chown hacluster:haclient /run/heartbeat /run/heartbeat/* /run/crm"""
     def switch(self, cage: Cage) -> None:
         cage.start(["/usr/share/heartbeat/hb_standby", "all"])
 
-    def switch_back(self, cage: Cage) -> bool:
+    def switch_back(self, cage: Cage) -> None:
         cage.start(["/usr/share/heartbeat/hb_takeover", "all"])
-        return True

@@ -1,6 +1,5 @@
-"""keepalived (VRRP versions 2 and 3), configured as in its manual, with preemption and the priorities 150 and 100.
+"""keepalived with VRRP version 3 and preemption, configured for the shortest outages.
 
-Each directive needs its own line: version 2.2.7 ignores an authentication block in a single line, and only logs this.
 With a second link, VRRP runs on that and tracks the first, so that the loss of the first link's carrier is noticed at
 once. (With two instances in a sync group, the backup waits as long as with one link.)
 """
@@ -12,12 +11,13 @@ import shlex
 import signal
 from typing import ClassVar
 
-from benchmarks.failover.environment.cage import Cage
-from benchmarks.failover.environment.lan import LINKS, NODES
+from benchmarks.failover.cage import Cage
+from benchmarks.failover.lan import LINKS, NODES
 from benchmarks.failover.systems import newest_keepalived
 from benchmarks.failover.systems.base import System
 
-PRIORITIES = {"r1": 150, "r2": 100}
+PRIORITIES = {"r1": 254, "r2": 253}
+"""The highest ones, which have the shortest skew time."""
 GIVEN_UP = 50
 """Priority of r1 for a planned move, which is below r2's. keepalived has no other command for this."""
 ROUTER_ID = 51
@@ -27,22 +27,15 @@ class KeepalivedV3(System):
     """VRRP version 3: intervals down to 10 ms, without authentication."""
 
     name = "keepalived-v3"
-    settings: ClassVar[tuple[str, ...]] = ("A", "B", "C", "D3", "default")
     packages: ClassVar[tuple[str, ...]] = ("keepalived",)
     second_link = True
     rest_partition_ms = 5_500
     """keepalived repeats its gratuitous ARP 5 s after a takeover (garp_master_delay), which would hide an outage."""
-    version = 3
-    skew_of_ms = 0
-    authentication = ""
 
     @property
     def dead_ms(self) -> float:
-        """Return three advertisement intervals plus the backup's skew time (RFC 5798, 6.1). In VRRP version 2, the skew
-        is a part of a second (RFC 3768).
-        """
-        advert_ms = self.setting.keepalive_ms
-        return 3 * advert_ms + (256 - PRIORITIES["r2"]) / 256 * (self.skew_of_ms or advert_ms)
+        """Return three advertisement intervals plus the backup's skew time (RFC 5798, 6.1)."""
+        return (3 + (256 - PRIORITIES["r2"]) / 256) * self.setting.keepalive_ms
 
     def setup(self, node: str) -> str:
         self._write(node, PRIORITIES[node])
@@ -62,10 +55,9 @@ class KeepalivedV3(System):
         self._write(NODES[0], GIVEN_UP)
         os.kill(self.main(cage), signal.SIGHUP)
 
-    def switch_back(self, cage: Cage) -> bool:
+    def switch_back(self, cage: Cage) -> None:
         self._write(NODES[0], PRIORITIES[NODES[0]])
         os.kill(self.main(cage), signal.SIGHUP)
-        return True
 
     def _write(self, node: str, priority: int) -> None:
         names = [f"V{n}" for n in range(len(self.addresses))]
@@ -73,9 +65,8 @@ class KeepalivedV3(System):
             self._instance(name, ROUTER_ID + n, priority, address)
             for n, (name, address) in enumerate(zip(names, self.addresses, strict=True))
         ]
-        # keepalived raises its real-time priority when it is late. With 200 instances, this can block the machine.
-        limit = "  max_auto_priority -1\n" if self.separate else ""
-        head = f"global_defs {{\n  router_id {node}\n  vrrp_version {self.version}\n{limit}}}\n"
+        # Without the last option, clients may keep the wrong MAC address for seconds after a partition.
+        head = f"global_defs {{\n  router_id {node}\n  vrrp_version 3\n  vrrp_higher_prio_send_advert true\n}}\n"
         self.put(node, "keepalived.conf", head + "".join(blocks))
 
     def _instance(self, name: str, router: int, priority: int, address: str) -> str:
@@ -85,8 +76,7 @@ class KeepalivedV3(System):
             more += "  track_interface {\n    eth0\n  }\n"
         return (
             f"vrrp_instance {name} {{\n  state BACKUP\n  interface {interface}\n  virtual_router_id {router}\n"
-            f"  priority {priority}\n  advert_int {self.setting.keepalive_ms / 1000:g}\n"
-            f"{self.authentication}{more}}}\n"
+            f"  priority {priority}\n  advert_int {self.setting.keepalive_ms / 1000:g}\n{more}}}\n"
         )
 
 
@@ -102,13 +92,3 @@ class KeepalivedNewest(KeepalivedV3):
 
     def program(self) -> str:
         return shlex.quote(str(newest_keepalived.program()))
-
-
-class KeepalivedV2(KeepalivedV3):
-    """VRRP version 2: whole seconds, and a password in clear text."""
-
-    name = "keepalived-v2"
-    settings = ("A", "default")
-    version = 2
-    skew_of_ms = 1_000
-    authentication = "  authentication {\n    auth_type PASS\n    auth_pass secret\n  }\n"

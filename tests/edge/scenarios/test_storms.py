@@ -1,8 +1,4 @@
-"""A failover works while another host on the LAN floods it with frames, none of which is accepted.
-
-These tests check only limits. `make bench` measures the time of a failover and the frames that the kernel drops during
-each kind of flood.
-"""
+"""A failover works while another host on the LAN floods it with frames, none of which is accepted."""
 
 from __future__ import annotations
 
@@ -14,11 +10,10 @@ from pathlib import Path
 
 import pytest
 
-from benchmarks.failover.environment.storm import Storm
-from benchmarks.failover.words import Fault
 from edge.scenarios.test_lan import SHARED, D, K, config
 from edge.support import values
 from edge.support.lan import LATE_MS, Lan, Router, lan
+from edge.support.storm import Kind, Storm
 
 pytestmark = pytest.mark.netns
 
@@ -38,9 +33,9 @@ def routers(tmp_path: Path) -> Iterator[Lan]:
 
 
 @pytest.mark.parametrize(
-    ("kind", "drop"), [(Fault.REPLAYED, "Old"), (Fault.GARBLED, None), (Fault.FILTERED, None), (Fault.FORGED, "BadTag")]
+    ("kind", "drop"), [(Kind.REPLAYED, "Old"), (Kind.GARBLED, None), (Kind.FILTERED, None), (Kind.FORGED, "BadTag")]
 )
-def test_failover_during_a_broadcast_storm(routers: Lan, kind: Fault, drop: str | None) -> None:
+def test_failover_during_a_broadcast_storm(routers: Lan, kind: Kind, drop: str | None) -> None:
     storm = Storm(routers["stranger"].place, kind, owner=_mac(routers["r1"]), stranger=_mac(routers["stranger"]))
     before, epoch = routers["r2"].cluster()["drops"], _epoch(routers["r2"])
     storm.begin()
@@ -54,8 +49,8 @@ def test_failover_during_a_broadcast_storm(routers: Lan, kind: Fault, drop: str 
         time.sleep(2 * K / 1000)
         after = routers["r2"].cluster()
     finally:
-        figures = storm.end()
-    assert figures["storm_sent"] > 500, figures
+        sent = storm.end()
+    assert sent > 500
     assert _epoch(routers["r2"]) == epoch + 1, "there must be exactly one move, after the owner's death"
     assert ("Peer", "r1", "Dead") in routers["r2"].deviations(), (
         "replayed frames must not make a dead peer appear alive"

@@ -1,4 +1,4 @@
-"""The network: two routers, a client, and a host that sends unwanted frames, each in a network namespace named vcb-*.
+"""The network: two routers and a client, each in a network namespace named vcb-*.
 
 There are two switches. eth0 of all hosts is in the LAN with the shared address. eth1 connects only the two routers, for
 trials with two heartbeat links. Each router's kernel reports changes of its addresses.
@@ -28,12 +28,9 @@ from vyos_agent.edge.kernel.netlink_socket import RECEIVE_BYTES, NetlinkMessage,
 
 PREFIX = "vcb"
 NODES = ("r1", "r2")
-ROUTERS = tuple(f"r{n}" for n in range(1, 65))
-"""Only large clusters have more than the first two. The others have no eth1."""
 NET, NET2 = "10.77.0.", "10.78.0."
-HOSTS = {"r1": 1, "r2": 2, "c": 10, "x": 66} | {name: 100 + n for n, name in enumerate(ROUTERS[2:], 3)}
-"""`x` is the stranger, a host that belongs to no system. It sends frames only in trials with a storm."""
-SHARED_ADDRESSES = tuple(f"10.77.1.{n}" for n in range(1, 201))
+HOSTS = {"r1": 1, "r2": 2, "c": 10}
+SHARED_ADDRESSES = tuple(f"10.77.1.{n}" for n in range(1, 11))
 """One address for each group. They are in the subnet of the hosts, a /23. The client probes the first."""
 SHARED = SHARED_ADDRESSES[0]
 SHARED_RANGE = "10.77.1.0/24"
@@ -59,10 +56,10 @@ class Watcher(threading.Thread):
         super().__init__(daemon=True)
         self.holds = dict.fromkeys(places, False)
         self.changes: list[Change] = []
-        self.added_ns: dict[tuple[str, str], int] = {}
-        """Since when each router has each of its shared addresses, including those that are not probed."""
-        self.changed_ns = 0
-        """When `added_ns` last changed."""
+        self.addresses: dict[str, set[str]] = {node: set() for node in places}
+        """All shared addresses that each router has, including those that are not probed."""
+        self.counts = dict.fromkeys(places, 0)
+        """How often each router has added or removed one of them."""
         self._socks = {netns.within(place, _address_socket): node for node, place in places.items()}
         self._over = threading.Event()
 
@@ -96,12 +93,8 @@ class Watcher(threading.Thread):
             return
         with decoded(ifaddrmsg(), message.data) as event:
             address = event.get_attr("IFA_LOCAL")
-        if holds != ((node, address) in self.added_ns):
-            self.changed_ns = at_ns
-        if holds:
-            self.added_ns.setdefault((node, address), at_ns)
-        else:
-            self.added_ns.pop((node, address), None)
+        self.counts[node] += holds != (address in self.addresses[node])
+        (self.addresses[node].add if holds else self.addresses[node].discard)(address)
         if address == SHARED and self.holds[node] != holds:  # a renewal of the lifetime is not a change
             self.holds[node] = holds
             self.changes.append(Change(at_ns, node, holds))
@@ -110,12 +103,12 @@ class Watcher(threading.Thread):
 class Lan:
     """The network of one lane, created by `lan`."""
 
-    def __init__(self, tag: str, places: Mapping[str, str], watcher: Watcher) -> None:
+    def __init__(self, places: Mapping[str, str], watcher: Watcher) -> None:
         self.places = places
         self.watcher = watcher
         self._switch = netns.within(places["lan"], NetlinkSocket)
         self._isolated: set[str] = set()
-        self._ports = {name: _index(places["lan"], name) for h in HOSTS.keys() & places for name in _ports(h)}
+        self._ports = {name: _index(places["lan"], name) for h in HOSTS for name in _ports(h)}
 
     def plug(self, node: str, *, up: bool, links: tuple[str, ...] = LINKS) -> None:
         """Set the carrier of a router's links."""
@@ -163,10 +156,9 @@ class Lan:
 
 
 @contextlib.contextmanager
-def lan(tag: str, members: int = 2) -> Iterator[Lan]:
+def lan(tag: str) -> Iterator[Lan]:
     """Create the network during a `with` block. `tag` distinguishes the networks of several lanes."""
-    hosts = (*ROUTERS[:members], "c", "x")
-    places = {host: f"{PREFIX}-{os.getpid()}-{tag}-{host}" for host in ("lan", *hosts)}
+    places = {host: f"{PREFIX}-{os.getpid()}-{tag}-{host}" for host in ("lan", *HOSTS)}
     with netns.named(*places.values()):
         for place in places.values():
             six = ("net.ipv6.conf.all.disable_ipv6=1", "net.ipv6.conf.default.disable_ipv6=1")
@@ -175,14 +167,13 @@ def lan(tag: str, members: int = 2) -> Iterator[Lan]:
             options = ("stp_state", "0", "forward_delay", "0", "mcast_snooping", "0")
             netns.ip("link", "add", bridge, "type", "bridge", *options, netns=places["lan"])
             netns.ip("link", "set", bridge, "up", netns=places["lan"])
-        for host in hosts:
-            number = HOSTS[host]
+        for host, number in HOSTS.items():
             _cable(places, host, "eth0", "br0", f"{NET}{number}/23", mac(host))
             if host in NODES:
                 _cable(places, host, "eth1", "br1", f"{NET2}{number}/24", mac(host, 1))
-        watcher = Watcher({node: places[node] for node in ROUTERS[:members]})
+        watcher = Watcher({node: places[node] for node in NODES})
         watcher.start()
-        wires = Lan(tag, places, watcher)
+        wires = Lan(places, watcher)
         try:
             yield wires
         finally:

@@ -10,9 +10,9 @@ import dataclasses
 import itertools
 from collections.abc import Iterable, Mapping, Sequence
 
-from benchmarks.failover.environment.lan import Change
-from benchmarks.failover.environment.probe import Seen
-from benchmarks.failover.words import JUDGED, OFF, Fault
+from benchmarks.failover.lan import Change
+from benchmarks.failover.probe import Seen
+from benchmarks.failover.words import JUDGED, Fault
 
 MS = 1_000_000
 EARLY_NS = 200 * MS
@@ -44,9 +44,11 @@ def measure(course: Course) -> dict[str, float | int | None]:
     """Return all values of a trial. They are in milliseconds, unless they are counts."""
     seen, since, end = course.seen, course.fault_ns, course.heal_ns or course.seen.end_ns
     answers = sorted(when for when, _, _ in seen.answers)
-    held = course.held - ({course.old} if course.fault in OFF else set())
+    held = course.held - ({course.old} if course.fault is Fault.POWER_OFF else set())
     changes = [c for c in course.changes if c.at_ns >= since - EARLY_NS]
-    if course.fault in OFF:  # a machine without power serves nothing, although its namespace still has the address
+    if (
+        course.fault is Fault.POWER_OFF
+    ):  # a machine without power serves nothing, although its namespace still has the address
         changes = [c for c in changes if c.node != course.old]
     added_ns = next((c.at_ns for c in changes if c.node == course.new and c.holds and c.at_ns >= since), None)
     both, nobody = spans(held, changes, since, end)

@@ -21,15 +21,15 @@ import time
 from collections.abc import Iterator
 from multiprocessing.connection import Connection
 
-from benchmarks.failover.environment import cage
-from benchmarks.failover.environment.lan import HOSTS, NET, NODES, SHARED, mac
+from benchmarks.failover import cage
+from benchmarks.failover.lan import HOSTS, NET, NODES, SHARED, mac
 from testbed import netns
 from testbed.instruments.probe import checksum
 from testbed.instruments.sockets import arrival_ns, be_prompt, stamp_packets
 
 EVERY_NS = 1_000_000
-LONGEST_S = 400
-"""Time limit of a trial. The longest trial is a partition at 5 s / 20 s."""
+LONGEST_S = 120
+"""Time limit of a trial."""
 STALL_NS = 20_000_000
 """If the client itself is delayed by more than this, it counts a stall, and does not send the missed requests."""
 
@@ -41,7 +41,7 @@ ECHO = struct.Struct("!BBHHHQ")
 ECHO_REQUEST, ECHO_REPLY = 8, 0
 UDP, VRRP = 17, 112
 HEARTBEAT_PORT = 694
-"""UDP port of heartbeat and of our daemon. VRRP and ucarp (CARP) share IP protocol 112."""
+"""UDP port of heartbeat and of our daemon."""
 LAST, STOP = 0, 1
 """The words of the shared memory: the last reply, and whether to stop. Each is written in one step, which
 `struct.pack_into` does not do: it writes zeros first."""
@@ -175,11 +175,11 @@ class _Sockets:
 def _heartbeats(captured: list[tuple[int, bytes]]) -> Iterator[tuple[int, str]]:
     senders = {socket.inet_aton(f"{NET}{HOSTS[n]}"): n for n in NODES}
     for when, data in captured:
-        if data[12:14] == ETH_P_IP and is_heartbeat(data) and (node := senders.get(data[26:30])) is not None:
-            yield when, node  # by IP address, because ucarp uses a virtual MAC address
+        if data[12:14] == ETH_P_IP and _is_heartbeat(data) and (node := senders.get(data[26:30])) is not None:
+            yield when, node
 
 
-def is_heartbeat(data: bytes) -> bool:
+def _is_heartbeat(data: bytes) -> bool:
     """Return True if an IPv4 packet belongs to the protocol of one of the systems."""
     return data[23] == VRRP or (data[23] == UDP and int.from_bytes(data[36:38]) == HEARTBEAT_PORT)
 

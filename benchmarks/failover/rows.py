@@ -9,8 +9,8 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
 from benchmarks.failover.words import CUTS, SETTINGS, Fault
+from benchmarks.results import Row
 
-Row = dict[str, Any]
 Trial = Mapping[str, Any]
 
 SPREADS = {
@@ -27,17 +27,17 @@ SPREADS = {
 """Values of a trial for which a row has the median, the smallest and the largest."""
 
 
-def rows(trials: Iterable[Trial], run: Mapping[str, Any]) -> list[Row]:
-    """Return all rows, ordered by setting and fault. Each includes the fields of `run`, such as the machine."""
+def rows(trials: Iterable[Trial]) -> list[Row]:
+    """Return all rows, ordered by setting and fault."""
     groups: dict[tuple[str, str, str], list[Trial]] = {}
     for trial in trials:
         groups.setdefault((trial["setting"], trial["fault"], trial["system"]), []).append(trial)
     order = {name: i for i, name in enumerate([*SETTINGS, *Fault])}
     keys = sorted(groups, key=lambda key: (order[key[0]], order[key[1]], key[2]))
-    return [{**_row(groups[key]), **run} for key in keys]
+    return [_row(groups[key]) for key in keys]
 
 
-def spread(name: str, values: Iterable[float | None], unit: str = "_ms") -> Row:
+def _spread(name: str, values: Iterable[float | None], unit: str = "_ms") -> Row:
     """Return the median, smallest and largest value, or an empty dict if there are no values."""
     known = sorted(v for v in values if v is not None)
     if not known:
@@ -47,16 +47,6 @@ def spread(name: str, values: Iterable[float | None], unit: str = "_ms") -> Row:
 
 
 def _row(trials: Sequence[Trial]) -> Row:
-    """Return the row of one system, setting and fault. Its field `one_link` has the trials with only one link."""
-    links = max(t["links"] for t in trials)
-    row = _figures([t for t in trials if t["links"] == links])
-    single = [t for t in trials if t["links"] != links]
-    if single:
-        row["one_link"] = {k: v for k, v in _figures(single).items() if k not in ("system", "setting", "fault")}
-    return row
-
-
-def _figures(trials: Sequence[Trial]) -> Row:
     first = trials[0]
     # a trial that started with another owner, or with two, does not measure this fault, and is only counted
     good = [t for t in trials if t["valid"]]
@@ -66,8 +56,8 @@ def _figures(trials: Sequence[Trial]) -> Row:
         "setting": first["setting"],
         "fault": first["fault"],
         "n": len(good),
-        **spread("", (t["outage_ms"] for t in good)),
-        **spread("lost_", (t["lost"] for t in good), ""),
+        **_spread("", (t["outage_ms"] for t in good)),
+        **_spread("lost_", (t["lost"] for t in good), ""),
         "moved_n": sum(t["ok"] for t in good),
         "invalid_n": len(trials) - len(good),
         "links": first["links"],
@@ -80,16 +70,12 @@ def _figures(trials: Sequence[Trial]) -> Row:
         without.add("over_dead_ms")  # the other link still carries frames, so the last frame is no reference
     for figure, name in SPREADS.items():
         if figure not in without:
-            row |= spread(f"{name}_", (t.get(figure) for t in good))
+            row |= _spread(f"{name}_", (t.get(figure) for t in good))
     if not cut:
         row["both_n"] = sum(t["both_ms"] > 0 or t.get("thaw_both_ms", 0) > 0 for t in good)
     if any("heal_lost" in t for t in good):
-        row |= spread("heal_lost_", (t.get("heal_lost") for t in good), "")
-    for figure in ("storm_per_s", "storm_read", "storm_kernel_drops"):
-        known = [t[figure] for t in good if figure in t]
-        if known:
-            row[figure] = round(statistics.median(known))
-    row |= spread("floor_", (t["floor_ms"] for t in good))
+        row |= _spread("heal_lost_", (t.get("heal_lost") for t in good), "")
+    row |= _spread("floor_", (t["floor_ms"] for t in good))
     row["stalls"] = sum(t["stalls"] for t in good)
     row["load"] = statistics.median(t["load"] for t in trials)
     row["date"] = min(t["at"] for t in trials)

@@ -10,30 +10,45 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Any
 
-from benchmarks.failover.environment import lan, oom
+from benchmarks.failover import lan
 from benchmarks.failover.systems import SYSTEMS
 from testbed.paths import REPO
 from testbed.programs import packages
-from testbed.shell import TestbedError, progress, run
+from testbed.shell import TestbedError, progress, quiet, run
 from vyos_api import __version__
 
-TOOLS = ("iproute2", "procps", "util-linux")
+GIT = ("git", "-C", str(REPO))
+TOOLS = ("git", "iproute2", "procps", "util-linux")
 POLICY = Path("/usr/sbin/policy-rc.d")
 """A script that exits with 101 prevents packages from starting services (Debian policy 9.3.3.1)."""
 DENY = "#!/bin/sh\nexit 101\n"
 
 
-def prepare(systems: Sequence[str]) -> dict[str, Any]:
+def prepare(systems: Sequence[str], more_packages: Sequence[str] = ()) -> dict[str, Any]:
     """Install missing packages, and remove what a killed run left behind. Return the fields of all rows of the run."""
-    wanted = packages.missing([*TOOLS, *(package for name in systems for package in SYSTEMS[name].packages)])
+    if os.geteuid() != 0:
+        raise TestbedError("the routers are network namespaces of this machine: run it as root")
+    wanted = packages.missing([*TOOLS, *more_packages, *(p for name in systems for p in SYSTEMS[name].packages)])
     if wanted:
         with _nothing_started():
             packages.install(wanted)
     for name in lan.sweep_stale():
         progress(f"removed the namespace {name} of a killed run")
-    oom.sweep_stale()
     versions = {name: SYSTEMS[name].build() or _version(SYSTEMS[name].packages) for name in systems}
-    return {"machine": _machine(), "versions": versions, "started": time.strftime("%Y-%m-%dT%H:%M:%S")}
+    versions |= {name: _version([name]) for name in more_packages}
+    started = time.strftime("%Y-%m-%dT%H:%M:%S")
+    return {"machine": _machine(), "versions": versions, "commit": _commit(), "started": started}
+
+
+def is_code_of(commit: str) -> bool:
+    """Return True if the working tree has the code of this commit. Documents do not count."""
+    code = ("--", ".", ":!docs", ":!*.md")
+    return quiet(*GIT, "diff", "--quiet", commit, *code) and not run(*GIT, "status", "--porcelain", *code)
+
+
+def _commit() -> str | None:
+    """Return the commit of the code, or None if it has uncommitted changes or is not in Git."""
+    return run(*GIT, "rev-parse", "--short=8", "HEAD").strip() if is_code_of("HEAD") else None
 
 
 @contextlib.contextmanager
@@ -61,14 +76,8 @@ def _machine() -> str:
 
 
 def _version(names: Sequence[str]) -> str:
-    """Return the version of a system's first package. Ours has none; its version includes the commit."""
-    if names:
-        return run("dpkg-query", "-W", "-f", "${Version}", names[0])
-    try:
-        commit = run("git", "-C", str(REPO), "describe", "--always", "--dirty").strip()
-    except TestbedError:
-        return __version__  # not a Git repository
-    return f"{__version__} ({commit})"
+    """Return the version of a system's first package, or ours, which has none."""
+    return run("dpkg-query", "-W", "-f", "${source:Upstream-Version}", names[0]) if names else __version__
 
 
 def _first(path: str, word: str) -> str:

@@ -1,12 +1,13 @@
 """Storms: frames that a stranger sends to two routers while the owner dies, such as replayed, invalid or forged ones.
 
 The frames are made from a heartbeat of the owner, which any host on the LAN can receive. A separate process sends them
-from its own switch port at the requested rate, or as fast as it can. The trial records the real rate and the effect.
+from its own switch port at the requested rate, or as fast as it can.
 """
 
 from __future__ import annotations
 
 import contextlib
+import enum
 import itertools
 import multiprocessing
 import os
@@ -16,32 +17,40 @@ import time
 from collections.abc import Sequence
 from typing import Any
 
-from benchmarks.failover.environment import cage, probe
-from benchmarks.failover.words import Fault
 from testbed import netns
 from testbed.instruments.probe import checksum
 
-PER_S = {Fault.REPLAYED: 1_000, Fault.GARBLED: 2_000, Fault.FILTERED: 100_000, Fault.FORGED: 20_000}
-"""Requested frames per second. The last two are the rates of our published guarantee."""
+
+class Kind(enum.StrEnum):
+    REPLAYED = "replayed"
+    """The owner's newest frame."""
+    GARBLED = "garbled"
+    """Truncated and oversized frames."""
+    FILTERED = "filtered"
+    """Frames that the socket filter drops."""
+    FORGED = "forged"
+    """Frames with a valid header and an invalid tag."""
+
+
+PER_S = {Kind.REPLAYED: 1_000, Kind.GARBLED: 2_000, Kind.FILTERED: 100_000, Kind.FORGED: 20_000}
+"""Requested frames per second."""
 ETH_P_IP = 0x0800
 ETHERNET, IP_MIN, UDP_HEAD = 14, 20, 8
 PROTOCOL = ETHERNET + 9
 TAG = 16
-VIRTUAL = b"\0\0\x5e"
-"""Prefix of the MAC addresses from which VRRP and CARP send (RFC 5798 section 7.3)."""
+PORT = 694
 MAGIC = 4
 PAYLOAD_MAX = 1500 - IP_MIN - UDP_HEAD
 FORGERIES = 64
 """Number of different tags, so that a cache of results would not help the receiver."""
 TICK_S = 0.001
-LONGEST_S = 120.0
 WAIT_S = 10.0
 
 
 class Storm:
     """Sends frames of one kind between `begin` and `end`."""
 
-    def __init__(self, place: str, kind: Fault, *, owner: str, stranger: str) -> None:
+    def __init__(self, place: str, kind: Kind, *, owner: str, stranger: str) -> None:
         """Send from eth0 of the namespace `place`. `owner` and `stranger` are the MAC addresses of the owner and of
         that eth0.
         """
@@ -58,27 +67,27 @@ class Storm:
         self._process = context.Process(target=_send, args=(self._ear, frames, PER_S[self._kind], there), daemon=True)
         self._process.start()
         there.close()
-        self._told = here
+        self._count = here
 
-    def end(self) -> dict[str, Any]:
-        """Stop, and return how much was sent."""
-        figures: dict[str, Any] = {}
+    def end(self) -> int:
+        """Stop, and return how many frames were sent."""
+        sent = 0
         if self._process is not None and self._process.pid is not None:
             os.kill(self._process.pid, signal.SIGTERM)
             with contextlib.suppress(EOFError):
-                sent, seconds = self._told.recv()
-                figures = {"storm_sent": sent, "storm_per_s": round(sent / max(seconds, 0.001))}
+                sent = self._count.recv()
             self._process.join(2)
             self._process.kill()
         self._ear.close()
-        return figures
+        return sent
 
     def _newest(self) -> bytes:
         end = time.monotonic() + WAIT_S
         self._ear.settimeout(WAIT_S)
         while time.monotonic() < end:
             data = self._ear.recv(2048)
-            if (data[6:12] == self._owner or data[6:9] == VIRTUAL) and probe.is_heartbeat(data):
+            to_port = int.from_bytes(data[ETHERNET + IP_MIN + 2 :][:2])
+            if (data[6:12], data[PROTOCOL], to_port) == (self._owner, socket.IPPROTO_UDP, PORT):
                 # Use the stranger's own MAC address: the owner's would confuse the switch
                 return data[:6] + self._stranger + data[12:]
         raise TimeoutError("received no frame of the owner")
@@ -90,22 +99,18 @@ def _open() -> socket.socket:
     return sock
 
 
-def _made_of(frame: bytes, kind: Fault) -> list[bytes]:
-    if kind is Fault.REPLAYED and frame[PROTOCOL] == probe.VRRP:
-        return [frame]
+def _made_of(frame: bytes, kind: Kind) -> list[bytes]:
     body = frame[ETHERNET + IP_MIN + UDP_HEAD :]
     match kind:
-        case Fault.REPLAYED:  # a veth does not compute the UDP checksum, so the captured one is invalid
+        case Kind.REPLAYED:  # a veth does not compute the UDP checksum, so the captured one is invalid
             bodies = [body]
-        case Fault.GARBLED:
+        case Kind.GARBLED:
             short = [body[:n] for n in range(len(body))]
             bodies = short + [body + bytes(n) for n in range(1, PAYLOAD_MAX - len(body), 16)]
-        case Fault.FILTERED:
+        case Kind.FILTERED:
             bodies = [bytes(MAGIC) + body[MAGIC:]]
-        case Fault.FORGED:
+        case Kind.FORGED:
             bodies = [body[:-TAG] + os.urandom(TAG) for _ in range(FORGERIES)]
-        case _:
-            raise AssertionError(kind)
     return [_with(frame, b) for b in bodies]
 
 
@@ -120,26 +125,17 @@ def _with(frame: bytes, body: bytes) -> bytes:
 
 
 def _send(sock: socket.socket, frames: Sequence[bytes], per_s: int, pipe: Any) -> None:
-    cage.die_with_parent()
+    parent = os.getppid()
     over: list[int] = []
     signal.signal(signal.SIGTERM, lambda number, _: over.append(number))
     sock.setblocking(False)
     each = max(1, round(per_s * TICK_S))
-    endless, sent, begun = itertools.cycle(frames), 0, time.monotonic()
-    due = begun
-    while not over and due - begun < LONGEST_S:
+    endless, sent, due = itertools.cycle(frames), 0, time.monotonic()
+    while not over and os.getppid() == parent:
         for _ in range(each):
             with contextlib.suppress(OSError):
                 sock.send(next(endless))
                 sent += 1
         due = max(due + TICK_S, time.monotonic() - 0.01)
         time.sleep(max(0.0, due - time.monotonic()))
-    pipe.send((sent, time.monotonic() - begun))
-
-
-def kernel_drops(place: str) -> int:
-    """Return the number of datagrams to the heartbeat port that the kernel dropped, by a filter or because a queue was
-    full.
-    """
-    rows = netns.run("ip", "netns", "exec", place, "cat", "/proc/net/udp").splitlines()[1:]
-    return sum(int(row.split()[-1]) for row in rows if row.split()[1].endswith(f":{probe.HEARTBEAT_PORT:04X}"))
+    pipe.send(sent)

@@ -1,0 +1,108 @@
+"""`make bench`: measure failovers, costs at rest and a gateway in one run, and write the page."""
+
+from __future__ import annotations
+
+import argparse
+import sys
+import time
+from typing import Any
+
+from benchmarks import machine
+from benchmarks.failover import lanes, plan, rows
+from benchmarks.failover.systems import SYSTEMS
+from benchmarks.failover.words import SETTINGS, Fault
+from benchmarks.gateway import plan as gateway_plan
+from benchmarks.gateway import systems as gateway_systems
+from benchmarks.gateway import trials as gateway_trials
+from benchmarks.results import BUILD, Results
+from testbed.paths import REPO
+from testbed.shell import TestbedError, exit_code, progress
+
+FAILOVER_N, GATEWAY_N, COSTS_N = 12, 7, 3
+FAILOVER_LANES, REST_LANES = 4, 2
+"""Trials mostly wait, so four pairs do not disturb each other on two CPUs. CPU time is more sensitive."""
+LIMIT_MINUTES = 57
+"""No trial starts after this time, so that a run takes at most an hour."""
+
+
+def main() -> int:
+    """Run the benchmark and return the exit code."""
+    options = _parse()
+    return exit_code("bench", lambda: _run(options), "interrupted; the results so far are in build/")
+
+
+def _run(options: argparse.Namespace) -> int:
+    results = Results.load() if options.what == "draw" else _measure(options)
+    from benchmarks.report import page  # the lanes are forked, and should not inherit matplotlib
+
+    publish = results.run["complete"] and results.run["commit"]
+    path = page.write(results, REPO / "docs" if publish else BUILD / "bench")
+    print(page.tables(results))
+    progress(f"wrote {path.relative_to(REPO)}" + ("" if publish else "; only a full run of a commit is published"))
+    for job in results.run["failed"]:
+        progress(f"failed: {job}")
+    return 1 if results.run["failed"] else 0
+
+
+def _measure(options: argparse.Namespace) -> Results:
+    begun_s = time.monotonic()
+    deadline_s = begun_s + LIMIT_MINUTES * 60
+    what, n, systems, settings, faults = options.what, options.n, options.systems, options.settings, options.faults
+    limited, costs_n = bool(systems or settings or faults), min(n or COSTS_N, COSTS_N)
+    failovers, rests, gateways = [], [], []
+    if what in ("all", "failover"):
+        failovers = plan.failovers(n or FAILOVER_N, systems, settings, [*map(Fault, faults)])
+    if what == "rest" or (what == "all" and not limited):
+        rests = plan.rests(costs_n, systems, settings)
+    if what == "gateway" or (what == "all" and not limited):
+        gateways = gateway_plan.jobs(n or GATEWAY_N, costs_n, systems, faults)
+    facts = machine.prepare(sorted({job.system for job in failovers + rests}), gateway_plan.PACKAGES * bool(gateways))
+    if not facts["commit"]:
+        progress("the code has uncommitted changes, so the page will not be published")
+    results = Results(facts | {"complete": False, "failed": []})
+
+    def take(kind: str, content: Any) -> None:
+        lists = {"trial": results.trials, "rest": results.rest, "gateway": results.gateway}
+        (results.run["failed"] if kind == "failed" else lists[kind]).append(content)
+
+    try:
+        lanes.work(min(FAILOVER_LANES, len(failovers)), failovers, deadline_s, take)
+        lanes.work(min(REST_LANES, len(rests)), rests, deadline_s, take)
+        for job in gateways:
+            if time.monotonic() > deadline_s:
+                break
+            name = f"gateway, {job.func.__name__}, {', '.join(job.args)}"
+            try:
+                take("gateway", job())
+                progress(name)
+            except (AssertionError, EOFError, TestbedError) as error:  # the tests' gateway raises the first two
+                progress(f"{name}: failed: {error}")
+                take("failed", name)
+        results.run["complete"] = what == "all" and not (limited or n) and time.monotonic() < deadline_s
+    finally:
+        if facts["commit"] and not machine.is_code_of(facts["commit"]):  # the daemons start from the working tree
+            results.run["commit"] = facts["commit"] = None
+        results.run["minutes"] = round((time.monotonic() - begun_s) / 60)
+        results.failover = [row | facts for row in rows.rows(results.trials)]
+        results.save()
+    return results
+
+
+def _parse() -> argparse.Namespace:
+    parser = argparse.ArgumentParser(prog="bench", description=__doc__, allow_abbrev=False)
+    parser.add_argument("what", choices=("all", "failover", "rest", "gateway", "draw"))
+    gateway = sys.argv[1:2] == ["gateway"]
+    systems = [*gateway_systems.SYSTEMS, *gateway_systems.WITH_VIRTUAL_MAC] if gateway else [*SYSTEMS]
+    faults = [*gateway_trials.FAULTS] if gateway else [fault.value for fault in Fault]
+    parser.add_argument("--systems", nargs="+", default=(), choices=systems)
+    parser.add_argument("--settings", nargs="+", default=(), choices=[*SETTINGS])
+    parser.add_argument("--faults", nargs="+", default=(), choices=faults)
+    parser.add_argument("--n", type=int, help="trials for each system, setting and fault")
+    options = parser.parse_args()
+    if options.n is not None and options.n < 1:
+        parser.error("N must be at least 1")
+    return options
+
+
+if __name__ == "__main__":
+    sys.exit(main())

@@ -1,1 +1,0 @@
-"""Evaluate the trials, and write their results as rows, tables and pages."""

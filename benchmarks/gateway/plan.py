@@ -1,0 +1,29 @@
+"""Decides which trials of the gateway to run. The systems take turns, so that a slow minute affects all."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from functools import partial
+
+from benchmarks.gateway import trials
+from benchmarks.gateway.systems import SYSTEMS, WITH_VIRTUAL_MAC
+from benchmarks.results import Row
+
+PACKAGES = ("conntrack", "conntrackd", "keepalived", "nftables")
+
+
+def jobs(n: int, costs_n: int, systems: Sequence[str], faults: Sequence[str]) -> list[partial[Row]]:
+    """Return n trials of each fault, and `costs_n` of the costs. An empty sequence selects all."""
+    plain, virtual = ([s for s in names if not systems or s in systems] for names in (SYSTEMS, WITH_VIRTUAL_MAC))
+    one_round = [
+        partial(trial, system, fault)
+        for trial, names, known in (
+            (trials.survival, plain, trials.FAULTS),
+            (trials.opening, plain, ["power-off"]),
+            (trials.outage, virtual, trials.VIRTUAL_MAC_FAULTS),
+        )
+        for fault in known
+        for system in names
+        if not faults or fault in faults
+    ]
+    return one_round * n + [partial(trials.copying, system) for system in plain if not faults] * costs_n

@@ -1,0 +1,73 @@
+"""Fills page.template with the results of one run. Every statement about the results is computed here."""
+
+from __future__ import annotations
+
+import string
+from collections.abc import Iterator, Sequence
+from pathlib import Path
+
+from benchmarks.report import plots
+from benchmarks.report.comparisons import NAMES, Comparison, Spread, behind, number, sections, systems
+from benchmarks.results import Results
+
+TEMPLATE = Path(__file__).with_name("page.template")
+HEADINGS = {"failover": "failover", "connections": "connections", "rest": "at rest", "sync": "connection sync"}
+
+
+def write(results: Results, directory: Path) -> Path:
+    """Write benchmarks.md, and its plots in benchmarks/. Return the path of the page."""
+    run, found = results.run, sections(results)
+    (directory / "benchmarks").mkdir(parents=True, exist_ok=True)
+    versions = {NAMES.get(name, name): version for name, version in run["versions"].items()}
+    shown = [name for name in dict.fromkeys(NAMES.values()) if name in versions]
+    fields = {
+        "commit": f"commit `{run['commit']}`" if run["commit"] else "**uncommitted code**",
+        "date": run["started"].partition("T")[0],
+        "machine": run["machine"],
+        "versions": ", ".join(f"{name} {versions[name]}" for name in shown),
+        "behind": "\n".join(behind(c for section in found.values() for c in section)) or "Nowhere in this run.",
+        "tables": tables(results),
+        "problems": "".join(f"* {problem}\n" for problem in _problems(results)),
+    }
+    for name, comparisons in found.items():
+        fields[name] = "Not measured in this run."
+        if plotted := [comparison for comparison in comparisons if comparison.plotted]:
+            plots.draw(plotted, directory / f"benchmarks/{name}.svg")
+            fields[name] = f"![{'; '.join(comparison.title for comparison in plotted)}](benchmarks/{name}.svg)"
+    path = directory / "benchmarks.md"
+    path.write_text(string.Template(TEMPLATE.read_text()).substitute(fields))
+    return path
+
+
+def tables(results: Results) -> str:
+    """Return a Markdown table for each plot."""
+    return "\n\n".join(_table(HEADINGS[name], found) for name, found in sections(results).items() if found)
+
+
+def _table(heading: str, comparisons: Sequence[Comparison]) -> str:
+    names = systems(comparisons)
+    lines = [[heading, *names], ["---"] * (len(names) + 1)]
+    for comparison in comparisons:
+        counts = sorted({spread.n for case in comparison.cases.values() for spread in case.values()})
+        n = f"{counts[0]} to {counts[-1]}" if len(counts) > 1 else counts[0]
+        lines.append([f"**{comparison.title}** (n = {n})", *[""] * len(names)])
+        lines += ([label, *(_cell(case.get(name)) for name in names)] for label, case in comparison.cases.items())
+    return "\n".join(f"| {' | '.join(line)} |" for line in lines)
+
+
+def _cell(spread: Spread | None) -> str:
+    if spread is None:
+        return "–"
+    median, least, most = map(number, (spread.median, spread.least, spread.most))
+    return median if least == most else f"{median} ({least} to {most})"
+
+
+def _problems(results: Results) -> Iterator[str]:
+    for row in results.failover:
+        case = f"{row['system']}, setting {row['setting']}, {row['fault']}"
+        if unfinished := row["n"] - row["moved_n"]:
+            yield f"The pair had not recovered when {unfinished} of {row['n']} trials ended: {case}."
+        if row["invalid_n"]:
+            yield f"Trials that are left out because they began with the wrong owner: {row['invalid_n']} of {case}."
+    for job in results.run["failed"]:
+        yield f"This measurement failed, and is left out: {job}."
