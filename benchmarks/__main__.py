@@ -45,7 +45,7 @@ def _run(options: argparse.Namespace) -> int:
 
 
 def _measure(options: argparse.Namespace) -> Results:
-    begun_s = time.monotonic()
+    begun_s, stolen_s = time.monotonic(), machine.stolen_s()
     deadline_s = begun_s + LIMIT_MINUTES * 60
     what, n, systems, settings, faults = options.what, options.n, options.systems, options.settings, options.faults
     limited, costs_n = bool(systems or settings or faults), min(n or COSTS_N, COSTS_N)
@@ -56,6 +56,8 @@ def _measure(options: argparse.Namespace) -> Results:
         rests = plan.rests(costs_n, systems, settings)
     if what == "gateway" or (what == "all" and not limited):
         gateways = gateway_plan.jobs(n or GATEWAY_N, costs_n, systems, faults)
+    if not (failovers or rests or gateways):
+        raise TestbedError("no measurement matches SYSTEMS, SETTINGS and FAULTS")
     facts = machine.prepare(sorted({job.system for job in failovers + rests}), gateway_plan.PACKAGES * bool(gateways))
     if not facts["commit"]:
         progress("the code has uncommitted changes, so the page will not be published")
@@ -82,7 +84,8 @@ def _measure(options: argparse.Namespace) -> Results:
     finally:
         if facts["commit"] and not machine.is_code_of(facts["commit"]):  # the daemons start from the working tree
             results.run["commit"] = facts["commit"] = None
-        results.run["minutes"] = round((time.monotonic() - begun_s) / 60)
+        took_s = time.monotonic() - begun_s
+        results.run |= {"minutes": round(took_s / 60), "steal": round((machine.stolen_s() - stolen_s) / took_s, 4)}
         results.failover = [row | facts for row in rows.rows(results.trials)]
         results.save()
     return results

@@ -40,6 +40,11 @@ def prepare(systems: Sequence[str], more_packages: Sequence[str] = ()) -> dict[s
     return {"machine": _machine(), "versions": versions, "commit": _commit(), "started": started}
 
 
+def stolen_s() -> float:
+    """Return for how long a hypervisor has kept the CPUs waiting since the boot, as an average over the CPUs."""
+    return int(_first("/proc/stat", "cpu ").split()[8]) / os.sysconf("SC_CLK_TCK") / (os.cpu_count() or 1)
+
+
 def is_code_of(commit: str) -> bool:
     """Return True if the working tree has the code of this commit. Documents do not count."""
     code = ("--", ".", ":!docs", ":!*.md")

@@ -16,6 +16,8 @@ MAIN_SETTING = "B"
 """The setting with all faults. The others have only a power-off, whose outage follows the intervals."""
 COMPARED = ("vyoscluster", "keepalived-v3", "heartbeat")
 """The systems in failovers. keepalived-newest differs from keepalived-v3 in its costs."""
+UNSTABLE = {("heartbeat", "C")}
+"""At 30 ms, heartbeat declares its living peer dead, and then both routers keep the address."""
 ROUND = 2
 """Number of trials of each fault in a job."""
 AT_REST = (("A", 1), ("B", 1), ("C", 1), ("B", 10))
@@ -44,7 +46,7 @@ def failovers(n: int, systems: Sequence[str], settings: Sequence[str], faults: S
         jobs, count = [], min(ROUND, n - done)
         for setting in settings or SETTINGS:
             wanted = faults or (list(Fault) if settings or setting == MAIN_SETTING else [Fault.POWER_OFF])
-            for system in systems or COMPARED:
+            for system in _stable(systems or COMPARED, setting):
                 two = tuple(f for f in wanted if f is Fault.LINK_CUT and SYSTEMS[system].second_link)
                 one = tuple(f for f in wanted if f not in two)
                 jobs += [Job(system, setting, part * count, links) for links, part in ((1, one), (2, two)) if part]
@@ -56,4 +58,12 @@ def failovers(n: int, systems: Sequence[str], settings: Sequence[str], faults: S
 def rests(n: int, systems: Sequence[str], settings: Sequence[str]) -> list[Job]:
     """Return the jobs for n measurements of each cost at rest. An empty sequence selects all."""
     cases = [(setting, groups) for setting, groups in AT_REST if not settings or setting in settings]
-    return [Job(system, setting, groups=groups) for setting, groups in cases for system in systems or SYSTEMS] * n
+    return [
+        Job(system, setting, groups=groups)
+        for setting, groups in cases
+        for system in _stable(systems or [*SYSTEMS], setting)
+    ] * n
+
+
+def _stable(systems: Sequence[str], setting: str) -> list[str]:
+    return [system for system in systems if (system, setting) not in UNSTABLE]

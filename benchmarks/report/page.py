@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import math
+import statistics
 import string
 from collections.abc import Iterator, Sequence
 from pathlib import Path
@@ -24,6 +26,8 @@ def write(results: Results, directory: Path) -> Path:
         "commit": f"commit `{run['commit']}`" if run["commit"] else "**uncommitted code**",
         "date": run["started"].partition("T")[0],
         "machine": run["machine"],
+        "steal": f"{run['steal']:.1%}",
+        "floor": number(statistics.median([row["floor_ms"] for row in results.trials] or [math.nan])),
         "versions": ", ".join(f"{name} {versions[name]}" for name in shown),
         "behind": "\n".join(behind(c for section in found.values() for c in section)) or "Nowhere in this run.",
         "tables": tables(results),
