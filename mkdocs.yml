@@ -77,4 +77,3 @@ nav:
       - Decisions: decisions/README.md
 not_in_nav: |
   decisions/0*
-  benchmarks/*
