@@ -173,7 +173,7 @@ def main() -> None:
     folder = HERE / __version__.rpartition(".")[0]
     folder.mkdir()
     _record_api(folder)
-    group = {"connectionSync": {}, "routes": [{"to": "198.51.100.0/24", "via": SERVER}]}
+    group: dict[str, Any] = {"connectionSync": {}, "routes": [{"to": "198.51.100.0/24", "via": SERVER}]}
     group |= {"monitors": [SERVER], "checks": [{"name": "uplink", "link": {"interface": "eth1"}}]}
     with tempfile.TemporaryDirectory() as work, gateway(Path(work), group=group) as routers:
         _record_daemons(folder, routers)
