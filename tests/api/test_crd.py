@@ -139,10 +139,10 @@ def test_examples(client: Client, path: Any) -> None:
     for document in documents:
         if document["kind"] == "VyosCluster":
             client.create(document, dry=True)
+        elif document["kind"] == "Service":
+            client.request("POST", "/api/v1/namespaces/default/services?dryRun=All", document)
         else:
-            client.request(
-                "POST", f"/api/v1/namespaces/default/{document['kind'].lower()}s?dryRun=All", _here(document)
-            )
+            client.request("POST", "/api/v1/namespaces/default/secrets?dryRun=All", _here(document))
     assert [d["kind"] for d in documents].count("VyosCluster") == 1
 
 
