@@ -56,7 +56,7 @@ check-files: setup
 	$(BIN)/ruff check .
 	$(BIN)/lint-imports
 	$(BIN)/python -m hack.generate --check
-	NO_MKDOCS_2_WARNING=1 $(BIN)/mkdocs build --strict --quiet
+	NO_MKDOCS_2_WARNING=1 $(BIN)/mkdocs build --strict
 	$(BIN)/python -m hack.mutants --check
 
 # The phases run one after another, because a daemon that waits for a processor loses its addresses
@@ -169,7 +169,7 @@ lock: setup ## update the lock files from pyproject.toml (UPGRADE=1: to the newe
 
 .PHONY: docs
 docs: setup ## build the documentation site in build/site; warnings are errors
-	NO_MKDOCS_2_WARNING=1 $(BIN)/mkdocs build --strict --quiet
+	NO_MKDOCS_2_WARNING=1 $(BIN)/mkdocs build --strict
 	@echo "docs: build/site/index.html"
 
 .PHONY: pictures
