@@ -87,20 +87,26 @@ e2e: setup ## run the end-to-end tests (ON=kind; ON=vm: each kind of interface; 
 	$(call choice,E2E,ON)
 # Each of these testbeds runs a part of the files, and needs up to one processor (testbed/README.md)
 TESTBEDS ?= 1 2
+ON_TESTBEDS = $(foreach number,$(TESTBEDS),--tx popen//env:TESTBED_NUMBER=$(number))
 define E2E_testbed
 @$(TESTBED) deps
 @$(TESTBED) build
-$(PHASE) $(foreach number,$(TESTBEDS),--tx popen//env:TESTBED_NUMBER=$(number)) -m "e2e and not ($(LONG))" tests/e2e
+$(PHASE) $(ON_TESTBEDS) -m "e2e and not ($(LONG))" tests/e2e
 @$(TESTBED) check-cache
 endef
 E2E_kind = $(PYTEST) -m e2e_kind tests/e2e/test_kind.py
 E2E_vm = $(PYTEST) -m e2e_vm tests/vm
 E2E_ipvs = $(RUN) testbed.vm.stock ipvs "modprobe -a ip_vs_rr dummy; $(PYTEST) -v tests/e2e/test_services.py -k ipvs"
 
+# These tests run alone, because they step the machine's clock, build images, or start another cluster
+ALONE := clock_step or upgrade or test_release or test_tutorial or test_scale
+
 .PHONY: e2e-long
-e2e-long: setup ## run the end-to-end tests that take minutes each
+e2e-long: setup ## run the end-to-end tests that take minutes each, about an hour
 	@$(TESTBED) deps
-	$(PYTEST) -m e2e_long
+	@$(TESTBED) build
+	$(PHASE) $(ON_TESTBEDS) -m e2e_long -k "not ($(ALONE))"
+	$(PYTEST) -q --durations=10 -m e2e_long -k "$(ALONE)"
 	TESTBED_KUBERNETES=1.31 $(PYTEST) -m "not e2e_long" tests/e2e/test_kubernetes_version.py tests/api \
 	  tests/chart/test_policy.py tests/chart/test_fences.py tests/chart/test_release.py tests/chart/test_remote_control.py \
 	  tests/sync/test_apiserver.py tests/e2e/test_failover.py
