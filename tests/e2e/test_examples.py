@@ -38,6 +38,7 @@ def applied(product: Product, example: str) -> Iterator[None]:
         yield
     finally:
         product.testbed.mend()
+        product.wait_rollout()
         product.testbed.kubectl("delete", "-f", str(path))
         for node in product.testbed.nodes:
             product.wait_no_clusters(node)
