@@ -14,7 +14,7 @@ from vyos_agent.edge.kernel.objects import MemberPath
 from vyos_agent.edge.kernel.prepared_release import PreparedRelease
 from vyos_api.control_protocol import Deviation
 from vyos_api.node_config import Address, is_link_local
-from vyos_api.states_and_reasons import DeviationKind
+from vyos_api.states_and_reasons import AddressProblem, DeviationKind
 
 
 class AddressFollower(Follower):
@@ -53,15 +53,17 @@ class AddressFollower(Follower):
 
     def deviations(self) -> Iterator[Deviation]:
         for address in self._failed:
-            yield Deviation(DeviationKind.ADDRESS, address.text, "Failed")
+            yield Deviation(DeviationKind.ADDRESS, address.text, AddressProblem.FAILED)
         for address in (a for a in self._member.desired.core.addresses if a.interface is None):
-            yield Deviation(DeviationKind.ADDRESS, f"{address.ip}/{address.prefix}", "NoInterface")
+            yield Deviation(DeviationKind.ADDRESS, f"{address.ip}/{address.prefix}", AddressProblem.NO_INTERFACE)
         for address, interface in self._occupied.items():
             cure = "remove it there, or take it out of the cluster"
             if interface == kube_proxy.INTERFACE:
                 cure = "set strictARP in kube-proxy, then restart this agent"
             message = f"{interface} has it permanently: {cure}"
-            yield Deviation(DeviationKind.ADDRESS, address.text, "Occupied", message=message, cause=interface)
+            yield Deviation(
+                DeviationKind.ADDRESS, address.text, AddressProblem.OCCUPIED, message=message, cause=interface
+            )
 
     async def close(self, *, keep: bool) -> None:
         self._worker.close(self._scope, keep=keep)

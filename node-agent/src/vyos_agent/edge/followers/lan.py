@@ -18,7 +18,7 @@ from vyos_agent.edge.process.clock import now
 from vyos_api.control_protocol import Deviation
 from vyos_api.node_config import Address, Macvlan
 from vyos_api.runtime.log_format import About
-from vyos_api.states_and_reasons import AWAY, DeviationKind, Reason, State
+from vyos_api.states_and_reasons import AWAY, AddressProblem, DeviationKind, Reason, State
 
 logger = logging.getLogger(__name__)
 
@@ -73,7 +73,9 @@ class LanFollower(Follower):
             if unheard := [peer.name for peer in self._member.node.report().peers if peer.state in AWAY]:
                 cure = f"if that is {' or '.join(unheard)}, repair the heartbeats; otherwise {cure}"
             message = f"{mac.hex(':')} has it: {cure}"
-            yield Deviation(DeviationKind.ADDRESS, address.text, "InUse", message=message, cause=mac.hex(":"))
+            yield Deviation(
+                DeviationKind.ADDRESS, address.text, AddressProblem.IN_USE, message=message, cause=mac.hex(":")
+            )
         for text, state in self._verifier.answers.items():
             macs = (a.mac for group in self._member.desired.core.groups for a in group.addresses if a.scoped == text)
             yield Deviation(DeviationKind.ANSWER, text, state, cause=next(macs, None) or "")
