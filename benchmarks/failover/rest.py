@@ -26,12 +26,12 @@ def measure(session: Session, lan: Lan, seconds: float = MEASURE_S, calm_s: floa
     system = session.system
     session.steady()
     wait(lambda: lan.watcher.addresses[NODES[0]] == set(system.addresses), FILL_S, "the owner to have all addresses")
-    time.sleep(calm_s)
+    time.sleep(calm_s)  # the work of the start must not count
     pids = {node: session.pids(node) for node in NODES}
     load = os.getloadavg()[0]
     at_s = time.monotonic()
     before = {node: (cost.cpu_ns(pids[node]), *lan.sent(node)) for node in NODES}
-    time.sleep(seconds)
+    time.sleep(seconds)  # the measured interval
     took_s = time.monotonic() - at_s
     after = {node: (cost.cpu_ns(pids[node]), *lan.sent(node)) for node in NODES}
     for node in NODES:

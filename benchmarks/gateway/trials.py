@@ -76,7 +76,7 @@ def survival(name: str, fault: str) -> Row:
             raise TestbedError(f"before the fault, only {before}")
         time.sleep(REST_S)
         FAULTS[fault](system)
-        time.sleep(1)
+        time.sleep(1)  # the takeover must be over before the connections are asked
         found = opened.check()
     stall_ms = round(1000 * statistics.median(found.stalls_s)) if found.stalls_s else None
     return {

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import textwrap
+from pathlib import Path
 
 import pytest
 import yaml
@@ -186,8 +187,8 @@ def test_stored_resource_is_a_valid_manifest() -> None:
 
 
 @pytest.mark.parametrize("path", sorted((ROOT / "examples").glob("*.yaml")), ids=lambda p: p.name)
-def test_examples_are_valid(path: object) -> None:
-    without_service = path.read_text().partition("---\napiVersion: v1\nkind: Service\n")[0]  # type: ignore[attr-defined]
+def test_examples_are_valid(path: Path) -> None:
+    without_service = path.read_text().partition("---\napiVersion: v1\nkind: Service\n")[0]
     found = manifest_file.read(without_service)
     assert found.cluster.spec.members[:2] == ("node1", "node2")
 
