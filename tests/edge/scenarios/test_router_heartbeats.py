@@ -181,19 +181,27 @@ def test_member_joins_the_group_again_when_the_kernel_has_dropped_it(tmp_path: P
 
 @pytest.mark.parametrize("path", ["multicast", "IPv6"])
 def test_documented_rules_suffice_behind_a_snooping_switch(tmp_path: Path, path: str) -> None:
-    """The switch asks every 0.5 s and forgets a member after 1.5 s, instead of 125 s and 260 s."""
+    """The switch asks every second, which is Linux's minimum, and forgets a member after 2.5 s, instead of 260 s.
+
+    A member that hears nobody leaves the group and joins it again. After a leave, the switch asks nothing for two
+    "last member intervals", so these must be shorter, too.
+    """
     rules = next(block.text for block in reading.fences("docs/platforms.md") if "# heartbeats.nft" in block.text)
     chains = (f"chain {h} {{ type filter hook {h} priority 0; policy drop\n{rules}\n}}" for h in ("input", "output"))
     firewall = "table inet own {{\n{}\n}}".format("\n".join(chains))
-    timers = "mcast_query_interval 50 mcast_startup_query_interval 50 mcast_query_response_interval 20"
+    timers_cs = {"query": 100, "startup_query": 100, "query_response": 20, "membership": 250, "last_member": 25}
     with gateway(tmp_path, **PATHS[path]) as routers:
-        routers.lan.bridge("link", "set", "br0", "type", "bridge", *timers.split(), "mcast_membership_interval", "150")
+        for name, value in timers_cs.items():
+            routers.lan.bridge("link", "set", "br0", "type", "bridge", f"mcast_{name}_interval", str(value))
         routers.lan.bridge("link", "set", "br0", "type", "bridge", "mcast_snooping", "1", "mcast_querier", "1")
         for router in routers.routers:
             router.exec("nft", firewall)
         routers.start_all()
-        stays(routers, time.monotonic(), 3 * DEAD_S)
-        assert netns.run(*routers.lan.inside("bridge", "mdb")).count(routers.spec.get("mcastGroup", "239.251")) == 2
+        since_s, group = time.monotonic(), routers.spec.get("mcastGroup", "239.251")
+        while time.monotonic() < since_s + 3 * DEAD_S:  # look often: a forgotten member would soon join again
+            assert netns.run(*routers.lan.inside("bridge", "mdb")).count(group) == 2
+            time.sleep(0.1)
+        stays(routers, since_s, 0)
 
 
 def test_replugged_standby_waits_for_its_blocked_port(tmp_path: Path) -> None:
