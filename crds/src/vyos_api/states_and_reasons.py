@@ -381,7 +381,7 @@ class Reason(enum.StrEnum):
         "After the suspension, all living peers have acknowledged this member, and none of them owns the group.",
     )
     LISTENED = "Listened", "All members were heard, or the initial dead interval is over."
-    ADD_FAILED = "AddFailed", "The kernel refused an address."
+    ADD_FAILED = "AddFailed", "The kernel refused an address, or did not add it in time for a handover."
     NO_QUORUM = "NoQuorum", "Too few members acknowledge this one, so another side of a partition may own the group."
     SERVICE_FAILED = "ServiceFailed", "A host service did not start here, or ended by itself."
     EPOCH_RAISED = (

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import errno
 import socket
 from collections.abc import AsyncIterator
@@ -17,6 +18,8 @@ from vyos_agent.edge.kernel.rtnetlink import Entry, Kernel, Link, Put
 from vyos_api.node_config import Address
 
 pytestmark = [pytest.mark.netns, pytest.mark.usefixtures("own_netns")]
+
+LOOPBACK = 1
 
 
 class Log:
@@ -105,6 +108,19 @@ async def test_address_changes_are_reported(log: Log) -> None:
             log.changed.clear()
             ip("addr", verb, address, "dev", "eth0")
             await until(lambda: link.index in log.changed)
+
+
+async def test_renewal_of_a_shared_ipv6_address_is_no_change(log: Log) -> None:
+    """Each change makes the address worker read everything again, and a handover renews every 50 ms."""
+    with contextlib.closing(Kernel()) as kernel:
+        for new in (True, False, False):
+            assert kernel.put([Put(Entry(LOOPBACK, "fd00::1", 128), 60, new)]) == [None]
+    ip("addr", "add", "10.0.0.1/32", "dev", "eth0")
+    await until(lambda: bool(log.changed))
+    assert LOOPBACK not in log.changed
+
+    ip("addr", "change", "fd00::1/128", "dev", "lo", "valid_lft", "forever")
+    await until(lambda: LOOPBACK in log.changed)
 
 
 async def test_changes_of_other_interfaces_are_ignored(log: Log) -> None:

@@ -29,8 +29,7 @@ def test_removal_restores_the_settings_of_the_real_interface(
     macvlans, former = Macvlans("edge", PreparedRelease(ReleasePlans(), "edge")), run(*ARP_SETTINGS)
     with contextlib.closing(Kernel()) as kernel:
         macvlans.prepare(kernel, wanted)
-        for index in sorted(macvlans.indexes)[:up]:
-            macvlans.set_up(kernel, index)
+        assert macvlans.set_up(kernel, sorted(macvlans.indexes)[:up]) == {}
         assert run(*ARP_SETTINGS).split() == ["1", "2"]
 
         macvlans.prepare(kernel, ())

@@ -319,7 +319,8 @@ def test_owner_does_not_take_its_own_frames_for_those_of_another_host(tmp_path: 
 
 
 def test_many_macvlans_move_together(tmp_path: Path) -> None:
-    with network(tmp_path) as routers:
+    """A handover gives the kernel four keepalive intervals, and the tests beside this one compete for its RTNL lock."""
+    with network(tmp_path, keepaliveInterval=1_000, deadInterval=3_000) as routers:
         r1, r2 = routers.routers
         first = routers.spec["groups"][0]
         routers.spec["groups"] += [

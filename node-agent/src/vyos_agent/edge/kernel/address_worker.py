@@ -411,15 +411,15 @@ class AddressWorker(threading.Thread):
 
     def _set_macvlans_up(self, kernel: Kernel, scope: AddressScope, todo: Mapping[Address, Put]) -> dict[Address, str]:
         """Set the macvlans of these addresses up. Returns the errors by address."""
+        down = {v: put.entry.index for v, put in todo.items() if v.mac and scope.macvlans.is_down(put.entry.index)}
+        refused = scope.macvlans.set_up(kernel, set(down.values())) if down else {}
         failed = {}
-        for address, put in todo.items():
-            if address.mac is not None and scope.macvlans.is_down(put.entry.index):
-                try:
-                    scope.macvlans.set_up(kernel, put.entry.index)
-                    scope.added.add(address)  # so that it is announced, also if another program has set the link down
-                except OSError as error:
-                    failed[address] = f"cannot set {address.device} up: {error.strerror}"
-                    scope.placed.pop(address, None)
+        for address, index in down.items():
+            if index in refused:
+                failed[address] = f"cannot set {address.device} up: {refused[index].strerror}"
+                scope.placed.pop(address, None)
+            else:
+                scope.added.add(address)  # so that it is announced, also if another program has set the link down
         return failed
 
     def _make_room(

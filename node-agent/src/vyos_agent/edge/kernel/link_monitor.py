@@ -30,7 +30,7 @@ from pyroute2.netlink.rtnl import (
 
 from vyos_agent.edge import socket_filter
 from vyos_agent.edge.kernel.netlink_socket import RECEIVE_BYTES, NetlinkMessage, split
-from vyos_agent.edge.kernel.rtnetlink import KINDS, READY, Kernel, Link
+from vyos_agent.edge.kernel.rtnetlink import KINDS, MARK, READY, Kernel, Link
 from vyos_agent.edge.process import realtime
 
 logger = logging.getLogger(__name__)
@@ -42,6 +42,9 @@ LINK = struct.Struct("=20xiI")
 """Index and flags in a message about a link (struct ifinfomsg, after the 16 bytes of the header)."""
 ADDRESS = struct.Struct("=20xI")
 """Index in a message about an address (struct ifaddrmsg)."""
+MARKED = struct.pack("=HHB3x", 5, 11, MARK)
+"""The end of a message about an IPv6 address that a daemon has set: the attribute IFA_PROTO. These events have no port
+ID, so `ignore` cannot drop them."""
 RTMGRP_IPV4_NETCONF = 1 << 23
 """The group for changes of rp_filter and forwarding (linux/rtnetlink.h)."""
 IGNORED = [checks for kind in KINDS.values() for checks in kind.IGNORED_EVENTS]
@@ -183,6 +186,8 @@ class Links:
         self._refresh_soon()
 
     def _event(self, message: NetlinkMessage) -> None:
+        if message.kind == RTM_NEWADDR and message.data.endswith(MARKED):
+            return
         self._on_routing()
         if message.kind in (RTM_NEWADDR, RTM_DELADDR):
             (index,) = ADDRESS.unpack_from(message.data)

@@ -115,10 +115,15 @@ class Macvlans:
         """Return whether an interface is one of the macvlans, and down."""
         return index not in self._up and index in self.indexes
 
-    def set_up(self, kernel: Kernel, index: int) -> None:
-        """Set one of the macvlans up. Raises OSError."""
-        kernel.change([link_requests.up_or_down(index, up=True)])
-        self._up.add(index)
+    def set_up(self, kernel: Kernel, indexes: Collection[int]) -> dict[int, OSError]:
+        """Set some of the macvlans up. Returns the kernel's refusals by index.
+
+        One batch is much faster during a move: after each system call, this thread waits for the busy event loop.
+        """
+        refusals = kernel.attempt([link_requests.up_or_down(index, up=True) for index in indexes])
+        refused = {index: refusal for index, refusal in zip(indexes, refusals, strict=True) if refusal}
+        self._up.update(indexes - refused.keys())
+        return refused
 
     def set_down_unless(self, kernel: Kernel, addresses: Iterable[Entry]) -> None:
         """Set the macvlans down that have none of these addresses.

@@ -168,9 +168,13 @@ class Kernel:
         # A kernel that has not loaded the driver returns all interfaces.
         return [link for answer in self._socket.dump(_MACVLANS_REQUEST) if (link := _link(answer)).details.lower]
 
+    def attempt(self, requests: Sequence[bytes]) -> list[OSError | None]:
+        """Send encoded requests in one batch. Returns the kernel's refusal, or None, for each."""
+        return self._socket.change(requests)
+
     def change(self, requests: Sequence[bytes]) -> None:
-        """Send encoded requests in one system call. Raises the kernel's first refusal."""
-        for refusal in filter(None, self._socket.change(requests)):
+        """Send encoded requests in one batch. Raises the kernel's first refusal."""
+        for refusal in filter(None, self.attempt(requests)):
             raise refusal
 
     def addresses(self, index: int = 0) -> list[Entry]:
