@@ -26,7 +26,7 @@ class Commands:
         packages.install()
 
     def bins(self) -> None:
-        """Install Kubernetes and helm, and build etcd (2 minutes, once per machine)."""
+        """Install Kubernetes, helm and etcd (once per machine)."""
         bins()
 
     def build(self) -> None:

@@ -12,8 +12,8 @@ SUITE = "bookworm"
 _WITHOUT = ("/usr/share/doc/*", "/usr/share/locale/*", "/usr/share/man/*")
 
 
-def sources() -> list[str]:
-    """Return this machine's files with package sources for SUITE. Without any, mmdebstrap uses Debian's default mirror.
+def sources(suite: str = SUITE) -> list[str]:
+    """Return this machine's package sources for a release. Without any, mmdebstrap uses Debian's default mirror.
 
     The variable VYOS_CLUSTER_APT_SOURCES names other files or mirrors.
     """
@@ -22,7 +22,7 @@ def sources() -> list[str]:
     folder = Path("/etc/apt")
     files = [folder / "sources.list", *sorted((folder / "sources.list.d").glob("*.sources"))]
     files += sorted((folder / "sources.list.d").glob("*.list"))
-    word = re.compile(rf"^[^#]*\s{re.escape(SUITE)}(\s|$)", re.MULTILINE)
+    word = re.compile(rf"^[^#]*\s{re.escape(suite)}(\s|$)", re.MULTILINE)
     return [str(file) for file in files if file.exists() and word.search(file.read_text())]
 
 
@@ -31,8 +31,14 @@ def bootstrap(target: Path, packages: list[str]) -> None:
     without = [f"--dpkgopt=path-exclude={pattern}" for pattern in _WITHOUT]
     include = f"--include={','.join(packages)}"
     env = {**os.environ, "TMPDIR": str(target.parent)}  # the caller removes this directory in any case
-    options = ["--quiet", "--variant=minbase", include, *without]
+    options = ["--quiet", "--variant=minbase", "--dpkgopt=force-unsafe-io", include, *without]  # no fsync
     run(*CAGE, "mmdebstrap", *options, SUITE, str(target), *sources(), env=env)
+
+
+def unpack(target: Path, package: str, suite: str) -> None:
+    """Create a directory with the files of a package from any release, and of its dependencies. It needs no root."""
+    options = ["--quiet", "--mode=chrootless", "--variant=extract", f"--include={package}"]
+    run("mmdebstrap", *options, suite, str(target), *sources(suite))
 
 
 def extract(target: Path, packages: list[str], architecture: str) -> None:

@@ -6,7 +6,6 @@ import re
 import signal
 import subprocess
 import sys
-import threading
 import time
 from collections.abc import Callable, Iterator, Mapping
 from concurrent import futures
@@ -97,17 +96,19 @@ def in_parallel(*functions: Callable[[], object]) -> None:
 
     The others then fail and clean up as usual. A function that waits for something else, such as a lock, continues.
     """
-    threads: list[int] = []
-    with futures.ThreadPoolExecutor(initializer=lambda: threads.append(threading.get_native_id())) as pool:
+    threads = Path("/proc/self/task")
+    older = set(threads.iterdir())
+    with futures.ThreadPoolExecutor() as pool:
         jobs = [pool.submit(function) for function in functions]
         try:
             for job in futures.as_completed(jobs):
                 job.result()
         finally:
             while futures.wait(jobs, POLL_S).not_done:  # repeat, because a function may start another command
-                for thread in threads:
-                    for child in Path(f"/proc/self/task/{thread}/children").read_text().split():
-                        _kill_tree(int(child))
+                for thread in set(threads.iterdir()) - older:  # a function may have threads of its own
+                    with contextlib.suppress(FileNotFoundError, ProcessLookupError):
+                        for child in (thread / "children").read_text().split():
+                            _kill_tree(int(child))
 
 
 def _kill_tree(pid: int) -> None:

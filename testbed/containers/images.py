@@ -6,6 +6,7 @@ image becomes an archive. The archives are imported once, into a containerd stor
 (store.py).
 """
 
+import functools
 import os
 import re
 import resource
@@ -14,7 +15,7 @@ from pathlib import Path
 
 from testbed import debian
 from testbed.paths import HERE, REPO, cache, digest, locked
-from testbed.shell import CAGE, TestbedError, run, step
+from testbed.shell import CAGE, TestbedError, in_parallel, run, step
 
 VERSION = next(
     line.split('"')[1]
@@ -41,19 +42,27 @@ def images() -> Path:
     folder = cache() / "images"
     folder.mkdir(exist_ok=True)
     with locked("images"):
-        for name, image in IMAGES.items():
-            key, note = _key(name), folder / f"{name}.key"
-            if note.exists() and note.read_text() == key:
-                continue
-            with step(f"image {image}"):
-                if name == "pause":
-                    _build_pause(image)
-                else:
-                    _build(image, DOCKERFILES[name])
-                note.unlink(missing_ok=True)
-                _save(image, folder / f"{name}.tar")
-                note.write_text(key)  # the key of the sources from before the build, in case they changed during it
+        stale = [name for name in IMAGES if not _is_current(folder / f"{name}.key", _key(name))]
+        if DOCKERFILES.keys() & stale:
+            _ensure_base()
+        in_parallel(*(functools.partial(_renew, name, folder) for name in stale))
     return folder
+
+
+def _is_current(note: Path, key: str) -> bool:
+    return note.exists() and note.read_text() == key
+
+
+def _renew(name: str, folder: Path) -> None:
+    image, key, note = IMAGES[name], _key(name), folder / f"{name}.key"
+    with step(f"image {image}"):
+        if name == "pause":
+            _build_pause(image)
+        else:
+            _build(image, DOCKERFILES[name])
+        note.unlink(missing_ok=True)
+        _save(image, folder / f"{name}.tar")
+        note.write_text(key)  # the key of the sources from before the build, in case they changed during it
 
 
 def images_of(sources: Path, tag: str) -> dict[str, Path]:
@@ -138,7 +147,7 @@ def _build_pause(image: str) -> None:
 
 def _ensure_base() -> None:
     note = cache() / "buildah" / "base.key"
-    if note.exists() and note.read_text() == _base_key():
+    if _is_current(note, _base_key()):
         return
     with step(f"image {BASE} (mmdebstrap)"), tempfile.TemporaryDirectory(dir=cache()) as work:
         tree = Path(work) / "base.tar"

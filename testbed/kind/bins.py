@@ -1,4 +1,4 @@
-"""Builds kind and CoreDNS from Go modules, with the versions in go.mod and go.sum."""
+"""Builds kind, CoreDNS and the etcd that kubeadm expects from Go modules, with the versions in go.mod and go.sum."""
 
 from __future__ import annotations
 
@@ -11,16 +11,16 @@ from testbed.programs import golang
 from testbed.shell import progress
 
 HERE = Path(__file__).resolve().parent
-PROGRAMS = {"kind": "sigs.k8s.io/kind", "coredns": "."}
+PROGRAMS = {"kind": "sigs.k8s.io/kind", "coredns": ".", "etcd": "."}
 """Package of each program in the Go module src/PROGRAM."""
 
 
 def kind_bins() -> Path:
-    """Return the directory with the programs. If they are missing, build them first, which takes 1 to 3 minutes."""
+    """Return the directory with the programs. If they are missing, build them first, which takes some minutes."""
     out = cache() / "kind" / f"bin-{digest(HERE / 'src', str(PROGRAMS))}"
     with locked("kind-bins"):
         if not out.exists():
-            progress("building kind and CoreDNS from source; this takes 1 to 3 minutes, once per machine")
+            progress("building kind, CoreDNS and etcd from source; this takes some minutes, once per machine")
             out.parent.mkdir(exist_ok=True)
             with tempfile.TemporaryDirectory(dir=out.parent, prefix=".building-") as work:
                 _build(Path(work) / "bin")

@@ -75,9 +75,10 @@ def _image_names(kubeadm: Path) -> dict[str, str]:
 def _programs_of_pods(root: Path, kubernetes: Path, programs: Path) -> None:
     """Copy the cluster's programs into the file system, at the same path for the node and the pods."""
     target = root / "usr/local/bin"
-    for program in (*COMPONENTS, "kubectl", "etcd"):
+    for program in (*COMPONENTS, "kubectl"):
         shutil.copy2(kubernetes / program, target)
-    shutil.copy2(programs / "coredns", target)
+    for program in ("coredns", "etcd"):
+        shutil.copy2(programs / program, target)
     with tarfile.open(images() / "pause.tar") as archive:  # built for the testbed's pods
         for name in json.load(_member(archive, "manifest.json"))[0]["Layers"]:
             with tarfile.open(fileobj=_member(archive, name)) as layer:

@@ -1,18 +1,20 @@
-"""Installs Kubernetes and helm from conda-forge, and builds etcd, of which conda-forge has only old versions."""
+"""Installs Kubernetes and helm from conda-forge, and etcd from Debian."""
 
 import os
 import platform
 import tempfile
 from pathlib import Path
 
+from testbed import debian
 from testbed.paths import HERE, cache, digest, locked
-from testbed.programs import golang, wheels
+from testbed.programs import wheels
 from testbed.shell import TestbedError, run, step
 
 KUBERNETES = "v1.34.3"  # the default version
 CHOICE = "TESTBED_KUBERNETES"  # environment variable that selects the version, for example 1.31
 COMPONENTS = ("kube-apiserver", "kube-controller-manager", "kube-scheduler", "kube-proxy", "kubelet")
 _PROGRAMS = (*COMPONENTS, "kubectl", "kubeadm", "helm")
+_ETCD_SUITE = "trixie"  # it has etcd 3.5; Debian 12 and conda-forge have 3.4, which Kubernetes no longer supports
 _HELM = "kubernetes-helm[sha256='fe3c66055645592d83f85603ad03392cb1df5fa205786f6b3dd5e8548009a899']"  # 3.19.0
 # conda packages of each Kubernetes version; the checksum also selects the version
 _PACKAGES = {
@@ -43,9 +45,9 @@ def version() -> str:
 
 
 def bins() -> Path:
-    """Return the directory with all programs. Missing programs are installed first, which takes one or two minutes."""
+    """Return the directory with all programs. Missing programs are installed first, which takes half a minute."""
     kubernetes = version()
-    out = cache() / "bin" / f"{kubernetes}-{digest(HERE / 'src', *_PACKAGES[kubernetes])}"
+    out = cache() / "bin" / f"{kubernetes}-{digest(_ETCD_SUITE, *_PACKAGES[kubernetes])}"
     if out.exists():
         return out
     with locked("bins"):
@@ -54,7 +56,9 @@ def bins() -> Path:
             with tempfile.TemporaryDirectory(dir=out.parent, prefix=".new-") as folder:
                 work = Path(folder)
                 _install(work, _PACKAGES[kubernetes])
-                golang.build(HERE / "src/etcd", ".", "", work / "bin/etcd")
+                with step("install etcd"):
+                    debian.unpack(work / "etcd", "etcd-server", _ETCD_SUITE)
+                    (work / "etcd/usr/bin/etcd").rename(work / "bin/etcd")
                 (work / "bin").rename(out)  # atomic: the directory is complete or does not exist
     return out
 

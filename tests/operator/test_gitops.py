@@ -82,7 +82,7 @@ def test_kstatus_conditions(found: World, expected: dict[str, tuple[str, str]]) 
 
 @pytest.fixture(scope="module")
 def kstatus() -> Path:
-    """Return the program in KSTATUS. It is built once per machine, in seconds if the API server was built there."""
+    """Return the program in KSTATUS. It is built once per machine."""
     program = cache() / f"kstatus-{digest(KSTATUS)}"
     with locked("kstatus"):
         if not program.exists():

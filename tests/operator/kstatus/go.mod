@@ -1,4 +1,3 @@
-// The versions are those of testbed/src/hyper where it has them, so that Go's build cache already has these packages.
 module kstatus
 
 go 1.24.0
