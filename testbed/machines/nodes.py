@@ -1,5 +1,6 @@
 """The nodes as machines: disk, power, and running commands. Their software is configured in node/."""
 
+import contextlib
 import shutil
 import subprocess
 import sys
@@ -74,7 +75,10 @@ def power_on(node: str) -> None:
 
 def power_off(node: str) -> None:
     """Cut a node's power: all its processes end at once, and its links lose their carrier."""
-    daemons.end(f"power-{check(node)}")
+    # The kernel kills the processes one by one, so a guardian could still announce the end of its daemon.
+    with contextlib.suppress(FileNotFoundError):  # the node is off already
+        cgroups.freeze(check(node), True)
+    daemons.end(f"power-{node}")
     network.uncable(node)
     cgroups.end(node)
 
