@@ -64,6 +64,7 @@ check-files: setup
 test: setup ## run all tests except the long ones, in phases (PHASES="check slow apiserver netns e2e")
 	@$(TESTBED) deps
 	@$(TESTBED) bins
+	@TESTBED_KUBERNETES=1.31 $(TESTBED) bins
 	@code=0; times=; for phase in $(PHASES); do \
 	  echo "=== $$phase"; start=$$SECONDS; result=passed; \
 	  $(MAKE) --no-print-directory phase-$$phase || { result=FAILED; code=1; }; \

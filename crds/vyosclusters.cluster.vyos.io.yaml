@@ -959,10 +959,10 @@ spec:
             type: object
             x-kubernetes-validations:
             - fieldPath: '.deadInterval'
-              message: deadInterval must be more than twice keepaliveInterval
-              messageExpression: '''deadInterval ('' + string(self.deadInterval) + '') must be more than twice keepaliveInterval ('' + string(self.keepaliveInterval) + '')'''
+              message: deadInterval must be more than twice keepaliveInterval; with a quorum, at least twice plus 3s
+              messageExpression: 'self.quorum == ''None'' ? ''deadInterval ('' + string(self.deadInterval) + '') must be more than twice keepaliveInterval ('' + string(self.keepaliveInterval) + '')'' : ''with a quorum, deadInterval must be at least twice keepaliveInterval plus 3s'''
               reason: FieldValueInvalid
-              rule: '!(type(self.keepaliveInterval) == int ? self.keepaliveInterval >= 0 && self.keepaliveInterval <= 86400000 : self.keepaliveInterval.size() <= 20 && self.keepaliveInterval.matches(''^(\\d{1,6}(\\.\\d+)?[smh]|\\d{1,8}ms)+$'')) || !(type(self.deadInterval) == int ? self.deadInterval >= 0 && self.deadInterval <= 86400000 : self.deadInterval.size() <= 20 && self.deadInterval.matches(''^(\\d{1,6}(\\.\\d+)?[smh]|\\d{1,8}ms)+$'')) || (type(self.keepaliveInterval) == int ? duration(string(self.keepaliveInterval) + ''ms'') : duration(self.keepaliveInterval)) + (type(self.keepaliveInterval) == int ? duration(string(self.keepaliveInterval) + ''ms'') : duration(self.keepaliveInterval)) < (type(self.deadInterval) == int ? duration(string(self.deadInterval) + ''ms'') : duration(self.deadInterval))'
+              rule: '!(type(self.keepaliveInterval) == int ? self.keepaliveInterval >= 0 && self.keepaliveInterval <= 86400000 : self.keepaliveInterval.size() <= 20 && self.keepaliveInterval.matches(''^(\\d{1,6}(\\.\\d+)?[smh]|\\d{1,8}ms)+$'')) || !(type(self.deadInterval) == int ? self.deadInterval >= 0 && self.deadInterval <= 86400000 : self.deadInterval.size() <= 20 && self.deadInterval.matches(''^(\\d{1,6}(\\.\\d+)?[smh]|\\d{1,8}ms)+$'')) || (type(self.keepaliveInterval) == int ? duration(string(self.keepaliveInterval) + ''ms'') : duration(self.keepaliveInterval)) + (type(self.keepaliveInterval) == int ? duration(string(self.keepaliveInterval) + ''ms'') : duration(self.keepaliveInterval)) + (self.quorum == ''None'' ? duration(''0s'') : duration(''2999ms'')) < (type(self.deadInterval) == int ? duration(string(self.deadInterval) + ''ms'') : duration(self.deadInterval))'
             - fieldPath: '.monitorDeadInterval'
               message: monitorDeadInterval must be more than twice keepaliveInterval
               messageExpression: '''monitorDeadInterval ('' + string(self.monitorDeadInterval) + '') must be more than twice keepaliveInterval ('' + string(self.keepaliveInterval) + '')'''
@@ -977,11 +977,6 @@ spec:
               message: 'unicastAddresses replaces the node addresses: remove unicast'
               reason: FieldValueInvalid
               rule: '!self.unicast || self.unicastAddresses.size() == 0'
-            - fieldPath: '.deadInterval'
-              message: with a quorum, deadInterval must be at least twice keepaliveInterval plus 3s
-              reason: FieldValueInvalid
-              rule: 'self.quorum == ''None'' || !(type(self.keepaliveInterval) == int ? self.keepaliveInterval >= 0 && self.keepaliveInterval <= 86400000 : self.keepaliveInterval.size() <= 20 && self.keepaliveInterval.matches(''^(\\d{1,6}(\\.\\d+)?[smh]|\\d{1,8}ms)+$'')) || !(type(self.deadInterval) == int ? self.deadInterval >= 0 && self.deadInterval <= 86400000 : self.deadInterval.size() <= 20 && self.deadInterval.matches(''^(\\d{1,6}(\\.\\d+)?[smh]|\\d{1,8}ms)+$'')) || (type(self.deadInterval) == int ? duration(string(self.deadInterval) + ''ms'') : duration(self.deadInterval)) <= (type(self.keepaliveInterval) == int ? duration(string(self.keepaliveInterval) + ''ms'') : duration(self.keepaliveInterval)) + (type(self.keepaliveInterval) == int ? duration(string(self.keepaliveInterval) + ''ms'') : duration(self.keepaliveInterval)) || (type(self.deadInterval) == int ? duration(string(self.deadInterval) + ''ms'') : duration(self.deadInterval)) >= (type(self.keepaliveInterval) == int ? duration(string(self.keepaliveInterval)
-                + ''ms'') : duration(self.keepaliveInterval)) + (type(self.keepaliveInterval) == int ? duration(string(self.keepaliveInterval) + ''ms'') : duration(self.keepaliveInterval)) + duration(''3000ms'')'
             - fieldPath: '.quorum'
               message: 'Majority needs three members or more: of two, neither would own a group when the other is down. Use Witness'
               reason: FieldValueInvalid

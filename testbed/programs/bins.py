@@ -11,6 +11,7 @@ from testbed.programs import wheels
 from testbed.shell import TestbedError, run, step
 
 KUBERNETES = "v1.34.3"  # the default version
+OLDEST = "1.31"  # the oldest version that the chart allows, as a value of CHOICE
 CHOICE = "TESTBED_KUBERNETES"  # environment variable that selects the version, for example 1.31
 COMPONENTS = ("kube-apiserver", "kube-controller-manager", "kube-scheduler", "kube-proxy", "kubelet")
 _PROGRAMS = (*COMPONENTS, "kubectl", "kubeadm", "helm")

@@ -27,8 +27,9 @@
   - 'status.groups: Forbidden: a group that is still in spec.groups must keep its entry in status.groups'
   model: []
 
-- breaks: spec:rule=deadInterval must be more than twice keepaliveInterval
+- breaks: spec:rule=deadInterval must be more than twice keepaliveInterval; with a quorum, at least twice plus 3s
   set:
+    spec.quorum: None
     spec.deadInterval: 10s
   api:
   - 'spec.deadInterval: Invalid value: "object": deadInterval (10s) must be more than twice keepaliveInterval (5s)'
@@ -51,7 +52,7 @@
   model:
   - 'spec.initDeadInterval: initDeadInterval (19999) must not be less than deadInterval (20s)'
 
-- breaks: spec:rule=with a quorum, deadInterval must be at least twice keepaliveInterval plus 3s
+- breaks: spec:rule=deadInterval must be more than twice keepaliveInterval; with a quorum, at least twice plus 3s
   set:
     spec.deadInterval: 12999
   api:
@@ -146,7 +147,7 @@
   set:
     spec.keepaliveInterval: 30s
   api:
-  - 'spec.deadInterval: Invalid value: "object": deadInterval (20s) must be more than twice keepaliveInterval (30s)'
+  - 'spec.deadInterval: Invalid value: "object": with a quorum, deadInterval must be at least twice keepaliveInterval plus 3s'
   - 'spec.keepaliveInterval: Invalid value: "": keepaliveInterval must be less than 30s, not 30s'
   - 'spec.monitorDeadInterval: Invalid value: "object": monitorDeadInterval (20000) must be more than twice keepaliveInterval (30s)'
   model:

@@ -627,8 +627,9 @@
   model:
   - 'spec.initDeadInterval: initDeadInterval must be at most 24h, not 9999999.5m999999999s'
 
-- breaks: spec:rule=deadInterval must be more than twice keepaliveInterval
+- breaks: spec:rule=deadInterval must be more than twice keepaliveInterval; with a quorum, at least twice plus 3s
   set:
+    spec.quorum: None
     spec.keepaliveInterval: 10s
     spec.deadInterval: $absent
   api:
@@ -638,8 +639,9 @@
   - 'spec.deadInterval: deadInterval (20s) must be more than twice keepaliveInterval (10s)'
   - 'spec.monitorDeadInterval: monitorDeadInterval (20000) must be more than twice keepaliveInterval (10s)'
 
-- breaks: spec:rule=deadInterval must be more than twice keepaliveInterval
+- breaks: spec:rule=deadInterval must be more than twice keepaliveInterval; with a quorum, at least twice plus 3s
   set:
+    spec.quorum: None
     spec.keepaliveInterval: null
     spec.deadInterval: 10000
   api:

@@ -8,6 +8,7 @@ import pytest
 from chart.helm import AGENT_NAMESPACE, CHART, NAME, RELEASE_NAMESPACE, VALUES, helm, one, render
 from testbed.apiserver import ApiServer
 from testbed.apiserver import apiserver as run_apiserver
+from testbed.programs import bins
 from testbed.shell import TestbedError, wait
 
 pytestmark = pytest.mark.apiserver
@@ -101,6 +102,14 @@ def test_api_server_knows_every_field_and_reapplying_changes_nothing(api: ApiSer
 
 
 @pytest.mark.usefixtures("notes")
+def test_chart_installs_on_the_oldest_kubernetes(monkeypatch: pytest.MonkeyPatch) -> None:
+    """It has a higher estimate of the cost of the CRD's rules, and fewer functions in CEL."""
+    monkeypatch.setenv(bins.CHOICE, bins.OLDEST)
+    with run_apiserver() as oldest:
+        release(oldest, "install", "--create-namespace")
+        oldest.kubectl("wait", "--for=condition=Established", "crd/vyosclusters.cluster.vyos.io")
+
+
 def test_upgrade_uninstall_and_install_again(api: ApiServer) -> None:
     release(api, "upgrade", "--set=operator.logFormat=json")
     api.kubectl("create", "secret", "generic", "edge-psk", "--from-literal=secret=x", f"-n{RELEASE_NAMESPACE}")

@@ -1,7 +1,8 @@
 """Maximum lengths and counts in a VyosCluster. Standard library only.
 
-The limits of the spec keep its CEL rules within the API server's cost limit (tested with Kubernetes 1.34). If a status
-exceeds a limit, the API server refuses all of it, so its writers must cut their entries to these limits.
+The limits of the spec keep its CEL rules within the API server's cost limit. Kubernetes 1.31 estimates more than 1.34,
+because it ignores maxLength for a duration; tests/chart/test_release.py installs the CRD on both. If a status exceeds a
+limit, the API server refuses all of it, so its writers must cut their entries to these limits.
 """
 
 from __future__ import annotations

@@ -53,11 +53,15 @@ from vyos_api.schema.validation_errors import InvalidObject
 _NAME = f"^{names.DNS_LABEL}$"
 
 
-def _more_than_twice(field: str, attribute: str) -> Rule:
-    """Return the rule, taken from VyOS, that a dead interval must be more than twice the keepalive interval."""
+def _more_than_twice(field: str, attribute: str, *, also: str = "") -> Rule:
+    """Return the rule, taken from VyOS, that a dead interval must be more than twice the keepalive interval.
+
+    `also`: CEL for a duration that is added to the bound.
+    """
     one, two = "self.keepaliveInterval", f"self.{field}"
+    bound = " + ".join(filter(None, (cel_duration(one), cel_duration(one), also)))
     return Rule(
-        cel=f"!{cel_ok(one)} || !{cel_ok(two)} || {cel_duration(one)} + {cel_duration(one)} < {cel_duration(two)}",
+        cel=f"!{cel_ok(one)} || !{cel_ok(two)} || {bound} < {cel_duration(two)}",
         message=f"{field} must be more than twice keepaliveInterval",
         message_cel=f"'{field} (' + string({two}) + ') must be more than twice keepaliveInterval (' + string({one}) + "
         "')'",
@@ -69,22 +73,28 @@ def _more_than_twice(field: str, attribute: str) -> Rule:
     )
 
 
+def _dead_interval() -> Rule:
+    """Return the rule for deadInterval. With a quorum it must be longer, or one lost heartbeat would end the lease.
+
+    It is one rule for both cases, because two exceed the cost limit of Kubernetes 1.31.
+    """
+    rest = f"(self.quorum == 'None' ? duration('0s') : duration('{QUORUM_REST_MS - 1}ms'))"
+    plain = _more_than_twice("deadInterval", "dead_interval", also=rest)
+    longer = "with a quorum, deadInterval must be at least twice keepaliveInterval plus 3s"
+    return dataclasses.replace(
+        plain,
+        message=f"{plain.message}; with a quorum, at least twice plus 3s",
+        message_cel=f"self.quorum == 'None' ? {plain.message_cel} : '{longer}'",
+        describe=lambda s: plain.text(s) if s.quorum == "None" else longer,
+        holds=lambda s: (
+            s.dead_interval.ms > 2 * s.keepalive_interval.ms
+            if s.quorum == "None"
+            else s.dead_interval.ms >= min_quorum_dead_ms(s.keepalive_interval.ms)
+        ),
+    )
+
+
 _FIRST = "self.groups[0].primary, self.groups[0].secondaries[0]"
-_TWICE = f"{cel_duration('self.keepaliveInterval')} + {cel_duration('self.keepaliveInterval')}"
-_QUORUM_SLOW = Rule(
-    cel=f"self.quorum == 'None' || !{cel_ok('self.keepaliveInterval')} || !{cel_ok('self.deadInterval')} || "
-    f"{cel_duration('self.deadInterval')} <= {_TWICE} || "
-    f"{cel_duration('self.deadInterval')} >= {_TWICE} + duration('{QUORUM_REST_MS}ms')",
-    message="with a quorum, deadInterval must be at least twice keepaliveInterval plus 3s",
-    at=".deadInterval",
-    holds=lambda s: (
-        s.quorum == "None"
-        or s.dead_interval.ms <= 2 * s.keepalive_interval.ms
-        or s.dead_interval.ms >= min_quorum_dead_ms(s.keepalive_interval.ms)
-    ),
-)
-"""With a shorter dead interval, an owner would lose its addresses after one lost heartbeat. `_more_than_twice` refuses
-values up to twice keepaliveInterval, so this rule ignores them."""
 _QUORUM_OF_TWO = Rule(
     cel="self.quorum != 'Majority' || self.groups.exists(g, g.secondaries.size() > 1 || "
     f"!(g.primary in [{_FIRST}]) || !(g.secondaries[0] in [{_FIRST}]))",
@@ -295,7 +305,7 @@ class Spec(ApiModel):
     """The groups of addresses and host services."""
 
     rules: ClassVar[tuple[Rule, ...]] = (
-        _more_than_twice("deadInterval", "dead_interval"),
+        _dead_interval(),
         _more_than_twice("monitorDeadInterval", "monitor_dead_interval"),
         Rule(
             cel=f"!{cel_ok('self.initDeadInterval')} || !{cel_ok('self.deadInterval')} || "
@@ -315,7 +325,6 @@ class Spec(ApiModel):
             at=".unicast",
             holds=lambda s: not (s.unicast and s.unicast_addresses),
         ),
-        _QUORUM_SLOW,
         _QUORUM_OF_TWO,
         Rule(
             cel="self.quorum == 'None' || !has(self.fence) || self.fence != 'None'",
