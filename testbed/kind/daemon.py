@@ -18,6 +18,7 @@ from testbed.kind.bins import HERE, kind_bins
 from testbed.kind.image import node_image
 from testbed.machines import cgroups
 from testbed.paths import cache, locked
+from testbed.programs import packages
 from testbed.programs.bins import bins
 from testbed.shell import TestbedError, children, quiet, run, step, wait
 from testbed.tree import node_tree
@@ -44,6 +45,7 @@ def state() -> Path:
 
 def up() -> None:
     """Start the daemon, and load the node image. Remove an earlier daemon first."""
+    packages.install([*packages.PACKAGES, "iptables"])  # Docker calls iptables
     down()
     archive = node_image()
     tools = _tools()
@@ -120,8 +122,6 @@ def _tools() -> Path:
     system.
     """
     out = cache() / "kind" / "tools"
-    if shutil.which("iptables") is None:
-        raise TestbedError("iptables is not installed; Docker needs it: apt-get install iptables")
     with locked("kind-tools"):
         if not (out / "dockerd").exists():
             shutil.rmtree(out, ignore_errors=True)
