@@ -15,6 +15,7 @@ import pytest
 
 from api import objects
 from api.client import Client, Refused
+from testbed.programs import bins
 from vyos_api import limits
 from vyos_api.models import services
 from vyos_api.schema import cel_rules, durations
@@ -69,6 +70,12 @@ def groups(fill: Callable[[int], dict[str, Any]]) -> dict[str, Any]:
     return objects.changed(objects.cluster("edge"), {"spec.groups": [one(i) for i in range(limits.GROUPS)]})
 
 
+def missed_by_old_servers(accepted: set[str]) -> set[str]:
+    """Return the texts with an IPv6 field such as 02001. On Kubernetes 1.31, only the operator refuses them."""
+    old = bins.version().startswith(f"v{bins.OLDEST}.")
+    return {t for t in accepted if old and ":" in t and re.search(r"\b0[0-9a-f]{4}", t.partition("/")[0])}
+
+
 def holds(found: tuple[cel_rules.Rule, ...], text: str) -> bool:
     return all(r.holds(text) for r in found if r.holds and r.cel)
 
@@ -82,7 +89,7 @@ def test_api_server_and_models_agree_on_services(client: Client, batch: int) -> 
     found = refused(client, thing, r"spec\.groups\[(\d+)\]\.services\[(\d+)\]")
     by_server = {rows[i][k] for i, k in found}
     by_us = {t for t in texts if not holds(services.RULES, t)}
-    assert by_server ^ by_us == set()
+    assert by_server ^ by_us == missed_by_old_servers(by_us - by_server)
     assert size // 4 < len(by_us) < size
 
 
@@ -91,7 +98,8 @@ def test_api_server_and_models_agree_on_addresses(client: Client) -> None:
     rows = [texts[i * limits.MONITORS :][: limits.MONITORS] for i in range(limits.GROUPS)]
     thing = groups(lambda i: {"monitors": rows[i]})
     found = refused(client, thing, r"spec\.groups\[(\d+)\]\.monitors\[(\d+)\]")
-    assert {rows[i][k] for i, k in found} ^ {t for t in texts if not services.is_unicast(t)} == set()
+    by_server, by_us = {rows[i][k] for i, k in found}, {t for t in texts if not services.is_unicast(t)}
+    assert by_server ^ by_us == missed_by_old_servers(by_us - by_server)
 
 
 @pytest.mark.parametrize("batch", range(16))
