@@ -83,7 +83,7 @@ def test_routes_and_rules_follow_the_owner_and_are_restored(tmp_path: Path) -> N
             f"32002: from all fwmark 0x7 lookup 1000 proto {PROTOCOL}",
         } <= set(objects(r1))
         for damage in (
-            "address flush dev eth1",
+            "-loops 0 address flush dev eth1",  # by default, ip fails if the daemon restores them 10 times
             "route flush table 1000",
             "route flush default",
             "-6 route flush default",
