@@ -101,7 +101,6 @@ def test_api_server_knows_every_field_and_reapplying_changes_nothing(api: ApiSer
     assert len(output.splitlines()) == len(found)
 
 
-@pytest.mark.usefixtures("notes")
 def test_chart_installs_on_the_oldest_kubernetes(monkeypatch: pytest.MonkeyPatch) -> None:
     """It has a higher estimate of the cost of the CRD's rules, and fewer functions in CEL."""
     monkeypatch.setenv(bins.CHOICE, bins.OLDEST)
@@ -110,6 +109,7 @@ def test_chart_installs_on_the_oldest_kubernetes(monkeypatch: pytest.MonkeyPatch
         oldest.kubectl("wait", "--for=condition=Established", "crd/vyosclusters.cluster.vyos.io")
 
 
+@pytest.mark.usefixtures("notes")
 def test_upgrade_uninstall_and_install_again(api: ApiServer) -> None:
     release(api, "upgrade", "--set=operator.logFormat=json")
     api.kubectl("create", "secret", "generic", "edge-psk", "--from-literal=secret=x", f"-n{RELEASE_NAMESPACE}")
