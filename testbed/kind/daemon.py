@@ -45,7 +45,7 @@ def state() -> Path:
 
 def up() -> None:
     """Start the daemon, and load the node image. Remove an earlier daemon first."""
-    packages.install([*packages.PACKAGES, "iptables"])  # Docker calls iptables
+    packages.install(["iptables"])  # Docker calls it
     down()
     archive = node_image()
     tools = _tools()
