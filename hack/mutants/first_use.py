@@ -67,8 +67,8 @@ FIRST_USE = (
         "adds-an-address-in-use-after-it-moved",
         "an address that a stranger has is not added when it moves to another group",
         "Groups.configure",
-        "v.scoped not in withheld",
-        "True",
+        "kept = ...",
+        "kept = machine.group.addresses",
         _PROTOCOL + "test_address_in_use_is_not_added_after_moving_to_another_group",
     ),
     Mutant(

@@ -92,9 +92,9 @@ SKEW = (
     Mutant(
         "moved-address-dropped",
         "an address that moves to another group is kept until that group's owner holds it",
-        "GroupMachine.relocate",
-        "owns = ...",
-        "owns = False",
+        "Groups.configure",
+        "kept = ...",
+        "kept = []",
         _A + "test_address_moves_to_a_group_of_another_owner_without_a_gap",
     ),
     Mutant(

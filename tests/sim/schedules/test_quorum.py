@@ -453,3 +453,22 @@ def test_target_without_a_quorum_does_not_act_on_the_same_go_again() -> None:
     world.run(1_500)
     assert [who for _, who, _ in moves(world, since)] == ["b"], transcript(world)
     assert world.owners() == world.holders() == {"a"}, transcript(world)
+
+
+@pytest.mark.rule("SKEW-10")
+def test_claim_without_votes_adds_no_address_when_its_group_is_renamed() -> None:
+    """Seed 1/85/quorum/fast: the member added the address for the new group, and another one claimed the old group."""
+    world = voting("abc", Quorum.MAJORITY, delay_ms=(2, 2))
+    world.hosts["a"].power_off()
+    while world.owners() != {"b"}:
+        world.run(1)
+    assert world.holders() == set()
+    since = world.now
+    renamed = (group("renamed", members="abc"),)
+    reconfigure(world, "b", groups=renamed)
+    world.run(100)
+    assert "b" not in world.holders(), transcript(world)
+    reconfigure(world, "c", groups=renamed)
+    world.run(SETTLED)
+    assert world.holders() == {"b"}, transcript(world)
+    assert world.overlap_ms(since) <= 100, transcript(world)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import dataclasses
-from collections.abc import Mapping, ValuesView
+from collections.abc import Container, Mapping, ValuesView
 
 from vyos_agent.core import frame_builder, wire
 from vyos_agent.core.effects import Acquired, Decided, Offer
@@ -61,10 +61,20 @@ class Groups:
         """Return a group by its name."""
         return self._machines.get(name)
 
-    def configure(self, config: Config, epochs: Mapping[str, int], now: int, *, running: bool, numbered: bool) -> None:
+    def configure(
+        self,
+        config: Config,
+        epochs: Mapping[str, int],
+        held: Container[Address],
+        now: int,
+        *,
+        running: bool,
+        numbered: bool,
+    ) -> None:
         """Apply a new configuration. A group that it no longer names is released at once.
 
-        `running`: false for the first configuration. `numbered`: its generation is higher than that of the one before.
+        `held`: the addresses that the kernel may hold. `running`: false for the first configuration. `numbered`: its
+        generation is higher than that of the one before.
         """
         named = {g.name for g in config.groups}
         pending = {v.scoped for machine in self.all for v in machine.pending_config.addresses}
@@ -77,13 +87,8 @@ class Groups:
         used = {v.scoped for machine in self.all for v in machine.relocated}
         used = used.union(*(m.first_use.known(v.scoped for v in m.group.addresses) for m in self.all))
         for machine in self.all:
-            withheld = machine.first_use.withheld
-            held = [
-                v
-                for v in machine.group.addresses
-                if v not in machine.pending_config.addresses and v.scoped not in withheld and not machine.preparing
-            ]
-            moved = relocated((*held, *machine.relocated), machine.group.name, config)
+            kept = [v for v in machine.renewed if v in held]  # not those that the owner still waits to add
+            moved = relocated((*kept, *machine.relocated), machine.group.name, config)
             own = {v.scoped for group in config.groups if group.name == machine.group.name for v in group.addresses}
             # The group came back while its addresses were kept. They stay until its owner has them, but not with a
             # quorum rule, because no votes support them ([SKEW-12]).

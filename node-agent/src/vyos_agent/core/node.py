@@ -346,7 +346,8 @@ class Node:
         self._peers.configure(frozenset(self._names), now, frozenset(group_id(g) for g in config.groups))
         self._quorum.configure(config, self._peers, self._groups.all, now, first=self._first)
         numbered = config.generation > before.generation
-        self._groups.configure(config, self._epochs, now, running=self._listened, numbered=numbered)
+        held = self._address_plan.maybe_held or ()
+        self._groups.configure(config, self._epochs, held, now, running=self._listened, numbered=numbered)
         if self._graceful_leave.begun:
             self._groups.stop(now, at_once=False)
         # The guardian and the fence count from the last frame. With new limits, it may be too old already ([SKEW-13]).

@@ -670,13 +670,11 @@ class GroupMachine:
         already moving keeps its timer unless its new group changes. It is given up when no group names it
         (docs/protocol.md [SKEW-10]).
         """
-        owns = self.state in OWNING and self.state is not State.SUSPENDED
         before = self.relocated
         back = {address: relocated for address, relocated in before.items() if address.scoped in own}
         self.relocated = back | {
             address: before[address] if address in before and before[address].group == new.group else new
             for address, new in moved.items()
-            if owns or address in before
         }
 
     def release_relocated(self, address: Address) -> None:
