@@ -3,14 +3,15 @@
 from __future__ import annotations
 
 import dataclasses
+import time
 from collections.abc import Sequence
 
 from sim.checks.frame_checks import Broken
 from sim.episode import Outcome, play
 from sim.scenario import Burst, Scenario
 
-TRIES = 300
-"""Number of attempts to leave out bursts."""
+LIMIT_S = 600
+"""The processor time after which the search ends. One attempt can take a minute."""
 
 
 def cause(outcome: Outcome) -> str | None:
@@ -22,14 +23,13 @@ def cause(outcome: Outcome) -> str | None:
 
 def shrink(scenario: Scenario, bursts: Sequence[Burst]) -> Outcome:
     """Return the outcome of the shortest failing schedule that was found, with its transcript."""
-    best, tries = play(scenario, bursts), TRIES
+    best, end_s = play(scenario, bursts), time.process_time() + LIMIT_S
     word = cause(best)
     assert word is not None, "the schedule does not fail"
     size = max(1, len(best.bursts) // 2)
     while size:
         at = 0
-        while at < len(best.bursts) and tries > 0:
-            tries -= 1
+        while at < len(best.bursts) and time.process_time() < end_s:
             less = play(scenario, best.bursts[:at] + best.bursts[at + size :])
             if cause(less) == word:
                 best = less
@@ -38,6 +38,8 @@ def shrink(scenario: Scenario, bursts: Sequence[Burst]) -> Outcome:
         size //= 2
     for b in range(len(best.bursts) - 1, -1, -1):
         for f in range(len(best.bursts[b].faults) - 1, -1, -1):
+            if time.process_time() >= end_s:
+                return best
             burst = best.bursts[b]
             shorter = dataclasses.replace(burst, faults=burst.faults[:f] + burst.faults[f + 1 :])
             less = play(scenario, [*best.bursts[:b], shorter, *best.bursts[b + 1 :]])
