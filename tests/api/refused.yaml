@@ -32,25 +32,25 @@
     spec.quorum: None
     spec.deadInterval: 10s
   api:
-  - 'spec.deadInterval: Invalid value: "object": deadInterval (10s) must be more than twice keepaliveInterval (5s)'
+  - 'spec.deadInterval: Invalid value: "object": deadInterval (10s) must be more than twice keepaliveInterval (5s); a number without a unit means milliseconds'
   model:
-  - 'spec.deadInterval: deadInterval (10s) must be more than twice keepaliveInterval (5s)'
+  - 'spec.deadInterval: deadInterval (10s) must be more than twice keepaliveInterval (5s); a number without a unit means milliseconds'
 
 - breaks: spec:rule=monitorDeadInterval must be more than twice keepaliveInterval
   set:
     spec.monitorDeadInterval: 10000
   api:
-  - 'spec.monitorDeadInterval: Invalid value: "object": monitorDeadInterval (10000) must be more than twice keepaliveInterval (5s)'
+  - 'spec.monitorDeadInterval: Invalid value: "object": monitorDeadInterval (10000) must be more than twice keepaliveInterval (5s); a number without a unit means milliseconds'
   model:
-  - 'spec.monitorDeadInterval: monitorDeadInterval (10000) must be more than twice keepaliveInterval (5s)'
+  - 'spec.monitorDeadInterval: monitorDeadInterval (10000) must be more than twice keepaliveInterval (5s); a number without a unit means milliseconds'
 
 - breaks: spec:rule=initDeadInterval must not be less than deadInterval
   set:
     spec.initDeadInterval: 19999
   api:
-  - 'spec.initDeadInterval: Invalid value: "object": initDeadInterval (19999) must not be less than deadInterval (20s)'
+  - 'spec.initDeadInterval: Invalid value: "object": initDeadInterval (19999) must not be less than deadInterval (20s); a number without a unit means milliseconds'
   model:
-  - 'spec.initDeadInterval: initDeadInterval (19999) must not be less than deadInterval (20s)'
+  - 'spec.initDeadInterval: initDeadInterval (19999) must not be less than deadInterval (20s); a number without a unit means milliseconds'
 
 - breaks: spec:rule=deadInterval must be more than twice keepaliveInterval; with a quorum, at least twice plus 3s
   set:
@@ -149,7 +149,7 @@
   api:
   - 'spec.deadInterval: Invalid value: "object": with a quorum, deadInterval must be at least twice keepaliveInterval plus 3s'
   - 'spec.keepaliveInterval: Invalid value: "": keepaliveInterval must be less than 30s, not 30s'
-  - 'spec.monitorDeadInterval: Invalid value: "object": monitorDeadInterval (20000) must be more than twice keepaliveInterval (30s)'
+  - 'spec.monitorDeadInterval: Invalid value: "object": monitorDeadInterval (20000) must be more than twice keepaliveInterval (30s); a number without a unit means milliseconds'
   model:
   - 'spec.keepaliveInterval: keepaliveInterval must be less than 30s, not 30s'
 

@@ -633,11 +633,11 @@
     spec.keepaliveInterval: 10s
     spec.deadInterval: $absent
   api:
-  - 'spec.deadInterval: Invalid value: "object": deadInterval (20s) must be more than twice keepaliveInterval (10s)'
-  - 'spec.monitorDeadInterval: Invalid value: "object": monitorDeadInterval (20000) must be more than twice keepaliveInterval (10s)'
+  - 'spec.deadInterval: Invalid value: "object": deadInterval (20s) must be more than twice keepaliveInterval (10s); a number without a unit means milliseconds'
+  - 'spec.monitorDeadInterval: Invalid value: "object": monitorDeadInterval (20000) must be more than twice keepaliveInterval (10s); a number without a unit means milliseconds'
   model:
-  - 'spec.deadInterval: deadInterval (20s) must be more than twice keepaliveInterval (10s)'
-  - 'spec.monitorDeadInterval: monitorDeadInterval (20000) must be more than twice keepaliveInterval (10s)'
+  - 'spec.deadInterval: deadInterval (20s) must be more than twice keepaliveInterval (10s); a number without a unit means milliseconds'
+  - 'spec.monitorDeadInterval: monitorDeadInterval (20000) must be more than twice keepaliveInterval (10s); a number without a unit means milliseconds'
 
 - breaks: spec:rule=deadInterval must be more than twice keepaliveInterval; with a quorum, at least twice plus 3s
   set:
@@ -645,14 +645,14 @@
     spec.keepaliveInterval: null
     spec.deadInterval: 10000
   api:
-  - 'spec.deadInterval: Invalid value: "object": deadInterval (10000) must be more than twice keepaliveInterval (5s)'
+  - 'spec.deadInterval: Invalid value: "object": deadInterval (10000) must be more than twice keepaliveInterval (5s); a number without a unit means milliseconds'
   model:
-  - 'spec.deadInterval: deadInterval (10000) must be more than twice keepaliveInterval (5s)'
+  - 'spec.deadInterval: deadInterval (10000) must be more than twice keepaliveInterval (5s); a number without a unit means milliseconds'
 
 - breaks: spec:rule=initDeadInterval must not be less than deadInterval
   set:
     spec.initDeadInterval: 0
   api:
-  - 'spec.initDeadInterval: Invalid value: "object": initDeadInterval (0) must not be less than deadInterval (20s)'
+  - 'spec.initDeadInterval: Invalid value: "object": initDeadInterval (0) must not be less than deadInterval (20s); a number without a unit means milliseconds'
   model:
-  - 'spec.initDeadInterval: initDeadInterval (0) must not be less than deadInterval (20s)'
+  - 'spec.initDeadInterval: initDeadInterval (0) must not be less than deadInterval (20s); a number without a unit means milliseconds'

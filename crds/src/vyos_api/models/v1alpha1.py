@@ -51,6 +51,8 @@ from vyos_api.schema.field_types import (
 from vyos_api.schema.validation_errors import InvalidObject
 
 _NAME = f"^{names.DNS_LABEL}$"
+_UNIT = "; a number without a unit means milliseconds"
+"""For users who meant seconds. To print numbers with their unit would exceed the cost limit of Kubernetes 1.31."""
 
 
 def _more_than_twice(field: str, attribute: str, *, also: str = "") -> Rule:
@@ -64,9 +66,10 @@ def _more_than_twice(field: str, attribute: str, *, also: str = "") -> Rule:
         cel=f"!{cel_ok(one)} || !{cel_ok(two)} || {bound} < {cel_duration(two)}",
         message=f"{field} must be more than twice keepaliveInterval",
         message_cel=f"'{field} (' + string({two}) + ') must be more than twice keepaliveInterval (' + string({one}) + "
-        "')'",
+        f"'){_UNIT}'",
         describe=lambda s: (
             f"{field} ({getattr(s, attribute)}) must be more than twice keepaliveInterval ({s.keepalive_interval})"
+            + _UNIT
         ),
         at=f".{field}",
         holds=lambda s: 2 * s.keepalive_interval.ms < getattr(s, attribute).ms,
@@ -312,9 +315,10 @@ class Spec(ApiModel):
             f"{cel_duration('self.initDeadInterval')} >= {cel_duration('self.deadInterval')}",
             message="initDeadInterval must not be less than deadInterval",
             message_cel="'initDeadInterval (' + string(self.initDeadInterval) + ') must not be less than deadInterval ("
-            "' + string(self.deadInterval) + ')'",
+            f"' + string(self.deadInterval) + '){_UNIT}'",
             describe=lambda s: (
                 f"initDeadInterval ({s.init_dead_interval}) must not be less than deadInterval ({s.dead_interval})"
+                + _UNIT
             ),
             at=".initDeadInterval",
             holds=lambda s: s.init_dead_interval.ms >= s.dead_interval.ms,
