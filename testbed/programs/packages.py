@@ -19,6 +19,7 @@ PACKAGES = {
     "gcc": "compile the pause program",
     "iperf3": "fast streams through a gateway",
     "iproute2": "network namespaces, bridges and veth pairs",
+    "iptables": "NAT rules as many routers load them",
     "iputils-ping": "manual checks",
     "libc6-dev": "compile the pause program",
     "mmdebstrap": "root file systems of nodes and images",

@@ -105,5 +105,6 @@ def test_connection_belongs_to_the_group_of_the_first_matching_rule(
 def test_standby_lacks_only_what_the_owner_has_and_the_group_needs() -> None:
     """The size of the table is the same in all network namespaces, so no test with daemons can show this."""
     owners = host.Host(262_144, (4, 6), translates=False)
-    assert host.lacks(host.Host(524_288, (4,)), owners, "r1", {4}) == {}
-    assert host.lacks(host.Host(65_536, (4,)), owners, "r1", {4, 6}).keys() == {"TableTooSmall", "NotForwarding"}
+    v4, both = (GroupOrder("g", ("10.0.0.1",), networks, owner="r1") for networks in ((), ("2001:db8::/64",)))
+    assert host.standby_lacks(host.Host(524_288, (4,)), owners, v4) == {}
+    assert host.standby_lacks(host.Host(65_536, (4,)), owners, both).keys() == {"TableTooSmall", "NotForwarding"}

@@ -14,7 +14,7 @@ from pathlib import Path
 import pytest
 
 from edge.scenarios.test_gateway_connections import entries, pair, problems, started, talk, tcp
-from edge.support.gateway import SERVER, Gateway
+from edge.support.gateway import OUTSIDE, SERVER, Gateway
 from edge.support.lan import Router
 from edge.support.waiting import wait
 from vyos_agent.connections import stream
@@ -112,6 +112,29 @@ def test_standby_says_what_it_lacks(tmp_path: Path) -> None:
         r2.exec("nft", "delete table inet gateway")
         wait(lambda: problems(r2).keys() == {"NotForwarding", "NoNAT"}, "both reasons", 15)
         assert r2.cluster()["groups"][0]["inSync"] is False, "another standby must be preferred, and force must fail"
+
+
+def test_nat_of_kubernetes_does_not_replace_that_of_the_gateway(tmp_path: Path) -> None:
+    kube_proxy = (
+        "add table ip kube-proxy",
+        "add chain ip kube-proxy nat-postrouting { type nat hook postrouting priority srcnat; }",
+        "add rule ip kube-proxy nat-postrouting mark 0x4000 masquerade",
+    )
+    with started(tmp_path, *kube_proxy) as routers:
+        r2 = routers.routers[1]
+        r2.exec("nft", "delete table inet gateway")
+        wait(lambda: OUTSIDE in problems(r2).get("NoNAT", ""), "the reason", 15)
+        routers.load_firewall()
+        wait(lambda: not problems(r2), "the recovery", 15)
+
+
+def test_owner_that_does_not_forward_says_so_and_can_be_replaced(tmp_path: Path) -> None:
+    with started(tmp_path) as routers:
+        r1, r2 = routers.routers
+        r1.exec("sysctl", "-qw", "net.ipv4.ip_forward=0")
+        wait(lambda: "net.ipv4.ip_forward" in problems(r1).get("NotForwarding", ""), "the reason", 15)
+        r1.ask("force", to="Standby")
+        wait(lambda: r2.state() == "Owner", "the move")
 
 
 def test_sync_changes_to_another_link_and_another_key(tmp_path: Path) -> None:

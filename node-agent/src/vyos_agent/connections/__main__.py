@@ -75,7 +75,7 @@ class Sync:
             context.changed.clear()
             if time.monotonic() >= review_s or self._listener.problems:
                 review_s = time.monotonic() + REVIEW_S
-                context.host, self._unsupported = host.read(), host.unsupported(context.table)
+                context.settings, self._unsupported = host.Settings(), host.unsupported(context.table)
                 self._listener.follow()
             report = SyncReport(tuple(map(self._state, context.groups)), dict(context.errors))
             # This blocks if the daemon hangs. Its groups move then, so the orders are out of date anyway.
@@ -86,6 +86,8 @@ class Sync:
     def _state(self, key: GroupKey) -> GroupState:
         context, receiver, tally = self._context, self._receivers.get(key), self._sender.tallies.get(key)
         problems = receiver.problems() if receiver is not None else {}
+        if context.owns(key):
+            problems |= host.owner_lacks(context.settings.of(context.groups[key]), context.groups[key])
         if self._unsupported:
             problems[FailoverReason.KERNEL_UNSUPPORTED] = self._unsupported
         if why := self._listener.problems.get(context.clusters[key[0]].port):

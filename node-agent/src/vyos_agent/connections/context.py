@@ -19,7 +19,7 @@ class Context:
 
     def __init__(self, table: Table, tasks: asyncio.TaskGroup) -> None:
         self.table = table
-        self.host = host.read()
+        self.settings = host.Settings()
         self.clusters: dict[str, ClusterOrder] = {}
         """The clusters with a group that this node sends or receives, by ID."""
         self.groups: dict[GroupKey, GroupOrder] = {}

@@ -156,10 +156,10 @@ class Sender:
                 raise Malformed("too many records")
             if kind == Kind.PING:
                 standby.lag_ms = decode(body, Ping).lag_ms
-                tally = self.tallies.get(standby.key)
-                self._send(
-                    standby, Kind.PONG, Pong(None if tally is None else max(0, tally.entries), self._context.host)
-                )
+                tally, group = self.tallies.get(standby.key), self._context.groups.get(standby.key)
+                if group is not None:  # a PING may still be queued when the group is removed
+                    entries = None if tally is None else max(0, tally.entries)
+                    self._send(standby, Kind.PONG, Pong(entries, self._context.settings.of(group)))
 
     def _await_copies(self) -> None:
         for standby in self._all():

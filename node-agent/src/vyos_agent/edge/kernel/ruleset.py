@@ -14,8 +14,7 @@ kube-proxy (docs/decisions/0017-untracked-heartbeats.md). For each UDP port in u
         }
     }
 
-It is loaded by netlink, because a node need not have nft. pyroute2 cannot encode `fib` correctly, so the attributes are
-packed here, with the numbers of linux/netfilter/nf_tables.h.
+It is loaded by netlink, because a node need not have nft. The numbers are those of linux/netfilter/nf_tables.h.
 """
 
 from __future__ import annotations
@@ -27,13 +26,24 @@ import functools
 import logging
 import socket
 import struct
-from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping
+from collections.abc import Awaitable, Callable, Iterable, Mapping
 from typing import Any, NamedTuple
 
-from pyroute2.netlink import NETLINK_NETFILTER, NLA_F_NESTED, NLM_F_CREATE, NLM_F_DUMP, NLM_F_REQUEST
+from pyroute2.netlink import NETLINK_NETFILTER, NLM_F_CREATE, NLM_F_DUMP
 
 from vyos_agent.core.wire import MAGIC
-from vyos_agent.edge.kernel.netlink_socket import HEADER, NetlinkSocket
+from vyos_agent.edge.kernel.netlink_socket import NetlinkSocket
+from vyos_agent.edge.kernel.nft_messages import (
+    DELETE_TABLE,
+    GET_RULE,
+    GET_TABLE,
+    NEW_CHAIN,
+    NEW_RULE,
+    NEW_TABLE,
+    NFTABLES,
+    message,
+    unpack,
+)
 
 logger = logging.getLogger(__name__)
 
@@ -44,18 +54,12 @@ PAUSE_S = 0.05
 READS_MAX = 64
 """More events than fit into the socket's small buffer."""
 
-_NFTABLES, _EVENT_GROUP = 10, 7
+_EVENT_GROUP = 7
 _BATCH_BEGIN, _BATCH_END = 16, 17
-_NEW_TABLE, _GET_TABLE, _DELETE_TABLE, _NEW_CHAIN = (_NFTABLES << 8 | kind for kind in range(4))
-_NEW_RULE, _GET_RULE = _NFTABLES << 8 | 6, _NFTABLES << 8 | 7
-_INET = 1
 _PREROUTING, _OUTPUT, _RAW_PRIORITY = 0, 3, -300
 _REGISTER, _L4PROTO, _TRANSPORT_HEADER, _ADDRESS_TYPE, _OF_DESTINATION, _UNICAST = 1, 16, 2, 3, 2, 1
 _EQUAL, _UNEQUAL = 0, 1
 _NAME, _HANDLE = 1, 4
-_FAMILY = struct.Struct("!BxH")
-"""struct nfgenmsg: the family, and in the limits of a transaction the subsystem."""
-_ATTRIBUTE = struct.Struct("=HH")
 
 
 class TableState(NamedTuple):
@@ -160,15 +164,15 @@ class Ruleset:
 
     def _read(self) -> Tables:
         dump, found = self._netlink().dump, {}
-        for table in [dict(_unpack(answer)) for answer in dump(_message(_GET_TABLE, NLM_F_DUMP, family=0))]:
+        for table in [dict(unpack(answer)) for answer in dump(message(GET_TABLE, NLM_F_DUMP, family=0))]:
             name = table[_NAME].rstrip(b"\0").decode(errors="replace")
             if name.startswith(PREFIX):
-                rules = list(dump(_message(_GET_RULE, NLM_F_DUMP, {_NAME: table[_NAME]}, family=0)))
+                rules = list(dump(message(GET_RULE, NLM_F_DUMP, {_NAME: table[_NAME]}, family=0)))
                 found[name] = TableState(int.from_bytes(table.get(_HANDLE, b"")), len(rules))
         return found
 
     def _commit(self, requests: list[bytes]) -> None:
-        begin, end = (_message(kind, 0, family=0, subsystem=_NFTABLES) for kind in (_BATCH_BEGIN, _BATCH_END))
+        begin, end = (message(kind, 0, family=0, subsystem=NFTABLES) for kind in (_BATCH_BEGIN, _BATCH_END))
         refusal = next(filter(None, self._netlink().change([begin, *requests, end])), None)
         if refusal is not None:
             raise refusal
@@ -187,7 +191,7 @@ def _table(port: int) -> str:
 
 
 def _removal(port: int) -> list[bytes]:
-    return [_message(_NEW_TABLE, NLM_F_CREATE, {1: _table(port)}), _message(_DELETE_TABLE, 0, {1: _table(port)})]
+    return [message(NEW_TABLE, NLM_F_CREATE, {1: _table(port)}), message(DELETE_TABLE, 0, {1: _table(port)})]
 
 
 def _creation(port: int) -> list[bytes]:
@@ -206,42 +210,15 @@ def _creation(port: int) -> list[bytes]:
         _compare(_UNEQUAL, struct.pack("=I", _UNICAST)),
     ]
     table = _table(port)
-    requests = [_message(_NEW_TABLE, NLM_F_CREATE, {1: table})]
+    requests = [message(NEW_TABLE, NLM_F_CREATE, {1: table})]
     for chain, hook, tests in (("prerouting", _PREROUTING, heartbeat + not_forwarded), ("output", _OUTPUT, heartbeat)):
         rule = [{1: name, 2: operands} for name, operands in (*tests, ("notrack", {}))]
         requests.append(
-            _message(_NEW_CHAIN, NLM_F_CREATE, {1: table, 3: chain, 4: {1: hook, 2: _RAW_PRIORITY}, 7: "filter"})
+            message(NEW_CHAIN, NLM_F_CREATE, {1: table, 3: chain, 4: {1: hook, 2: _RAW_PRIORITY}, 7: "filter"})
         )
-        requests.append(_message(_NEW_RULE, NLM_F_CREATE, {1: table, 2: chain, 4: rule}))
+        requests.append(message(NEW_RULE, NLM_F_CREATE, {1: table, 2: chain, 4: rule}))
     return requests
 
 
 def _compare(operator: int, value: bytes) -> tuple[str, dict[int, Any]]:
     return "cmp", {1: _REGISTER, 2: operator, 3: {1: value}}
-
-
-def _message(kind: int, flags: int, attributes: object = b"", *, family: int = _INET, subsystem: int = 0) -> bytes:
-    body = _FAMILY.pack(family, subsystem) + _pack(attributes)
-    return HEADER.pack(HEADER.size + len(body), kind, flags | NLM_F_REQUEST, 0, 0) + body
-
-
-def _pack(value: Any) -> bytes:
-    """Encode a number, a text, bytes, a dictionary of attributes by type, or a list of such dictionaries."""
-    if isinstance(value, int):
-        return value.to_bytes(4, signed=True)
-    if isinstance(value, str | bytes):
-        return value.encode() + b"\0" if isinstance(value, str) else value
-    packed = b""
-    for kind, each in value.items() if isinstance(value, dict) else ((1, each) for each in value):
-        data, nested = _pack(each), NLA_F_NESTED * isinstance(each, dict | list)
-        packed += _ATTRIBUTE.pack(_ATTRIBUTE.size + len(data), kind | nested) + data + bytes(-len(data) % 4)
-    return packed
-
-
-def _unpack(message: bytes) -> Iterator[tuple[int, bytes]]:
-    """Yield the type and the value of each attribute of a message."""
-    at = HEADER.size + _FAMILY.size
-    while at < len(message):
-        length, kind = _ATTRIBUTE.unpack_from(message, at)
-        yield kind, message[at + _ATTRIBUTE.size : at + length]
-        at += length + -length % 4
