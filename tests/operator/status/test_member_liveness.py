@@ -122,6 +122,7 @@ def test_crash_loop_is_reported_continuously(state: str) -> None:
         pytest.param(sync("running", False), id="it starts"),
         pytest.param(sync("running", True, SOON), id="it is ready again"),
         pytest.param(sync("running", False, SOON, exitCode=0), id="it ended without an error, as at a reboot"),
+        pytest.param(sync("running", False, SOON, exitCode=255, reason="Unknown"), id="its node lost power"),
         pytest.param(sync("running", False, LATE), id="it was ready, ended, and starts again"),
         pytest.param(sync("terminated", False, LATE), id="it was ready, and ends"),
         pytest.param(sync("terminated", False, SOON, startedAt=""), id="an unknown start time"),

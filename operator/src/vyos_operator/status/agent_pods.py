@@ -20,6 +20,8 @@ KUBE_SYNC = "kube-sync"
 CHECK_POD = "check its pod with kubectl describe and kubectl logs"
 SHORT = datetime.timedelta(minutes=10)
 """The kubelet delays the restart of a container that ran for less than this (twice its longest delay)."""
+UNSEEN_END = ("Unknown", "ContainerStatusUnknown")
+"""The reasons that containerd and the kubelet give for a container that ended with its node, as in a loss of power."""
 NO_NODE = Absence("is not a Node of this Kubernetes cluster", "correct its name, or add the Node", dead=False)
 SILENT_NODE = Absence(
     "has a kubelet that does not report", "check the Node and its connection to the API server", dead=False
@@ -117,7 +119,7 @@ def _crash(container: Body) -> Body | None:
     """
     states = (container.get(key) or {} for key in ("state", "lastState"))
     ended = next((state["terminated"] for state in states if state.get("terminated")), None)
-    if ended is None or not ended.get("exitCode") or container.get("ready"):
+    if ended is None or not ended.get("exitCode") or ended.get("reason") in UNSEEN_END or container.get("ready"):
         return None
     try:
         began, ends = (datetime.datetime.fromisoformat(ended.get(at) or "") for at in ("startedAt", "finishedAt"))
