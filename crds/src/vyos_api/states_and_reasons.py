@@ -89,6 +89,7 @@ class FailoverReason(enum.StrEnum):
 
     READY = "Ready"
     NO_STANDBY = "NoStandby"
+    STANDBY_UNHEALTHY = "StandbyUnhealthy"
     NOT_RUNNING = "NotRunning"
     KERNEL_UNSUPPORTED = "KernelUnsupported"
     NOT_FORWARDING = "NotForwarding"

@@ -11,7 +11,14 @@ from collections.abc import Iterator
 from vyos_api.member_liveness import milliseconds
 from vyos_api.models.status import Deviation, GroupStatus, Status
 from vyos_api.node_config import NodeConfig
-from vyos_api.states_and_reasons import AcceptedReason, ConditionType, EventAction, ProgrammedReason, Reason
+from vyos_api.states_and_reasons import (
+    AcceptedReason,
+    ConditionType,
+    DeviationKind,
+    EventAction,
+    ProgrammedReason,
+    Reason,
+)
 from vyos_operator import manifests
 from vyos_operator.observed import Body, World
 from vyos_operator.spec.validation import ValidationResult
@@ -103,7 +110,7 @@ def _ownership_events(world: World, running: NodeConfig, known: Status) -> Itera
                 *("owner", group.name, group.owner, str(group.epoch)),
                 action=ACTIONS.get(group.reason, group.reason),
                 reason=group.reason,
-                note=f"{_move(world, group)} (epoch {group.epoch}).",
+                note=f"{_move(world, group, known)} (epoch {group.epoch}).",
                 warning=group.reason == Reason.PEER_DEAD,
             )
             if group.connections_lost:
@@ -128,13 +135,16 @@ def _deviation_events(world: World, running: NodeConfig, known: Status) -> Itera
                 yield manifests.event(world, *identity, action=reason, reason=reason, note=note, warning=True)
 
 
-def _move(world: World, group: GroupStatus) -> str:
+def _move(world: World, group: GroupStatus, known: Status) -> str:
     """Return a sentence that says why a group has its owner. It begins with the cause."""
     owner, name = group.owner, f"group {group.name}"
     former = world.former.get(group.name)
     other = former if former and former != owner else ""
     who = other or "the previous owner"
     took = f"{owner} took over {name}"
+    reported = (d for entry in known.nodes if entry.name == other for d in entry.deviations or ())
+    refused = next((d.name for d in reported if (d.kind, d.group) == (DeviationKind.ROUTING, group.name)), None)
+    failure = f"{who} cannot add the {refused}" if refused else f"a health check failed on {who}"
     causes = {
         # If it owned the group before another member was recorded, the reason of its claim stays ([EPOCH-5]).
         Reason.FIRST_CLAIM: f"{owner} owned {name} before {other} was recorded as its owner, and keeps it"
@@ -145,7 +155,7 @@ def _move(world: World, group: GroupStatus) -> str:
         Reason.PEER_RELEASED: f"{who} released {name}, so {owner} took it over",
         Reason.HANDOVER_REQUESTED: f"a user requested the handover, so {took} from {who}",
         Reason.MONITORS_LOST: f"{owner} reaches more monitors than {who}, so it took over {name}",
-        Reason.CHECK_FAILED: f"a health check failed on {who}, so {took}",
+        Reason.CHECK_FAILED: f"{failure}, so {took}",
         Reason.MAINTENANCE: f"{who} is in maintenance, so {took}",
         Reason.CORDONED: f"{who} is cordoned, so {took}",
         Reason.SERVICE_FAILED: f"a host service failed on {who}, so {took}",

@@ -4,11 +4,17 @@ from __future__ import annotations
 
 from typing import Any
 
+import pytest
+
+from vyos_api import service_checks
+from vyos_api.host_units import NOT_ALLOWED
+from vyos_api.states_and_reasons import Serving
 from vyos_operator import plan
 
 from ..worlds import Json, carried_out, cluster, group, node_entry, owned, reported, world
 
 GATEWAY = {"connectionSync": {}, "autoFailback": True, "routes": [{"to": "0.0.0.0/0", "via": "10.0.0.1"}]}
+REFUSED_ROUTE = ("Routing", "route 0.0.0.0/0 via 10.0.0.1", "Refused", "cluster", "Nexthop is invalid")
 
 
 def planned(
@@ -18,9 +24,8 @@ def planned(
     standby = node_entry("node1", deviations=deviations, cluster=("Standby", "node2"))
     standby["groups"][0]["inSync"] = in_sync
     entries = standby, node_entry("node2", cluster=("Owner", "node2"))
-    done = plan.plan_for(
-        reported(carried_out(world(cluster(group() | fields))), *entries, groups=(owned("node2") | record,))
-    )
+    before = carried_out(world(cluster(group() | fields)))
+    done = plan.plan_for(reported(before, *entries, groups=(owned("node2") | record,), former={"cluster": "node1"}))
     assert done.status is not None
     return {c["type"]: c for c in done.status["conditions"]}, {event["reason"]: event for event in done.events}
 
@@ -46,6 +51,43 @@ def test_standby_without_a_copy_is_not_ready_even_if_it_gives_no_reason() -> Non
     assert planned(in_sync=False)[0]["FailoverReady"]["reason"] == "NotInSync"
 
 
+@pytest.mark.parametrize(
+    ("deviation", "reason"),
+    [
+        (("Interface", "eth0", "Down"), "StandbyUnhealthy"),
+        (("Interface", "eth1", "Missing"), "StandbyUnhealthy"),
+        (("Interface", "eth2", "Down"), "Ready"),
+        (("Interface", "eth0", "NoAddress"), "Ready"),
+        (("Address", "10.0.0.2/24", "NoInterface"), "StandbyUnhealthy"),
+        (("Address", "10.9.9.9/24", "NoInterface"), "Ready"),
+        (REFUSED_ROUTE, "StandbyUnhealthy"),
+        (("Check", "uplink", "Failed", "cluster"), "StandbyUnhealthy"),
+        (("Check", "uplink", "Failed", "other"), "Ready"),
+        (("Check", f"{service_checks.PREFIX}default/web", "Failed", "cluster"), "Ready"),
+        (("Monitor", "192.0.2.1", "Unreachable"), "StandbyUnhealthy"),
+        (("Monitor", "192.0.2.2", "Unreachable"), "Ready"),
+        (("Service", "", Serving.ABSENT, "cluster"), "StandbyUnhealthy"),
+        (("Service", "kubelet.service", NOT_ALLOWED, "cluster"), "Ready"),
+        (("Quorum", "", "Missing"), "StandbyUnhealthy"),
+        (("Multicast", "node2", "Lost"), "Ready"),
+    ],
+)
+def test_standby_with_a_copy_must_also_be_able_to_serve_the_group(deviation: tuple[str, ...], reason: str) -> None:
+    """The spec names no interface for the second address. The owner has found eth1."""
+    fields = GATEWAY | {"services": ["192.168.0.123/24/eth0", "10.0.0.2/24"], "monitors": ["192.0.2.1"]}
+    conditions, _ = planned(deviation, fields=fields, addresses=["10.0.0.2/24/eth1"])
+    assert conditions["FailoverReady"]["reason"] == reason
+    assert reason == "Ready" or conditions["FailoverReady"]["message"] == conditions["Degraded"]["message"]
+
+
+def test_member_in_maintenance_is_no_standby() -> None:
+    assert planned(fields=GATEWAY | {"maintenance": ["node1"]})[0]["FailoverReady"]["reason"] == "NoStandby"
+
+
+def test_event_of_a_move_names_the_route_that_caused_it() -> None:
+    assert REFUSED_ROUTE[1] in planned(REFUSED_ROUTE, reason="CheckFailed")[1]["CheckFailed"]["note"]
+
+
 def test_move_without_a_copy_and_a_dead_sync_process_have_events() -> None:
     assert "ConnectionsLost" not in planned()[1]
     events = planned(("Connections", "", "NotRunning", "", "it has ended"), connectionsLost=True)[1]
@@ -53,9 +95,7 @@ def test_move_without_a_copy_and_a_dead_sync_process_have_events() -> None:
 
 
 def test_refused_route_names_its_field_and_the_kernels_reason() -> None:
-    conditions, events = planned(
-        ("Routing", "route 0.0.0.0/0 via 10.0.0.1", "Refused", "cluster", "Nexthop is invalid")
-    )
+    conditions, events = planned(REFUSED_ROUTE)
     assert conditions["Degraded"]["reason"] == "RoutingFailed"
     for text in (conditions["Degraded"]["message"], events["RoutingFailed"]["note"]):
         assert "spec.groups[0].routes[0]" in text

@@ -10,6 +10,7 @@ from vyos_api.states_and_reasons import Liveness
 from vyos_cluster.output.diagnostics import printable
 from vyos_cluster.output.formats import table
 from vyos_cluster.views import connection_sync, from_daemon, member_votes
+from vyos_cluster.views.group_view import check_title
 
 PASSED = {True: ("Passes", "green"), False: ("Fails", "red"), None: ("Undecided", "")}
 REACHED = {True: ("Reachable", "green"), False: ("Unreachable", "red"), None: ("Undecided", "")}
@@ -34,7 +35,7 @@ def picture(answer: StatusAnswer) -> RenderableType:
             for monitor, reached in group.monitors.items():
                 monitors.add_row(name, Text(monitor), Text(*REACHED[reached]))
             for check, result in group.checks.items():
-                checks.add_row(name, Text(check), Text(*PASSED[result.passes]))
+                checks.add_row(name, Text(check_title(check)), Text(*PASSED[result.passes]))
         for peer in cluster.peers:
             state = Text(peer.state, "green" if peer.state == Liveness.ALIVE else "red")
             peers.add_row(Text(cluster.cluster), Text(peer.name), state, Text(" ".join(peer.links)))

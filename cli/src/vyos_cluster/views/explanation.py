@@ -15,6 +15,7 @@ from typing import Any
 import msgspec
 
 from vyos_api import service_checks
+from vyos_api.node_config import OBJECTS_CHECK
 from vyos_api.states_and_reasons import State, reason_text
 from vyos_cluster.output.formats import columns
 from vyos_cluster.views import connection_sync, member_votes
@@ -132,7 +133,10 @@ def _why(group: GroupView) -> Iterator[str]:
     if group.service_state is not None:
         yield f"Its host services on {node}: {group.service_state}."
     for check, problem in _failed_checks(group).items():
-        yield service_checks.explain(check, problem, node) or f"Health check {check} fails on {node}: {problem}."
+        if check == OBJECTS_CHECK:
+            yield f"{node} cannot add the {problem}. This counts like a failed health check."
+        else:
+            yield service_checks.explain(check, problem, node) or f"Health check {check} fails on {node}: {problem}."
     if move is not None:
         how = "is given the group" if move.given else "is asked to take the group"
         yield f"A move is under way: {move.target} {how} ({move.reason})."

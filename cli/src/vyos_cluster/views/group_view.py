@@ -7,6 +7,7 @@ import enum
 from collections.abc import Mapping
 
 from vyos_api.control_protocol import CheckStatus, ConnectionCounts, HandoverReport, Votes
+from vyos_api.node_config import OBJECTS_CHECK
 from vyos_api.states_and_reasons import State
 from vyos_cluster.output.diagnostics import CommandError
 
@@ -135,3 +136,8 @@ class GroupView:
     def role(self, name: str) -> str:
         """Return "primary" or "secondary"."""
         return "primary" if name == self.members[0].name else "secondary"
+
+
+def check_title(name: str) -> str:
+    """Return the name of a health check for people, who have not configured the built-in one."""
+    return "routes, rules and virtual MAC" if name == OBJECTS_CHECK else name

@@ -14,7 +14,7 @@ from typing import Any
 from vyos_api.control_protocol import CheckStatus
 from vyos_api.states_and_reasons import OWNING, State
 from vyos_cluster.views import connection_sync, member_votes
-from vyos_cluster.views.group_view import FLUX, GroupView, Member, Presence
+from vyos_cluster.views.group_view import FLUX, GroupView, Member, Presence, check_title
 
 WAITING = "Initializing"
 MOVING = "Node status in transition"
@@ -53,7 +53,7 @@ def _block(group: GroupView, *, named: bool) -> str:
         role = group.role(member.name).title()
         lines += [f"  {role} {_named(group, member.name)}: {_member(group, phase, member)}", ""]
     lines += [f"  Monitor {address}: {_monitor(phase, reached)}" for address, reached in group.monitors.items()]
-    lines += [f"  Check {name}: {_check(phase, check)}" for name, check in group.checks.items()]
+    lines += [f"  Check {check_title(name)}: {_check(phase, check)}" for name, check in group.checks.items()]
     lines += [f"  Connections: {line}"] if (line := connection_sync.line(group)) else []
     lines += [f"  {line}" for line in member_votes.lines(group.votes)]
     lines += ["", f"  Resources [{' '.join(group.resources)}]:", f"    {_resources(group, phase)}"]

@@ -71,7 +71,7 @@ def fields(
         degraded(health, spec),
     ]
     if running is not None and health is not None and any(group.connection_sync for group in running.groups):
-        results.append(failover_ready(running, health, status))
+        results.append(failover_ready(running, health, status, spec))
     results += progress(*results[:3])
     before = {c.type: c for c in status.conditions}
     found: dict[str, Any] = {
@@ -231,9 +231,9 @@ def verified(running: NodeConfig | None, health: Health | None, spec: Spec | Non
     )
 
 
-def failover_ready(running: NodeConfig, health: Health, status: Status) -> Result:
+def failover_ready(running: NodeConfig, health: Health, status: Status, spec: Spec | None) -> Result:
     """Return the condition FailoverReady: whether each standby could carry the connections of its groups."""
-    kind, found = ConditionType.FAILOVER_READY, failover.problems(running, health, status)
+    kind, found = ConditionType.FAILOVER_READY, failover.problems(running, health, status, spec)
     if found:
         return Result(kind, "False", found[0][0], wording.sentences(sentence for _, sentence in found))
     return Result(kind, "True", FailoverReason.READY, "Every standby has the connections, and could carry them.")

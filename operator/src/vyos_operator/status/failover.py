@@ -4,40 +4,78 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from vyos_api import service_checks
+from vyos_api.host_units import NOT_ALLOWED
 from vyos_api.models.status import NodeStatus, Status
+from vyos_api.models.v1alpha1 import Spec
 from vyos_api.node_config import Group, NodeConfig
 from vyos_api.states_and_reasons import OWNING, UNFIT, DeviationKind, FailoverReason
-from vyos_operator.status import deviations
+from vyos_operator.spec import spec_fields
+from vyos_operator.status import deviations, wording
+from vyos_operator.status.deviations import Reported
 from vyos_operator.status.health import Health
 
 Problem = tuple[FailoverReason, str]
 """A reason, and a sentence with the cause and the fix."""
 
 
-def problems(running: NodeConfig, health: Health, status: Status) -> list[Problem]:
+def problems(running: NodeConfig, health: Health, status: Status, spec: Spec | None) -> list[Problem]:
     """Return why connections would be lost in a failover. Causes come before their effects."""
     reported = [d for d in health.deviations if d.kind == DeviationKind.CONNECTIONS]
     found = [(_reason(d.state), deviations.explain([d], None)[0]) for d in reported]
     explained = {(d.member, d.group) for d in reported if d.state in (*UNFIT, FailoverReason.NOT_RUNNING)}
     living = {entry.name: entry for entry in status.nodes if entry.name in health.living}
-    for group in running.groups:
-        if group.connection_sync is not None:
-            found += _of_group(group, [living[name] for name in group.members if name in living], explained)
+    unhealthy: set[Reported] = set()
+    for group in (group for group in running.groups if group.connection_sync is not None):
+        members = [living[name] for name in group.members if name in living]
+        found += _of_group(group, members, explained)
+        standbys, interfaces = {entry.name for entry in _standbys(group, members)}, _interfaces(group, status)
+        unhealthy.update(d for d in health.deviations if d.member in standbys and _impairs(d, group, interfaces))
+    found += [(FailoverReason.STANDBY_UNHEALTHY, text) for text in deviations.explain(sorted(unhealthy), spec)]
     return sorted(found, key=lambda problem: list(FailoverReason).index(problem[0]))
 
 
 def _of_group(group: Group, living: list[NodeStatus], explained: set[tuple[str, str]]) -> Iterator[Problem]:
     """`living`: in order of preference. `explained`: the members and groups for which a deviation gives the reason."""
     owner = next((entry for entry in living if entry.state(group.name) in OWNING), None)
-    standbys = [entry for entry in living if entry.state(group.name) not in OWNING]
+    standbys = _standbys(group, living)
     if not standbys:
-        yield FailoverReason.NO_STANDBY, f"Group {group.name} has no living standby: see the Degraded condition."
+        resting = [entry.name for entry in living if entry.name in group.maintenance]
+        cure = f"end the maintenance of {wording.names(resting)}" if resting else "see the Degraded condition"
+        yield FailoverReason.NO_STANDBY, f"Group {group.name} has no standby that could take over: {cure}."
     for entry in (entry for entry in standbys if not entry.in_sync(group.name)):
         if explained.isdisjoint({(entry.name, group.name), (entry.name, "")}):
             yield FailoverReason.NOT_IN_SYNC, f"{entry.name} does not have the connections of group {group.name} yet."
         preferred = owner is not None and living.index(entry) < living.index(owner)
-        if group.auto_failback and preferred and entry.name not in group.maintenance:
+        if group.auto_failback and preferred:
             yield FailoverReason.NOT_IN_SYNC, f"The failback of group {group.name} waits until {entry.name} is in sync."
+
+
+def _standbys(group: Group, living: list[NodeStatus]) -> list[NodeStatus]:
+    return [entry for entry in living if entry.state(group.name) not in OWNING and entry.name not in group.maintenance]
+
+
+def _interfaces(group: Group, status: Status) -> set[str | None]:
+    """Return the interfaces that a group needs. Where the spec names none, assume the one that the owner has found."""
+    added = (text for record in status.groups if record.name == group.name for text in record.addresses or ())
+    named = {each.interface for each in (*group.addresses, *group.objects)}
+    return named.union(*(text.split("/")[2:3] for text in added))
+
+
+def _impairs(found: Reported, group: Group, interfaces: set[str | None]) -> bool:
+    """Return whether a member with this deviation could not take the group, or could not serve its clients."""
+    match found.kind:
+        case DeviationKind.INTERFACE:
+            return found.name in interfaces and found.state in ("Down", "Missing")
+        case DeviationKind.ADDRESS:
+            return any(spec_fields.is_same(address, found.name) for address in group.addresses)
+        case DeviationKind.MONITOR:
+            return found.name in group.monitors
+        case DeviationKind.CHECK:  # that of a Kubernetes Service says nothing about the router
+            return found.group == group.name and not found.name.startswith(service_checks.PREFIX)
+        case DeviationKind.ROUTING | DeviationKind.SERVICE:
+            return found.group == group.name and found.state != NOT_ALLOWED
+    return found.kind == DeviationKind.QUORUM
 
 
 def _reason(state: str) -> FailoverReason:
