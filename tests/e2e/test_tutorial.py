@@ -18,7 +18,7 @@ NUMBER = "3"
 
 
 def test_connection_of_the_tutorial_survives(tmp_path: Path) -> None:
-    *steps, server, client, power_off, look, clean_up = (
+    *steps, server, client, power_off, look, power_on, move_back, clean_up = (
         b.script for b in marked("docs/tutorial-gateway.md", "tutorial")
     )
     received = tmp_path / "received"
@@ -32,6 +32,11 @@ def test_connection_of_the_tutorial_survives(tmp_path: Path) -> None:
         power_off,
         f"timeout 60 sh -c 'until grep -qx 15 {received}; do sleep 0.1; done'",
         look,
+        power_on,
+        move_back,
+        "ip -n vc-node1 address show | grep -q 203.0.113.2",
+        f"export later=$(($(tail -n 1 {received}) + 3))",
+        f"timeout 60 sh -c 'until grep -qx $later {received}; do sleep 0.1; done'",
         clean_up,
     ]
     environment = os.environ | {"TESTBED_NUMBER": NUMBER}
