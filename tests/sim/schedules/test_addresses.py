@@ -138,6 +138,25 @@ def test_renamed_group_keeps_its_addresses(primary: str) -> None:
     assert reported(world) == [[("renamed", primary[0])]] * 3
 
 
+@pytest.mark.rule("SKEW-10")
+def test_address_is_kept_if_the_new_owners_claim_arrives_through_a_neighbor_first() -> None:
+    """Seed 1/209/aligned/any: the former owner took the new one for a member that it does not hear."""
+    world = cluster("abc")
+    since, renamed = world.now, (group("renamed", members="bca"),)
+    for name in "ac":
+        reconfigure(world, name, groups=renamed)
+    world.run(K)
+    world.cut = {("b", "a")}
+    reconfigure(world, "b", groups=renamed)
+    world.run(80)
+    assert world.owners("renamed") == {"b"}, transcript(world)
+    assert "a" in world.holders(), transcript(world)
+    world.heal()
+    world.run(D)
+    assert world.holders() == {"b"}, transcript(world)
+    assert world.without_holder_ms(since) == 0, transcript(world)
+
+
 def test_removed_group_ends_although_another_group_of_its_owner_has_its_address() -> None:
     world = started()
     since = world.now

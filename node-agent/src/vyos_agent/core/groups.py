@@ -193,7 +193,7 @@ class Groups:
             if old == new and gone and not self._is_awaited(name):
                 del self._machines[name], self._snapshots[name], self.entries[name]
         for machine in self.all:
-            self._give_up_relocated(machine, node)
+            self._give_up_relocated(machine, node, reachable)
         self.awaits_ack = any(m.awaits_ack for m in self.all)
         self.summarize()
         return Outcome(tuple(decided), tuple(acquired), news, soon, moved)
@@ -223,12 +223,12 @@ class Groups:
         """Whether another group waits for an address that was in this one."""
         return any(self._former.get(v.scoped) == name for m in self.all for v in m.pending_config.addresses)
 
-    def _give_up_relocated(self, machine: GroupMachine, node: NodeSnapshot) -> None:
+    def _give_up_relocated(self, machine: GroupMachine, node: NodeSnapshot, reachable: Container[MemberId]) -> None:
         """Give up addresses that another group has taken over, on this node or on another one."""
         for address, moved in list(machine.relocated.items()):
             new, snap = self._machines[moved.group], self._snapshots[moved.group]
             here = new.state in OWNING and address.scoped in {v.scoped for v in new.wanted}
-            if here or (new.state not in OWNING and moved.is_over(snap.view, node.config, node.now)):
+            if here or (new.state not in OWNING and moved.is_over(snap.view, reachable, node.config, node.now)):
                 machine.release_relocated(address)
 
     def deadline_ms(self) -> int:

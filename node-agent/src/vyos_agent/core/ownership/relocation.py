@@ -7,11 +7,11 @@ configuration ([SKEW-2]). Without this rule, no member would hold the address un
 from __future__ import annotations
 
 import dataclasses
-from collections.abc import Iterable, Mapping
+from collections.abc import Container, Iterable, Mapping
 
 from vyos_agent.core.election.ranking import strongest
 from vyos_agent.core.election.snapshot import GroupView
-from vyos_agent.core.model import Config
+from vyos_agent.core.model import Config, MemberId
 from vyos_agent.core.ownership import handover
 from vyos_api.node_config import Address
 
@@ -34,10 +34,11 @@ class Relocated:
     there_ms: int | None = None
     """When the new group's owner reported that it holds its addresses."""
 
-    def is_over(self, view: GroupView, config: Config, now: int) -> bool:
+    def is_over(self, view: GroupView, reachable: Container[MemberId], config: Config, now: int) -> bool:
         """Whether to give the address up: the new group's owner has it, or took too long.
 
-        `view`: the new group. An owner that is not heard directly cannot report that it has the address.
+        `view`: the new group. `reachable`: the members that are heard directly. Only they can report that they have
+        the address.
         """
         claim = strongest(view.claims)
         if now >= self.since_ms + config.init_dead_ms + config.dead_ms:
@@ -45,8 +46,8 @@ class Relocated:
         if claim is None:
             return False
         owner = view.direct(claim.owner)
-        if owner is None:
-            return True
+        if owner is None:  # a neighbor's report of the claim may arrive before the owner's own frame
+            return claim.owner not in reachable
         knows = owner.peer.generation >= self.generation
         ripe = self.numbered or now >= self.since_ms + UNNUMBERED_MS
         if self.there_ms is None and knows and ripe and owner.entry.ready:
