@@ -106,5 +106,5 @@ def test_standby_lacks_only_what_the_owner_has_and_the_group_needs() -> None:
     """The size of the table is the same in all network namespaces, so no test with daemons can show this."""
     owners = host.Host(262_144, (4, 6), translates=False)
     v4, both = (GroupOrder("g", ("10.0.0.1",), networks, owner="r1") for networks in ((), ("2001:db8::/64",)))
-    assert host.standby_lacks(host.Host(524_288, (4,)), owners, v4) == {}
-    assert host.standby_lacks(host.Host(65_536, (4,)), owners, both).keys() == {"TableTooSmall", "NotForwarding"}
+    assert host.compare(host.Host(524_288, (4,)), owners, v4) == {}
+    assert host.compare(host.Host(65_536, (4,)), owners, both).keys() == {"TableTooSmall", "NotForwarding"}

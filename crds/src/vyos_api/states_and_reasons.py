@@ -88,6 +88,7 @@ class FailoverReason(enum.StrEnum):
     """
 
     READY = "Ready"
+    OWNER_UNHEALTHY = "OwnerUnhealthy"
     NO_STANDBY = "NoStandby"
     STANDBY_UNHEALTHY = "StandbyUnhealthy"
     NOT_RUNNING = "NotRunning"
@@ -103,6 +104,11 @@ class FailoverReason(enum.StrEnum):
 
 UNFIT = frozenset({FailoverReason.NOT_IN_SYNC, FailoverReason.NOT_FORWARDING, FailoverReason.NO_NAT})
 """A standby with one of these problems does not count as in sync: it lacks the connections, or cannot use them."""
+
+
+def connections_outcome(reason: str) -> str:
+    """Return what a problem with this FailoverReason means for connections, as the predicate of a sentence."""
+    return "may be failing now" if reason == FailoverReason.OWNER_UNHEALTHY else "would not survive a failover"
 
 
 class SyncError(enum.StrEnum):

@@ -128,11 +128,13 @@ def test_nat_of_kubernetes_does_not_replace_that_of_the_gateway(tmp_path: Path) 
         wait(lambda: not problems(r2), "the recovery", 15)
 
 
-def test_owner_that_does_not_forward_says_so_and_can_be_replaced(tmp_path: Path) -> None:
+def test_owner_that_does_not_translate_or_forward_is_reported_and_can_be_replaced(tmp_path: Path) -> None:
     with started(tmp_path) as routers:
         r1, r2 = routers.routers
         r1.exec("sysctl", "-qw", "net.ipv4.ip_forward=0")
-        wait(lambda: "net.ipv4.ip_forward" in problems(r1).get("NotForwarding", ""), "the reason", 15)
+        r1.exec("nft", "flush chain inet gateway postrouting")
+        wait(lambda: "net.ipv4.ip_forward" in problems(r1).get("OwnerUnhealthy", ""), "the owner's report", 15)
+        wait(lambda: OUTSIDE in problems(r2).get("OwnerUnhealthy", ""), "the standby's report", 15)
         r1.ask("force", to="Standby")
         wait(lambda: r2.state() == "Owner", "the move")
 

@@ -55,12 +55,12 @@ def owner_lacks(mine: Host, group: GroupOrder) -> dict[str, str]:
     """Return what the owner lacks, by FailoverReason. Its standbys only compare themselves with it."""
     if missing := [FORWARDING[v] for v in _versions(group.networks) if v not in mine.forwards]:
         cure = f"set {' and '.join(missing)} to 1, or list only routed networks in connectionSync.networks"
-        return {FailoverReason.NOT_FORWARDING: f"it is the owner, but does not forward: {cure}"}
+        return {FailoverReason.OWNER_UNHEALTHY: f"the owner, {group.owner}, does not forward: {cure}"}
     return {}
 
 
-def standby_lacks(mine: Host, owners: Host, group: GroupOrder) -> dict[str, str]:
-    """Return what this node lacks to replace the owner, by FailoverReason."""
+def compare(mine: Host, owners: Host, group: GroupOrder) -> dict[str, str]:
+    """Return what this standby lacks to replace the owner, and the NAT that only the owner lacks, by FailoverReason."""
     found: dict[str, str] = {}
     owner, versions = group.owner, _versions((*group.networks, *group.addresses))
     if missing := [FORWARDING[v] for v in owners.forwards if v in versions and v not in mine.forwards]:
@@ -69,6 +69,9 @@ def standby_lacks(mine: Host, owners: Host, group: GroupOrder) -> dict[str, str]
         found[FailoverReason.NO_NAT] = f"it has no rules for NAT: load the same firewall as on {owner}"
     elif address := next((a for a in group.addresses if a in owners.snat and a not in mine.snat), None):
         found[FailoverReason.NO_NAT] = f"no rule translates to {address} there: load the same firewall as on {owner}"
+    if address := next((a for a in mine.snat if a not in owners.snat), None):
+        cure = "load the same firewall as on its standby"
+        found[FailoverReason.OWNER_UNHEALTHY] = f"the owner, {owner}, has no rule that translates to {address}: {cure}"
     if mine.table_max < owners.table_max:
         cure = f"set {TABLE_MAX} to {owners.table_max}, as on {owner}"
         found[FailoverReason.TABLE_TOO_SMALL] = f"its conntrack table holds only {mine.table_max} entries: {cure}"

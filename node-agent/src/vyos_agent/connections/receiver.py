@@ -68,7 +68,7 @@ class Receiver:
         found: dict[str, str] = {}
         if self.pong is not None:
             group = self._context.groups[self._key]
-            found |= host.standby_lacks(self._context.settings.of(group), self.pong.host, group)
+            found |= host.compare(self._context.settings.of(group), self.pong.host, group)
         if refused := max(self._refused, self._refused_before):
             why = "its conntrack table is full" if self._error == errno.ENOMEM else os.strerror(self._error)
             cure = f"compare its table size, firewall and modules for NAT and helpers with those of {self.owner}"

@@ -17,6 +17,7 @@ from vyos_api.states_and_reasons import (
     DeviationKind,
     FailoverReason,
     VerifiedReason,
+    connections_outcome,
 )
 from vyos_operator.spec import spec_fields
 from vyos_operator.status import wording
@@ -133,7 +134,7 @@ def _sentence(found: Reported, members: str, spec: Spec | None) -> str:
         )
     if kind == DeviationKind.CONNECTIONS:
         of_group = f" of group {found.group}" if found.group else ""
-        return f"Connections{of_group} would not survive a failover, as {members} reports: {message}."
+        return f"Connections{of_group} {connections_outcome(state)}, as {members} reports: {message}."
     if kind == DeviationKind.AGENT:
         return f"On {members}, {message}."
     if kind == DeviationKind.QUORUM:

@@ -16,7 +16,7 @@ from vyos_agent.edge.process.clock import now
 from vyos_api.control_protocol import ConnectionCounts, Deviation
 from vyos_api.node_config import Group
 from vyos_api.runtime.log_format import About
-from vyos_api.states_and_reasons import OWNING, DeviationKind, FailoverReason
+from vyos_api.states_and_reasons import OWNING, DeviationKind, FailoverReason, connections_outcome
 from vyos_api.sync_protocol import ClusterOrder, GroupOrder, GroupState, Path
 
 logger = logging.getLogger(__name__)
@@ -106,7 +106,8 @@ class ConnectionFollower(Follower):
         for each in (each for each in self._deviations if each not in before and each.group):
             self._log(each.group).log(
                 logging.INFO if each.state == FailoverReason.NOT_IN_SYNC else logging.WARNING,
-                "connections would not survive a failover: %s",
+                "connections %s: %s",
+                connections_outcome(each.state),
                 each.message,
             )
         for name in in_sync - self._in_sync:
