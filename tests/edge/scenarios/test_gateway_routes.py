@@ -144,6 +144,22 @@ def test_wrong_route_moves_the_group_to_a_member_that_accepts_it_and_never_in_ci
         assert routers.traffic.outage_s(since_s) == 0
 
 
+@pytest.mark.rule("CHECK-8")
+def test_standby_reports_a_route_that_is_in_the_way_for_as_long_as_it_exists(tmp_path: Path) -> None:
+    with started(tmp_path, routes=[DEFAULT]) as routers:
+        r1, r2 = routers.routers
+        r2.ip("route", "add", "default", "via", CLIENT, "metric", "1000")
+        r2.ip("route", "add", "default", "via", CLIENT)
+        before = r2.ip("route")
+        wait(lambda: refused(r2), "the report, before any move", 20)
+        assert (routers.claims(r2), r2.ip("route")) == ([], before)
+        r2.ask("force", to="Active")
+        wait(lambda: routers.claims(r1)[-1] == "CheckFailed", "the group to return")
+        r2.ip("route", "del", "default", "via", CLIENT, "metric", "0")
+        wait(lambda: not refused(r2), "the former owner to notice the repair", 20)
+        served_by(routers, r1, 1)
+
+
 def test_route_or_rule_that_diverts_the_traffic_to_a_member_is_refused(tmp_path: Path) -> None:
     routes = [
         DEFAULT,

@@ -11,7 +11,7 @@ from collections.abc import Callable, Collection, Iterable, Sequence
 from typing import Any
 
 from vyos_agent.edge.kernel.rtnetlink import ARPHRD_ETHER, Entry, Link, Path, Put, object_removals, removal
-from vyos_api.node_config import Address, KernelObject
+from vyos_api.node_config import Address, KernelObject, Route
 
 if typing.TYPE_CHECKING:
     from sim.machine.host import Host
@@ -61,6 +61,8 @@ class Kernel:
         """Shared addresses that the administrator has configured permanently."""
         self.refuses: set[Address] = set()
         self.refuses_objects = False
+        self.newer_than_fence: frozenset[Address] = frozenset()
+        """While the fence's table is replaced: the addresses that have appeared since nft was started."""
         self.late_ms = (0, LATE_MS)
         self.monitor: LinkMonitor | None = None
         self._check_ms: int | None = None
@@ -237,6 +239,9 @@ class Netlink:
             return OSError(errno.EEXIST, "File exists")
         self._kernel.tables.objects[found.key] = found
         return None
+
+    def is_taken(self, found: KernelObject) -> bool:
+        return isinstance(found, Route) and found.key in self._kernel.tables.objects
 
     def remove_objects(self, objects: Iterable[KernelObject]) -> list[OSError]:
         missing = [o for o in objects if self._kernel.tables.objects.pop(o.key, None) is None]

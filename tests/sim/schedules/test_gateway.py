@@ -10,7 +10,7 @@ from sim.cluster import D, K, cluster, hand_over, moves, transcript
 from sim.scenario import GATEWAY, Scenario
 from sim.world import World
 from vyos_api.node_config import Route
-from vyos_api.states_and_reasons import Reason
+from vyos_api.states_and_reasons import Reason, State
 
 LIMIT_MS = 5_000
 DEFAULT = Route("0.0.0.0/0", "192.168.0.1")
@@ -101,3 +101,21 @@ def test_invariants_hold_for_gateways_with_random_faults(seed: str) -> None:
     outcome = episode.play(Scenario.drawn(seed), until_ms=600_000)
     if outcome.broken is not None:
         raise outcome.broken
+
+
+def test_routes_of_a_former_run_are_removed_even_if_the_core_never_asks_for_them() -> None:
+    """Seed 1/179/gateway/any: the kernel was searched only for the routes of the first request."""
+    world = cluster(objects=[DEFAULT])
+    a = world.hosts["a"]
+    hand_over(world, "force standby")
+    while world.history.states["g"]["a"] is not State.GIVING or world.holders() != {"a", "b"}:
+        world.run(1)
+    world.run(15)
+    saved = a.snapshot()
+    assert saved is not None
+    assert saved.tables.objects
+    world.run(K)
+    a.roll_back(saved)
+    world.run(2 * D)
+    assert world.owners() == {"b"}, transcript(world)
+    assert not a.kernel.tables.objects

@@ -62,6 +62,8 @@ class Held:
     """For each group whose routes and rules were tried: why the kernel has refused some of them."""
     without_macvlan: Mapping[Macvlan, str] = dataclasses.field(default_factory=dict)
     """The macvlans that cannot be used, and why. Their addresses get the real MAC address instead."""
+    conflicts: Mapping[KernelObject, str] = dataclasses.field(default_factory=dict)
+    """The configured routes, wanted or not, that a route of another program keeps out of the kernel, and the fix."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)

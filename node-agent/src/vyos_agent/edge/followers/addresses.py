@@ -34,7 +34,8 @@ class AddressFollower(Follower):
 
     def configure(self) -> list[Occupied]:
         self._failed = frozenset()
-        self._worker.rescope(self._scope, self._named(), self._member.desired.core.macvlans)
+        core = self._member.desired.core
+        self._worker.rescope(self._scope, self._named(), core.macvlans, core.objects)
         return [self._find_occupied()]
 
     def perform(self, effect: Effect, at_ms: int) -> None:

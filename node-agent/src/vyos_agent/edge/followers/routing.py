@@ -2,7 +2,7 @@
 
 A refusal counts as a failed check, so a better member gets the group. The former owner cannot try again, and would get
 the group back only to fail again. It therefore keeps the refusal until something has changed that may cure it. A
-standby has the macvlans too, so their refusals are always current.
+standby has the macvlans too, and sees which IPv4 routes of other programs are in the way, so those are always current.
 """
 
 from __future__ import annotations
@@ -30,7 +30,8 @@ GRACE_MS = 2_000
 """How long a refusal must last before it counts. A host service of the group may still be creating the interface."""
 RETRY_S = 2.0
 REVIEW_S = 10.0
-"""How often the macvlans are checked without a cause. The kernel sends no event when a setting for ARP changes."""
+"""How often the objects are checked without a cause. The kernel sends no event when a setting for ARP changes, and
+those for the routes of other programs are too many to read."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -50,6 +51,7 @@ class RoutingFollower(Follower):
         self._try_again = try_again
         self._latest: Refusals = {}
         self._macvlans: Mapping[Macvlan, str] = {}
+        self._conflicts: Mapping[KernelObject, str] = {}
         self._since_ms: dict[str, int] = {}
         """For each group that has a refused object now."""
         self._refusals: dict[str, _Refusal] = {}
@@ -64,7 +66,7 @@ class RoutingFollower(Follower):
 
     def observe(self, notice: Notice) -> None:
         if isinstance(notice, Held):
-            self._latest, self._macvlans = notice.refused, notice.without_macvlan
+            self._latest, self._macvlans, self._conflicts = notice.refused, notice.without_macvlan, notice.conflicts
             refused = (g.name for g in self._member.desired.core.groups if self._present(g))
             self._since_ms = {name: self._since_ms.get(name, now()) for name in refused}
             if self._since_ms and self._retry_timer is None:
@@ -82,7 +84,7 @@ class RoutingFollower(Follower):
             timer.cancel()
 
     def _review_later(self) -> None:
-        wanted = self._member.desired.core.macvlans
+        wanted = any(group.has_objects for group in self._member.desired.core.my_groups)
         self._review_timer = asyncio.get_running_loop().call_later(REVIEW_S, self._review) if wanted else None
 
     def _review(self) -> None:
@@ -118,12 +120,14 @@ class RoutingFollower(Follower):
     def _present(self, group: Group) -> dict[KernelObject | Macvlan, str]:
         """Return the group's refusals in the address worker's latest answer."""
         found: dict[KernelObject | Macvlan, str] = {m: why for m, why in self._macvlans.items() if m in group.macvlans}
-        found.update((each, why) for each, why in self._latest.get(group.name, {}).items() if each in group.objects)
+        refused = {**self._conflicts, **self._latest.get(group.name, {})}
+        found.update((each, why) for each, why in refused.items() if each in group.objects)
         return found
 
     def _circumstances(self, group: Group) -> object:
-        """Return the group's configuration, its interfaces, and this node's addresses beside its next routers."""
+        """Return the group's configuration, interfaces and conflicts, and the own addresses beside its next routers."""
         names = [each.interface for each in (*group.addresses, *group.objects)]
         routers = [ipaddress.ip_address(o.via) for o in group.objects if isinstance(o, Route) and o.via]
         beside = {e for e in self._addresses.entries if any(router in e.network for router in routers)}
-        return group.addresses, group.objects, [self._links.get(name) for name in names], beside
+        conflicts = self._conflicts.keys() & group.objects
+        return group.addresses, group.objects, [self._links.get(name) for name in names], conflicts, beside

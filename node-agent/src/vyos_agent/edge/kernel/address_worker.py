@@ -33,7 +33,7 @@ from vyos_agent.edge.kernel.rtnetlink import Entry, Kernel, Put
 from vyos_agent.edge.process import realtime
 from vyos_agent.edge.process.clock import now
 from vyos_agent.guardian.process import GONE
-from vyos_api.node_config import Address, Macvlan
+from vyos_api.node_config import Address, KernelObject, Macvlan
 from vyos_api.runtime.log_format import About
 
 logger = logging.getLogger(__name__)
@@ -65,6 +65,7 @@ class AddressScope:
         # Protected by the worker's lock:
         self.named = named
         self.named_macvlans: frozenset[Macvlan] = frozenset()
+        self.named_objects: tuple[KernelObject, ...] = ()
         self.wanted: Mapping[Address, Grant] | None = None
         self.wanted_objects: Objects = {}
         self.protected: frozenset[MemberPath] = frozenset()
@@ -129,12 +130,16 @@ class AddressWorker(threading.Thread):
             self._scopes.append(scope)
 
     def rescope(
-        self, scope: AddressScope, named: frozenset[Address], macvlans: frozenset[Macvlan] = frozenset()
+        self,
+        scope: AddressScope,
+        named: frozenset[Address],
+        macvlans: frozenset[Macvlan] = frozenset(),
+        objects: tuple[KernelObject, ...] = (),
     ) -> None:
-        """Set the addresses and macvlans of the cluster's configuration. A killed daemon may have left a new one."""
+        """Set what the cluster's configuration names. A killed daemon may have left a new address or macvlan."""
         with self._lock:
-            more = not named <= scope.named or macvlans != scope.named_macvlans
-            scope.named, scope.named_macvlans, scope.verify = named, macvlans, True
+            more = not named <= scope.named or (macvlans, objects) != (scope.named_macvlans, scope.named_objects)
+            scope.named, scope.named_macvlans, scope.named_objects, scope.verify = named, macvlans, objects, True
             if more:
                 self._wake(scope)
 
@@ -173,10 +178,10 @@ class AddressWorker(threading.Thread):
             self.check_objects()
 
     def check_objects(self) -> None:
-        """Restore the routes, rules and macvlans that are missing or were changed."""
+        """Restore the routes, rules and macvlans that are missing or were changed, and look for conflicts."""
         with self._lock:
             for scope in self._scopes:
-                if scope.wanted_objects or scope.named_macvlans:
+                if scope.wanted_objects or scope.named_objects or scope.named_macvlans:
                     scope.verify = True
                     self._wake(scope)
 
@@ -250,7 +255,7 @@ class AddressWorker(threading.Thread):
             return
         renews = scope.answered == level and not verify
         if not renews:
-            scope.objects.remove_unwanted(kernel, objects)
+            scope.objects.remove_unwanted(kernel, objects, scope.named_objects)
         try:
             failed = self._write(kernel, scope, wanted) if renews else self._apply(kernel, scope, wanted, named)
         except OSError as error:
@@ -275,7 +280,8 @@ class AddressWorker(threading.Thread):
             if entry.marked and entry.left_s
         }
         added, scope.added = frozenset(scope.added), set()
-        held = Held(frozenset(scope.placed), failed, left_ms, added, refused or {}, scope.macvlans.refused)
+        conflicts = scope.objects.conflicts(kernel, scope.named_objects)
+        held = Held(frozenset(scope.placed), failed, left_ms, added, refused or {}, scope.macvlans.refused, conflicts)
         self._call_in_loop(self._deliver, scope, level, held)
         scope.macvlans.remove_unwanted(kernel)  # last, because it is slow
 

@@ -46,12 +46,12 @@ class GroupObjects:
         self._first = True
         self._protected: frozenset[MemberPath] = frozenset()
 
-    def remove_unwanted(self, kernel: Kernel, wanted: Objects) -> None:
-        """Remove all other objects. The first call finds those of `wanted` that a former run has left."""
+    def remove_unwanted(self, kernel: Kernel, wanted: Objects, named: Iterable[KernelObject]) -> None:
+        """Remove all other objects. The first call finds those of the configuration that a former run has left."""
         keys = {found.key for objects in wanted.values() for found in objects}
         try:
-            if self._first and keys:
-                self._present = {found.key: found for found in kernel.objects() if found.key in keys}
+            if self._first and (ours := keys.union(found.key for found in named)):
+                self._present = {found.key: found for found in kernel.objects() if found.key in ours}
             self._first = False
             self._remove(kernel, [found for key, found in self._present.items() if key not in keys])
         except OSError as error:  # the addresses must not wait for that
@@ -69,6 +69,13 @@ class GroupObjects:
             for group, objects in wanted.items()
         }
 
+    def conflicts(self, kernel: Kernel, named: Iterable[KernelObject]) -> dict[KernelObject, str]:
+        """Return the objects that the kernel would refuse because of another program's, and the fix."""
+        try:
+            return {o: _conflict(o) for o in named if o.key not in self._present and kernel.is_taken(o)}
+        except OSError:  # a takeover tries them anyway
+            return {}
+
     def _add(self, kernel: Kernel, found: KernelObject, protected: Iterable[MemberPath]) -> str:
         """Add one object. Returns why it is refused, or ""."""
         former = self._present.get(found.key)
@@ -80,7 +87,7 @@ class GroupObjects:
             if former == found:  # otherwise, the former form stays and still forwards
                 self._remove(kernel, [found])
             if refusal.errno == errno.EEXIST:
-                return f"{refusal.strerror}: another program has added one like it; {found.CURE}"
+                return _conflict(found)
             return refusal.strerror or str(refusal)
         self._present[found.key] = found
         for each, path in before.items():
@@ -113,6 +120,10 @@ def sweep(named: Iterable[KernelObject], named_macvlans: Iterable[Macvlan]) -> N
         return
     for text in texts:
         logger.info("removed %s, which a former run has left", text)
+
+
+def _conflict(found: KernelObject) -> str:
+    return f"another program has added one like it; {found.CURE}"
 
 
 def _concerned(found: KernelObject, paths: Iterable[MemberPath]) -> list[MemberPath]:

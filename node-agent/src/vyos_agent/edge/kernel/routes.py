@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 import functools
 import ipaddress
 import socket
@@ -43,6 +44,20 @@ def addition(found: Route, index: int | None, *, replace: bool) -> bytes:
 def removal(found: Route) -> bytes:
     """Encode the request that removes our route with this key, of any type and scope."""
     return _request(rtnl.RTM_DELROUTE, 0, found, {"scope": RT_SCOPE_NOWHERE}, {})
+
+
+def is_taken(netlink: NetlinkSocket, found: Route) -> bool:
+    """Return whether the kernel has an IPv4 route with this key, without reading its tables. Raises OSError.
+
+    A request without NLM_F_CREATE adds nothing, but the kernel still checks NLM_F_EXCL (fib_table_insert). For IPv6,
+    it would add the route, so the answer is always False.
+    """
+    if ipaddress.ip_network(found.to).version != 4:
+        return False
+    (refusal,) = netlink.change(
+        [_request(rtnl.RTM_NEWROUTE, NLM_F_EXCL, found, {"type": rtnl.rt_type["blackhole"]}, {})]
+    )
+    return refusal is not None and refusal.errno == errno.EEXIST
 
 
 def listed(netlink: NetlinkSocket) -> Iterator[Route]:

@@ -219,6 +219,10 @@ class Kernel:
         request = KINDS[type(found)].addition(found, link.index if link else None, replace=replace)
         return self._socket.change([request])[0]
 
+    def is_taken(self, found: KernelObject) -> bool:
+        """Return whether the kernel is known to have a route with the key of this object."""
+        return isinstance(found, Route) and routes.is_taken(self._socket, found)
+
     def _outgoing(self, route: Route, named: Link) -> Link:
         """Return the group's macvlan on a route's interface, unless that interface has the next router's subnet."""
         macvlan = self.link(Macvlan(route.interface, route.mac).name) if route.interface and route.mac else None
