@@ -326,8 +326,8 @@ class Invariants:
             if not quiet and self._is_edited_during_a_move(address, host):
                 continue
             given = reason is Reason.HANDED_OVER and self._taker_runs(name, last)
-            if not yields and host.writes_late:
-                continue
+            if not yields and (host.writes_late or address in host.kernel.newer_than_fence):
+                continue  # docs/protocol.md, section 24
             if host.runs and (quiet or (yields and (given or reason in SOFT))):
                 self._fail(
                     "never dark on purpose",

@@ -59,8 +59,11 @@ class Programs:
     async def run(self, argv: list[str], environment: dict[str, str], limit_s: float) -> str:
         host = self._host
         if argv[0] == NFT:
+            before = host.kernel.answers()
             await asyncio.sleep(host.rng.randint(*NFT_MS) / 1000)
+            host.kernel.newer_than_fence = host.kernel.answers() - before
             host.kernel.load_fence(argv[1])
+            host.kernel.newer_than_fence = frozenset()
             return ""
         _, event, _, group = argv
         host.world.note(host.name, f"runs the hook {event} of {group}")

@@ -6,8 +6,10 @@ from typing import Any
 
 import pytest
 
+from sim import episode
 from sim.build import SHARED, group
 from sim.cluster import MOTIVES, UNITS, D, K, cluster, hand_over, moves, reasons, reconfigure, transcript
+from sim.scenario import Scenario
 from sim.world import World
 from vyos_api.states_and_reasons import Fence, Quorum, Reason
 
@@ -152,3 +154,8 @@ def test_address_that_waits_for_a_hook_is_not_added_when_its_group_is_renamed() 
     assert world.holders() == set(), transcript(world)
     world.run(D)
     assert world.holders() == {"b"}, transcript(world)
+
+
+def test_address_that_is_added_while_the_fence_is_replaced_answers_when_nft_has_ended() -> None:
+    """Seed 1/155/lan/fast: the limit in docs/protocol.md, section 24."""
+    assert episode.play(Scenario.drawn("1/155/lan/fast"), until_ms=340_000).broken is None
