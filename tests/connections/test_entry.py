@@ -108,3 +108,9 @@ def test_standby_lacks_only_what_the_owner_has_and_the_group_needs() -> None:
     v4, both = (GroupOrder("g", ("10.0.0.1",), networks, owner="r1") for networks in ((), ("2001:db8::/64",)))
     assert host.compare(host.Host(524_288, (4,)), owners, v4) == {}
     assert host.compare(host.Host(65_536, (4,)), owners, both).keys() == {"TableTooSmall", "NotForwarding"}
+
+
+def test_nat_for_an_address_that_only_one_member_knows_yet_is_not_compared() -> None:
+    old, new = host.Host(translates=True), host.Host(translates=True, snat={"10.0.0.1": True})
+    group = GroupOrder("g", ("10.0.0.1",), owner="r1")
+    assert host.compare(old, new, group) == host.compare(new, old, group) == {}

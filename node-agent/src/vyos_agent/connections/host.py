@@ -24,8 +24,8 @@ class Host(msgspec.Struct, frozen=True):
     """IP versions."""
     translates: bool = False
     """Whether it has a chain for NAT."""
-    snat: tuple[str, ...] = ()
-    """The addresses of the group to which it translates sources."""
+    snat: dict[str, bool] = {}
+    """For each address of the group in its configuration: whether it translates sources to it."""
 
 
 class Settings:
@@ -38,7 +38,7 @@ class Settings:
 
     def of(self, group: GroupOrder) -> Host:
         """Return those that matter for a group."""
-        snat = tuple(filter(self._nat.translates_to, group.addresses))
+        snat = {address: self._nat.translates_to(address) for address in group.addresses}
         return Host(self._table_max, self._forwards, self._nat.enabled, snat)
 
 
@@ -67,15 +67,20 @@ def compare(mine: Host, owners: Host, group: GroupOrder) -> dict[str, str]:
         found[FailoverReason.NOT_FORWARDING] = f"it does not forward, as {owner} does: set {' and '.join(missing)} to 1"
     if owners.translates and not mine.translates:
         found[FailoverReason.NO_NAT] = f"it has no rules for NAT: load the same firewall as on {owner}"
-    elif address := next((a for a in group.addresses if a in owners.snat and a not in mine.snat), None):
+    elif address := _missing_snat(mine, owners):
         found[FailoverReason.NO_NAT] = f"no rule translates to {address} there: load the same firewall as on {owner}"
-    if address := next((a for a in mine.snat if a not in owners.snat), None):
+    if address := _missing_snat(owners, mine):
         cure = "load the same firewall as on its standby"
         found[FailoverReason.OWNER_UNHEALTHY] = f"the owner, {owner}, has no rule that translates to {address}: {cure}"
     if mine.table_max < owners.table_max:
         cure = f"set {TABLE_MAX} to {owners.table_max}, as on {owner}"
         found[FailoverReason.TABLE_TOO_SMALL] = f"its conntrack table holds only {mine.table_max} entries: {cure}"
     return found
+
+
+def _missing_snat(host: Host, other: Host) -> str | None:
+    """Return an address that both have in their configuration, and to which only the other one translates."""
+    return next((address for address, found in host.snat.items() if other.snat.get(address) and not found), None)
 
 
 def _versions(addresses: Iterable[str]) -> list[int]:
