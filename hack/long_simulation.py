@@ -66,6 +66,11 @@ class Total:
         self.excuses += outcome.excuses
         self.armed += outcome.armed
 
+    @property
+    def lacks_fast_hours(self) -> bool:
+        """Whether less than half of the time had keepalive intervals of 1 s or less. A complete run then goes on."""
+        return 2 * self.fast_ms < self.simulated_ms
+
     def missing(self) -> list[str]:
         """Return what a complete run must include and this one did not."""
         hours = self.simulated_ms / HOUR_MS
@@ -75,7 +80,7 @@ class Total:
         found += [f"transition never made: {row.text}" for row in ROWS if not row.count(self.transitions, self.facts)]
         if self.done.total() < FAULTS_PER_HOUR_MIN * hours:
             found.append(f"{self.done.total()} faults in {hours:.0f} hours: fewer than {FAULTS_PER_HOUR_MIN} an hour")
-        if 2 * self.fast_ms < self.simulated_ms:
+        if self.lacks_fast_hours:
             found.append(f"only {self.fast_ms / HOUR_MS:.1f} of {hours:.1f} hours at keepalives of 1 s or less")
         return found
 
@@ -104,7 +109,7 @@ class Total:
 
 
 def seeds(seed: str) -> Iterator[str]:
-    """Yield seeds. Two of three scenarios, and half of the simulated time, have keepalive intervals of 1 s or less.
+    """Yield seeds. Two of three scenarios, and about half of the time, have keepalive intervals of 1 s or less.
 
     After every second scenario, there is an additional one whose members vote, and after every sixth, one with
     strangers on the LAN, one with aligned frames, and two of gateways. The seeds of the other scenarios do not depend
@@ -158,6 +163,8 @@ def main(argv: Sequence[str]) -> int:
                     return failed(outcome, args.out)
                 if total.simulated_ms < args.hours * HOUR_MS and not ended:
                     running.add(pool.submit(run, next(source)))
+                elif total.lacks_fast_hours and args.hours >= FULL_HOURS and not ended:
+                    running.add(pool.submit(run, next(seed for seed in source if seed.endswith("fast"))))
                 if total.runs % EVERY_RUNS == 0:
                     print(f"  {total.simulated_ms / HOUR_MS:.0f} h, {total.done.total()} faults", flush=True)
     total.print(time.monotonic() - begun)
