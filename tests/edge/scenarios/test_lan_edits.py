@@ -348,6 +348,7 @@ def started(found: Lan, machines: Mapping[str, Host]) -> Iterator[Members]:
     made = Members(found, machines)
     made.generation = 1
     for router in found.routers.values():
+        router.exec("sysctl", "-qw", "net.ipv4.ip_forward=1")  # connectionSync reports an owner without it
         router.start()
     for name in found.routers:
         made.configure(name, SPEC)
