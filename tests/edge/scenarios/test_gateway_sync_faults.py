@@ -144,6 +144,7 @@ def test_sync_changes_to_another_link_and_another_key(tmp_path: Path) -> None:
         r1, r2 = routers.routers
         routers.spec |= {"interfaces": ["eth0", "eth1"]}
         routers.load_firewall(
+            "flush chain inet gateway before_dnat",
             "flush chain inet gateway input",
             "add rule inet gateway input iif eth0 tcp dport 694 drop",
             "flush chain inet gateway postrouting",

@@ -192,7 +192,7 @@ class Gateway:
         Unless it `drops_stray` packets, a router answers a packet of an unknown connection with a reset.
         """
         rules = (ROOT / FIREWALL).read_text().replace(PUBLIC, OUTSIDE)
-        stray = [] if drops_stray else ["flush chain inet gateway input"]
+        stray = [] if drops_stray else [f"flush chain inet gateway {chain}" for chain in ("before_dnat", "input")]
         for router in self.routers:
             router.exec("nft", "\n".join([rules, *stray, *more]))
 
