@@ -2,29 +2,33 @@
 
 A seed gives a spec and a sequence of events for each round. A harmless event must not move the group, and must lose no
 datagram. A fault must interrupt the traffic no longer than docs/concepts.md says. After each event, the routers must
-agree on one owner, and report no problem. Half of the rounds have a route and connection sync: there, all TCP
-connections must survive every event. Half have a virtual MAC, and a client that ignores announcements. Run it as root,
-on an otherwise idle machine.
+agree on one owner, and report no problem. Three of four rounds have a route and connection sync. There, TCP
+connections must survive every event: old ones, those that are opened during it, and those to a pod on each router. Half
+have a virtual MAC, and a client that ignores announcements. Run it as root, on an otherwise idle machine.
 """
 
 from __future__ import annotations
 
 import argparse
 import collections
+import contextlib
 import dataclasses
 import os
 import random
 import signal
+import socket
 import sys
 import tempfile
+import threading
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
 
-from edge.support.gateway import ANSWER_S, SERVER, Gateway, gateway
+from edge.support.gateway import ANSWER_S, SERVER, Gateway, gateway, pair, talk
 from edge.support.lan import Router
 from edge.support.waiting import wait
+from testbed import netns
 from testbed.programs import packages
 from vyos_agent.edge.followers.lan import TEACH_S
 from vyos_cluster.lab.traffic import Connections
@@ -42,16 +46,46 @@ REPORT_S = 45
 """The time until a member has checked again who answers for the addresses (edge/lan/prober.py)."""
 FAR, CONNECTIONS = "198.51.100.1", 200
 """A server that only a route of the group leads to, and the number of connections to it."""
+OPEN_S = 0.05
+"""The time between two connections that are opened during an event."""
+POD = "10.244.0.5"
+"""On each router. The client reaches it by DNAT, at an address in 10.96.0.0/24 that leads to that router."""
 VRID, MAC = 51, "00:00:5e:00:01:33"
 FIREWALL = """flush ruleset
 table inet firewall {
   chain input { type filter hook input priority 0; policy drop; ct state established,related accept; iif lo accept
     meta l4proto { tcp, udp } th dport { 694, 695 } accept; meta l4proto { icmp, icmpv6, igmp } accept; }
   chain forward { type filter hook forward priority 0; ct state established accept; tcp flags != syn drop; }
+  chain prerouting { type nat hook prerouting priority -100; ip daddr 10.96.0.0/24 dnat ip to 10.244.0.5; }
   chain postrouting { type nat hook postrouting priority 100
-    ip daddr 198.51.100.1 snat ip to 192.168.1.1 fully-random; ip daddr != 192.168.1.50 masquerade random; }
+    ip daddr 198.51.100.1 meta l4proto tcp snat ip to 192.168.1.1:PORTS fully-random
+    ip daddr != { 192.168.1.50, 10.244.0.5 } masquerade random; }
 }
 """
+
+
+class Pod:
+    """A network namespace behind one router, and the client's connections to it."""
+
+    def __init__(self, routers: Gateway, router: Router, place: str) -> None:
+        self.place, self._routers, self._next_hop = place, routers, routers.own_address(router)[:-3]
+        self._service, self._port = f"10.96.0.{routers.routers.index(router) + 1}", 8000
+        self.connections: list[tuple[socket.socket, socket.socket]] = []
+        router.ip("link", "add", "cni0", "up", "type", "veth", "peer", "name", "eth0", "netns", place)
+        router.ip("address", "add", "10.244.0.1/24", "dev", "cni0")
+        for command in ("link set eth0 up", f"address add {POD}/24 dev eth0", "route add default via 10.244.0.1"):
+            netns.ip(*command.split(), netns=place)
+        routers.client.ip("route", "add", self._service, "via", self._next_hop)
+
+    def check(self) -> None:
+        """Use the connections, and open one more. Raises AssertionError."""
+        routers, self._port = self._routers, self._port + 1
+        routers.client.ip("neighbor", "flush", "to", self._next_hop)  # nobody announces a router's own address
+        try:
+            talk(*self.connections)
+            self.connections.append(pair(routers, routers.client, self, (self._service, self._port), (POD, self._port)))
+        except OSError as error:
+            raise AssertionError(f"a connection to {self._service}: {error}") from None
 
 
 class Round:
@@ -62,6 +96,9 @@ class Round:
         self.owner = self.standby = routers.routers[0]
         self.timeline: list[str] = []
         self.connections: Connections | None = None
+        self.pods: dict[str, Pod] = {}
+        self.uncopied_s = (0.0, 0.0)
+        """From when to when new connections may be lost in this event (docs/connection-sync.md)."""
 
     @property
     def keepalive_s(self) -> float:
@@ -79,6 +116,19 @@ class Round:
     def device(self, link: str) -> str:
         """Return the interface that has the shared address of a link."""
         return f"{link}v{VRID}v4" if "virtualMAC" in self.gateway.spec["groups"][0] else link
+
+    def firewall(self, router: Router) -> str:
+        """Return a router's rules. Each has its own NAT ports, so that two owners never choose the same."""
+        first = 10_000 * (1 + self.gateway.routers.index(router))
+        return FIREWALL.replace("PORTS", f"{first}-{first + 9_999}")
+
+    def stops_copying(self, for_s: float = 0.0) -> None:
+        """Record that the owner ceases to copy now, and may go on forwarding for some time."""
+        self.uncopied_s = time.monotonic() - MOMENT_S, time.monotonic() + MOMENT_S + for_s
+
+    def forgets_connections(self, router: Router) -> None:
+        if router.name in self.pods:
+            self.pods[router.name].connections.clear()
 
     def anyone(self) -> Router:
         return self.rng.choice(self.gateway.routers)
@@ -106,7 +156,8 @@ class Round:
     def power_cycle(self, router: Router, least: float = 0.0) -> None:
         self.note(f"{router.name} loses power")
         self.gateway.power_off(router)
-        router.exec("nft", FIREWALL)
+        self.forgets_connections(router)
+        router.exec("nft", self.firewall(router))
         self.pause(least)
         self.port(router, "forwarding", 0, 1)
         self.gateway.start(router)
@@ -178,7 +229,7 @@ def spec_edited(r: Round) -> None:
 def firewall_reloaded(r: Round) -> None:
     router = r.anyone()
     saved = f"flush ruleset\n{router.exec('nft', 'list', 'ruleset')}"
-    rules = r.rng.choice((FIREWALL, saved))
+    rules = r.rng.choice((r.firewall(router), saved))
     r.note(f"{router.name} loads {'a saved copy of its ruleset' if rules is saved else 'its own rules'}")
     router.exec("nft", rules)
 
@@ -228,6 +279,7 @@ def sync_process_disturbed(r: Round) -> None:
 @event(harmless=True)
 def standby_forgets_connections(r: Round) -> None:
     r.standby.exec("conntrack", "-F")
+    r.forgets_connections(r.standby)
 
 
 @event(harmless=True)
@@ -240,6 +292,7 @@ def routes_flushed(r: Round) -> None:
 
 @event(harmless=False)
 def owner_powered_off(r: Round) -> float:
+    r.stops_copying()
     r.power_cycle(r.owner, least=1.2)
     return r.takeover_s
 
@@ -254,6 +307,7 @@ def owner_crashed(r: Round) -> float:
 
 @event(harmless=False)
 def owner_killed_with_guardian(r: Round) -> float:
+    r.stops_copying(r.takeover_s + r.keepalive_s)
     r.owner.end(signal.SIGKILL)
     r.pause()
     r.gateway.start(r.owner)
@@ -270,6 +324,7 @@ def owner_hangs(r: Round) -> float:
 
 @event(harmless=False)
 def owner_unplugged(r: Round) -> float:
+    r.stops_copying()
     r.replug(r.owner, r.rng.choice((0, 1)), least=1.2)
     return r.takeover_s
 
@@ -284,6 +339,23 @@ def owner_cannot_send(r: Round) -> float:
 def standby_cannot_hear(r: Round) -> float:
     r.drop_heartbeats(r.standby, "input")
     return 2 * r.keepalive_s
+
+
+@event(harmless=False)
+def standby_isolated(r: Round) -> float:
+    """Without a quorum it claims the group, with no clients, and its higher epoch wins when the partition heals."""
+    r.port(r.standby, "blocked", 0, 1)
+    r.pause(1.5, 2.5)
+    r.port(r.standby, "forwarding", 1, 0)
+    return 2 * r.keepalive_s
+
+
+@event(harmless=False)
+def route_replaced(r: Round) -> None:
+    if r.connections is not None:
+        r.owner.ip("route", "replace", "blackhole", FAR, "protocol", "dhcp")
+        wait(lambda: r.owner.state() == "Standby", "the move", REPORT_S)
+        r.owner.ip("route", "del", "blackhole", FAR, "protocol", "dhcp")
 
 
 @event(harmless=False)
@@ -329,8 +401,26 @@ def _spec(rng: random.Random, routers: int) -> dict[str, Any]:
     spec |= {"interfaces": rng.choice((["eth0"], ["eth0", "eth1"]))}
     own = [{"node": f"r{n}", "interface": "eth0", "address": f"fd00::1{n}"} for n in range(1, routers + 1)]
     spec |= rng.choice(({}, {}, {"unicast": True}, {"unicastAddresses": own}, {"mcastGroup": "ff05::4:2"}))
-    group = rng.choice(({}, {"connectionSync": {}, "routes": [{"to": FAR, "via": SERVER}]}))
+    group = {"connectionSync": {}, "routes": [{"to": FAR, "via": SERVER}]} if rng.random() < 0.75 else {}
     return spec | {"group": group | rng.choice(({}, {"virtualMAC": {"vrid": VRID}}))}
+
+
+@contextlib.contextmanager
+def _opening(connections: Connections | None) -> Iterator[None]:
+    """Open connections steadily during a `with` block."""
+    ended = threading.Event()
+
+    def run() -> None:
+        while connections is not None and not ended.wait(OPEN_S):
+            connections.open(1)
+
+    thread = threading.Thread(target=run)
+    thread.start()
+    try:
+        yield
+    finally:
+        ended.set()
+        thread.join()
 
 
 def _suffer(r: Round, name: str) -> None:
@@ -340,8 +430,10 @@ def _suffer(r: Round, name: str) -> None:
     r.standby = r.rng.choice([router for router in routers.routers if router is not r.owner])
     r.note(f"{name}; the owner is {r.owner.name}, the chosen standby {r.standby.name}")
     begun_s, before = time.monotonic(), routers.lan.watcher.changes()
-    bound_s = found.cause(r) or 0.0
-    routers.settle(timeout_s=2 * r.takeover_s + SLACK_S)
+    new = r.connections and routers.connect(0, FAR, 7000 + len(r.timeline))
+    with _opening(new):
+        bound_s = found.cause(r) or 0.0
+        routers.settle(timeout_s=2 * r.takeover_s + SLACK_S)
     wait(lambda: all(_is_well(router) for router in routers.routers), "reports without problems", REPORT_S)
     time.sleep(ANSWER_S + r.rng.uniform(0, 2 * r.keepalive_s))
     routers.settle(timeout_s=SLACK_S)
@@ -352,6 +444,12 @@ def _suffer(r: Round, name: str) -> None:
     if r.connections is not None:
         survival = r.connections.check()
         assert not survival.lost_s, survival
+    if new is not None:
+        with contextlib.closing(new):
+            lost_s = [at_s for at_s in new.check().lost_s if not r.uncopied_s[0] <= at_s <= r.uncopied_s[1]]
+        assert not lost_s, f"connections are lost that were opened after {[round(s - begun_s, 2) for s in lost_s]} s"
+    for pod in r.pods.values():
+        pod.check()
 
 
 def _is_well(router: Router) -> bool:
@@ -362,17 +460,21 @@ def _is_well(router: Router) -> bool:
     return not router.deviations() and all(ready)
 
 
-def _round(seed: str, end_s: float, drawn: collections.Counter[str]) -> bool:
+def _round(seed: str, events: list[str], end_s: float, drawn: collections.Counter[str]) -> bool:
     """Run the events of one seed, and print a timeline if one fails. Returns whether none did."""
     rng = random.Random(seed)
     names = ("r1", "r2", "r3")[: rng.choice((2, 2, 3))]
     spec = _spec(rng, len(names))
     print(f"chaos: round {seed}: {len(names)} routers, {spec}", flush=True)
-    with tempfile.TemporaryDirectory() as directory, gateway(Path(directory), names, **spec) as routers:
+    with (
+        tempfile.TemporaryDirectory() as directory,
+        gateway(Path(directory), names, **spec) as routers,
+        netns.named(*(f"{router.place}-pod" for router in routers.routers)) as places,
+    ):
         r = Round(routers, rng)
         try:
             for router in routers.routers:
-                router.exec("nft", FIREWALL)
+                router.exec("nft", r.firewall(router))
             if "virtualMAC" in routers.spec["groups"][0]:
                 routers.pin_neighbors(MAC)
             routers.start_all()
@@ -380,7 +482,12 @@ def _round(seed: str, end_s: float, drawn: collections.Counter[str]) -> bool:
             if "connectionSync" in routers.spec["groups"][0]:
                 routers.server.ip("address", "add", FAR, "dev", "lo")
                 r.connections = routers.connect(CONNECTIONS, FAR)
-            for name in rng.choices(list(EVENTS), k=EVENTS_PER_ROUND):
+                for router, place in zip(routers.routers, places, strict=True):
+                    # It stands for the router's own default route. With none, a client's SYN would be rejected.
+                    router.ip("route", "add", "blackhole", "198.51.100.0/24")
+                    r.pods[router.name] = Pod(routers, router, place)
+                    r.pods[router.name].check()
+            for name in rng.choices(events, k=EVENTS_PER_ROUND):
                 if time.monotonic() < end_s:
                     drawn[name] += 1
                     _suffer(r, name)
@@ -397,13 +504,15 @@ def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--minutes", type=float, default=10)
     parser.add_argument("--seed", type=int, default=random.randrange(10**6), help="of the first round; then the next")
+    # Only a partition tests the merge of two owners' connections, so it is drawn twice as often.
+    parser.add_argument("--events", nargs="+", choices=EVENTS, default=[*EVENTS, "standby_isolated"], metavar="NAME")
     arguments = parser.parse_args()
     packages.install(["conntrack", "nftables"])
     end_s, seed = time.monotonic() + 60 * arguments.minutes, arguments.seed
     drawn: collections.Counter[str] = collections.Counter()
     failed: list[int] = []
     while time.monotonic() < end_s:
-        failed += [] if _round(str(seed), end_s, drawn) else [seed]
+        failed += [] if _round(str(seed), arguments.events, end_s, drawn) else [seed]
         seed += 1
     for name, found in EVENTS.items():
         print(f"{drawn[name]:5}  {'harmless' if found.harmless else 'fault':9} {name.replace('_', ' ')}")

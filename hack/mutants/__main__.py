@@ -21,6 +21,7 @@ import time
 from collections.abc import Sequence
 
 from hack.mutants.belief import BELIEF
+from hack.mutants.connections import CONNECTIONS
 from hack.mutants.first_use import FIRST_USE
 from hack.mutants.frame import FRAME
 from hack.mutants.guardian import GUARDIAN
@@ -32,17 +33,17 @@ from hack.mutants.skew import SKEW
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 PACKAGES = (ROOT / "node-agent/src/vyos_agent", ROOT / "crds/src/vyos_api")
-PATTERNS = (("core/**/*.py", "guardian/*.py", "kube_sync/witness.py"), ("lease_timing.py",))
+PATTERNS = (("core/**/*.py", "connections/*.py", "guardian/*.py", "kube_sync/witness.py"), ("lease_timing.py",))
 CORE = {
     str(path.relative_to(package.parent)): path.read_text()
     for package, patterns in zip(PACKAGES, PATTERNS, strict=True)
     for pattern in patterns
     for path in sorted(package.glob(pattern))
 }
-"""Source texts of the core's modules, the guardian's, the witness's and the lease arithmetic, by path."""
+"""Source texts of the core, the sync process, the guardian, the witness and the lease arithmetic, by path."""
 KEPT_MIN, SIMULATED_MIN = 30, 20
 LIMIT_S = 300
-MUTANTS: tuple[Mutant, ...] = (*FRAME, *LEASE, *BELIEF, *MOVES, *SKEW, *QUORUM, *FIRST_USE, *GUARDIAN)
+MUTANTS: tuple[Mutant, ...] = (*FRAME, *LEASE, *BELIEF, *MOVES, *SKEW, *QUORUM, *FIRST_USE, *GUARDIAN, *CONNECTIONS)
 
 
 def main(argv: Sequence[str]) -> int:

@@ -13,7 +13,7 @@ BOOT_S = 900
 EXEC_S = 200
 """Timeout for a command in a machine."""
 DATA = "/data"
-_MEMORY_MIB = 512
+_MEMORY_MIB = 1024
 _BOOT_ID = "/proc/sys/kernel/random/boot_id"
 
 

@@ -23,6 +23,7 @@ _PACKAGES = [
     # The shell of BusyBox would run its own `ip` and `setpriv`, which lack options
     *("linux-image-cloud-amd64", "busybox-static", "dash", "kmod", "qemu-guest-agent", "socat", "util-linux"),
     *("python3-minimal", f"lib{environment.VERSION}-stdlib", "iproute2", "nftables", "base-passwd", "ca-certificates"),
+    "conntrack",
 ]
 # Not needed, and more than half of the size
 _UNUSED = [
@@ -30,20 +31,11 @@ _UNUSED = [
     *("usr/lib/x86_64-linux-gnu/gconv", "usr/lib/x86_64-linux-gnu/libperl*"),
 ]
 _MODULES = [
-    "virtio_pci",
-    "virtio_blk",
-    "virtio_console",
-    "virtio_net",
-    "ext4",
-    "bonding",
-    "8021q",
-    "macvlan",
-    "bridge",
-    "vrf",
-    "nf_tables",
+    *("virtio_pci", "virtio_blk", "virtio_console", "virtio_net", "ext4"),
+    *("bonding", "8021q", "macvlan", "bridge", "vrf", "veth", "tun"),
+    *("nf_tables", "nft_ct", "nft_nat", "nft_chain_nat", "nft_fib_inet", "nft_flow_offload", "nf_flow_table_inet"),
+    *("nf_conntrack_netlink", "nf_nat_ftp", "nft_objref", "nft_masq"),
 ]
-# Large packages that only kube-sync needs
-_KUBE_SYNC = ["cryptography", "lightkube", "pydantic", "pydantic_core", "yaml"]
 _LOCK = REPO / "requirements/agent.lock"
 # newc is the only format that the kernel reads
 _PACK = 'chroot "$1" /usr/bin/busybox sh -c "busybox find . | busybox cpio -o -H newc" >"$2"'
@@ -115,8 +107,6 @@ def _build_ramdisk(folder: Path) -> None:
     environment.create(root, "/usr/bin/python3", platform.machine(), _LOCK)
     environment.add_project(project, next(folder.glob("*.whl")))
     shutil.copytree(project, root, dirs_exist_ok=True)
-    for package in _KUBE_SYNC:
-        shutil.rmtree(root / f"opt/venv/lib/{environment.VERSION}/site-packages" / package)
     run("sh", "-euc", _PACK, "sh", str(root), str(folder / "initrd"))
     shutil.rmtree(root)
     shutil.rmtree(project)

@@ -177,6 +177,21 @@ ADVICE = [
         "    - {name: h, primary: node1, secondaries: [node2], services: [192.168.0.124/24], connectionSync: {}}\n",
         ".*groups.1..connectionSync: connections of 192.168.0.0/24 belong to group g",
     ),
+    (
+        AdviceRule.SYNC_NETWORKS,
+        CLEAN + "    - {name: h, primary: node3, secondaries: [node4], services: [10.0.0.1/29], connectionSync: {}}\n",
+        ".*groups.1..connectionSync: .*10.0.0.0/29",
+    ),
+    *(
+        (
+            AdviceRule.SPLIT_GATEWAY,
+            CLEAN
+            + "    - {name: lan, primary: node3, secondaries: [node4], services: [10.0.0.1/24], connectionSync: {}}\n"
+            f"    - {{name: wan, primary: node3, secondaries: [node4], services: [203.0.113.2/24]{sync}}}\n",
+            f".*groups.{index}..connectionSync: ",
+        )
+        for index, sync in ((1, ""), (2, ", connectionSync: {}"))
+    ),
     (AdviceRule.SINGLE_MONITOR, monitored("10.0.0.1"), "19:7: .*spec.groups.0..monitors: 10.0.0.1 alone decides"),
     (
         AdviceRule.PROMISE,

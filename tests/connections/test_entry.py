@@ -7,10 +7,11 @@ import ipaddress
 import socket
 
 import pytest
-from hypothesis import given
+from hypothesis import example, given
 from hypothesis import strategies as st
 from pyroute2.netlink.nfnetlink.nfctsocket import NFCTAttrTuple, nfct_msg
 
+from connections.record import load
 from vyos_agent.connections import entry, host
 from vyos_agent.connections.classifier import Classifier
 from vyos_agent.connections.entry import Entry, Malformed
@@ -20,13 +21,17 @@ from vyos_api.sync_protocol import ClusterOrder, GroupOrder, Orders
 CLIENT, SERVER, PUBLIC, OWN, PEER = "10.0.1.100", "198.51.100.1", "203.0.113.2", "10.0.1.11", "10.0.1.12"
 
 
-def message(kind: int = entry.NEW) -> bytes:
+def message() -> bytes:
     """Return an event of a translated TCP connection, as pyroute2 encodes it."""
     original = NFCTAttrTuple(saddr=CLIENT, daddr=SERVER, proto=6, sport=40_000, dport=443)
     reply = NFCTAttrTuple(saddr=SERVER, daddr=PUBLIC, proto=6, sport=443, dport=50_000)
     attributes = [("CTA_TUPLE_ORIG", {"attrs": original.attrs()}), ("CTA_TUPLE_REPLY", {"attrs": reply.attrs()})]
     return encode(
-        nfct_msg(), kind, 0, {"nfgen_family": socket.AF_INET}, [*attributes, ("CTA_STATUS", 30), ("CTA_TIMEOUT", 60)]
+        nfct_msg(),
+        entry.NEW,
+        0,
+        {"nfgen_family": socket.AF_INET},
+        [*attributes, ("CTA_STATUS", 30), ("CTA_TIMEOUT", 60)],
     )
 
 
@@ -44,27 +49,50 @@ def test_copy_has_the_reply_from_before_the_translation_with_the_translated_port
     assert created.get_attr("CTA_TIMEOUT") > 60 + 2 * entry.PASS_S
 
 
+MESSAGES = [m for flow in load().values() for m in entry.split(flow.events + flow.dump + flow.deletions)]
+
+
+def test_recorded_entries_are_read_as_pyroute2_reads_them() -> None:
+    for recorded in MESSAGES:
+        ours, theirs = Entry(recorded), decoded(recorded)
+        tuples = [
+            NFCTAttrTuple.from_netlink(recorded[16], theirs.get_attr(f"CTA_TUPLE_{d}")) for d in ("ORIG", "REPLY")
+        ]
+        assert [str(ipaddress.ip_address(end)) for end in ours.ends] == [a for t in tuples for a in (t.saddr, t.daddr)]
+        assert ours.protocol == tuples[0].proto
+
+
+def test_no_entry_that_packets_have_made_looks_like_an_unused_copy() -> None:
+    defaults_s = {(17, False): 30, (17, True): 120, (1, False): 30, (58, False): 30}
+    assert [
+        kind
+        for kind, flow in load().items()
+        for local in entry.usable(entry.split(flow.dump))
+        if local.is_unused_copy(defaults_s)
+    ] == []
+
+
 @given(
-    st.sampled_from([entry.NEW, entry.DELETE]),
-    st.lists(st.tuples(st.integers(0, 139), st.integers(0, 255)), max_size=4),
-    st.integers(0, 140),
+    st.sampled_from(MESSAGES),
+    st.lists(st.tuples(st.integers(4, 300), st.integers(0, 8), st.binary(max_size=8))),
+    st.integers(5, 100),
 )
-def test_damaged_entry_is_refused_or_has_a_tuple_in_every_request(
-    kind: int, damage: list[tuple[int, int]], length: int
+@example(entry.HEADER.pack(20, entry.DELETE, 0, 0, 0) + b"\2\0\0\0", [], 5)
+def test_damaged_entry_is_rejected_or_has_a_tuple_in_every_request(
+    recorded: bytes, damage: list[tuple[int, int, bytes]], words: int
 ) -> None:
     """A deletion without a tuple would empty the table."""
-    data = bytearray(message(kind))
-    for at, value in damage:
-        data[at] = value
-    if not damage:
-        data[:] = length.to_bytes(4, "little") + data[4:length]
+    data = bytearray(recorded)
+    for at, length, replacement in damage:
+        data[at : at + length] = replacement
+    length = 4 * min(words, len(data) // 4)
     with contextlib.suppress(Malformed):
-        for each in entry.split(bytes(data)):
-            found = Entry(each)
-            entry.ends(each)
-            assert int.from_bytes(found.deletion(1)[22:24], "little") & 0x3FFF == 1
-            if found.change >= 0:
-                assert found.update(1) + found.replacement(1)
+        for damaged in map(Entry, entry.split(length.to_bytes(4, "little") + data[4:length])):
+            requests = damaged.deletion(1)
+            if damaged.change >= 0:
+                requests += damaged.update(1) + damaged.replacement(1)
+                assert not (damaged.is_unused_copy({}) and damaged.checks_windows)
+            assert all(int.from_bytes(request[22:24], "little") & 0x3FFF in (1, 2) for request in entry.split(requests))
 
 
 GROUPS = (
@@ -76,30 +104,27 @@ CLASSIFIER = Classifier(Orders((OWN,), (ClusterOrder("c", "r1", 694, (), (PEER,)
 
 @pytest.mark.rule("SYNC-6")
 @pytest.mark.parametrize(
-    ("ends", "group", "masqueraded"),
+    ("ends", "group"),
     [
-        pytest.param((OWN, SERVER, SERVER, PUBLIC), None, None, id="begins here"),
-        pytest.param((PEER, SERVER, SERVER, PUBLIC), None, None, id="begins on a peer"),
-        pytest.param((SERVER, PUBLIC, PUBLIC, SERVER), None, None, id="ends at a shared address"),
-        pytest.param((CLIENT, SERVER, SERVER, OWN), None, "first", id="masqueraded"),
-        pytest.param(("10.244.0.5", CLIENT, CLIENT, OWN), None, None, id="masqueraded pod"),
-        pytest.param((CLIENT, "10.0.1.1", "10.244.0.5", OWN), None, None, id="Service"),
-        pytest.param((CLIENT, SERVER, SERVER, "203.0.113.3"), "second", None, id="source NAT"),
-        pytest.param((SERVER, "203.0.113.3", CLIENT, SERVER), "second", None, id="port forward"),
-        pytest.param((CLIENT, "203.0.113.3", "10.0.2.5", "10.0.1.1"), "first", None, id="source NAT first"),
-        pytest.param((CLIENT, SERVER, SERVER, CLIENT), "first", None, id="equal prefixes"),
-        pytest.param(("10.0.2.5", CLIENT, CLIENT, "10.0.2.5"), "second", None, id="longest prefix of the source"),
-        pytest.param((SERVER, "10.0.2.5", "10.0.2.5", SERVER), "second", None, id="destination"),
-        pytest.param(("2001:db8::5", "2001:db9::1", "2001:db9::1", "2001:db8::5"), "first", None, id="IPv6"),
-        pytest.param((SERVER, "192.0.2.1", "192.0.2.1", SERVER), None, None, id="other networks"),
+        pytest.param((OWN, SERVER, SERVER, PUBLIC), None, id="begins here"),
+        pytest.param((PEER, SERVER, SERVER, PUBLIC), None, id="begins on a peer"),
+        pytest.param((SERVER, PUBLIC, PUBLIC, SERVER), None, id="ends at a shared address"),
+        pytest.param((CLIENT, SERVER, SERVER, OWN), None, id="masqueraded"),
+        pytest.param(("10.244.0.5", CLIENT, CLIENT, OWN), None, id="masqueraded pod"),
+        pytest.param((CLIENT, "10.0.1.1", "10.244.0.5", OWN), None, id="Service"),
+        pytest.param((CLIENT, SERVER, SERVER, "203.0.113.3"), "second", id="source NAT"),
+        pytest.param((SERVER, "203.0.113.3", CLIENT, SERVER), "second", id="port forward"),
+        pytest.param((CLIENT, "203.0.113.3", "10.0.2.5", "10.0.1.1"), "first", id="source NAT first"),
+        pytest.param((CLIENT, SERVER, SERVER, CLIENT), "first", id="equal prefixes"),
+        pytest.param(("10.0.2.5", CLIENT, CLIENT, "10.0.2.5"), "second", id="longest prefix of the source"),
+        pytest.param((SERVER, "10.0.2.5", "10.0.2.5", SERVER), "second", id="destination"),
+        pytest.param(("2001:db8::5", "2001:db9::1", "2001:db9::1", "2001:db8::5"), "first", id="IPv6"),
+        pytest.param((SERVER, "192.0.2.1", "192.0.2.1", SERVER), None, id="other networks"),
     ],
 )
-def test_connection_belongs_to_the_group_of_the_first_matching_rule(
-    ends: tuple[str, ...], group: str | None, masqueraded: str | None
-) -> None:
+def test_connection_belongs_to_the_group_of_the_first_matching_rule(ends: tuple[str, ...], group: str | None) -> None:
     a, b, c, d = (ipaddress.ip_address(text).packed for text in ends)
-    found = CLASSIFIER.group((a, b, c, d)), CLASSIFIER.masqueraded((a, b, c, d))
-    assert found == (group and ("c", group), masqueraded and ("c", masqueraded))
+    assert CLASSIFIER.group((a, b, c, d)) == (group and ("c", group))
 
 
 def test_standby_lacks_only_what_the_owner_has_and_the_group_needs() -> None:

@@ -332,7 +332,7 @@ class ConnectionCounts(Message, frozen=True):
     received: int = 0
     """Changes of connections since the sync process started."""
     refused: int = 0
-    """Those of the received ones that the kernel refused."""
+    """Those of the received ones that could not be used."""
 
 
 class GroupStatus(GroupReport, frozen=True, kw_only=True):

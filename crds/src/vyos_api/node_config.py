@@ -338,6 +338,12 @@ class Group(msgspec.Struct, frozen=True, rename="camel"):
         return bool(self.objects) or any(address.mac for address in self.addresses)
 
 
+def subnets(addresses: Iterable[Address]) -> tuple[str, ...]:
+    """Return the distinct subnets of shared addresses, except link-local ones, such as ("192.0.2.0/24",)."""
+    routable = (f"{a.ip}/{a.prefix}" for a in addresses if not is_link_local(a.ip))
+    return tuple(dict.fromkeys(str(ipaddress.ip_network(text, strict=False)) for text in routable))
+
+
 def object_texts(addresses: Iterable[Address], objects: Iterable[KernelObject]) -> tuple[str, ...]:
     """Return the virtual MAC addresses, routes and rules of a group, for people."""
     macs = (a.macvlan.text if a.macvlan else f"{MACVLAN_TEXT} {a.mac}" for a in addresses if a.mac)

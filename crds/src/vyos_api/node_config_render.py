@@ -104,9 +104,9 @@ def connection_sync(group: v1alpha1.Group) -> node_config.ConnectionSync | None:
     """Return the connection sync of a group with its defaults, or None if it is off."""
     if group.connection_sync is None:
         return None
-    subnets = (f"{a.ip}/{a.prefix}" for a in group.addresses if not node_config.is_link_local(a.ip))
-    networks = (str(ipaddress.ip_network(text, strict=False)) for text in group.connection_sync.networks or subnets)
-    return node_config.ConnectionSync(tuple(dict.fromkeys(networks)), group.connection_sync.interface)
+    listed = (str(ipaddress.ip_network(text, strict=False)) for text in group.connection_sync.networks or ())
+    networks = tuple(dict.fromkeys(listed)) or node_config.subnets(group.addresses)
+    return node_config.ConnectionSync(networks, group.connection_sync.interface)
 
 
 def _check(check: health_checks.Check) -> node_config.Check:

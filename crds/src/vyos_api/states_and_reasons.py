@@ -98,17 +98,25 @@ class FailoverReason(enum.StrEnum):
     TABLE_TOO_SMALL = "TableTooSmall"
     ENTRIES_REFUSED = "EntriesRefused"
     NOT_IN_SYNC = "NotInSync"
+    ASYMMETRIC_PATH = "AsymmetricPath"
     OWN_ADDRESS = "OwnAddress"
+    NAT_NOT_SYNCED = "NATNotSynced"
+    UNLISTED_NETWORK = "UnlistedNetwork"
     OTHER = "Other"
 
 
 UNFIT = frozenset({FailoverReason.NOT_IN_SYNC, FailoverReason.NOT_FORWARDING, FailoverReason.NO_NAT})
 """A standby with one of these problems does not count as in sync: it lacks the connections, or cannot use them."""
+CONNECTIONS_LOST = "ConnectionsLost"
+"""The reason of an Event, and the state of the deviation that causes one. It says nothing about the next failover."""
 
 
 def connections_outcome(reason: str) -> str:
     """Return what a problem with this FailoverReason means for connections, as the predicate of a sentence."""
-    return "may be failing now" if reason == FailoverReason.OWNER_UNHEALTHY else "would not survive a failover"
+    if reason == CONNECTIONS_LOST:
+        return "may have been lost when two owners met"
+    failing = reason in (FailoverReason.OWNER_UNHEALTHY, FailoverReason.ASYMMETRIC_PATH)
+    return "may be failing now" if failing else "would not survive a failover"
 
 
 class SyncError(enum.StrEnum):
@@ -323,7 +331,7 @@ class DeviationKind(enum.StrEnum):
     ROUTING = "Routing"
     """This member cannot add a route, a rule or a virtual MAC address."""
     CONNECTIONS = "Connections"
-    """Connections would not survive a failover. The state is a FailoverReason."""
+    """Connections would not survive a failover. The state is a FailoverReason, or CONNECTIONS_LOST."""
     FENCE = "Fence"
     """The nftables fence cannot be set up."""
     ANSWER = "Answer"

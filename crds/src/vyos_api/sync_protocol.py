@@ -5,6 +5,8 @@ Both are of the same release. Each message replaces the one before, so a slow re
 
 from __future__ import annotations
 
+import functools
+
 import msgspec
 
 from vyos_api.control_protocol import ConnectionCounts
@@ -12,6 +14,8 @@ from vyos_api.control_protocol import ConnectionCounts
 REPORT_S = 0.5
 """The longest time between two reports. The daemon concludes from their absence that the process hangs."""
 LINE_MAX = 1 << 24
+MERGE_S = 30.0
+"""How long a member that has lost a group may take to pass its entries to the owner (docs/protocol.md [SYNC-11])."""
 
 GroupKey = tuple[str, str]
 """The ID of a cluster in hexadecimal digits, and the name of a group."""
@@ -38,6 +42,16 @@ class GroupOrder(msgspec.Struct, frozen=True):
     epoch: int = 0
     paths: tuple[Path, ...] = ()
     """To the owner, best first."""
+    subnets: tuple[str, ...] = ()
+    """Of the addresses, except link-local ones. They are the default of `networks`."""
+    interfaces: tuple[str, ...] = ()
+    """Those that the addresses name, and their macvlans."""
+    held: tuple[str, ...] = ()
+    """The addresses that this node has now."""
+    has_routes: bool = False
+    """Whether a move changes this node's routes. NAT then goes stale, even if no connection is copied."""
+    merge: int = 0
+    """Identifies a request to pass this node's entries to the owner; 0: there is none."""
 
 
 class ClusterOrder(msgspec.Struct, frozen=True):
@@ -51,17 +65,32 @@ class ClusterOrder(msgspec.Struct, frozen=True):
     peers: tuple[str, ...]
     """The addresses of the other members."""
     groups: tuple[GroupOrder, ...]
+    interfaces: tuple[str, ...] = ()
+    """Those that carry heartbeats."""
 
     def __repr__(self) -> str:
         return f"ClusterOrder({self.id})"
 
 
-class Orders(msgspec.Struct, frozen=True):
+class Orders(msgspec.Struct, frozen=True, dict=True):
     """From the daemon: everything that the sync process must do."""
 
     own: tuple[str, ...]
     """The node's own addresses."""
     clusters: tuple[ClusterOrder, ...]
+
+    @functools.cached_property
+    def groups(self) -> dict[GroupKey, GroupOrder]:
+        """The groups of all clusters."""
+        return {(cluster.id, group.name): group for cluster in self.clusters for group in cluster.groups}
+
+
+class MergeResult(msgspec.Struct, frozen=True):
+    """How the request `GroupOrder.merge` has ended."""
+
+    merge: int = 0
+    problem: str = ""
+    """Why connections may be lost, and the fix; "" if none is."""
 
 
 class GroupState(msgspec.Struct, frozen=True):
@@ -74,9 +103,7 @@ class GroupState(msgspec.Struct, frozen=True):
     problems: dict[str, str] = {}
     """Messages for people, by FailoverReason."""
     counts: ConnectionCounts = ConnectionCounts()
-    masqueraded: int = 0
-    """Of an owner: the connections that are not copied, because they are translated to one of its own addresses."""
-    masquerade_address: str = ""
+    merged: MergeResult = MergeResult()
 
 
 class SyncReport(msgspec.Struct, frozen=True):

@@ -12,6 +12,7 @@ from vyos_api.member_liveness import milliseconds
 from vyos_api.models.status import Deviation, GroupStatus, Status
 from vyos_api.node_config import NodeConfig
 from vyos_api.states_and_reasons import (
+    CONNECTIONS_LOST,
     AcceptedReason,
     ConditionType,
     DeviationKind,
@@ -41,7 +42,6 @@ ACTIONS: dict[str, str] = {
     Reason.SETTLED: EventAction.SETTLEMENT,
 }
 """The `action` of an Event. Its `reason` is the same as in the status and in the agents' logs."""
-CONNECTIONS_LOST = "ConnectionsLost"
 """The reason of a second Event about a new owner that was not in sync."""
 STAYS = (Reason.ADOPTED, Reason.EPOCH_RAISED)
 """Reasons for a new epoch without a new owner, for which there is no Event."""

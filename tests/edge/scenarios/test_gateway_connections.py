@@ -8,7 +8,6 @@ import itertools
 import json
 import os
 import re
-import select
 import signal
 import socket
 import subprocess
@@ -20,12 +19,13 @@ from typing import Any
 import pytest
 from typer.testing import CliRunner
 
-from edge.support.gateway import CLIENT, INSIDE, OUTSIDE, SERVER, Gateway, gateway
+from edge.support.gateway import CLIENT, INSIDE, OUTSIDE, SERVER, Gateway, gateway, pair, talk, tcp
 from edge.support.lan import Router
 from edge.support.waiting import wait
-from testbed import netns
 from testbed.programs import packages
+from vyos_api.sync_protocol import MERGE_S
 from vyos_cluster.__main__ import app
+from vyos_cluster.lab.traffic import Connections
 
 pytestmark = pytest.mark.netns
 
@@ -43,37 +43,6 @@ def started(
         routers.start_all()
         routers.await_copies()
         yield routers
-
-
-def tcp(
-    routers: Gateway, host: Router, family: int = socket.AF_INET, kind: int = socket.SOCK_STREAM, protocol: int = 0
-) -> socket.socket:
-    sock = routers.keep(netns.within(host.place, lambda: socket.socket(family, kind, protocol)))
-    sock.settimeout(10)
-    return sock
-
-
-def pair(
-    routers: Gateway, source: Router, target: Router, to: tuple[str, int], at: tuple[str, int] | None = None
-) -> tuple[socket.socket, socket.socket]:
-    """Return both ends of a new TCP connection. `at`: where the target listens, if not at `to`."""
-    family = socket.AF_INET6 if ":" in to[0] else socket.AF_INET
-    listener, near = tcp(routers, target, family), tcp(routers, source, family)
-    listener.bind(at or to)
-    listener.listen()
-    near.connect(to)
-    far = routers.keep(listener.accept()[0])
-    far.settimeout(10)
-    return near, far
-
-
-def talk(*pairs: tuple[socket.socket, socket.socket]) -> None:
-    """Send in both directions. The end that has accepted the connection sends first."""
-    for near, far in pairs:
-        for sender, receiver in ((far, near), (near, far)):
-            sender.sendall(b"hello")
-            assert select.select([receiver], [], [], 10)[0], f"nothing arrives at {receiver}"
-            assert receiver.recv(5) == b"hello"
 
 
 def entries(router: Router, *match: str) -> list[str]:
@@ -136,6 +105,37 @@ def test_connections_that_are_opened_during_a_planned_move_survive(tmp_path: Pat
         for router, command in itertools.product(routers.routers, ("show status", "watch --once")):
             shown = functools.partial(CliRunner().invoke, app, [*command.split(), "--socket", str(router.socket)])
             wait(lambda: re.search(r"3,0\d\d on r1; r2 is in sync; lag \d+ ms", shown().stdout), command)  # noqa: B023 - it is called here
+
+
+def partition(routers: Gateway) -> Connections:
+    """Isolate the standby until it claims the group, open connections through the owner, and heal the partition."""
+    r2 = routers.routers[1]
+    for link in (0, 1):
+        routers.port(r2, "blocked", link)
+    wait(lambda: r2.state() == "Owner", "two owners")
+    connections = routers.connect(200)
+    for link in (1, 0):
+        routers.port(r2, "forwarding", link)
+    routers.settle(r2)
+    return connections
+
+
+@pytest.mark.rule("SYNC-11")
+def test_connections_that_are_opened_during_a_partition_survive_its_end(tmp_path: Path) -> None:
+    with started(tmp_path, drops_stray=True) as routers:
+        assert partition(routers).check().survived == 200
+        wait(lambda: not any(map(problems, routers.routers)), "reports without problems")
+
+
+@pytest.mark.e2e_long
+def test_merge_that_fails_is_reported_and_does_not_block_the_copy(tmp_path: Path) -> None:
+    with started(tmp_path, drops_stray=True) as routers:
+        r1, r2 = routers.routers
+        r2.exec("nft", f"{RULE} input tcp dport 694 drop")
+        partition(routers)
+        wait(lambda: "ConnectionsLost" in problems(r1), "the report", 2 * MERGE_S)
+        routers.load_firewall()
+        routers.await_copies()
 
 
 STRICT = (

@@ -7,14 +7,14 @@ import os
 import signal
 import socket
 import ssl
-import struct
 import time
 from pathlib import Path
 
 import pytest
 
-from edge.scenarios.test_gateway_connections import entries, pair, problems, started, talk, tcp
-from edge.support.gateway import OUTSIDE, SERVER, Gateway
+from connections.members import record
+from edge.scenarios.test_gateway_connections import entries, problems, started
+from edge.support.gateway import OUTSIDE, SERVER, Gateway, pair, talk, tcp
 from edge.support.lan import Router
 from edge.support.waiting import wait
 from vyos_agent.connections import stream
@@ -111,7 +111,8 @@ def test_standby_says_what_it_lacks(tmp_path: Path) -> None:
         r2.exec("sysctl", "-qw", "net.ipv4.ip_forward=0")
         r2.exec("nft", "delete table inet gateway")
         wait(lambda: problems(r2).keys() == {"NotForwarding", "NoNAT"}, "both reasons", 15)
-        assert r2.cluster()["groups"][0]["inSync"] is False, "another standby must be preferred, and force must fail"
+        # Another standby must be preferred, and force must fail. The flag ends at the owner's next frame ([SYNC-1]).
+        wait(lambda: r2.cluster()["groups"][0]["inSync"] is False, "the end of the flag", 5)
 
 
 def test_nat_of_kubernetes_does_not_replace_that_of_the_gateway(tmp_path: Path) -> None:
@@ -170,10 +171,6 @@ def connect(routers: Gateway, source: Router, key: bytes | None) -> socket.socke
     secured = routers.keep(context.wrap_socket(sock, do_handshake_on_connect=False))
     secured.do_handshake()
     return secured
-
-
-def record(kind: int, body: bytes = b"") -> bytes:
-    return struct.pack("!BI", kind, len(body)) + body
 
 
 def rest(routers: Gateway, source: Router, key: bytes | None, data: bytes) -> bytes:

@@ -15,8 +15,7 @@ from typing import Any
 
 import pytest
 
-from edge.scenarios.test_gateway_connections import pair, talk
-from edge.support.gateway import INSIDE, OUTSIDE, SERVER, Gateway, gateway
+from edge.support.gateway import INSIDE, OUTSIDE, SERVER, Gateway, gateway, pair, talk
 from edge.support.lan import Router
 from edge.support.waiting import wait
 from testbed import netns

@@ -44,6 +44,11 @@ class Closable(Protocol):
     def close(self) -> None: ...
 
 
+class Host(Protocol):
+    place: str
+    """Its network namespace."""
+
+
 T = TypeVar("T", bound=Closable)
 
 
@@ -299,6 +304,37 @@ def gateway(directory: Path, names: tuple[str, ...] = ("r1", "r2"), **spec: Any)
         with contextlib.closing(Gateway(network, names, directory, spec)) as found:
             found.traffic.start()
             yield found
+
+
+def tcp(
+    routers: Gateway, host: Host, family: int = socket.AF_INET, kind: int = socket.SOCK_STREAM, protocol: int = 0
+) -> socket.socket:
+    sock = routers.keep(netns.within(host.place, lambda: socket.socket(family, kind, protocol)))
+    sock.settimeout(10)
+    return sock
+
+
+def pair(
+    routers: Gateway, source: Host, target: Host, to: tuple[str, int], at: tuple[str, int] | None = None
+) -> tuple[socket.socket, socket.socket]:
+    """Return both ends of a new TCP connection. `at`: where the target listens, if not at `to`."""
+    family = socket.AF_INET6 if ":" in to[0] else socket.AF_INET
+    listener, near = tcp(routers, target, family), tcp(routers, source, family)
+    listener.bind(at or to)
+    listener.listen()
+    near.connect(to)
+    far = routers.keep(listener.accept()[0])
+    far.settimeout(10)
+    return near, far
+
+
+def talk(*pairs: tuple[socket.socket, socket.socket]) -> None:
+    """Send in both directions. The end that has accepted the connection sends first."""
+    for near, far in pairs:
+        for sender, receiver in ((far, near), (near, far)):
+            sender.sendall(b"hello")
+            assert select.select([receiver], [], [], 10)[0], f"nothing arrives at {receiver}"
+            assert receiver.recv(5) == b"hello"
 
 
 def _udp_socket() -> socket.socket:

@@ -94,6 +94,11 @@ def test_move_without_a_copy_and_a_dead_sync_process_have_events() -> None:
     assert (events["ConnectionsLost"]["type"], events["SyncNotRunning"]["type"]) == ("Warning", "Warning")
 
 
+def test_failed_merge_has_an_event_and_says_nothing_about_the_next_failover() -> None:
+    conditions, events = planned(("Connections", "", "ConnectionsLost", "cluster", "too late"))
+    assert (events["ConnectionsLost"]["type"], conditions["FailoverReady"]["status"]) == ("Warning", "True")
+
+
 def test_refused_route_names_its_field_and_the_kernels_reason() -> None:
     conditions, events = planned(REFUSED_ROUTE)
     assert conditions["Degraded"]["reason"] == "RoutingFailed"

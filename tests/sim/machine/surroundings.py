@@ -13,7 +13,7 @@ from vyos_agent.edge.state_store import StateStore
 from vyos_agent.edge.transport.endpoints import Endpoints
 from vyos_api.node_config import Address, NodeConfig
 from vyos_api.states_and_reasons import HookEvent
-from vyos_api.sync_protocol import ClusterOrder, GroupKey, GroupOrder, GroupState
+from vyos_api.sync_protocol import ClusterOrder, GroupKey, GroupOrder, GroupState, MergeResult
 
 if typing.TYPE_CHECKING:
     from sim.machine.host import Host
@@ -168,7 +168,11 @@ class SyncProcess:
 
     def _report(self) -> None:
         if (order := self._order) is not None:
-            found = [GroupState((order.id, g.name), g.owner, self._is_copied(g)) for g in order.groups if g.members]
+            found = [
+                GroupState((order.id, g.name), g.owner, self._is_copied(g), merged=MergeResult(g.merge))
+                for g in order.groups
+                if g.members
+            ]
             self.states = {state.key: state for state in found}
             self._report_after(max(COPY_MS, self._host.config.keepalive_ms))
             for listener in tuple(self.listeners):

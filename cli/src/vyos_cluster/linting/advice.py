@@ -13,7 +13,7 @@ from collections.abc import Iterator
 from vyos_api import host_units, lease_timing, limits
 from vyos_api.models import services
 from vyos_api.models.v1alpha1 import Group, Spec
-from vyos_api.node_config import is_link_local
+from vyos_api.node_config import is_link_local, subnets
 from vyos_api.node_config_render import connection_sync
 from vyos_api.schema import durations
 
@@ -21,6 +21,8 @@ LOST_FRAMES = 2
 """A member must not appear dead after this number of lost frames in a row."""
 GAP_FACTOR = 2
 """Minimum ratio of the dead interval to the longest measured gap between heartbeats. Linux-HA advised 1.5 to 2."""
+TRANSIT_ADDRESSES = 8
+"""A subnet of at most this size has room for routers only."""
 CALM_MS = 4_000
 """For how long addresses must stay unchanged before other daemons use them. ntpd waits for 3 s."""
 
@@ -48,6 +50,7 @@ class AdviceRule(enum.StrEnum):
     SAME_NAME = "same-name"
     SECRET_NAMESPACE = "secret-namespace"  # noqa: S105 - a rule's name
     SINGLE_MONITOR = "single-monitor"
+    SPLIT_GATEWAY = "split-gateway"
     SYNC_NETWORKS = "sync-networks"
 
 
@@ -78,6 +81,7 @@ def of_spec(spec: Spec, gap_ms: int | None = None) -> Iterator[Advice]:
         yield from _group(f"spec.groups[{i}]", group)
         yield from _owner_only(f"spec.groups[{i}]", group)
     yield from _sync_networks(spec)
+    yield from _split_gateways(spec)
 
 
 def _family(spec: Spec) -> Iterator[Advice]:
@@ -166,9 +170,9 @@ def _group(at: str, group: Group) -> Iterator[Advice]:
 
 def _owner_only(at: str, group: Group) -> Iterator[Advice]:
     """Advise against monitors and checks that a standby cannot pass, so that it never ranks above the owner."""
-    subnets = [ipaddress.ip_network(f"{a.ip}/{a.prefix}", strict=False) for a in group.addresses]
+    networks = [ipaddress.ip_network(f"{a.ip}/{a.prefix}", strict=False) for a in group.addresses]
     for j, text in enumerate(group.monitors):
-        if any(subnet.num_addresses <= 4 and ipaddress.ip_address(text) in subnet for subnet in subnets):
+        if any(subnet.num_addresses <= 4 and ipaddress.ip_address(text) in subnet for subnet in networks):
             why = f"the subnet of {text} has no room for the members' own addresses, so only the owner can test it"
             yield Advice(f"{at}.monitors[{j}]", AdviceRule.OWNER_ONLY, f"{why}; use a check of the kind link")
     for j, check in enumerate(group.checks):
@@ -187,6 +191,15 @@ def _sync_networks(spec: Spec) -> Iterator[Advice]:
         if any(is_link_local(a.ip) for a in group.addresses) and not any(":" in text for text in sync.networks):
             text = "no IPv6 connection is copied, because a link-local address shows no network; list all in networks"
             yield Advice(at, AdviceRule.SYNC_NETWORKS, text)
+        default = [ipaddress.ip_network(text) for text in sync.networks if sync.networks == subnets(group.addresses)]
+        for version in sorted({network.version for network in default}):
+            of_version = [network for network in default if network.version == version]
+            if all(network.num_addresses <= TRANSIT_ADDRESSES for network in of_version):
+                text = (
+                    f"the default networks ({', '.join(map(str, of_version))}) have no room for clients, so only "
+                    "connections with NAT to a shared address are copied; list the clients in networks"
+                )
+                yield Advice(at, AdviceRule.SYNC_NETWORKS, text)
         if shared := next((network for network in sync.networks if network in taken), None):
             text = (
                 f"connections of {shared} belong to group {taken[shared]}, unless they are translated to an address of "
@@ -194,3 +207,34 @@ def _sync_networks(spec: Spec) -> Iterator[Advice]:
             )
             yield Advice(at, AdviceRule.SYNC_NETWORKS, text)
         taken = dict.fromkeys(sync.networks, group.name) | taken
+
+
+def _split_gateways(spec: Spec) -> Iterator[Advice]:
+    """Advise against a group with connection sync whose traffic may enter or leave by an address of another group."""
+    for i, group in enumerate(spec.groups):
+        if group.connection_sync is None:
+            continue
+        one_sided = len({address.interface or subnets([address]) for address in group.addresses}) == 1
+        for j, other in enumerate(spec.groups):
+            beyond = _on_other_networks(other, group)
+            if other is group or not beyond or set(group.members).isdisjoint(other.members):
+                continue
+            if other.connection_sync is None and (one_sided or other.routes):
+                why = f"group {other.name} has no connectionSync, so no connection with NAT to {beyond[0]} survives"
+            elif other.connection_sync is not None and j < i:
+                why = (
+                    f"while group {other.name} has another owner, requests and replies between their networks pass "
+                    "different routers, and a stateful firewall drops them"
+                )
+            else:
+                continue
+            hint = "put the addresses of all networks that exchange traffic into one group"
+            yield Advice(f"spec.groups[{i}].connectionSync", AdviceRule.SPLIT_GATEWAY, f"{why}; {hint}")
+            break
+
+
+def _on_other_networks(other: Group, group: Group) -> list[str]:
+    """Return the addresses of `other` that have an IP version of `group`, but none of its interfaces and subnets."""
+    interfaces, networks = {a.interface for a in group.addresses} - {None}, set(subnets(group.addresses))
+    routable = (a for a in other.addresses if any((":" in a.ip) == (":" in mine.ip) for mine in group.addresses))
+    return [a.ip for a in routable if a.interface not in interfaces and networks.isdisjoint(subnets([a]))]

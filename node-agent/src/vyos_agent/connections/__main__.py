@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import ipaddress
 import os
 import resource
 import signal
@@ -18,13 +17,16 @@ import msgspec
 from vyos_agent.connections import host
 from vyos_agent.connections.context import Context
 from vyos_agent.connections.listener import Listener
+from vyos_agent.connections.merge import Merges
 from vyos_agent.connections.receiver import Receiver
-from vyos_agent.connections.sender import Sender, Tally
+from vyos_agent.connections.sender import Sender
+from vyos_agent.connections.stale_nat import StaleNat
 from vyos_agent.connections.sweeper import Sweeper
 from vyos_agent.connections.table import Table
+from vyos_agent.connections.writer import Writer
 from vyos_api.control_protocol import ConnectionCounts
 from vyos_api.states_and_reasons import UNFIT, FailoverReason
-from vyos_api.sync_protocol import LINE_MAX, REPORT_S, GroupKey, GroupState, Orders, SyncReport
+from vyos_api.sync_protocol import LINE_MAX, REPORT_S, GroupKey, GroupState, MergeResult, Orders, SyncReport
 
 HEAP_MAX = 160 << 20
 """With more, this process ends. Otherwise the container's memory limit would end the daemon, too."""
@@ -39,19 +41,22 @@ class Sync:
 
     def __init__(self, context: Context) -> None:
         self._context = context
-        self._sender, self._sweeper = Sender(context, self._copy_again), Sweeper(context)
+        self._writer = Writer(context)
+        self._merges = Merges(context, self._writer)
+        self.stale_nat = StaleNat(context, self._merges)
+        self._sender, self._sweeper = Sender(context, self._merges, self._copy_again), Sweeper(context)
         self._listener = Listener(context, self._sender)
         self._receivers: dict[GroupKey, Receiver] = {}
         self._unsupported = host.unsupported(context.table)
-        for work in (self._sweeper.run(), self._sender.run(), self._report()):
+        for work in (self._sweeper.run(), self._sender.run(), self.stale_nat.run(), self._report()):
             context.spawn(work)
 
     def follow(self, orders: Orders) -> None:
         """Apply new orders."""
         context = self._context
         context.follow(orders)
-        self._listener.follow()
-        self._sender.follow()
+        for part in (self._writer, self._merges, self._listener, self._sender, self.stale_nat):
+            part.follow()
         owners = {key: g.owner for key, g in context.groups.items() if g.owner is not None and not context.owns(key)}
         for key, receiver in list(self._receivers.items()):
             if owners.get(key) == receiver.owner:
@@ -59,7 +64,7 @@ class Sync:
             else:
                 self._receivers.pop(key).finish()
         for key in owners.keys() - self._receivers.keys():
-            self._receivers[key] = Receiver(context, self._sweeper, key, owners[key])
+            self._receivers[key] = Receiver(context, self._writer, self._sweeper, self._merges, key)
         context.changed.set()
 
     def _copy_again(self, groups: Iterable[GroupKey | None]) -> None:
@@ -77,6 +82,7 @@ class Sync:
                 review_s = time.monotonic() + REVIEW_S
                 context.settings, self._unsupported = host.Settings(), host.unsupported(context.table)
                 self._listener.follow()
+                self.stale_nat.follow()
             report = SyncReport(tuple(map(self._state, context.groups)), dict(context.errors))
             # This blocks if the daemon hangs. Its groups move then, so the orders are out of date anyway.
             with contextlib.suppress(BrokenPipeError):
@@ -88,24 +94,23 @@ class Sync:
         problems = receiver.problems() if receiver is not None else {}
         if context.owns(key):
             problems |= host.owner_lacks(context.settings.of(context.groups[key]), context.groups[key])
+            problems |= self._sender.uncopied.problems(key)
         if self._unsupported:
             problems[FailoverReason.KERNEL_UNSUPPORTED] = self._unsupported
         if why := self._listener.problems.get(context.clusters[key[0]].port):
             problems[FailoverReason.NOT_RUNNING] = why
-        entries, lag_ms = None if tally is None else max(0, tally.entries), self._sender.lag_ms(key)
+        entries, lag_ms = None if tally is None else max(0, tally), self._sender.lag_ms(key)
         if receiver is not None:
             entries = None if receiver.pong is None else receiver.pong.entries
             lag_ms = None if receiver.lag_s is None else round(receiver.lag_s * 1000)
         counted = {field: context.counters[key, field] for field in ("sent", "received", "refused")}
-        tally = tally if tally is not None and context.owns(key) else Tally()
         return GroupState(
             key,
             context.groups[key].owner,
             in_sync=receiver is not None and UNFIT.isdisjoint(problems),
             problems=problems,
             counts=ConnectionCounts(entries, lag_ms, **counted),
-            masqueraded=max(0, tally.masqueraded),
-            masquerade_address=str(ipaddress.ip_address(tally.address)) if tally.address else "",
+            merged=self._merges.results.get(key, MergeResult()),
         )
 
 
@@ -117,6 +122,7 @@ async def _run() -> None:
         while (line := await reader.readline()).endswith(b"\n"):
             sync.follow(msgspec.json.decode(line, type=Orders))
         await asyncio.sleep(FAREWELL_S)
+        await sync.stale_nat.delete_lost_snat()
         os._exit(0)
 
 

@@ -3,54 +3,59 @@
 from __future__ import annotations
 
 import ipaddress
+from collections.abc import Iterable
 
 from vyos_agent.connections.entry import Ends
 from vyos_api.sync_protocol import GroupKey, Orders
+
+
+class Prefixes:
+    """Networks, each with the first group that lists it."""
+
+    def __init__(self, networks: Iterable[tuple[str, GroupKey]]) -> None:
+        tables: dict[tuple[int, int], dict[int, GroupKey]] = {}
+        for text, key in networks:
+            network = ipaddress.ip_network(text)
+            shift = network.max_prefixlen - network.prefixlen
+            table = tables.setdefault((network.max_prefixlen // 8, shift), {})
+            table.setdefault(int(network.network_address) >> shift, key)
+        self._tables = {size: [(at[1], tables[at]) for at in sorted(tables) if at[0] == size] for size in (4, 16)}
+        """By the length of an address: the number of host bits and the groups of such networks, longest prefix
+        first."""
+
+    def group(self, address: bytes) -> GroupKey | None:
+        """Return the group of the longest prefix that contains a packed address."""
+        number = int.from_bytes(address, "big")
+        for shift, groups in self._tables.get(len(address), ()):
+            if (key := groups.get(number >> shift)) is not None:
+                return key
+        return None
 
 
 class Classifier:
     """The addresses and networks of all groups of this node."""
 
     def __init__(self, orders: Orders) -> None:
-        groups = [((cluster.id, group.name), group) for cluster in orders.clusters for group in cluster.groups]
+        groups = orders.groups.items()
         self.shared = {_packed(text): key for key, group in groups for text in group.addresses}
         """The group of each shared address."""
         self.own = frozenset(map(_packed, orders.own)).difference(self.shared)
         peers = frozenset(_packed(text) for cluster in orders.clusters for text in cluster.peers)
-        self._members = self.own | peers.difference(self.shared)
-        tables: dict[tuple[int, int], dict[int, GroupKey]] = {}
-        for key, group in groups:
-            for network in map(ipaddress.ip_network, group.networks):
-                shift = network.max_prefixlen - network.prefixlen
-                table = tables.setdefault((network.max_prefixlen // 8, shift), {})
-                table.setdefault(int(network.network_address) >> shift, key)
-        self._networks = {size: [(at[1], tables[at]) for at in sorted(tables) if at[0] == size] for size in (4, 16)}
-        """By the length of an address: the number of host bits and the groups of such networks, longest prefix
-        first."""
+        self.members = self.own | peers.difference(self.shared)
+        self.networks = Prefixes((text, key) for key, group in groups for text in group.networks)
+        self.subnets = Prefixes((text, key) for key, group in groups for text in group.subnets)
 
     def group(self, ends: Ends) -> GroupKey | None:
         """Return the group of a connection; None if it has none, or if it could not continue on another member."""
         source, destination, reply_source, reply_destination = ends
-        shared = self.shared
-        if not self._members.isdisjoint(ends) or source in shared or reply_source in shared:
+        shared, of_network = self.shared, self.networks.group
+        if not self.members.isdisjoint(ends) or source in shared or reply_source in shared:
             return None
-        return shared.get(reply_destination) or shared.get(destination) or self._of(source) or self._of(destination)
+        return shared.get(reply_destination) or shared.get(destination) or of_network(source) or of_network(destination)
 
-    def masqueraded(self, ends: Ends) -> GroupKey | None:
-        """Return the group of a connection that is not copied only because its source is translated to this node.
-
-        kube-proxy does that for Services, too, but it also translates their destination.
-        """
-        source, destination, reply_source, reply_destination = ends
-        forwarded = source not in self._members and source not in self.shared
-        return self._of(source) if reply_destination in self.own and forwarded and reply_source == destination else None
-
-    def _of(self, address: bytes) -> GroupKey | None:
-        number = int.from_bytes(address, "big")
-        for shift, groups in self._networks.get(len(address), ()):
-            if (found := groups.get(number >> shift)) is not None:
-                return found
-        return None
+    def has_shared_snat(self, ends: Ends) -> bool:
+        """Return whether a connection has SNAT to a shared address, so that only the owner receives its replies."""
+        return ends[3] in self.shared and ends[3] != ends[0]
 
 
 def _packed(text: str) -> bytes:

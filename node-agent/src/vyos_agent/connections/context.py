@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import collections
+import time
 from collections.abc import Coroutine
 from typing import Any
 
@@ -11,7 +12,12 @@ from vyos_agent.connections import host
 from vyos_agent.connections.classifier import Classifier
 from vyos_agent.connections.table import Table
 from vyos_agent.connections.tls import Credentials
+from vyos_agent.connections.topology import Topology
+from vyos_agent.edge.kernel.netlink_socket import NetlinkSocket
 from vyos_api.sync_protocol import ClusterOrder, GroupKey, GroupOrder, Orders
+
+MOVE_S = 1.0
+"""For how long after a move hosts may still send to the previous owner."""
 
 
 class Context:
@@ -27,7 +33,12 @@ class Context:
         self.redefined: set[GroupKey] = set()
         """Those to which other connections belong than before the latest orders, so that they need a complete copy."""
         self.credentials: dict[str, Credentials] = {}
-        self.classifier = Classifier(Orders((), ()))
+        self.orders = Orders((), ())
+        self.classifier = Classifier(self.orders)
+        self._rtnetlink = NetlinkSocket()
+        self.topology = Topology(self._rtnetlink, self.orders, self.classifier)
+        self.moved_s = 0.0
+        """When the owner of any group last changed, by `time.monotonic`."""
         self.errors: collections.Counter[str] = collections.Counter()
         self.counters: collections.Counter[tuple[GroupKey, str]] = collections.Counter()
         """By group and field of `ConnectionCounts`."""
@@ -38,18 +49,29 @@ class Context:
     def follow(self, orders: Orders) -> None:
         """Replace the orders."""
         before = {key: (group.addresses, group.networks) for key, group in self.groups.items()}
-        self.groups = {(c.id, g.name): g for c in orders.clusters for g in c.groups if g.members}
+        if _ownership(orders) != _ownership(self.orders):
+            self.moved_s = time.monotonic()
+        self.orders, self.groups = orders, {key: group for key, group in orders.groups.items() if group.members}
         self.redefined = {key for key, g in self.groups.items() if before.get(key) != (g.addresses, g.networks)}
         self.clusters = {c.id: c for c in orders.clusters if any(g.members for g in c.groups)}
         known = {each.keys: each for each in self.credentials.values()}
         self.credentials = {i: known.get(c.keys) or Credentials(c.keys) for i, c in self.clusters.items()}
         self.classifier = Classifier(orders)
+        self.topology = Topology(self._rtnetlink, orders, self.classifier)
         self.counters = collections.Counter({key: n for key, n in self.counters.items() if key[0] in self.groups})
 
     def owns(self, key: GroupKey) -> bool:
         """Return whether this node owns a group."""
         return key in self.groups and self.groups[key].owner == self.clusters[key[0]].node
 
+    def was_settled(self, at_s: float) -> bool:
+        """Return whether the last move was over at a time of `time.monotonic`."""
+        return at_s > self.moved_s + MOVE_S
+
     def spawn(self, work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
         """Start a task. An error in it ends the process, and the daemon starts another."""
         return self._tasks.create_task(work)
+
+
+def _ownership(orders: Orders) -> object:
+    return [(group.owner, group.held) for group in orders.groups.values()]

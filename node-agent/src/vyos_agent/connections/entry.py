@@ -6,9 +6,10 @@ linux/netfilter/nfnetlink_conntrack.h and nf_conntrack_common.h.
 
 from __future__ import annotations
 
+import contextlib
 import socket
 import struct
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator, Mapping
 
 HEADER = struct.Struct("=IHHII")
 """struct nlmsghdr: length, type, flags, sequence number, port ID. struct nfgenmsg follows, with the family first."""
@@ -22,6 +23,8 @@ MARGIN_S = 250
 ESTABLISHED_MIN_S = 7_440
 """The least timeout of the copy of an established TCP connection (RFC 5382, REQ-5). That of the original is 300 s for
 as long as data is not acknowledged."""
+OFFLOADED_S = 120
+"""The timeout of an entry in a flowtable, for which Linux 6.1 reports none. It is the default for a UDP stream."""
 
 _ATTRIBUTE = struct.Struct("=HH")
 _START = struct.Struct("=IHH")
@@ -32,8 +35,9 @@ _NAT_DESTINATION, _MASTER, _SEQUENCE_ORIGINAL, _SEQUENCE_REPLY, _ZONE, _LABELS, 
 _UNCHANGED = (_MARK, _HELPER, _SEQUENCE_ORIGINAL, _SEQUENCE_REPLY, _LABELS, _SYNPROXY)
 """Attributes that are copied as they are."""
 _EXPECTED, _SEEN_REPLY, _ASSURED, _CONFIRMED, _SOURCE_NAT, _DESTINATION_NAT = 1, 2, 4, 8, 16, 32
-_TCP, _LIBERAL = 1, 8
-_ESTABLISHED, _FIN_WAIT, _CLOSE_WAIT = 3, 4, 5
+_OFFLOADED = 1 << 14
+_TCP, _LIBERAL, _SEEN_ACK = 1, 8, 32
+_ESTABLISHED, _FIN_WAIT, _CLOSE_WAIT, _TIME_WAIT, _CLOSE = 3, 4, 5, 7, 8
 _TUPLES_AT = HEADER.size + 4
 _ADDRESS_BYTES: dict[int, int] = {socket.AF_INET: 4, socket.AF_INET6: 16}
 _ICMP = (socket.IPPROTO_ICMP, socket.IPPROTO_ICMPV6)
@@ -41,6 +45,8 @@ _WITH_PORTS = (socket.IPPROTO_TCP, socket.IPPROTO_UDP, socket.IPPROTO_GRE, socke
 
 Ends = tuple[bytes, bytes, bytes, bytes]
 """The source and the destination of a connection, and those of its replies."""
+Timeouts = Mapping[tuple[int, bool], int]
+"""The longest timeout in seconds that a packet gives to an entry, by its protocol and whether it is assured."""
 
 
 class Malformed(ValueError):
@@ -55,9 +61,10 @@ def _nested(kind: int, *members: bytes) -> bytes:
     return _attribute(kind | _NESTED, b"".join(members))
 
 
-_WINDOWS_IGNORED = b"".join(_attribute(direction, bytes((_LIBERAL, _LIBERAL))) for direction in (4, 5))
+_WINDOWS_IGNORED = b"".join(_attribute(direction, bytes((_LIBERAL, _LIBERAL | _SEEN_ACK))) for direction in (4, 5))
 _TCP_STATES = [_nested(_PROTOINFO, _nested(_TCP, _attribute(1, bytes([n])), _WINDOWS_IGNORED)) for n in range(256)]
-"""The protocol information of a copy, by TCP state. A copy cannot follow the windows, so it must not check them."""
+"""The protocol information of a copy, by TCP state. A copy cannot follow the windows, so it must not check them.
+IP_CT_TCP_FLAG_MAXACK_SET is cleared, so that it shows whether a packet has passed since."""
 _MASTER_KIND = _ATTRIBUTE.pack(0, _MASTER | _NESTED)[2:]
 _STATUS_HEAD, _TIMEOUT_HEAD = (_ATTRIBUTE.pack(8, kind) for kind in (_STATUS, _TIMEOUT))
 
@@ -92,6 +99,18 @@ def change(message: bytes) -> int:
     return -1 if kind == DELETE else 1 if flags & CREATE else 0
 
 
+def as_dumped(message: bytes) -> bytes:
+    """Return an event, even that of a deletion, as a dump would have listed its entry."""
+    return HEADER.pack(len(message), NEW, 0, 0, 0) + message[HEADER.size :]
+
+
+def usable(messages: Iterable[bytes]) -> Iterator[Entry]:
+    """Decode messages, and skip the malformed ones."""
+    for message in messages:
+        with contextlib.suppress(Malformed):
+            yield Entry(message)
+
+
 def is_deleted_by_program(message: bytes) -> bool:
     """Return whether an event reports that a program such as conntrack has deleted an entry."""
     _, kind, _, _, port = HEADER.unpack_from(message)
@@ -109,31 +128,36 @@ class Entry:
     Each request takes a `number`, which the kernel repeats if it refuses the request.
     """
 
-    __slots__ = ("_attributes", "_family", "change", "key", "original", "reply")
+    __slots__ = ("_attributes", "_family", "change", "ends", "key", "original", "reply")
 
     def __init__(self, message: bytes) -> None:
-        found: dict[int, bytes] = {}
+        attributes: dict[int, bytes] = {}
         at, end = _TUPLES_AT, len(message)
         while at < end:
             length, kind = _ATTRIBUTE.unpack_from(message, at)
             following = at + (length + 3 & ~3)
             if length < 4 or following > end:
                 raise Malformed("the length of an attribute is wrong")
-            found[kind & _TYPE_MASK], at = message[at:following], following
-        self._attributes = found
+            attributes[kind & _TYPE_MASK], at = message[at:following], following
+        self._attributes = attributes
         self._family = message[HEADER.size : _TUPLES_AT]
         self.change = change(message)
-        self.original, self.reply = found.get(_ORIGINAL, b""), found.get(_REPLY, b"")
-        self.key = self.original + found.get(_ZONE, b"")
+        self.original, self.reply = attributes.get(_ORIGINAL, b""), attributes.get(_REPLY, b"")
+        self.key = self.original + attributes.get(_ZONE, b"")
         """What identifies the connection."""
         # A request to delete without a tuple would empty the table.
         least = 28 + 2 * _ADDRESS_BYTES.get(self._family[0], end)
-        complete = self.change < 0 or len(found.get(_STATUS, b"")) == len(found.get(_TIMEOUT, b"")) == 8
-        tuples = self.original + self.reply
-        if not (
-            complete and least <= len(self.original) <= len(self.reply) + 8 and message.startswith(tuples, _TUPLES_AT)
+        if min(len(self.original), len(self.reply)) < least or not message.startswith(
+            self.original + self.reply, _TUPLES_AT
         ):
-            raise Malformed("an entry is incomplete")
+            raise Malformed("an entry lacks a tuple")
+        self.ends = ends(message)
+        if self.change >= 0 and not len(attributes.get(_STATUS, b"")) == len(attributes.get(_TIMEOUT, b"")) == 8:
+            if len(attributes.get(_STATUS, b"")) != 8 or not self._status & _OFFLOADED:
+                raise Malformed("an entry lacks its status or its timeout")
+            attributes[_TIMEOUT] = _TIMEOUT_HEAD + _NUMBER.pack(OFFLOADED_S)
+            if self.protocol == socket.IPPROTO_TCP:  # a FIN or a reset ends the offload
+                attributes.setdefault(_PROTOINFO, _TCP_STATES[_ESTABLISHED])
 
     def follow(self, earlier: Entry) -> None:
         """Take over what only an earlier event of the same connection says, because an update is partial."""
@@ -146,10 +170,37 @@ class Entry:
         return bool(self._status & _SEEN_REPLY)
 
     @property
-    def is_copy(self) -> bool:
-        """Whether this is a TCP connection whose windows are not checked, as in every copy."""
-        info = self._attributes.get(_PROTOINFO, b"")  # the flags of the two directions are at 36 and 44
-        return self._tcp_state is not None and len(info) >= 48 and bool(info[36] & info[44] & _LIBERAL)
+    def hosts(self) -> tuple[bytes, bytes]:
+        """The real addresses of the client and the server."""
+        return self.ends[0], self.ends[2]
+
+    @property
+    def protocol(self) -> int:
+        """The IP protocol number."""
+        return self.original[24 + 2 * _ADDRESS_BYTES[self._family[0]]]
+
+    @property
+    def is_closed(self) -> bool:
+        """Whether this is a TCP connection that has ended."""
+        return self._tcp_state in (_TIME_WAIT, _CLOSE)
+
+    @property
+    def checks_windows(self) -> bool:
+        """Whether this is a TCP connection whose packets are invalid outside of the last seen windows."""
+        return any(not flags & _LIBERAL for flags in self._tcp_flags)
+
+    def is_unused_copy(self, timeouts_s: Timeouts) -> bool:
+        """Return whether this is a copy that no packet has passed since it was written. False if that does not show."""
+        if self._status & _OFFLOADED:
+            return False
+        if tcp_flags := self._tcp_flags:
+            return all(flags & (_LIBERAL | _SEEN_ACK) == _LIBERAL for flags in tcp_flags)
+        longest_s = timeouts_s.get((self.protocol, bool(self._status & _ASSURED)))
+        return longest_s is not None and self._timeout_s > longest_s  # a packet would have removed MARGIN_S
+
+    def is_reverse_of(self, other: Entry) -> bool:
+        """Return whether this entry was created by a reply of another one."""
+        return self.original[4:] == other.reply[4:]
 
     def is_ahead_of(self, other: Entry) -> bool:
         """Return whether this is a later state of the connection than another one."""
@@ -158,9 +209,9 @@ class Entry:
 
     # -- requests
 
-    def lookup(self, number: int) -> bytes:
-        """Encode the request for the local entry of this connection."""
-        return self._request(GET, 0, number, self.key)
+    def lookup(self, number: int, *, by_reply: bool = False) -> bytes:
+        """Encode the request for the local entry that has the original tuple, or the reply tuple, in any direction."""
+        return self._request(GET, 0, number, self._reply_key if by_reply else self.key)
 
     def master_lookup(self, number: int) -> bytes | None:
         """Encode the request for the connection that has expected this one, such as FTP's; None: there is none."""
@@ -168,12 +219,13 @@ class Entry:
         return master and self._request(GET, 0, number, _nested(_ORIGINAL, master[4:]) + zone)
 
     def deletion(self, number: int) -> bytes:
-        """Encode the request that deletes the local entry."""
-        return self._request(DELETE, 0, number, self.key)
+        """Encode the request that deletes the local entry. It names the reply, so it misses one with another NAT."""
+        return self._request(DELETE, 0, number, self._reply_key)
 
     def update(self, number: int) -> bytes:
-        """Encode the request that updates the local entry. It names the reply, so it misses one with another NAT."""
-        return self._request(NEW, 0, number, self._reply_key + self._state(_EXPECTED))
+        """Encode the requests that update the local entry. One fails if that has another NAT or another client."""
+        exists = self._request(NEW, 0, number, self.key)
+        return exists + self._request(NEW, 0, number, self._reply_key + self._state(_EXPECTED))
 
     def creation(self, number: int, *, related: bool = True) -> bytes:
         """Encode the request that creates the entry. `related`: with the connection that has expected it, if any."""
@@ -182,7 +234,7 @@ class Entry:
 
     def replacement(self, number: int) -> bytes:
         """Encode the requests that delete the entries which have one of the two tuples, and then create the entry."""
-        return self.deletion(0) + self._request(DELETE, 0, 0, self._reply_key) + self.creation(number)
+        return self.deletion(0) + self._request(DELETE, 0, 0, self.key) + self.creation(number)
 
     def unrelated_creation(self, number: int) -> bytes:
         """Encode the request that creates the entry although the connection that has expected it is missing."""
@@ -197,6 +249,16 @@ class Entry:
         return int.from_bytes(self._attributes[_STATUS][4:], "big")
 
     @property
+    def _timeout_s(self) -> int:
+        return int.from_bytes(self._attributes[_TIMEOUT][4:], "big")
+
+    @property
+    def _tcp_flags(self) -> tuple[int, ...]:
+        """Those of both directions; none if the message lacks them."""
+        info = self._attributes.get(_PROTOINFO, b"")
+        return (info[36], info[44]) if self._tcp_state is not None and len(info) >= 48 else ()
+
+    @property
     def _tcp_state(self) -> int | None:
         info = self._attributes.get(_PROTOINFO, b"")
         return info[12] if len(info) > 12 and _ATTRIBUTE.unpack_from(info, 4)[1] == _TCP | _NESTED else None
@@ -205,13 +267,12 @@ class Entry:
         return HEADER.pack(_TUPLES_AT + len(body), kind, REQUEST | flags, number, 0) + self._family + body
 
     def _state(self, more_status: int) -> bytes:
-        found, tcp_state = self._attributes, self._tcp_state
-        timeout_s = int.from_bytes(found[_TIMEOUT][4:], "big")
+        attributes, tcp_state, timeout_s = self._attributes, self._tcp_state, self._timeout_s
         if tcp_state in (None, _ESTABLISHED, _FIN_WAIT, _CLOSE_WAIT):  # in other states, no traffic extends it
             timeout_s = min(max(timeout_s + MARGIN_S, ESTABLISHED_MIN_S * (tcp_state == _ESTABLISHED)), 2**31)
         status = self._status & (_SEEN_REPLY | _ASSURED | more_status) | _CONFIRMED
-        info = found.get(_PROTOINFO, b"") if tcp_state is None else _TCP_STATES[tcp_state]
-        rest = [found[kind] for kind in _UNCHANGED if kind in found]
+        info = attributes.get(_PROTOINFO, b"") if tcp_state is None else _TCP_STATES[tcp_state]
+        rest = [attributes[kind] for kind in _UNCHANGED if kind in attributes]
         return b"".join((_STATUS_HEAD, _NUMBER.pack(status), _TIMEOUT_HEAD, _NUMBER.pack(timeout_s), info, *rest))
 
     def _translation(self) -> bytes:
@@ -226,7 +287,7 @@ class Entry:
             return reply
         size = _ADDRESS_BYTES[self._family[0]]
         first, second = slice(12, 12 + size), slice(16 + size, 16 + 2 * size)
-        protocol = original[second.stop + 8]
+        protocol = self.protocol
         one, two = slice(second.stop + 16, second.stop + 18), slice(second.stop + 24, second.stop + 26)
         before = bytearray(reply)
         before[first], before[second] = original[second], original[first]

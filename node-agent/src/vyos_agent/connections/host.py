@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import socket
 from collections.abc import Iterable
 from pathlib import Path
 
@@ -14,6 +15,13 @@ from vyos_api.sync_protocol import GroupOrder
 
 FORWARDING = {4: "net.ipv4.ip_forward", 6: "net.ipv6.conf.all.forwarding"}
 TABLE_MAX, EVENTS = "net.netfilter.nf_conntrack_max", "net.netfilter.nf_conntrack_events"
+TIMEOUTS = {
+    (socket.IPPROTO_UDP, False): ("udp_timeout",),
+    (socket.IPPROTO_UDP, True): ("udp_timeout", "udp_timeout_stream"),
+    (socket.IPPROTO_ICMP, False): ("icmp_timeout",),
+    (socket.IPPROTO_ICMPV6, False): ("icmpv6_timeout",),
+}
+"""The ends of the names of the sysctls for `entry.Timeouts`."""
 
 
 class Host(msgspec.Struct, frozen=True):
@@ -34,12 +42,16 @@ class Settings:
     def __init__(self) -> None:
         self._table_max = _sysctl(TABLE_MAX) or 0
         self._forwards = tuple(v for v, name in FORWARDING.items() if _sysctl(name))
-        self._nat = nat.read()
+        self.nat = nat.read()
+        self.timeouts_s = {
+            kind: max(_sysctl(f"net.netfilter.nf_conntrack_{name}") or 0 for name in names)
+            for kind, names in TIMEOUTS.items()
+        }
 
     def of(self, group: GroupOrder) -> Host:
         """Return those that matter for a group."""
-        snat = {address: self._nat.translates_to(address) for address in group.addresses}
-        return Host(self._table_max, self._forwards, self._nat.enabled, snat)
+        snat = {address: self.nat.translates_to(address) for address in group.addresses}
+        return Host(self._table_max, self._forwards, self.nat.enabled, snat)
 
 
 def unsupported(table: Table) -> str:

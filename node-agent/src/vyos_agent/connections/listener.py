@@ -15,8 +15,15 @@ from vyos_agent.connections.stream import Hello, Kind, Stream
 from vyos_api.states_and_reasons import SyncError
 
 HANDSHAKES_MAX = 64
-"""Connections that have not authenticated yet. A member opens one for each of its 32 groups."""
+"""Connections that have not authenticated yet. A member opens one for each of its 32 groups.
+
+The pods of a member have its address, too. One more connection therefore ends the oldest, if possible a forwarded one.
+"""
 HELLO_MAX = 4096
+BACKLOG = 4096
+"""The default of net.core.somaxconn. If a burst fills the queue, a standby's SYN is dropped."""
+_SAVE_SYN, _SAVED_SYN = 27, 28
+"""Socket options, from linux/tcp.h."""
 
 
 class Listener:
@@ -28,7 +35,8 @@ class Listener:
         self._context = context
         self._sender = sender
         self._sockets: dict[tuple[int, int], socket.socket] = {}
-        self._handshakes = 0
+        self._handshakes: dict[socket.socket, bool] = {}
+        """Oldest first, each with whether it comes straight from a member."""
 
     def follow(self) -> None:
         """Listen on exactly the ports of the orders. Call it again from time to time if there are `problems`."""
@@ -51,23 +59,27 @@ class Listener:
             sock, peer = listening.accept()
         except OSError:  # it was reset already
             return
-        known = any(peer[0].partition("%")[0] in cluster.peers for cluster in self._context.clusters.values())
-        if known and self._handshakes < HANDSHAKES_MAX:
-            self._handshakes += 1
-            self._context.spawn(self._serve(sock))
-        else:
-            self._context.errors[SyncError.BUSY if known else SyncError.STRANGER] += 1
+        if not any(peer[0].partition("%")[0] in cluster.peers for cluster in self._context.clusters.values()):
+            self._context.errors[SyncError.STRANGER] += 1
             sock.close()
+            return
+        self._handshakes[sock] = _is_direct(sock)
+        self._context.spawn(self._serve(sock))
+        if len(self._handshakes) > HANDSHAKES_MAX:
+            evicted = min(self._handshakes, key=self._handshakes.__getitem__)
+            del self._handshakes[evicted]
+            with contextlib.suppress(OSError):
+                evicted.shutdown(socket.SHUT_RDWR)  # its task reads the end, and closes it
 
     async def _serve(self, sock: socket.socket) -> None:
         try:
             async with asyncio.timeout(stream.SILENCE_S):
                 cluster, secured = await self._authenticate(sock)
         except (OSError, EOFError, Malformed):
-            self._context.errors[SyncError.UNAUTHENTICATED] += 1
+            self._context.errors[SyncError.UNAUTHENTICATED if sock in self._handshakes else SyncError.BUSY] += 1
             return
         finally:
-            self._handshakes -= 1
+            self._handshakes.pop(sock, None)
         with contextlib.closing(secured), contextlib.suppress(OSError, EOFError):
             try:
                 kind, body = await secured.receive(stream.SILENCE_S, HELLO_MAX)
@@ -96,6 +108,17 @@ class Listener:
         return cluster, await Stream.secure(sock, self._context.credentials[cluster].server)
 
 
+def _is_direct(sock: socket.socket) -> bool:
+    """Return whether the SYN of an accepted connection was not forwarded. With a SYN cookie, that is not known."""
+    try:
+        return (
+            sock.getsockopt(socket.IPPROTO_TCP, _SAVED_SYN, 512)[8 if sock.family == socket.AF_INET else 7]
+            == stream.HOP_LIMIT
+        )
+    except (OSError, IndexError):
+        return False
+
+
 def _listen(family: int, port: int) -> socket.socket:
     sock = stream.tcp_socket(family)
     try:
@@ -103,7 +126,8 @@ def _listen(family: int, port: int) -> socket.socket:
         if family == socket.AF_INET6:
             sock.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 1)
         sock.bind(("", port))
-        sock.listen(2 * HANDSHAKES_MAX)
+        sock.setsockopt(socket.IPPROTO_TCP, _SAVE_SYN, 1)
+        sock.listen(BACKLOG)
     except OSError:
         sock.close()
         raise

@@ -10,13 +10,15 @@ import os
 import socket
 import ssl
 import time
-from collections.abc import Collection
 
-from vyos_agent.connections import entry, host, stream
+from vyos_agent.connections import host, stream
+from vyos_agent.connections.asymmetry import Asymmetry
 from vyos_agent.connections.context import Context
-from vyos_agent.connections.entry import Entry, Malformed
-from vyos_agent.connections.stream import Hello, Kind, Ping, Pong, Stream
+from vyos_agent.connections.entry import Malformed
+from vyos_agent.connections.merge import Merges
+from vyos_agent.connections.stream import Hello, Kind, Merged, Ping, Pong, Stream
 from vyos_agent.connections.sweeper import Marks, Sweeper
+from vyos_agent.connections.writer import Writer
 from vyos_api.runtime.backoff import Backoff
 from vyos_api.states_and_reasons import FailoverReason, SyncError
 from vyos_api.sync_protocol import GroupKey, Path
@@ -30,19 +32,25 @@ PATIENCE_S, EXPLAIN_AGAIN_S = 2.0, 30.0
 """After how long the reason for failed attempts is reported, and how long it stays. The owner's sync process may still
 be starting, and each new reason is a write to the status."""
 REFUSED_SHARE = 100
-"""A copy is not in sync if the kernel has refused more than one in this many of its entries."""
+"""A copy is not in sync if more than one in this many of its entries could not be used, and more than one in all."""
+CAUSES = {
+    errno.ENOMEM: "its conntrack table is full",
+    errno.EBADMSG: "they cannot be decoded",
+    errno.ENOBUFS: "too many connections pass both routers",
+}
 COPYING = "it is waiting for a complete copy"
 
 
 class Receiver:
     """The copy of one group from one owner. `finish` ends it."""
 
-    def __init__(self, context: Context, sweeper: Sweeper, key: GroupKey, owner: str) -> None:
-        self.owner = owner
+    def __init__(self, context: Context, writer: Writer, sweeper: Sweeper, merges: Merges, key: GroupKey) -> None:
+        self.owner = context.groups[key].owner or ""
         self.pong: Pong | None = None
         """The owner's latest answer."""
         self._context = context
-        self._sweeper = sweeper
+        self._writer, self._sweeper, self._merges = writer, sweeper, merges
+        self._asymmetry = Asymmetry(context, self.owner)
         self._key = key
         self._stream: Stream | None = None
         self._missing = COPYING
@@ -53,7 +61,7 @@ class Receiver:
         self._ping_s: float | None = None
         """When the unanswered PING was sent."""
         self._refused = self._refused_before = self._error = 0
-        """The entries that the kernel has refused since the last BEGIN and, until END, before it; and why."""
+        """The entries that were skipped since the last BEGIN and, until END, before it; and why."""
         self._task = context.spawn(self._run())
 
     @property
@@ -65,25 +73,28 @@ class Receiver:
 
     def problems(self) -> dict[str, str]:
         """Return why this node could not carry the connections, by FailoverReason."""
-        found: dict[str, str] = {}
+        problems: dict[str, str] = {}
         if self.pong is not None:
             group = self._context.groups[self._key]
-            found |= host.compare(self._context.settings.of(group), self.pong.host, group)
+            problems |= host.compare(self._context.settings.of(group), self.pong.host, group)
         if refused := max(self._refused, self._refused_before):
-            why = "its conntrack table is full" if self._error == errno.ENOMEM else os.strerror(self._error)
+            why = CAUSES.get(self._error) or os.strerror(self._error)
             cure = f"compare its table size, firewall and modules for NAT and helpers with those of {self.owner}"
-            found[FailoverReason.ENTRIES_REFUSED] = f"its kernel refuses connections ({why}): {cure}"
-            if refused * REFUSED_SHARE > ((self.pong and self.pong.entries) or 0):
-                found[FailoverReason.NOT_IN_SYNC] = "its kernel refuses too many connections"
+            problems[FailoverReason.ENTRIES_REFUSED] = f"it skips conntrack entries ({why}): {cure}"
+            if refused * REFUSED_SHARE > max(REFUSED_SHARE, (self.pong and self.pong.entries) or 0):
+                problems[FailoverReason.NOT_IN_SYNC] = "it skips too many conntrack entries"
+        if asymmetry := self._asymmetry.problem:
+            problems[FailoverReason.ASYMMETRIC_PATH] = asymmetry
         if self._missing:
-            found[FailoverReason.NOT_IN_SYNC] = self._missing
+            problems[FailoverReason.NOT_IN_SYNC] = self._missing
         elif (self.lag_s or 0) > LAG_MAX_S:
-            found[FailoverReason.NOT_IN_SYNC] = f"its copy is more than {LAG_MAX_S:g} s behind {self.owner}"
-        return found
+            problems[FailoverReason.NOT_IN_SYNC] = f"its copy is more than {LAG_MAX_S:g} s behind {self.owner}"
+        return problems
 
     def follow(self) -> None:
         """Apply new orders with the same owner."""
-        if self._key in self._context.redefined:
+        # Orders can be skipped, so this node may have owned the group since the last ones.
+        if self._key in self._context.redefined or (self._merges.is_due(self._key) and not self._missing):
             self.start_again()
         elif self._stream is not None:
             self._stream.close_unless(self._context.credentials[self._key[0]].trusted)
@@ -130,7 +141,9 @@ class Receiver:
             cure = f"allow TCP port {cluster.port} between the members, unless its sync process is just starting"
             return f"it cannot connect to {self.owner} ({why}): {cure}"
         self._stream, self._ping_s, self._lag_s = secured, None, 0.0
-        secured.send(Kind.HELLO, Hello(group.name, cluster.node, self.owner, group.epoch))
+        secured.send(
+            Kind.HELLO, Hello(group.name, cluster.node, self.owner, group.epoch, self._merges.is_due(self._key))
+        )
         pinging = self._context.spawn(self._ping(secured))
         try:
             await self._receive(secured)
@@ -142,6 +155,7 @@ class Receiver:
         finally:
             self._stream = self.pong = None
             self._cancel_sweep()
+            self._asymmetry.reset()
             pinging.cancel()
             secured.close()
         return f"{self.owner} ends the stream: see its log, and its metric vyos_cluster_connection_sync_errors_total"
@@ -154,57 +168,62 @@ class Receiver:
             await asyncio.sleep(PING_S)
 
     async def _receive(self, secured: Stream) -> None:
-        gap, whole = True, False  # whether changes were missed before the last BEGIN, and whether none was since
+        kind, body = await self._merge(secured)
+        whole = False  # whether no change was missed since the last BEGIN
         while True:
-            kind, body = await secured.receive(stream.SILENCE_S)
             if kind == Kind.ENTRIES:
                 self._write(body)
                 await asyncio.sleep(0)  # `receive` does not wait while records are queued
             elif kind == Kind.PONG and self._ping_s is not None:
                 self.pong, self._lag_s, self._ping_s = stream.decode(body, Pong), time.monotonic() - self._ping_s, None
+                self._asymmetry.check()
             elif kind == Kind.BEGIN and not self._finishing:
                 self._cancel_sweep()
-                self._marks, whole = Marks(thorough=gap), True
+                self._marks, whole = Marks(), True
                 self._refused_before, self._refused = self._refused, 0
                 self._set_missing(self._missing and COPYING)
             elif kind == Kind.END and whole and self._marks is not None:
+                self._writer.retain(self._key, self._marks.has)
                 self._sweeper.request(self._key, self._marks)
-                gap, self._refused_before = False, 0
+                self._refused_before = 0
                 self._set_missing("")
             elif kind == Kind.LOST:
-                gap, whole = True, False
+                whole = False
+                self._asymmetry.reset()
                 self._set_missing(COPYING)
+            kind, body = await secured.receive(stream.SILENCE_S)
+
+    async def _merge(self, secured: Stream) -> tuple[int, bytes]:
+        """Pass this node's entries to the owner if that is due ([SYNC-11]). Returns the last record that was read."""
+        asked = self._merges.is_due(self._key)
+        kind, body = await secured.receive(stream.SILENCE_S)
+        if asked and kind == Kind.MERGE:
+            await self._merges.send(self._key, secured)
+            while kind != Kind.MERGED:
+                kind, body = await secured.receive(stream.SILENCE_S)
+            self._ping_s = None  # the owner has ignored it
+        if asked:
+            self._merges.finish(self._key, self.owner, stream.decode(body, Merged) if kind == Kind.MERGED else None)
+        return kind, body
 
     def _write(self, body: bytes) -> None:
-        classifier, entries = self._context.classifier, dict[bytes, Entry]()
-        for message in entry.split(body):
-            found = Entry(message)
-            # This node knows its own addresses best. Its own connections may pass through the owner.
-            if classifier.group(entry.ends(message)) == self._key:
-                if (earlier := entries.pop(found.key, None)) is not None:
-                    found.follow(earlier)
-                entries[found.key] = found
+        entries, errors = self._writer.decode(self._key, body)
+        self._context.counters[self._key, "received"] += len(entries) + len(errors)
         if self._marks is not None and not self._marks.valid:
             self._marks = None
         if self._marks is not None:
-            for key in entries:
-                self._marks.add(key)
-        if self._finishing:
-            errors = self._context.table.write(self._news(entries.values()), loud=True)
-        else:
-            errors = self._context.table.write(entries.values())
-        self._context.counters[self._key, "received"] += len(entries)
+            for received in entries:
+                self._marks.add(received.key)
+        if not self._finishing:
+            errors += self._writer.copy(self._key, entries)
+            self._asymmetry.observe(entries)
+        elif self._context.owns(self._key):
+            self._context.counters[self._key, "refused"] += self._writer.merge(entries)
+        elif self._key in self._context.groups and self._context.groups[self._key].owner is None:
+            # This node may be the next owner. Any other one gets these entries, too, and passes them on.
+            errors += self._writer.copy(self._key, [received for received in entries if received.change >= 0])
         self._context.counters[self._key, "refused"] += len(errors)
         self._refused, self._error = self._refused + len(errors), errors[-1] if errors else self._error
-
-    def _news(self, entries: Collection[Entry]) -> list[Entry]:
-        """Return those of a former owner's entries that are newer than the local ones, which may have traffic now."""
-        pairs = ((each, self._context.table.get(each)) for each in entries if each.change >= 0)
-        return [
-            each
-            for each, local in pairs
-            if local is None or (each.is_ahead_of(local) if local.reply == each.reply else not local.answered)
-        ]
 
     def _set_missing(self, why: str) -> None:
         if why != self._missing:

@@ -6,15 +6,15 @@ import asyncio
 import collections
 import contextlib
 import dataclasses
-import ipaddress
 import time
 from collections.abc import Callable, Collection, Iterable
 
 from vyos_agent.connections import entry, table
 from vyos_agent.connections.context import Context
 from vyos_agent.connections.entry import Malformed
+from vyos_agent.connections.merge import Merges
 from vyos_agent.connections.stream import BODY_MAX, LINGER_S, Hello, Kind, Ping, Pong, Stream, decode
-from vyos_agent.edge.kernel.rtnetlink import Kernel
+from vyos_agent.connections.uncopied import Uncopied
 from vyos_api.states_and_reasons import SyncError
 from vyos_api.sync_protocol import GroupKey
 
@@ -34,16 +34,6 @@ PINGS_MAX = 100
 """In QUIET_S. A standby sends 20."""
 
 
-@dataclasses.dataclass(slots=True)
-class Tally:
-    """The connections of one group on this node, by the last dump and the events since."""
-
-    entries: int = 0
-    masqueraded: int = 0
-    address: bytes = b""
-    """An address of this node to which they are translated."""
-
-
 @dataclasses.dataclass(slots=True, eq=False)
 class _Standby:
     key: GroupKey
@@ -59,22 +49,23 @@ class _Standby:
 class Sender:
     """The streams of all groups that this node owns."""
 
-    def __init__(self, context: Context, on_deleted: Callable[[Iterable[GroupKey | None]], None]) -> None:
+    def __init__(
+        self, context: Context, merges: Merges, on_deleted: Callable[[Iterable[GroupKey | None]], None]
+    ) -> None:
         """`on_deleted(groups)` is called when another program may have deleted copies that this node has received."""
         self._on_deleted = on_deleted
-        self.tallies: dict[GroupKey, Tally] = {}
-        """For the groups that have a stream, from their first complete copy on."""
-        self._context = context
+        self.tallies: dict[GroupKey, int] = {}
+        """The number of entries of each group that has a stream, by the last complete copy and the events since."""
+        self.uncopied = Uncopied(context)
+        self._context, self._merges = context, merges
         self._standbys: dict[GroupKey, dict[str, _Standby]] = {}
-        self._kernel = Kernel()
         self._wake = asyncio.Event()
         self._refresh_s = self._pause_s = 0.0
 
     def follow(self) -> None:
         """Apply new orders."""
         context = self._context
-        for tally in (tally for tally in self.tallies.values() if tally.address not in context.classifier.own):
-            tally.masqueraded = 0  # the kernel has deleted them with the address
+        self._select_events()
         for standby in self._all():
             if standby.key not in context.groups or standby.member not in context.groups[standby.key].members:
                 standby.stream.close()
@@ -93,11 +84,12 @@ class Sender:
             return
         if hello.member not in group.members:
             return
+        if hello.merge:
+            await self._merges.receive(key, stream)
         standby, others = _Standby(key, hello.member, stream), self._standbys.setdefault(key, {})
         if hello.member in others:
             others[hello.member].stream.close()
         others[hello.member] = standby
-        self._context.table.want_events(wanted=True)
         self._wake.set()
         try:
             await self._answer_pings(standby)
@@ -140,7 +132,12 @@ class Sender:
             if not self._standbys[standby.key]:
                 del self._standbys[standby.key]
                 self.tallies.pop(standby.key, None)
-            self._context.table.want_events(wanted=bool(self._standbys))
+            self._select_events()
+
+    def _select_events(self) -> None:
+        """Even an owner without a standby needs the events, because it may be in a partition, and lose."""
+        needed = (self._context.owns(key) or self._merges.is_due(key) for key in self._context.groups)
+        self._context.table.want_events(wanted=bool(self._standbys) or any(needed))
 
     def _disconnect(self, standby: _Standby) -> None:
         self._context.errors[SyncError.SLOW] += 1
@@ -158,7 +155,7 @@ class Sender:
                 standby.lag_ms = decode(body, Ping).lag_ms
                 tally, group = self.tallies.get(standby.key), self._context.groups.get(standby.key)
                 if group is not None:  # a PING may still be queued when the group is removed
-                    entries = None if tally is None else max(0, tally.entries)
+                    entries = None if tally is None else max(0, tally)
                     self._send(standby, Kind.PONG, Pong(entries, self._context.settings.of(group)))
 
     def _await_copies(self) -> None:
@@ -170,7 +167,7 @@ class Sender:
         for standby in standbys:
             standby.waits = False
             self._send(standby, Kind.BEGIN)
-        tallies = {key: Tally() for key in self._standbys}
+        tallies, begun_s = dict.fromkeys(self._standbys, 0), time.monotonic()
         undumped: dict[bytes, bytes] = {}  # new entries, which the dump misses if it has passed their place
         with contextlib.closing(table.dump()) as parts:
             while True:
@@ -191,6 +188,7 @@ class Sender:
                     break
                 await self._drain(standbys)
         self._sort(list(undumped.values()), tallies, dumped=True)
+        self.uncopied.forget_before(begun_s)
         self.tallies |= {key: tally for key, tally in tallies.items() if key in self._standbys}
         for standby in standbys:
             self._send(standby, Kind.END)
@@ -214,6 +212,7 @@ class Sender:
         except table.EventsLost:
             self._on_deleted(() if any(owned) else self._context.groups)
             self._context.errors[SyncError.EVENTS_LOST] += 1
+            self._merges.events_lost()
             self._await_copies()
             for standby in self._all():
                 self._send(standby, Kind.LOST)
@@ -225,43 +224,39 @@ class Sender:
         return events
 
     def _send_events(self, events: list[bytes]) -> None:
-        if not (events and self._standbys):
+        if not events:
             return
-        found = self._sort(events + self._context.table.masters(events), self.tallies, dumped=False)
-        lost: dict[bytes, bool] = {}
-        for key, messages in found.items():
-            owns = self._context.owns(key)
-            found[key] = [m for m in messages if entry.change(m) >= 0 or (owns and not self._has_lost_address(m, lost))]
-        self._send_entries(self._all(), found)
+        by_group = self._sort(events + self._context.table.masters(events), self.tallies, dumped=False)
+        for key, messages in by_group.items():
+            owns, orphans = self._context.owns(key), self._deleted_with_address(messages)
+            by_group[key] = [m for m in messages if entry.change(m) >= 0 or (owns and m not in orphans)]
+            if orphans or not owns:
+                self._merges.remember(key, [*(() if owns else by_group[key]), *orphans])
+        self._send_entries(self._all(), by_group)
 
-    def _has_lost_address(self, message: bytes, known: dict[bytes, bool]) -> bool:
-        """Return whether an entry was translated to a shared address that is gone.
+    def _deleted_with_address(self, events: list[bytes]) -> set[bytes]:
+        """Return the deletions of entries that had SNAT to a shared address that is gone.
 
         The kernel deletes masqueraded entries with their address, before this process learns that the group has moved.
         """
-        address = entry.ends(message)[3]
-        if address in self._context.classifier.shared and address not in known:
-            path = self._kernel.route(str(ipaddress.ip_address(address)))
-            known[address] = path is None or not path.local
-        return known.get(address, False)
+        snat = {event: entry.ends(event)[3] for event in events if entry.change(event) < 0}
+        shared = self._context.classifier.shared.keys() & snat.values()
+        gone = {address for address in shared if not self._context.topology.route(address).local}
+        return {event for event, address in snat.items() if address in gone}
 
     def _sort(
-        self, messages: list[bytes], tallies: dict[GroupKey, Tally], *, dumped: bool
+        self, messages: list[bytes], tallies: dict[GroupKey, int], *, dumped: bool
     ) -> dict[GroupKey, list[bytes]]:
         """Return the messages by group, and count them. `dumped`: they are entries of a dump, and not events."""
-        classifier = self._context.classifier
-        found: dict[GroupKey, list[bytes]] = {key: [] for key in self._standbys}
+        context, by_group = self._context, collections.defaultdict[GroupKey | None, list[bytes]](list)
         for message in messages:
-            ends = entry.ends(message)
-            if (key := classifier.group(ends)) is not None:
-                if key in found:
-                    found[key].append(message)
-            elif (key := classifier.masqueraded(ends)) is not None and key in tallies:
-                tallies[key].masqueraded += 1 if dumped else entry.change(message)
-                tallies[key].address = ends[3]
-        for key in found.keys() & tallies.keys():
-            tallies[key].entries += len(found[key]) if dumped else sum(map(entry.change, found[key]))
-        return found
+            by_group[context.classifier.group(entry.ends(message))].append(message)
+        for key, of_group in by_group.items():
+            if key in tallies:
+                tallies[key] += len(of_group) if dumped else sum(map(entry.change, of_group))
+            if key not in context.groups or not (dumped or context.owns(key)):
+                self.uncopied.observe(of_group)
+        return {key: of_group for key, of_group in by_group.items() if key in context.groups}
 
     def _send_entries(self, standbys: Iterable[_Standby], found: dict[GroupKey, list[bytes]]) -> None:
         step = BODY_MAX // 1024  # no message is longer than 1 KiB

@@ -4,6 +4,9 @@
     "VYCS", the cluster's ID  ->
                               <-  TLS 1.3  ->
     HELLO                     ->
+                              <-               MERGE, only if HELLO asks for it
+    ENTRIES ..., END          ->
+                              <-               MERGED
                               <-               BEGIN, ENTRIES ..., END: a complete copy, repeated from time to time
                               <-               ENTRIES: changes, at any time
     PING                      ->
@@ -37,6 +40,8 @@ LINGER_S = 2.0
 """How long a former owner goes on sending: clients created connections there until the last moment of a handover."""
 SOCKET_BYTES = 1 << 18
 """Each of the kernel's buffers. They count towards the container's memory, and add to the lag."""
+HOP_LIMIT = 255
+"""A SYN that arrives with this TTL was not forwarded, so it comes from a member and not from its pods (RFC 5082)."""
 _HEAD = struct.Struct("!BI")
 
 T = TypeVar("T")
@@ -55,6 +60,8 @@ class Kind(enum.IntEnum):
     """The owner has missed events. The copy is incomplete until the END after the next BEGIN."""
     PING = 6
     PONG = 7
+    MERGE = 8
+    MERGED = 9
 
 
 class Hello(msgspec.Struct, frozen=True):
@@ -64,6 +71,14 @@ class Hello(msgspec.Struct, frozen=True):
     member: str
     owner: str
     epoch: int
+    merge: bool = False
+    """Whether it has owned the group until now, and has entries that the owner may lack."""
+
+
+class Merged(msgspec.Struct, frozen=True):
+    """The end of a merge, with the number of entries that the owner could not add."""
+
+    lost: int
 
 
 class Ping(msgspec.Struct, frozen=True, rename="camel"):
@@ -143,6 +158,10 @@ def tcp_socket(family: int) -> socket.socket:
     """Return a socket with bounded buffers. Raises OSError."""
     sock = socket.socket(family, socket.SOCK_STREAM | socket.SOCK_NONBLOCK)
     sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+    if family == socket.AF_INET:
+        sock.setsockopt(socket.IPPROTO_IP, socket.IP_TTL, HOP_LIMIT)
+    else:
+        sock.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_UNICAST_HOPS, HOP_LIMIT)
     for option in (socket.SO_SNDBUF, socket.SO_RCVBUF):
         sock.setsockopt(socket.SOL_SOCKET, option, SOCKET_BYTES)
     return sock

@@ -3,13 +3,12 @@
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import mmap
 import secrets
 
 from vyos_agent.connections import entry, table
 from vyos_agent.connections.context import Context
-from vyos_agent.connections.entry import Entry, Malformed
+from vyos_agent.connections.entry import Entry
 from vyos_api.sync_protocol import GroupKey
 
 MARK_BITS = 1 << 24
@@ -21,10 +20,7 @@ GATHER_S = 0.1
 class Marks:
     """The connections that an owner has named since the beginning of a complete copy, in 2 MiB for any number."""
 
-    def __init__(self, *, thorough: bool) -> None:
-        self.thorough = thorough
-        """Whether all other entries of the group must be deleted, as after a gap in the stream. Otherwise only copies
-        of TCP connections are, which would stay for days; a host may also use this standby as its router."""
+    def __init__(self) -> None:
         self.valid = True
         self._bits = mmap.mmap(-1, MARK_BITS // 8, mmap.MAP_PRIVATE)  # unused pages take no memory
         self._salt = secrets.token_bytes(8)
@@ -34,10 +30,10 @@ class Marks:
         bit = hash(self._salt + key) % MARK_BITS
         self._bits[bit >> 3] |= 1 << (bit & 7)
 
-    def is_stale(self, found: Entry) -> bool:
-        """Return whether a local entry of the group must be deleted."""
-        bit = hash(self._salt + found.key) % MARK_BITS
-        return self.valid and not self._bits[bit >> 3] & 1 << (bit & 7) and (self.thorough or found.is_copy)
+    def has(self, key: bytes) -> bool:
+        """Return whether a connection is marked."""
+        bit = hash(self._salt + key) % MARK_BITS
+        return bool(self._bits[bit >> 3] & 1 << (bit & 7))
 
 
 class Sweeper:
@@ -60,17 +56,16 @@ class Sweeper:
             self._wake.clear()
             groups, self._pending = self._pending, {}
             for part in table.dump():
-                self._context.table.delete(list(self._stale(part, groups)))
+                self._context.table.delete(local for local in entry.usable(part) if self._is_stale(local, groups))
                 await asyncio.sleep(0)
             for marks in groups.values():
                 marks.valid = False
 
-    def _stale(self, messages: list[bytes], groups: dict[GroupKey, Marks]) -> list[Entry]:
-        found = []
-        for message in messages:
-            key = self._context.classifier.group(entry.ends(message))
-            if key in groups:
-                with contextlib.suppress(Malformed):  # it has no timeout, so the kernel is deleting it
-                    if groups[key].is_stale(each := Entry(message)):
-                        found.append(each)
-        return found
+    def _is_stale(self, local: Entry, groups: dict[GroupKey, Marks]) -> bool:
+        classifier = self._context.classifier
+        key = classifier.group(local.ends)
+        if key not in groups or not groups[key].valid or groups[key].has(local.key):
+            return False
+        # This node may carry any other connection itself ([SYNC-9]). A long timeout is no proof against that, because
+        # a rule can set it, and only the copies of TCP connections would stay for days.
+        return classifier.has_shared_snat(local.ends) or local.is_unused_copy(timeouts_s={})

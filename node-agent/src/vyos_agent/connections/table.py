@@ -36,8 +36,6 @@ _CREATION_FIRST: Step = functools.partial(Entry.creation)
 _NEXT_STEP: dict[Step, Step] = {
     _CREATION_FIRST: Entry.update,
     Entry.update: Entry.creation,
-    Entry.creation: Entry.replacement,
-    Entry.replacement: Entry.unrelated_creation,
 }
 """What to try next if the kernel refuses a request. This process therefore needs no record of the local entries."""
 
@@ -47,7 +45,10 @@ class EventsLost(Exception):
 
 
 class Table:
-    """The table of this network namespace. The constructor and all methods raise OSError."""
+    """The table of this network namespace. The constructor and all methods raise OSError.
+
+    With `loud`, this process gets events for a change, as if a packet had made it, and so passes it on.
+    """
 
     def __init__(self) -> None:
         self._quiet, self._loud = _open(), _open()
@@ -83,34 +84,41 @@ class Table:
             raise EventsLost from None
         return found
 
-    def write(self, entries: Collection[Entry], *, loud: bool = False) -> list[int]:
-        """Make the local entries match these. Returns the error number of each one that the kernel has refused.
-
-        `loud`: this process gets events for the changes, as if packets had made them, and so passes them on.
-        """
-        refused: list[int] = []
+    def write(self, entries: Collection[Entry]) -> list[Entry]:
+        """Create, update or delete the local entries of these. Returns those that need `replace`."""
+        blocked: list[Entry] = []
         guess = _CREATION_FIRST if self._fills else Entry.update
         first_steps = {-1: Entry.deletion, 0: guess, 1: Entry.creation}
-        pending, wrong = [(each, first_steps[each.change]) for each in entries], 0
+        pending, wrong = [(received, first_steps[received.change]) for received in entries], 0
         while pending:
             tried, pending = pending, []
-            for each, step, error in self._change(self._loud if loud else self._quiet, tried):
+            for received, step, error in self._change(tried):
                 wrong += step is guess
                 if step in _NEXT_STEP and error != errno.ENOMEM:
-                    pending.append((each, _NEXT_STEP[step]))
+                    pending.append((received, _NEXT_STEP[step]))
                 elif step is not Entry.deletion:
-                    refused.append(error)
+                    blocked.append(received)
         self._fills ^= 2 * wrong > len(entries)
-        return refused
+        return blocked
 
-    def delete(self, entries: Iterable[Entry]) -> None:
+    def replace(self, entries: Iterable[Entry], *, loud: bool = False) -> list[int]:
+        """Create entries, and delete those that are in the way. Returns the error number of each rejected one."""
+        rejected = self._change([(received, Entry.replacement) for received in entries], loud=loud)
+        rejected = self._change([(received, Entry.unrelated_creation) for received, _, _ in rejected], loud=loud)
+        return [error for _, _, error in rejected]
+
+    def update(self, entries: Iterable[Entry], *, loud: bool = False) -> None:
+        """Update the local entries of these connections, as far as the kernel allows it."""
+        self._change([(received, Entry.update) for received in entries], loud=loud)
+
+    def delete(self, entries: Iterable[Entry], *, loud: bool = False) -> None:
         """Delete the local entries of these connections."""
-        self._change(self._quiet, [(each, Entry.deletion) for each in entries])
+        self._change([(local, Entry.deletion) for local in entries], loud=loud)
 
-    def get(self, connection: Entry) -> Entry | None:
-        """Return the local entry of a connection."""
+    def get(self, connection: Entry, *, by_reply: bool = False) -> Entry | None:
+        """Return the local entry that has the original tuple of a connection, or its reply tuple."""
         try:
-            return Entry(self._ask(connection.lookup(1)))
+            return Entry(self._ask(connection.lookup(1, by_reply=by_reply)))
         except (OSError, entry.Malformed):  # an entry without a timeout is about to be deleted
             return None
 
@@ -134,17 +142,15 @@ class Table:
             raise OSError(-error, os.strerror(-error))
         return answer
 
-    @staticmethod
-    def _change(sock: socket.socket, changes: Sequence[tuple[Entry, Step]]) -> list[tuple[Entry, Step, int]]:
-        """Send requests, and return the refused ones. The kernel has answered when `send` returns."""
-        refused = []
+    def _change(self, changes: Sequence[tuple[Entry, Step]], *, loud: bool = False) -> list[tuple[Entry, Step, int]]:
+        """Send requests, and return the rejected ones. The kernel has replied when `send` returns."""
+        sock, rejected = self._loud if loud else self._quiet, []
         for begin in range(0, len(changes), BATCH_MAX):
             batch = changes[begin : begin + BATCH_MAX]
-            sock.send(b"".join([step(each, number) for number, (each, step) in enumerate(batch, 1)]))
-            for _, number, error in map(_REFUSAL.unpack_from, _queued(sock)):
-                if number:
-                    refused.append((*batch[number - 1], -error))
-        return refused
+            sock.send(b"".join([step(subject, number) for number, (subject, step) in enumerate(batch, 1)]))
+            errors = {number: -error for _, number, error in map(_REFUSAL.unpack_from, _queued(sock)) if number}
+            rejected += [(*batch[number - 1], error) for number, error in errors.items()]
+        return rejected
 
 
 def dump() -> Generator[list[bytes], None, None]:

@@ -108,7 +108,7 @@ SYNC_LAG = Series(
 )
 CHANGES = Series(
     "vyos_cluster_connection_sync_changes_total",
-    "Entries that were sent or received, and received ones that the kernel refused.",
+    "Entries that were sent or received, and received ones that could not be used.",
     (*_GROUP, "result"),
 )
 SYNC_ERRORS = Series(

@@ -11,6 +11,7 @@ from vyos_api.models.status import Deviation, NodeStatus
 from vyos_api.models.v1alpha1 import Spec
 from vyos_api.node_config import Group
 from vyos_api.states_and_reasons import (
+    CONNECTIONS_LOST,
     WITNESS_TEXTS,
     AddressProblem,
     DegradedReason,
@@ -79,6 +80,8 @@ def event_reason(kind: str, state: str) -> str | None:
     """Return the reason of the Event for a deviation; None if only a condition reports it."""
     if (kind, state) == (DeviationKind.CONNECTIONS, FailoverReason.NOT_RUNNING):
         return SYNC_NOT_RUNNING
+    if (kind, state) == (DeviationKind.CONNECTIONS, CONNECTIONS_LOST):
+        return CONNECTIONS_LOST
     return reason(kind, state) if keeps_unserved(kind, state) or kind == DeviationKind.ROUTING else None
 
 

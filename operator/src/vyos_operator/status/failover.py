@@ -9,7 +9,7 @@ from vyos_api.host_units import NOT_ALLOWED
 from vyos_api.models.status import NodeStatus, Status
 from vyos_api.models.v1alpha1 import Spec
 from vyos_api.node_config import Group, NodeConfig
-from vyos_api.states_and_reasons import OWNING, UNFIT, DeviationKind, FailoverReason
+from vyos_api.states_and_reasons import CONNECTIONS_LOST, OWNING, UNFIT, DeviationKind, FailoverReason
 from vyos_operator.spec import spec_fields
 from vyos_operator.status import deviations, wording
 from vyos_operator.status.deviations import Reported
@@ -21,7 +21,7 @@ Problem = tuple[FailoverReason, str]
 
 def problems(running: NodeConfig, health: Health, status: Status, spec: Spec | None) -> list[Problem]:
     """Return why connections would be lost in a failover. Causes come before their effects."""
-    reported = [d for d in health.deviations if d.kind == DeviationKind.CONNECTIONS]
+    reported = [d for d in health.deviations if d.kind == DeviationKind.CONNECTIONS and d.state != CONNECTIONS_LOST]
     found = [(_reason(d.state), deviations.explain([d], None)[0]) for d in reported]
     explained = {(d.member, d.group) for d in reported if d.state in (*UNFIT, FailoverReason.NOT_RUNNING)}
     living = {entry.name: entry for entry in status.nodes if entry.name in health.living}

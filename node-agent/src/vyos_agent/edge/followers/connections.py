@@ -3,10 +3,13 @@
 from __future__ import annotations
 
 import asyncio
-import ipaddress
 import logging
 from collections.abc import Iterator, Sequence
+from typing import NamedTuple
 
+import msgspec
+
+from vyos_agent.core.effects import Decided
 from vyos_agent.core.events import InSync
 from vyos_agent.core.report import GroupReport
 from vyos_agent.edge.followers.follower import Change, Follower, Member, Notice, PeerAddress
@@ -14,17 +17,34 @@ from vyos_agent.edge.host.sync_process import SyncProcess
 from vyos_agent.edge.kernel.link_monitor import Links
 from vyos_agent.edge.process.clock import now
 from vyos_api.control_protocol import ConnectionCounts, Deviation
-from vyos_api.node_config import Group
+from vyos_api.node_config import Group, subnets
 from vyos_api.runtime.log_format import About
-from vyos_api.states_and_reasons import OWNING, DeviationKind, FailoverReason, connections_outcome
-from vyos_api.sync_protocol import ClusterOrder, GroupOrder, GroupState, Path
+from vyos_api.states_and_reasons import (
+    CONNECTIONS_LOST,
+    OWNING,
+    DeviationKind,
+    FailoverReason,
+    Reason,
+    connections_outcome,
+)
+from vyos_api.sync_protocol import MERGE_S, ClusterOrder, GroupOrder, GroupState, Path
 
 logger = logging.getLogger(__name__)
 
 CATCH_UP_S = 60.0
 """How long a member that has just started is not ready while it lacks the connections. A rollout waits for it."""
-RECOUNT_MS = 30_000
-"""How long a number in a message stays, because each new message is a write to the status."""
+LOSS_REPORT_MS = 60_000
+"""How long a failed merge is reported: long enough for an Event, and too short for the alert."""
+LATE = f"it could not pass its conntrack entries to the owner within {MERGE_S:g} s: see the condition FailoverReady"
+
+
+class _Merge(NamedTuple):
+    """This member has lost a group, and has yet to pass its entries to the owner (docs/protocol.md [SYNC-11])."""
+
+    until_ms: int
+    """It also identifies the request."""
+    contested: bool
+    """Whether there were two owners. Otherwise, the next owner reports whether it lacks connections."""
 
 
 class ConnectionFollower(Follower):
@@ -42,8 +62,9 @@ class ConnectionFollower(Follower):
         self._in_sync: frozenset[str] = frozenset()
         self._lost: frozenset[str] = frozenset()
         self._deviations: list[Deviation] = []
-        self._masquerades: dict[str, tuple[int, str]] = {}
-        """By group: until when a message stays, and the message."""
+        self._merges: dict[str, _Merge] = {}
+        self._failed_merges: dict[str, tuple[int, str]] = {}
+        """By group: until when the failure is reported, and why it has failed."""
         self._limit = asyncio.get_running_loop().call_later(CATCH_UP_S, self._caught_up) if self.catching_up else None
         process.listeners.add(self._review)
 
@@ -51,6 +72,11 @@ class ConnectionFollower(Follower):
         if notice in (Change.REPORT, Change.NODE_ADDRESSES):
             self._order()
             self._review()
+        elif isinstance(notice, Decided) and notice.group in self._owners:
+            if notice.after in OWNING:
+                self._merges.pop(notice.group, None)
+            elif notice.before in OWNING and notice.reason is not Reason.HANDED_OVER:
+                self._merges[notice.group] = _Merge(now() + round(MERGE_S * 1000), notice.reason is Reason.SETTLED)
 
     def deviations(self) -> list[Deviation]:
         return self._deviations
@@ -68,13 +94,19 @@ class ConnectionFollower(Follower):
 
     def _order(self) -> None:
         desired, peers = self._member.desired, self._member.peer_addresses()
-        wanted = any(group.connection_sync for group in desired.core.groups)
+        wanted = any(group.connection_sync or group.objects for group in desired.core.groups)
         reports = {group.name: group for group in self._member.node.report().groups} if wanted else {}
         groups = tuple(self._group(group, reports.get(group.name), peers) for group in desired.core.groups)
         self._owners = {group.name: group.owner for group in groups if group.members}
         keys = tuple(key.secret for key in sorted(desired.keys.keys, key=lambda key: key.use != "send"))
         order = ClusterOrder(
-            self._id, desired.core.me, desired.config.port, keys, tuple(p.address for p in peers), groups
+            self._id,
+            desired.core.me,
+            desired.config.port,
+            keys,
+            tuple(p.address for p in peers),
+            groups,
+            desired.config.interfaces,
         )
         self._process.order(desired.config.cluster, order)
         before, self._lost = self._lost, frozenset(name for name, group in reports.items() if group.connections_lost)
@@ -82,23 +114,47 @@ class ConnectionFollower(Follower):
             self._log(name).warning("connections may be lost, because this member was not in sync")
 
     def _group(self, group: Group, report: GroupReport | None, peers: Sequence[PeerAddress]) -> GroupOrder:
-        sync, addresses = group.connection_sync, tuple(address.ip for address in group.addresses)
+        sync = group.connection_sync
+        order = GroupOrder(
+            group.name,
+            tuple(address.ip for address in group.addresses),
+            sync.networks if sync else (),
+            subnets=subnets(group.addresses),
+            interfaces=tuple(sorted({name for a in group.addresses for name in (a.interface, a.device) if name})),
+            held=tuple(address.ip for address in report.addresses) if report else (),
+            has_routes=report is not None and bool(group.objects),
+        )
         if sync is None or report is None:  # a member that was removed from the group has a report while it owns it
-            return GroupOrder(group.name, addresses, sync.networks if sync else ())
+            return order
         owner = self._member.desired.core.me if report.state in OWNING else report.owner
         paths = tuple(
             Path(peer.address, peer.source, link.index if (link := self._links.get(peer.interface)) else 0)
             for peer in peers
             if peer.member == owner and peer.source is not None and sync.interface in (None, peer.interface)
         )
-        return GroupOrder(group.name, addresses, sync.networks, group.members, owner, report.epoch, paths)
+        merge = self._merges[group.name].until_ms if group.name in self._merges else 0
+        return msgspec.structs.replace(
+            order, members=group.members, owner=owner, epoch=report.epoch, paths=paths, merge=merge
+        )
 
     def _state(self, name: str) -> GroupState | None:
         """Return the process's report on a group, unless that refers to a former owner."""
         state = self._process.states.get((self._id, name))
         return state if state is not None and state.owner == self._owners[name] else None
 
+    def _end_merges(self) -> None:
+        self._failed_merges = {name: failure for name, failure in self._failed_merges.items() if now() < failure[0]}
+        for name, merge in list(self._merges.items()):
+            state = self._process.states.get((self._id, name))
+            problem = state.merged.problem if state and state.merged.merge == merge.until_ms else LATE
+            if problem != LATE or now() >= merge.until_ms:
+                del self._merges[name]
+                self._order()
+                if problem and merge.contested:
+                    self._failed_merges[name] = now() + LOSS_REPORT_MS, problem
+
     def _review(self) -> None:
+        self._end_merges()
         in_sync = frozenset(name for name in self._owners if (state := self._state(name)) and state.in_sync)
         before, self._deviations = self._deviations, list(self._find_deviations())
         if before != self._deviations:
@@ -124,27 +180,15 @@ class ConnectionFollower(Follower):
         self._member.deviations_changed()
 
     def _find_deviations(self) -> Iterator[Deviation]:
-        kind, before, self._masquerades = DeviationKind.CONNECTIONS, self._masquerades, {}
+        kind = DeviationKind.CONNECTIONS
         if self._owners and self._process.problem:
             yield Deviation(kind, "", FailoverReason.NOT_RUNNING, message=self._process.problem)
         for group in self._member.desired.core.groups:
             state = self._state(group.name) if group.name in self._owners else None
             for reason, message in state.problems.items() if state else ():
                 yield Deviation(kind, "", reason, group.name, message)
-            if state is not None and state.masqueraded:
-                kept = before.get(group.name, (0, ""))
-                self._masquerades[group.name] = (
-                    kept if now() < kept[0] else (now() + RECOUNT_MS, self._advice(group, state))
-                )
-                yield Deviation(kind, "", FailoverReason.OWN_ADDRESS, group.name, self._masquerades[group.name][1])
-
-    def _advice(self, group: Group, state: GroupState) -> str:
-        own = ipaddress.ip_address(state.masquerade_address)
-        beside = (a.ip for a in group.addresses if own in ipaddress.ip_network(f"{a.ip}/{a.prefix}", strict=False))
-        shared = next(beside, None)
-        cure = f"use `snat to {shared}`" if shared else "add an address of that network to the group, and use `snat to`"
-        count = "1 connection is" if state.masqueraded == 1 else f"{state.masqueraded} connections are"
-        return f"{count} translated to {self._member.desired.core.me}'s own address {own}: {cure}"
+        for name, (_, problem) in self._failed_merges.items():
+            yield Deviation(kind, "", CONNECTIONS_LOST, name, problem)
 
     def _log(self, group: str) -> About:
         return About(logger, f"{self._member.desired.config.cluster}/{group}")

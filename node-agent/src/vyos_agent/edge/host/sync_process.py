@@ -72,7 +72,7 @@ class SyncProcess:
         await asyncio.gather(*self._ending, return_exceptions=True)
 
     def _apply(self) -> None:
-        needed = any(group.members for _, cluster in self._clusters.values() for group in cluster.groups)
+        needed = any(g.members or g.has_routes for _, cluster in self._clusters.values() for g in cluster.groups)
         if needed and self._task is None:
             self._task = asyncio.get_running_loop().create_task(self._keep(), name="connection sync")
         elif not needed and self._task is not None:  # it keeps its last orders, and sends the last connections

@@ -10,7 +10,7 @@ import contextlib
 import dataclasses
 import ipaddress
 import re
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from pathlib import Path
 
 from pyroute2.netlink import NETLINK_NETFILTER, NLM_F_DUMP
@@ -49,6 +49,18 @@ def read() -> Nat:
             rules = (rule for chain in chains for rule in _rules_after_routing(netlink, chain))
             return Nat(True, b"".join(rule for rule in rules if any(name in rule for name in _SNAT)))
     return Nat(_has_legacy_table())
+
+
+def service_endpoints(addresses: Collection[bytes]) -> set[bytes]:
+    """Return those of these packed addresses that kube-proxy has as endpoints, unless it uses iptables-legacy."""
+    rules, ipvs = b"", ""
+    with contextlib.suppress(OSError), contextlib.closing(NetlinkSocket(NETLINK_NETFILTER)) as netlink:
+        for table, chain in (("nat", b"KUBE-SEP-"), ("kube-proxy", b"endpoint-")):
+            listed = netlink.dump(message(GET_RULE, NLM_F_DUMP, {_TABLE: table}, family=0))
+            rules += b"".join(rule for rule in listed if chain in rule)
+    with contextlib.suppress(OSError):
+        ipvs = Path("/proc/net/ip_vs").read_text().lower().replace(":", "").replace("[", "")
+    return {address for address in addresses if address in rules or f"-> {address.hex()}" in ipvs}
 
 
 def _rules_after_routing(netlink: NetlinkSocket, chain: bytes) -> Iterator[bytes]:

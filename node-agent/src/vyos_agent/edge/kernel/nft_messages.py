@@ -38,9 +38,9 @@ def pack(value: Any) -> bytes:
     return packed
 
 
-def unpack(answer: bytes) -> Iterator[tuple[int, bytes]]:
-    """Yield the type and the value of each attribute of a message."""
-    at = HEADER.size + _FAMILY.size
+def unpack(answer: bytes, head_bytes: int = _FAMILY.size) -> Iterator[tuple[int, bytes]]:
+    """Yield the type and the value of each attribute of a message. `head_bytes`: between its header and them."""
+    at = HEADER.size + head_bytes
     while at < len(answer):
         length, kind = _ATTRIBUTE.unpack_from(answer, at)
         yield kind, answer[at + _ATTRIBUTE.size : at + length]

@@ -1,0 +1,121 @@
+"""Delete the conntrack entries whose NAT a move or a boot has made wrong (docs/protocol.md [SYNC-13]).
+
+The kernel chooses the NAT of a flow at its first packet, and each packet keeps the entry alive. A flow that never
+pauses would therefore stay dead. Without the entry, its next packet gets the right NAT.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import socket
+from collections.abc import AsyncIterator, Callable
+
+from vyos_agent.connections import entry, table
+from vyos_agent.connections.context import Context
+from vyos_agent.connections.entry import Ends, Entry
+from vyos_agent.connections.merge import Merges
+from vyos_agent.edge.kernel import route_lookup
+
+REPLY_S = 1.0
+"""How long a flow has to get a reply. Deleting its entry earlier would make the firewall drop that reply."""
+SUSPECTS_MAX = 10_000
+"""How many entries wait for that time together. Bounds their memory."""
+
+
+class StaleNat:
+    """Searches the table after each change of the shared addresses, the groups' routes or the rules for SNAT."""
+
+    def __init__(self, context: Context, merges: Merges) -> None:
+        self._context, self._merges = context, merges
+        self._inputs: object = None
+        self._wake = asyncio.Event()
+        self._routes = route_lookup.subscribe()
+        asyncio.get_running_loop().add_reader(self._routes, self._route_changed)
+
+    def follow(self) -> None:
+        """Apply new orders or settings."""
+        nat, groups = self._context.settings.nat, self._context.orders.groups.values()
+        inputs = nat.enabled, [(text, text in g.held, nat.translates_to(text)) for g in groups for text in g.addresses]
+        if inputs != self._inputs:
+            self._inputs = inputs
+            self._wake.set()
+
+    async def run(self) -> None:
+        """Search after each change, for ever."""
+        while await self._wake.wait():
+            self._wake.clear()
+            await self.delete_lost_snat()
+            await self._delete_missing_nat()
+            await asyncio.sleep(REPLY_S)
+
+    async def delete_lost_snat(self) -> None:
+        """Delete the entries that give this node's and its pods' traffic a shared address that is elsewhere now."""
+        context = self._context
+        absent = {address for address in context.classifier.shared if not context.topology.route(address).local}
+
+        def is_stale(ends: Ends) -> bool:
+            source, snat = ends[0], ends[3]
+            is_ours = snat in absent and (source in context.classifier.own or context.topology.is_hosted(source))
+            return is_ours and not context.topology.route(snat).local  # it may have come back during the search
+
+        if absent:
+            async for messages in _search(is_stale):
+                for message in messages:
+                    if key := context.classifier.group(entry.ends(message)):
+                        self._merges.remember(key, [message])
+                context.table.delete(entry.usable(messages))
+
+    async def _delete_missing_nat(self) -> None:
+        """Delete the entries that were made before this owner had its addresses, routes and rules."""
+        context, suspects = self._context, list[Entry]()
+        if not (context.settings.nat.enabled and any(group.held for group in context.orders.groups.values())):
+            return
+        async for messages in _search(lambda ends: not context.classifier.has_shared_snat(ends)):
+            suspects += filter(self._lacks_nat, entry.usable(messages))
+            if len(suspects) >= SUSPECTS_MAX:
+                await self._delete_after_wait(suspects)
+                suspects = []
+        await self._delete_after_wait(suspects)
+
+    async def _delete_after_wait(self, suspects: list[Entry]) -> None:
+        await asyncio.sleep(REPLY_S if suspects else 0)
+        current = filter(None, (self._context.table.get(suspect, by_reply=True) for suspect in suspects))
+        self._context.table.delete(filter(self._lacks_nat, current), loud=True)
+
+    def _lacks_nat(self, local: Entry) -> bool:
+        context, (source, destination, reply_source, reply_destination) = self._context, local.ends
+        classifier, topology = context.classifier, context.topology
+        if local.answered:
+            return local.protocol != socket.IPPROTO_TCP and self._leaves_without_snat(
+                source, reply_source, reply_destination
+            )
+        if local.is_unused_copy(context.settings.timeouts_s):
+            return False
+        key = classifier.group(local.ends) or classifier.shared.get(destination) or classifier.subnets.group(source)
+        held = key is not None and bool(context.orders.groups[key].held) and source not in classifier.own
+        return held or topology.route(reply_source).of_group
+
+    def _leaves_without_snat(self, source: bytes, peer: bytes, sent_from: bytes) -> bool:
+        """Return whether a flow of this node or its pods, which passed another owner, now takes the uplink."""
+        classifier, topology, nat = self._context.classifier, self._context.topology, self._context.settings.nat
+        if not (source in classifier.own or topology.is_hosted(source)):
+            return False
+        # A rule with masquerade names no address, so IPv4 is assumed to need NAT.
+        needs_nat = len(peer) == 4 or any(len(address) == 16 and address in nat.rules for address in classifier.shared)
+        route = topology.route(peer)
+        return needs_nat and route.of_group and route.interface != topology.route(sent_from).interface
+
+    def _route_changed(self) -> None:
+        with contextlib.suppress(OSError):  # the queue is empty, or has overflowed
+            while self._routes.recv(1):
+                pass
+        self._wake.set()
+
+
+async def _search(matches: Callable[[Ends], bool]) -> AsyncIterator[list[bytes]]:
+    """Yield the matching entries in parts. A kernel without conntrack has none."""
+    with contextlib.suppress(OSError):
+        for part in table.dump():
+            yield [message for message in part if matches(entry.ends(message))]
+            await asyncio.sleep(0)

@@ -1,0 +1,190 @@
+"""Find the connections of clients that would not survive a move because they are not copied, and say why."""
+
+from __future__ import annotations
+
+import dataclasses
+import ipaddress
+import time
+from collections.abc import Iterable
+from typing import NamedTuple
+
+from vyos_agent.connections import entry
+from vyos_agent.connections.context import Context
+from vyos_agent.connections.entry import Ends
+from vyos_agent.edge.kernel import nat
+from vyos_api.states_and_reasons import FailoverReason
+from vyos_api.sync_protocol import GroupKey
+
+EXAMPLES_MAX = 1_000
+"""How many connections are remembered for each group and reason. The report ends with the last of them."""
+RECOUNT_S = 30.0
+"""How long a message stays as it is, because each new message is a write to the status."""
+
+Cause = tuple[GroupKey, FailoverReason]
+
+
+class _Example(NamedTuple):
+    cause: bytes
+    """The address that the message names."""
+    target: bytes
+    """The destination after DNAT; empty without DNAT."""
+    seen_s: float
+
+
+@dataclasses.dataclass(slots=True)
+class _Finding:
+    examples: dict[bytes, _Example] = dataclasses.field(default_factory=dict)
+    """By the original tuple."""
+    message: str = ""
+    recount_s: float = 0.0
+
+
+class Uncopied:
+    """Those connections on this node, by the group of their client. Pods and Services do not count."""
+
+    def __init__(self, context: Context) -> None:
+        self._context = context
+        self._findings: dict[Cause, _Finding] = {}
+        self._is_endpoint = {b"": False}
+        """For the targets of the examples: whether kube-proxy leads there. Only its rules tell a Service whose pods
+        have hostNetwork from hairpin NAT, and reading them takes too long to do it for each connection."""
+
+    def observe(self, messages: Iterable[bytes]) -> None:
+        """Examine events or dumped entries that belong to no group that this node sends."""
+        now_s = time.monotonic()
+        for message in messages:
+            if entry.change(message) < 0:
+                for finding in self._findings.values():
+                    finding.examples.pop(entry.original(message), None)
+            elif verdict := self._judge(message):
+                examples, original = (
+                    self._findings.setdefault(verdict[:2], _Finding()).examples,
+                    entry.original(message),
+                )
+                _, destination, reply_source, _ = entry.ends(message)
+                target = reply_source if reply_source != destination else b""
+                if (len(examples) < EXAMPLES_MAX or original in examples) and not self._is_endpoint.get(target):
+                    examples[original] = _Example(verdict[2], target, now_s)
+
+    def forget_before(self, dump_s: float) -> None:
+        """Forget what a dump that began at this time has not shown. The end of an old entry may cause no event."""
+        for finding in self._findings.values():
+            finding.examples = {name: kept for name, kept in finding.examples.items() if kept.seen_s >= dump_s}
+        self._findings = {cause: finding for cause, finding in self._findings.items() if finding.examples}
+
+    def problems(self, key: GroupKey) -> dict[str, str]:
+        """Return the messages for a group that this node owns, by FailoverReason."""
+        problems: dict[str, str] = {}
+        for (group, reason), finding in self._findings.items():
+            if group != key:
+                continue
+            self._drop_services(finding)
+            addresses = [example.cause for example in finding.examples.values() if self._applies(reason, example.cause)]
+            if addresses and time.monotonic() >= finding.recount_s:
+                finding.message = self._explain(key, reason, addresses[0], len(addresses))
+                finding.recount_s = time.monotonic() + RECOUNT_S
+            problems |= {reason: finding.message} if addresses else {}
+        return problems
+
+    def _drop_services(self, finding: _Finding) -> None:
+        if unknown := {example.target for example in finding.examples.values()} - self._is_endpoint.keys():
+            if len(self._is_endpoint) > EXAMPLES_MAX:
+                self._is_endpoint = {b"": False}
+            endpoints = nat.service_endpoints(unknown)
+            self._is_endpoint |= {target: target in endpoints for target in unknown}
+        finding.examples = {n: kept for n, kept in finding.examples.items() if not self._is_endpoint.get(kept.target)}
+
+    def _judge(self, message: bytes) -> tuple[GroupKey, FailoverReason, bytes] | None:
+        """Return the group of the client, the reason, and the address that causes it; None if there is no problem."""
+        context, classifier = self._context, self._context.classifier
+        source, destination, reply_source, reply_destination = ends = entry.ends(message)
+        if any(host in classifier.members or host in classifier.shared for host in (source, reply_source)):
+            return None
+        client = source if self._client_group(source) else reply_source
+        key = self._client_group(client)
+        if key is None or not context.owns(key):
+            return None
+        translated = reply_destination if reply_destination != source else destination
+        if translated in classifier.own:
+            # A port forward from an own address is meant for this router only.
+            reason = FailoverReason.OWN_ADDRESS if destination not in classifier.own else None
+        elif translated in classifier.shared:
+            reason = self._of_foreign_nat(message, translated)
+        else:  # broadcasts get no reply
+            replied = any(local.answered for local in entry.usable([message]))
+            reason, translated = (
+                FailoverReason.UNLISTED_NETWORK if replied and not classifier.group(ends) else None,
+                client,
+            )
+        if reason is None or not self._applies(reason, translated) or self._is_of_kubernetes(ends):
+            return None
+        return key, reason, translated
+
+    def _of_foreign_nat(self, message: bytes, address: bytes) -> FailoverReason | None:
+        if self._context.classifier.shared[address] not in self._context.groups:
+            return FailoverReason.NAT_NOT_SYNCED
+        begins_here = entry.change(message) > 0 and self._context.was_settled(time.monotonic())
+        return FailoverReason.ASYMMETRIC_PATH if begins_here and address == entry.ends(message)[3] else None
+
+    def _applies(self, reason: FailoverReason, address: bytes) -> bool:
+        """Return whether an address is a cause under the present orders."""
+        context, key = self._context, self._context.classifier.shared.get(address)
+        match reason:
+            case FailoverReason.OWN_ADDRESS:
+                return address in context.classifier.own
+            case FailoverReason.NAT_NOT_SYNCED:
+                return key is not None and key not in context.groups
+            case FailoverReason.ASYMMETRIC_PATH:
+                return key is not None and not context.owns(key)
+        return context.classifier.networks.group(address) is None
+
+    def _client_group(self, host: bytes) -> GroupKey | None:
+        """Return the group with connection sync that serves a host. Networks that the user has listed are final."""
+        context = self._context
+        if (key := context.classifier.networks.group(host)) or context.classifier.subnets.group(host):
+            return key
+        nearby = (key for key in context.topology.groups_toward(host) if key in context.groups)
+        return next((key for key in nearby if context.groups[key].networks == context.groups[key].subnets), None)
+
+    def _is_of_kubernetes(self, ends: Ends) -> bool:
+        source, destination, reply_source, reply_destination = ends
+        classifier, topology = self._context.classifier, self._context.topology
+        if topology.is_pod(source) or topology.is_pod(reply_source):
+            return True
+        if topology.is_hosted(source) and not classifier.networks.group(source):
+            return True
+        if destination != reply_source and destination not in classifier.shared:
+            return True  # a ClusterIP
+        # Without an overlay, the next hop to a pod is its node, on the client's own network.
+        route = topology.route(reply_source)
+        masqueraded = reply_destination in classifier.own
+        return (
+            masqueraded
+            and route.specific
+            and bool(route.next_hop)
+            and route.interface == topology.route(source).interface
+        )
+
+    def _explain(self, key: GroupKey, reason: FailoverReason, packed: bytes, count: int) -> str:
+        group, address = self._context.groups[key], ipaddress.ip_address(packed)
+        amount = (
+            "1 connection is" if count == 1 else f"{'at least ' * (count == EXAMPLES_MAX)}{count:,} connections are"
+        )
+        if reason == FailoverReason.UNLISTED_NETWORK:
+            return f"{amount} not copied, for hosts such as {address}: list all clients in connectionSync.networks"
+        if reason == FailoverReason.OWN_ADDRESS:
+            subnets = [subnet for subnet in map(ipaddress.ip_network, group.subnets) if address in subnet]
+            shared = next((text for text in group.addresses for s in subnets if ipaddress.ip_address(text) in s), None)
+            hint = (
+                f"use `snat to {shared}`"
+                if shared
+                else "add an address of that network to the group, and use `snat to`"
+            )
+            return f"{amount} translated to {group.owner}'s own address {address}: {hint}"
+        other = self._context.classifier.shared[packed][1]
+        why = (
+            "has no connectionSync"
+            if reason == FailoverReason.NAT_NOT_SYNCED
+            else "has another owner, which gets the replies"
+        )
+        return f"{amount} translated to {address}, whose group {other} {why}: move that address to group {group.name}"

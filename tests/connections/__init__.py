@@ -1,0 +1,1 @@
+"""Tests of the sync process, with what a stock kernel reports (record.py)."""
