@@ -113,8 +113,8 @@ e2e-long: setup ## run the end-to-end tests that take minutes each, about an hou
 	  tests/sync/test_apiserver.py tests/e2e/test_failover.py
 
 .PHONY: sim
-sim: setup ## simulate HOURS (10) of clusters and faults from SEED (1); a failure prints the command that repeats it
-	$(RUN) hack.long_simulation --hours $${HOURS:-10} --seed $${SEED:-1} --jobs $$(nproc)
+sim: setup ## simulate HOURS (10) of clusters and faults from SEED (random); a failure prints how to repeat it
+	$(RUN) hack.long_simulation --hours $${HOURS:-10} $${SEED:+--seed $$SEED} --jobs $$(nproc)
 
 .PHONY: explore
 explore: setup ## search for failures with new random seeds for MINUTES (10): simulator, Hypothesis, frames, test order

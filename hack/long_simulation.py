@@ -1,6 +1,6 @@
 """Run thousands of random scenarios until enough hours are simulated.
 
-    python -m hack.long_simulation --hours 1000 --seed 7 [--jobs 2]    print the counts; stop at the first failure
+    python -m hack.long_simulation --hours 1000 [--seed 7] [--jobs 2]  print the counts; stop at the first failure
     python -m hack.long_simulation --replay FILE                       run a transcript again, and print its log
 
 Set PYTHONPATH=tests.
@@ -17,6 +17,7 @@ import concurrent.futures
 import dataclasses
 import itertools
 import pathlib
+import random
 import signal
 import sys
 import time
@@ -139,7 +140,7 @@ def main(argv: Sequence[str]) -> int:
         prog="hack.long_simulation", description=__doc__.splitlines()[0] if __doc__ else None
     )
     parser.add_argument("--hours", type=float, default=1.0, help="simulated hours")
-    parser.add_argument("--seed", default="1")
+    parser.add_argument("--seed", default=str(random.randrange(10**9)), help="default: a random one")
     parser.add_argument("--jobs", type=int, default=1, help="processes")
     parser.add_argument("--replay", type=pathlib.Path, help="run this transcript again")
     parser.add_argument("--out", type=pathlib.Path, default=pathlib.Path(), help="folder for transcripts of failures")
