@@ -25,6 +25,14 @@ QUORUM = (
         _PROTOCOL + "test_address_lifetimes_end_before_the_votes",
     ),
     Mutant(
+        "target-waits-for-votes",
+        "a target without votes releases the group before the old owner removes its addresses",
+        "_owner",
+        "m.authority.open",
+        "True",
+        _SIM + "test_handover_to_a_target_without_votes_leaves_no_gap",
+    ),
+    Mutant(
         "kernel-delay-ignored",
         "the lifetimes leave time for the kernel to remove an address late",
         "QuorumRule._until_ms",

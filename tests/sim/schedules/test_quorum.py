@@ -241,6 +241,19 @@ def test_old_owner_isolated_during_a_handover_holds_nothing() -> None:
     assert 100 < world.overlap_ms(since) <= 3_200
 
 
+@pytest.mark.rule("HAND-7")
+@pytest.mark.parametrize("keepalive_ms", [100, 500])
+def test_handover_to_a_target_without_votes_leaves_no_gap(keepalive_ms: int) -> None:
+    """Only the owner hears the target. With short intervals, a handover times out before a claim without votes does."""
+    world = voting("abcd", Quorum.MAJORITY, keepalive_ms=keepalive_ms)
+    since = world.now
+    world.cut = {("b", "c"), ("b", "d")}
+    hand_over(world, "force standby")
+    world.run(D)
+    assert Reason.NO_QUORUM in reasons(world, "b", since), transcript(world)
+    assert world.without_holder_ms(since) == 0, transcript(world)
+
+
 @pytest.mark.parametrize("cut_ms", [1, 25, 45, 70])
 def test_partition_during_a_handover(cut_ms: int) -> None:
     world = voting("abc", Quorum.MAJORITY, dead_ms=4 * D, init_dead_ms=4 * D)

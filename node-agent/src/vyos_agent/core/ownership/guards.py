@@ -118,7 +118,10 @@ def _owner(m: GroupMachine, snap: GroupSnapshot) -> None:
         return
     # The giver waits only for a limited time. A release lets it take the group back while it has the addresses.
     if m.taken is not None and snap.now >= m.taken.add_by_ms and not m.here(snap):
-        m.failed(snap.now)
+        if m.authority.open:
+            m.failed(snap.now)
+        else:
+            m.release(Reason.NO_QUORUM, snap.now)
         return
     proposal = None if _is_unsettled(m, snap) else m.move_policy.choose(m.group, m.me, snap)
     if proposal is not None and proposal.target is not None:
