@@ -101,6 +101,13 @@ quiet none
 quiet placed
 """
 """The same, although c hears the next incarnation of the owner."""
+OWNER_LEAVES_WHILE_THE_SWITCH_IS_DOWN = """\
+scenario 90211/5/fast
++243 switch eth0 1192
++151 sigterm b 885
+quiet placed
+"""
+"""a hears no member after its link recovers, so it waits until a blocked port would have opened ([LINK-4])."""
 
 
 @pytest.mark.parametrize(
@@ -111,6 +118,7 @@ quiet placed
         pytest.param(PAUSED_DURING_A_SLOW_CALL, id="paused during a slow call"),
         pytest.param(OWNER_KNOWN_ONLY_BY_RELAY, id="owner known only by relay"),
         pytest.param(OWNER_HEARD_ONLY_AFTER_ITS_RESTART, id="owner heard only after its restart"),
+        pytest.param(OWNER_LEAVES_WHILE_THE_SWITCH_IS_DOWN, id="owner leaves while the switch is down"),
     ],
 )
 def test_invariants_hold_in_schedules_that_failed_before(transcript: str) -> None:

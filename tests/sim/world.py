@@ -185,10 +185,10 @@ class World:
         self.recalculate()
 
     def link_recovered(self, host: Host) -> None:
-        """Note that a link can carry frames again. Its member may listen first ([LINK-2], [ELECT-14])."""
+        """Note that a link can carry frames again. Its member may listen first ([LINK-2], [LINK-4], [ELECT-14])."""
         limits = bounds.of(self)
         self.waits("listening after a lost link", host, limits.dead_ms, blocks=True)
-        self.waits("listening after a lost link", host, limits.init_dead_ms)
+        self.waits("listening after a lost link", host, limits.blocked_port_ms)
 
     def configured(self, host: Host, before: Config) -> None:
         """Note that a host has received a new configuration."""

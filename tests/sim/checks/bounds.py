@@ -85,6 +85,11 @@ class Bounds:
         return self.dead_ms + stagger_ms + 2 * self.exchange_ms + self.drift(self.dead_ms + stagger_ms)
 
     @property
+    def blocked_port_ms(self) -> int:
+        """Time for which a member that hears no other one claims nothing after its link has recovered ([LINK-4])."""
+        return self.init_dead_ms + 2_000 + self.keepalive_ms
+
+    @property
     def settled_ms(self) -> int:
         """Time until each group has an owner after all members hear each other, with all waiting times and moves."""
         turns_ms = self.members * (self.keepalive_ms + TOP_UP_MS)

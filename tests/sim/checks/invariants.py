@@ -118,6 +118,11 @@ class Invariants:
         self._overlaps[key] = since, cause
         world.look_again(until + 1)
 
+    def _expect_announcement(self, address: Address, name: str) -> None:
+        until = self._world.now + bounds.of(self._world).contact_ms + ANNOUNCED_MS
+        self._to_announce[address] = name, until
+        self._world.look_again(until)
+
     def _is_announced(self, address: Address, name: str, until: int) -> None:
         """A new only holder of an address has announced it."""
         world, since = self._world, self._world.history.since_ms(address)
@@ -125,7 +130,10 @@ class Invariants:
         steady = host.runs and host.up_ms < since and world.quiet.joined_ms < since - bounds.of(world).settled_ms
         if group is None or not steady or world.history.states[group].get(name) is not State.OWNER:
             return
-        if (
+        if (world.history.kept_ms(address, name) or 0) > until - ANNOUNCED_MS:
+            # It must not announce an address that it keeps for another group, so its time begins later ([SKEW-10]).
+            self._expect_announcement(address, name)
+        elif (
             world.history.moved_ms.get(group, 0) <= until - ANNOUNCED_MS
             and self._announced_ms.get((address, name), 0) < since
         ):
@@ -308,10 +316,7 @@ class Invariants:
         held_last = self._alone.get(address)
         self._alone[address] = holders or held_last
         if len(holders) == 1 and holders != held_last and all(world.hosts[h].runs for h in before):
-            limits = bounds.of(world)
-            until = world.now + limits.contact_ms + ANNOUNCED_MS
-            self._to_announce[address] = (next(iter(holders)), until)
-            world.look_again(until)
+            self._expect_announcement(address, next(iter(holders)))
         if holders:
             return
         quiet = self._quiet(name, bounds.of(world).settled_ms)

@@ -160,3 +160,21 @@ def test_leaving_owner_hands_over_to_the_best_member_of_any_generation(knows: st
     world.quiet.may_move(None)
     world.run(3 * K)
     assert [who for _, who, _ in moves(world, since)] == ["b"], transcript(world)
+
+
+def test_address_that_is_kept_during_a_hook_is_announced_after_it() -> None:
+    """The group is renamed twice, the second time just after its address has moved ([SKEW-10], [ARP-7])."""
+    world = cluster(settle=False)
+    world.hosts["b"].hooks_ms = {"before-acquire": 1_900}
+    world.run(10 * D)  # the invariant "the owner announces" applies only after the cluster has settled
+    since = world.now
+    for name in "ab":
+        reconfigure(world, name, groups=(group("second", members="ba"),))
+    while world.holders() != {"b"}:
+        assert world.now < since + 2 * D, transcript(world)
+        world.run(1)
+    for name in "ab":
+        reconfigure(world, name, groups=(group("third", members="ba"),))
+    world.run(2 * D)
+    assert world.holders() == {"b"}, transcript(world)
+    assert world.without_holder_ms(since) == 0
