@@ -371,6 +371,19 @@ def test_lint_names_what_a_daemon_refuses_in_two_clusters(tmp_path: Path, groups
     assert findings == ([(AdviceRule.ADDRESS_COLLISION, "VyosCluster lab", field)] if field else [])
 
 
+@pytest.mark.parametrize("field", ["spec.unicastAddresses[0].address", "spec.groups[0].services[0]"])
+def test_heartbeats_to_a_shared_address_of_another_cluster_are_rejected(tmp_path: Path, field: str) -> None:
+    targets = "[{node: node1, interface: eth0, address: 10.0.0.1}, {node: node2, interface: eth0, address: 10.0.0.9}]"
+    sender = beside("lab", f"{HERE}, {PLAIN}") + f"  unicastAddresses: {targets}\n"
+    texts, desired = (FIRST, sender) if "unicast" in field else (sender, FIRST), []
+    for text in texts:
+        (tmp_path / "cluster.yaml").write_text(SECRET + text)
+        desired.append(standalone_config.load(tmp_path / "cluster.yaml", "node1"))
+    with pytest.raises(ConfigError):
+        apart(*desired)
+    assert [(f.rule, f.field) for f in found(SECRET + "---\n".join(texts))] == [(AdviceRule.ADDRESS_COLLISION, field)]
+
+
 def test_every_rule_has_a_test_case_and_is_documented() -> None:
     page_text = (ROOT / "docs/cli.md").read_text()
     assert {rule for rule, *_ in ADVICE} | {AdviceRule.MEASURED_GAP} == set(AdviceRule)

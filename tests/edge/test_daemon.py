@@ -33,13 +33,14 @@ from vyos_agent.edge.followers.lan import LanFollower
 from vyos_agent.edge.host.services import HostServices
 from vyos_agent.edge.kernel.address_worker import AddressWorker
 from vyos_agent.edge.kernel.link_monitor import Links
+from vyos_agent.edge.kernel.rtnetlink import Kernel
 from vyos_agent.edge.process import cluster_lock
 from vyos_agent.edge.state_store import StateStore
 from vyos_agent.edge.telemetry.report import ClusterReporter
 from vyos_agent.edge.transport.heartbeats import Heartbeats
 from vyos_agent.edge.transport.staged_heartbeats import StagedHeartbeats
 from vyos_api import control_protocol as protocol
-from vyos_api.node_config import Address, NodeConfig
+from vyos_api.node_config import Address, NodeConfig, Route, RoutingRule
 from vyos_api.states_and_reasons import Serving
 
 pytestmark = [pytest.mark.netns, pytest.mark.usefixtures("own_netns")]
@@ -129,6 +130,43 @@ async def test_address_of_a_cluster_with_a_refused_configuration_stays_reserved(
     (other, taken) = await desk.configure(bad, second("192.168.0.123/24/eth0"))
     assert other.startswith("edge@1: node: this is for 'r2'")
     assert taken == "second@1: groups[0].addresses[0]: 192.168.0.123 belongs to cluster edge here; remove one"
+
+
+@pytest.mark.parametrize("shared", [Route("0.0.0.0/0", "192.168.0.1"), RoutingRule(4, 7, 9, mark=1)])
+async def test_second_cluster_with_the_same_object_is_rejected_and_removes_nothing(
+    desk: Desk, tmp_path: Path, shared: Route | RoutingRule
+) -> None:
+    def installed() -> int:
+        return (ip("route") + ip("-details", "rule")).count("proto 118")
+
+    running = values.entry(values.config("r1", values.group(objects=(shared,)), **ALONE))
+    rival = second(groups=(values.group("g2", "192.168.0.200/24/eth0", objects=(shared,)),))
+    await desk.configure(running)
+    await until(installed)
+    (rejected,) = await desk.configure(rival, running)
+    assert rejected.startswith(f"second@1: groups: {shared.text}")
+    with mock.patch.object(Kernel, "remove_objects", autospec=True, side_effect=Kernel.remove_objects) as removals:
+        async with at_work(tmp_path / "other") as other_daemon:
+            (rejected,) = await other_daemon.configure(rival)
+            assert rejected.startswith(f"second@1: groups: {shared.text}")
+    assert not any(call.args[1] for call in removals.call_args_list), "the first daemon would restore it at once"
+    assert installed() == 1
+
+
+@pytest.mark.parametrize("reported", [(), ("192.168.0.123",), ("192.168.0.200",)])
+async def test_heartbeats_go_to_the_last_known_address_instead_of_a_shared_one(
+    desk: Desk, reported: tuple[str, ...]
+) -> None:
+    ip("link", "set", "lo", "up")
+    ip("address", "add", "192.168.0.12/32", "dev", "lo")
+    assert await desk.configure(first(unicast=True, nodes={"r2": ("192.168.0.12",)}), second()) == []
+    assert await desk.configure(first(unicast=True, nodes={"r2": reported} if reported else {}), second()) == []
+    (rejected,) = await desk.configure(first() | {"keys": None}, second("192.168.0.12/24/eth0", generation=2))
+    assert rejected.startswith("second@2: groups:"), "a mistyped address must not take the target away"
+    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM | socket.SOCK_NONBLOCK) as peer:
+        peer.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        peer.bind(("192.168.0.12", values.config("r1").port))
+        assert await asyncio.wait_for(asyncio.get_running_loop().sock_recv(peer, 1500), 10)
 
 
 async def test_cluster_without_keys_keeps_its_configuration(desk: Desk) -> None:

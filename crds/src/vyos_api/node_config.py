@@ -46,6 +46,8 @@ HTTP_HOST = r"^[-a-zA-Z0-9_.:\[\]]+$"
 TcpPort = Annotated[int, Meta(ge=1, le=65_535)]
 MAIN_TABLE = 254
 """RT_TABLE_MAIN in linux/rtnetlink.h."""
+IPV6_METRIC = 1024
+"""What the kernel makes of the metric 0 for IPv6 (IP6_RT_PRIO_USER)."""
 OBJECTS_CHECK = "kernel objects"
 """The name of the health check that fails while the kernel refuses a route, a rule or a macvlan. No spec can have this
 name."""
@@ -400,6 +402,8 @@ class NodeConfig(msgspec.Struct, frozen=True, rename="camel", tag_field="version
     """Whether the node is cordoned and onCordon is Standby."""
     namespaces: Mapping[str, tuple[Requirement, ...]] = {}
     """The namespaceSelector of each group that has one. The operator reads it here while a newer spec is refused."""
+    shared_node_addresses: tuple[str, ...] | msgspec.UnsetType = msgspec.UNSET
+    """Addresses that the members' Nodes report, and that are or were shared. Only the operator reads it."""
 
     def __post_init__(self) -> None:
         if self.dead_ms <= 2 * self.keepalive_ms:

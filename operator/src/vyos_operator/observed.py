@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import dataclasses
 import datetime
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from typing import Any
 
 from vyos_api.states_and_reasons import AcceptedReason
@@ -63,6 +63,10 @@ class World:
     """Claims of other clusters that share an address with this one."""
     addresses: Mapping[str, tuple[str, ...]] = dataclasses.field(default_factory=dict)
     """The InternalIPs of each Node."""
+    holders: Mapping[str, Collection[str]] = dataclasses.field(default_factory=dict)
+    """The clusters that hold each shared address. A rejected spec holds nothing."""
+    holders_config_maps: tuple[Body, ...] = ()
+    """The ConfigMaps of the clusters whose shared address is an InternalIP of a member."""
     cordoned: frozenset[str] = frozenset()
     """Cordoned Nodes."""
     agents: Mapping[str, Absence | None] = dataclasses.field(default_factory=dict)

@@ -9,7 +9,7 @@ import pytest
 
 from testbed.netns import ip, run
 from vyos_agent.edge.kernel.link_requests import DOWN_MAX
-from vyos_agent.edge.kernel.macvlans import Macvlans
+from vyos_agent.edge.kernel.macvlans import Macvlans, sweep
 from vyos_agent.edge.kernel.prepared_release import PreparedRelease
 from vyos_agent.edge.kernel.rtnetlink import Kernel
 from vyos_agent.guardian.plan import ReleasePlans
@@ -40,3 +40,19 @@ def test_removal_restores_the_settings_of_the_real_interface(
         assert kernel.macvlans() == []
     assert run(*ARP_SETTINGS) == former
     assert [record.message for record in caplog.records if record.levelno >= logging.WARNING] == []
+
+
+@pytest.mark.parametrize("noticed", [True, False])
+@pytest.mark.parametrize("setting", ["rp_filter=1", "rp_filter=2", "arp_ignore=2", "arp_announce=1"])
+def test_later_setting_of_the_administrator_outlasts_the_macvlans(setting: str, noticed: bool) -> None:
+    run("sysctl", "-qw", "net.ipv4.conf.all.rp_filter=0", "net.ipv4.conf.eth0.rp_filter=0")
+    wanted = [Macvlan("eth0", f"00:00:5e:00:01:0{vrid}") for vrid in (1, 2)]
+    macvlans = Macvlans("edge", PreparedRelease(ReleasePlans(), "edge"))
+    with contextlib.closing(Kernel()) as kernel:
+        macvlans.prepare(kernel, wanted)
+        run("sysctl", "-qw", f"net.ipv4.conf.eth0.{setting}")
+        if noticed:
+            macvlans.prepare(kernel, wanted)
+        assert len(sweep(kernel, lambda name: False)) == 2, "as after a restart"
+    name, value = setting.split("=")
+    assert run("sysctl", "-n", f"net.ipv4.conf.eth0.{name}").strip() == value

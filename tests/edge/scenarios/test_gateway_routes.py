@@ -85,6 +85,9 @@ def test_routes_and_rules_follow_the_owner_and_are_restored(tmp_path: Path) -> N
         for damage in (
             "-loops 0 address flush dev eth1",  # by default, ip fails if the daemon restores them 10 times
             "route flush table 1000",
+            "-4 route flush dev eth1",
+            "-6 route flush dev eth1",
+            "-4 route flush dev eth0",
             "route flush default",
             "-6 route flush default",
             "rule del priority 9",
@@ -158,6 +161,67 @@ def test_standby_reports_a_route_that_is_in_the_way_for_as_long_as_it_exists(tmp
         r2.ip("route", "del", "default", "via", CLIENT, "metric", "0")
         wait(lambda: not refused(r2), "the former owner to notice the repair", 20)
         served_by(routers, r1, 1)
+
+
+@pytest.mark.parametrize("mac", [None, pytest.param({"vrid": 51}, marks=pytest.mark.e2e_long)])
+def test_routes_follow_an_address_to_another_interface(tmp_path: Path, mac: object) -> None:
+    routes = [DEFAULT, {**DEFAULT, "table": 9}, {"to": "::/0", "via": "2001:db8::50"}]
+    with started(tmp_path, services=SERVICES, routes=routes, virtualMAC=mac) as routers:
+        r1, r2 = routers.routers
+        for number, router in enumerate(routers.routers, 1):
+            router.ip("link", "add", "eth2", "up", "type", "veth", "peer", "name", "switch")
+            router.ip("link", "set", "switch", "up")
+            router.ip("address", "add", f"10.8.0.{number}/24", "dev", "eth2")  # without any, the kernel removes routes
+        for name in ("eth2", "eth1"):
+            routers.edit(services=[service.replace("eth1", name) for service in SERVICES])
+            wait(lambda: sum(f"dev {name}" in line for line in objects(r1)) == 3, "the routes")  # noqa: B023 - called here
+        served_by(routers, r1, 3)
+        assert (refused(r1), routers.claims(r2)) == ([], [])
+
+
+@pytest.mark.parametrize("mac", [None, pytest.param({"vrid": 51}, marks=pytest.mark.e2e_long)])
+def test_subnet_routes_are_restored_for_a_group_without_routes(tmp_path: Path, mac: object) -> None:
+    with started(tmp_path, services=[*SERVICES, "fd00::1/64/eth0"], virtualMAC=mac) as routers:
+        r1, r2 = routers.routers
+        for subnet in ("192.168.0.0/24", "192.168.1.0/24", "fd00::/64", "2001:db8::/64"):
+            family = "-6" if ":" in subnet else "-4"
+            before = r1.ip(family, "route", "show", subnet).split()[:7]
+            r1.ip("route", "del", subnet)
+            wait(lambda: r1.ip(family, "route", "show", subnet).split()[:7] == before, subnet)  # noqa: B023 - called here
+        routers.client.exec("ping", "-c1", "-w5", SERVER)
+        routers.move_to(r2)
+        assert r1.ip("route", "show", "192.168.1.0/24") == "", "a restored route ends with its address"
+
+
+@pytest.mark.rule("CHECK-8")
+@pytest.mark.parametrize(
+    ("verb", "via"),
+    [("replace", CLIENT), *(pytest.param("prepend", via, marks=pytest.mark.e2e_long) for via in (CLIENT, "fd00::50"))],
+)
+def test_group_leaves_a_member_while_another_program_overrides_its_route(tmp_path: Path, verb: str, via: str) -> None:
+    with started(tmp_path, services=SERVICES, routes=ROUTES[:2], autoFailback=True, failbackDelay=0) as routers:
+        r1, r2 = routers.routers
+        r1.ip("route", verb, "default", "via", via, "proto", "dhcp")
+        routers.settle(r2)
+        served_by(routers, r2, 2)
+        assert len(refused(r1)) == 1
+        r1.ip("route", "del", "default", "via", via, "proto", "dhcp")
+        routers.settle(r1)
+        served_by(routers, r1, 2)
+
+
+@pytest.mark.e2e_long
+@pytest.mark.timeout(150)
+@pytest.mark.rule("CHECK-8")
+def test_previous_owner_tries_again_although_it_cannot_see_the_repair(tmp_path: Path) -> None:
+    with started(tmp_path, routes=[DEFAULT], autoFailback=True, failbackDelay=0) as routers:
+        r1, r2 = routers.routers
+        r2.ip("route", "add", WRONG["via"], "dev", "eth0")
+        routers.edit(routes=[DEFAULT, WRONG])
+        routers.settle(r2)
+        r1.ip("route", "add", WRONG["via"], "dev", "eth0")
+        routers.settle(r1, 90)
+        served_by(routers, r1, 2)
 
 
 def test_route_or_rule_that_diverts_the_traffic_to_a_member_is_refused(tmp_path: Path) -> None:

@@ -44,13 +44,13 @@ KEEPALIVED = """vrrp_instance edge {{
 
 @contextlib.contextmanager
 def network(tmp_path: Path, group: dict[str, Any] | None = None, **spec: Any) -> Iterator[Gateway]:
-    """Create routers with a strict reverse-path filter and the VRID 51, for IPv4 and IPv6."""
+    """Create routers with strict reverse-path and ARP filters and the VRID 51, for IPv4 and IPv6."""
     packages.install(["conntrack"])
     with gateway(
         tmp_path, group={"virtualMAC": {"vrid": 51}, "services": SERVICES, **(group or {})}, **spec
     ) as routers:
         for router in routers.routers:
-            router.exec("sysctl", "-qw", "net.ipv4.conf.all.rp_filter=1")
+            router.exec("sysctl", "-qw", "net.ipv4.conf.all.rp_filter=1", "net.ipv4.conf.default.arp_filter=1")
         routers.client.ip("route", "add", "default", "via", INSIDE6)
         routers.server.ip("route", "add", "default", "via", OUTSIDE6)
         yield routers
@@ -130,6 +130,8 @@ def test_only_the_owner_uses_the_virtual_mac_and_only_for_the_shared_addresses(t
         client.exec("ping", "-c1", "-w10", "192.168.0.11")
         assert neighbor(client, "192.168.0.11") == r1.exec("cat", "/sys/class/net/eth0/address").strip()
         time.sleep(rest_s)
+        client.ip("neighbor", "flush", "all")  # the announcements are over, so the client needs a reply
+        client.exec("ping", "-c1", "-w10", INSIDE)
         assert standby.frames_s() == []
         assert owner.frames_s()[-1] > time.time() - rest_s / 2, "a switch would forget the address"
         assert r1.deviations() + r2.deviations() == []
@@ -213,7 +215,10 @@ def test_what_other_programs_change_is_repaired_and_what_a_run_leaves_is_removed
             time.sleep(0.3)
             routers.settle(r1)
         wait(lambda: "mtu 9000" in r1.ip("link", "show", "eth0v51v4"), "the MTU to follow")
+        r2.exec("sysctl", "-qw", "net.ipv4.conf.eth1.rp_filter=1")
+        wait(lambda: r2.exec("sysctl", "-n", "net.ipv4.conf.eth1.rp_filter").strip() == "2", "the loose filter")
         r2.end()
+        assert r2.exec("sysctl", "-n", "net.ipv4.conf.eth1.rp_filter").strip() == "1"
         assert r2.exec("sysctl", "-n", "net.ipv4.conf.eth0.rp_filter").strip() == "0"
         assert (r2.macvlans(), r2.exec(*ARP_SETTINGS).split()) == ({}, ["0", "0"])
         r1.end(signal.SIGKILL)

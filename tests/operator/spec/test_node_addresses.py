@@ -72,7 +72,7 @@ def test_conflict_with_a_new_node_is_reported_and_the_address_kept() -> None:
     assert conditions(done)["Accepted"] == ("True", "NodeHasAddress")
     assert message(done, "Accepted").endswith(
         f"{FIELD}: {SHARED} is now the InternalIP of node3, too: "
-        "change the Node's address, or use another shared address."
+        "set the kubelet's --node-ip, or use another shared address."
     )
     assert (done.apply, done.delete, done.prune) == ((), (), ())
 

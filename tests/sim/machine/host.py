@@ -44,12 +44,16 @@ class _WatchedNode:
 
     def __init__(self, host: Host, node: Node, first: tuple[effects.Effect, ...]) -> None:
         self._host, self._node, self._first = host, node, first
+        self._refused: frozenset[str] = frozenset()
 
     def __getattr__(self, name: str) -> object:
         return getattr(self._node, name)
 
     def step(self, event: events.Event, now: int) -> Iterator[effects.Effect]:
         host, first, self._first = self._host, self._first, ()
+        if isinstance(event, events.Refused):
+            host.world.quiet.may_move(self._refused - event.groups)  # a remembered refusal expires ([CHECK-8])
+            self._refused = event.groups
         out = self._node.step(event, now)
         host.world.stepped(host, event, now)
         for effect in (*first, *out):

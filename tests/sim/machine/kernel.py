@@ -10,6 +10,7 @@ import typing
 from collections.abc import Callable, Collection, Iterable, Sequence
 from typing import Any
 
+from vyos_agent.edge.kernel.routes import RouteState
 from vyos_agent.edge.kernel.rtnetlink import ARPHRD_ETHER, Entry, Link, Path, Put, object_removals, removal
 from vyos_api.node_config import Address, KernelObject, Route
 
@@ -232,13 +233,16 @@ class Netlink:
     def objects(self) -> list[KernelObject]:
         return list(self._kernel.tables.objects.values())
 
-    def add_object(self, found: KernelObject, *, replace: bool) -> OSError | None:
+    def add_object(self, found: KernelObject, shared: Iterable[Entry], *, replace: bool) -> OSError | None:
         if self._kernel.refuses_objects:
             return OSError(errno.ENETUNREACH, "Nexthop has invalid gateway")
         if found.key in self._kernel.tables.objects and not replace:
             return OSError(errno.EEXIST, "File exists")
         self._kernel.tables.objects[found.key] = found
         return None
+
+    def route_state(self, route: Route, shared: Iterable[Entry]) -> RouteState:
+        return RouteState.CURRENT if self._kernel.tables.objects[route.key] == route else RouteState.OUTDATED
 
     def is_taken(self, found: KernelObject) -> bool:
         return isinstance(found, Route) and found.key in self._kernel.tables.objects
@@ -309,6 +313,7 @@ class LinkMonitor:
         on_link: Callable[[str, Link | None], None],
         on_address: Callable[[int | None, int], None],
         on_routing: Callable[[], None],
+        on_subnet_route: Callable[[int], None],
     ) -> None:
         self._loop, self._kernel = process.loop, process.host.kernel
         self._on_link, self._on_address, self._on_routing = on_link, on_address, on_routing

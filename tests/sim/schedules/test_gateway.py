@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import itertools
+
 import pytest
 
 from sim import episode
@@ -84,15 +86,20 @@ def test_failback_waits_without_limit_and_a_lost_copy_moves_nothing() -> None:
 
 
 @pytest.mark.rule("CHECK-8")
-def test_route_that_all_members_refuse_moves_the_group_once_through_all() -> None:
+def test_route_that_all_members_refuse_moves_the_group_through_all_with_a_back_off() -> None:
     world = cluster("abc", objects=[DEFAULT])
     since = world.now
     for host in world.hosts.values():
         host.kernel.refuses_objects = True
         host.kernel.flush_objects()
     world.quiet.may_move(None)
-    world.run(100 * D)
+    world.run(30_000)
     assert [who for _, who, _ in moves(world, since)] == ["b", "c"], transcript(world)
+    world.run(500_000)
+    attempts_ms = [at_ms for at_ms, who, _ in moves(world, since) if who == "b"]
+    pauses_ms = [later - earlier for earlier, later in itertools.pairwise(attempts_ms)]
+    assert len(pauses_ms) >= 3, transcript(world)
+    assert all(pause_ms >= 30_000 * 2**number for number, pause_ms in enumerate(pauses_ms))
     assert world.without_holder_ms(since) == 0
 
 

@@ -22,7 +22,12 @@ class Collision(NamedTuple):
 
 def between(mine: VyosCluster, other: VyosCluster) -> list[Collision]:
     """Return the fields of `mine` that collide with `other`, each once."""
-    found = [*_addresses(mine, other), *_virtual_macs(mine, other), *_kernel_objects(mine, other)]
+    found = [
+        *_addresses(mine, other),
+        *_virtual_macs(mine, other),
+        *_kernel_objects(mine, other),
+        *_heartbeat_targets(mine, other),
+    ]
     return list({collision.field: collision for collision in reversed(found)}.values())
 
 
@@ -35,6 +40,21 @@ def _addresses(mine: VyosCluster, other: VyosCluster) -> Iterator[Collision]:
             if isinstance(service, Address) and service.scoped in taken:
                 what = f"{service.scoped} on {nodes}"
                 yield Collision(f"spec.groups[{i}].services[{j}]", what, "remove it from one of the two")
+
+
+def _heartbeat_targets(mine: VyosCluster, other: VyosCluster) -> Iterator[Collision]:
+    """Yield the addresses that one cluster shares, and to which the other sends heartbeats."""
+    if not (nodes := _common(mine.spec.members, other.spec.members)):
+        return
+    hint = "heartbeats need an address that is not shared"
+    for i, entry in enumerate(mine.spec.unicast_addresses):
+        if entry.ip in other.spec.shared_ips:
+            yield Collision(f"spec.unicastAddresses[{i}].address", f"{entry.ip} on {nodes}", hint)
+    targets = {entry.ip for entry in other.spec.unicast_addresses}
+    for i, group in enumerate(mine.spec.groups):
+        for j, service in enumerate(map(services.parse, group.services)):
+            if isinstance(service, Address) and service.ip in targets:
+                yield Collision(f"spec.groups[{i}].services[{j}]", f"{service.ip} on {nodes}", hint)
 
 
 def _virtual_macs(mine: VyosCluster, other: VyosCluster) -> Iterator[Collision]:

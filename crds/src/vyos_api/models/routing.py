@@ -13,8 +13,6 @@ from vyos_api.schema.cel_rules import Rule
 from vyos_api.schema.field_types import ApiModel, InterfaceName, Network, Satisfies, ip_address
 
 LOCAL_TABLE = 255
-IPV6_METRIC = 1024
-"""What the kernel makes of the metric 0 for IPv6 (IP6_RT_PRIO_USER)."""
 FIRST_PRIORITY = 32_000
 """The default priority of a cluster's first rule. The rule of the main table has 32766."""
 
@@ -109,7 +107,7 @@ class Route(ApiModel):
             via=_address(self.via),
             interface=self.interface,
             source=_address(self.source),
-            metric=self.metric or (IPV6_METRIC if ":" in self.to else 0),
+            metric=self.metric or (node_config.IPV6_METRIC if ":" in self.to else 0),
             table=self.table,
             type=self.type,
             on_link=self.on_link,

@@ -37,6 +37,7 @@ from vyos_agent.edge.kernel.ruleset import Ruleset
 from vyos_agent.edge.lan.announcer import Announcer
 from vyos_agent.edge.lan.prober import Prober
 from vyos_agent.edge.process.clock import now
+from vyos_agent.edge.process.object_locks import ObjectLocks
 from vyos_agent.edge.process.realtime import ProcessTuning
 from vyos_agent.edge.process.timer_wheel import TimerWheel
 from vyos_agent.edge.state_store import StateStore
@@ -104,9 +105,13 @@ class Daemon:
         self._lock = asyncio.Lock()
         self._tasks: set[asyncio.Task[None]] = set()
         self._swept = False
+        self._object_locks = ObjectLocks()
         self._worker = AddressWorker(asyncio.get_running_loop(), on_crash=self._break)
         self._links = Links(
-            on_link=self._link_changed, on_address=self._address_moved, on_routing=self._worker.check_objects
+            on_link=self._link_changed,
+            on_address=self._address_moved,
+            on_routing=self._worker.check_objects,
+            on_subnet_route=self._worker.check,
         )
         services = services or HostServices()
         executor = services if keep_configs else ChildProcesses()
@@ -217,6 +222,7 @@ class Daemon:
         await self._shared.ruleset.close()
         await self._links.close()
         await asyncio.to_thread(self._worker.stop)
+        self._object_locks.hold(())
         await asyncio.to_thread(self._state.stop)
         self._shared.announcer.close()
         self.broken.cancel()
@@ -231,6 +237,10 @@ class Daemon:
             self._finder.keep({desired.config.cluster for desired in (*request.clusters, *former.values())})
             unchanged = {i: former[i] for i in self._staying() if request.keeps(former[i])}
             wanted = unchanged | {desired.core.cluster_id: desired for desired in await self._located(request.clusters)}
+            previous_targets = configure_request.node_targets(former.values())
+            shared = configure_request.shared_ips((*wanted.values(), *former.values())) - previous_targets.keys()
+            wanted = {i: configure_request.without_targets(new, shared, former.get(i)) for i, new in wanted.items()}
+            targets = configure_request.node_targets(wanted.values())
             gone = self._staying().keys() - wanted.keys()
             spared = {i: former[i] for i in gone if _may_concern(request.refused, former[i])}
             self._leaving |= {i: self._spawn(self._leave(i)) for i in gone - spared.keys()}
@@ -239,6 +249,8 @@ class Daemon:
             refused, kept = list(request.refused), spared | unchanged
             for cluster_id, desired in wanted.items():
                 try:
+                    self._object_locks.check(desired.core)
+                    configure_request.check_shares_no_target(desired, targets)
                     for other in (other for i, other in kept.items() if i != cluster_id):
                         configure_request.apart(desired, other)
                 except ConfigError as error:
@@ -263,9 +275,12 @@ class Daemon:
         """After the first configuration, remove the kernel objects that no cluster names. They have no lifetime."""
         if not self._swept:
             self._swept = True
-            configs = [each.desired.core for each in self._running()]
-            named, macvlans = [o for c in configs for o in c.objects], [m for c in configs for m in c.macvlans]
-            await self._links.run(lambda: objects.sweep(named, macvlans))
+            await self._links.run(lambda: objects.sweep(self._object_locks.is_locked))
+
+    @property
+    def cluster_names(self) -> frozenset[str]:
+        """The names of the clusters that are being served."""
+        return frozenset(supervisor.desired.config.cluster for supervisor in self._staying().values())
 
     def _staying(self) -> dict[bytes, Supervisor]:
         return {i: each for i, each in self._supervisors.items() if i not in self._leaving}
@@ -309,8 +324,9 @@ class Daemon:
             await asyncio.wait(in_the_way)  # if this is cancelled, the tasks continue, unlike with `gather`
 
     async def _track(self, coming: Iterable[DesiredCluster] = ()) -> None:
-        """Prepare the interfaces and ports of all clusters, also of stopping ones, and of these configurations."""
+        """Prepare the interfaces, ports and locks of all clusters, also stopping ones, and of these configurations."""
         found = [*coming, *(desired for each in self._supervisors.values() for desired in each.configurations)]
+        self._object_locks.hold(desired.core for desired in found)
         saved = [each for desired in found for each in self._state.endpoints(desired.core.cluster_id)]
         names = {name for desired in found for name in watched(desired)}
         await self._links.want(names.union(*(each.interfaces for each in saved)))

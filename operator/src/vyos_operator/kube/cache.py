@@ -155,6 +155,8 @@ class Store:
         shared = self._shared = self._shared or _shared(
             self._objects[resources.NODES], self._agents, settings.api_address
         )
+        reported = (ip for member in self._known[name].members for ip in shared.addresses.get(member, ()))
+        holders = sorted({holder for ip in reported for holder in self._claims.holders.get(ip, ())})
         return World(
             now=now,
             operator_namespace=settings.operator_namespace,
@@ -171,6 +173,10 @@ class Store:
             held=claim.held,
             other_claims=self._claims.competing(name),
             addresses=shared.addresses,
+            holders=self._claims.holders,
+            holders_config_maps=tuple(
+                config_map for holder in holders for config_map in self._belonging(resources.CONFIG_MAPS, holder)
+            ),
             agents=shared.agents,
             witness=self._objects[resources.LEASES].get((settings.agent_namespace, names.witness_lease(name))),
             witness_changes=tuple(self._known[name].witness.latest.values()),
@@ -307,7 +313,11 @@ class Store:
             claim = AddressRequest(name, created, known.requested, held | known.planned)
         elif held:  # deleted, but agents may hold its addresses until its ConfigMaps are gone
             claim = AddressRequest(name, "", frozenset(), held)
+        changed = address_conflicts.held_addresses(self._claims.of(name)) ^ address_conflicts.held_addresses(claim)
         self._mark_all(self._claims.replace(name, claim))
+        for (_, node), facts in self._objects[resources.NODES].items() if changed else ():
+            if not changed.isdisjoint(_owned(facts)):
+                self._mark_members(node)
 
     def _mark_services(self) -> None:
         if self._settings.services:

@@ -3,23 +3,46 @@
 Two clusters with the same address on one node would undo each other's changes. The cluster that holds an address keeps
 it; otherwise the older cluster gets it. Age alone is not enough: an older cluster could be edited to claim an address
 that agents already hold for a younger one. Refused clusters keep running, so both would hold it.
+
+The same applies to virtual MAC addresses, routes and rules, and to a shared address that is a heartbeat target.
 """
 
 from __future__ import annotations
 
 import dataclasses
-from collections.abc import Iterable
-from typing import NamedTuple
+from collections.abc import Iterable, Iterator
+from typing import NamedTuple, TypeVar
 
-from vyos_api.node_config import NodeConfig
+from vyos_api.node_config import KernelObject, NodeConfig, Route
+
+K = TypeVar("K")
 
 
 class AddressOnNode(NamedTuple):
-    """An IP address or a virtual MAC address on a node."""
+    """An IP address, a virtual MAC address, a route or a rule on a node."""
 
     node: str
     address: str
-    """`Address.scoped` or `Macvlan.text`. Both may include an interface, so this is only compared, and never parsed."""
+    """`Address.scoped`, `Macvlan.text`, or what clashing routes or rules have in common. It is never parsed."""
+    kernel_object: KernelObject | None = None
+    is_target: bool = False
+    """Whether the node sends heartbeats from or to the address. Several clusters may do so."""
+
+    @property
+    def slot(self) -> tuple[str, str]:
+        """What all that exclude each other have in common."""
+        return self.node, self.address
+
+    @property
+    def text(self) -> str:
+        """The address or object in messages."""
+        return self.kernel_object.text if self.kernel_object else self.address
+
+    def excludes(self, other: AddressOnNode) -> bool:
+        """Return whether two clusters cannot have this and another one of the same slot."""
+        if self.kernel_object and other.kernel_object:
+            return self.kernel_object.clashes(other.kernel_object)
+        return not (self.is_target and other.is_target)
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -32,9 +55,10 @@ class AddressRequest:
     requested: frozenset[AddressOnNode]
     held: frozenset[AddressOnNode]
 
-    def rank(self, place: AddressOnNode) -> tuple[bool, str, str]:
-        """Return the sort key for a place: a cluster that holds it comes first, then the older one, then by name."""
-        return (place not in self.held, self.created, self.cluster)
+    def rank(self, rival: AddressOnNode) -> tuple[bool, str, str]:
+        """Return the sort key against another cluster's claim: a holder comes first, then the older, then by name."""
+        holds = any(place.slot == rival.slot and place.excludes(rival) for place in self.held)
+        return (not holds, self.created, self.cluster)
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -47,29 +71,51 @@ class Conflict:
 
 
 def places(config: NodeConfig) -> frozenset[AddressOnNode]:
-    """Return every address and every macvlan on every member that may hold it."""
-    return frozenset(
-        AddressOnNode(member, name)
-        for group in config.groups
-        for name in (*(address.scoped for address in group.addresses), *(each.text for each in group.macvlans))
-        for member in group.members
-    )
+    """Return every address, macvlan, route and rule on every member that may have it, and the heartbeat targets."""
+    return frozenset(place for member in config.members for place in _places(config, member))
+
+
+def _places(config: NodeConfig, member: str) -> Iterator[AddressOnNode]:
+    for group in config.groups:
+        if member in group.members:
+            yield from (AddressOnNode(member, address.scoped) for address in group.addresses)
+            yield from (AddressOnNode(member, macvlan.text) for macvlan in group.macvlans)
+            for item in group.objects:
+                common = item.key if isinstance(item, Route) else (item.version, item.table, item.priority)
+                yield AddressOnNode(member, str(common), item)
+    for nodes in config.unicast_addresses.values():
+        yield from (AddressOnNode(member, ip, is_target=True) for ip in nodes.values())
 
 
 def held(config: NodeConfig | None) -> frozenset[AddressOnNode]:
     """Return what a configuration allows its own member to hold; nothing if the configuration is unreadable."""
-    return frozenset(place for place in places(config) if place.node == config.node) if config else frozenset()
+    if config is None:
+        return frozenset()
+    doubted = config.shared_node_addresses or ()
+    # A last known address is reported by no Node, so nothing else would keep another cluster from sharing it.
+    targets = (ip for addresses in config.nodes.values() for ip in addresses if ip not in doubted)
+    return frozenset(
+        (*_places(config, config.node), *(AddressOnNode(config.node, ip, is_target=True) for ip in targets))
+    )
 
 
 def conflicts(mine: AddressRequest, others: Iterable[AddressRequest]) -> tuple[Conflict, ...]:
     """Return the addresses that `mine` asks for but does not get, sorted by address and node."""
-    found = []
+    rivals: dict[tuple[str, str], list[tuple[AddressRequest, AddressOnNode]]] = {}
+    for other in others:
+        for theirs in other.requested | other.held:
+            rivals.setdefault(theirs.slot, []).append((other, theirs))
+    lost = []
     for place in mine.requested:
-        rivals = [other for other in others if place in other.requested or place in other.held]
-        winner = min([mine, *rivals], key=lambda claim: claim.rank(place))
-        if winner is not mine:
-            found.append(Conflict(place, winner.cluster, place in winner.held))
-    return tuple(sorted(found, key=lambda c: (c.place.address, c.place.node)))
+        winners = [
+            other.rank(place)
+            for other, theirs in rivals.get(place.slot, ())
+            if place.excludes(theirs) and other.rank(place) < mine.rank(theirs)
+        ]
+        if winners:
+            only_claims, _, winner = min(winners)
+            lost.append(Conflict(place, winner, not only_claims))
+    return tuple(sorted(lost, key=lambda conflict: (conflict.place.text, conflict.place.node)))
 
 
 class Claims:
@@ -77,7 +123,9 @@ class Claims:
 
     def __init__(self) -> None:
         self._by_cluster: dict[str, AddressRequest] = {}
-        self._by_place: dict[AddressOnNode, set[str]] = {}
+        self._by_place: dict[tuple[str, str], set[str]] = {}
+        self.holders: dict[str, set[str]] = {}
+        """The clusters that hold each shared address, on any node."""
 
     def replace(self, name: str, claim: AddressRequest | None) -> frozenset[str]:
         """Replace or delete (None) the claim of a cluster. Returns the other clusters that must be reconciled."""
@@ -86,12 +134,8 @@ class Claims:
             return frozenset()
         old = _all(before)
         new = _all(claim)
-        for place in old - new:
-            self._by_place[place].discard(name)
-            if not self._by_place[place]:
-                del self._by_place[place]
-        for place in new - old:
-            self._by_place.setdefault(place, set()).add(name)
+        _reindex(self._by_place, name, old, new)
+        _reindex(self.holders, name, held_addresses(before), held_addresses(claim))
         if claim is None:
             self._by_cluster.pop(name, None)
         else:
@@ -107,9 +151,23 @@ class Claims:
         sharing = self._sharing(name, _all(self._by_cluster.get(name)))
         return tuple(self._by_cluster[other] for other in sorted(sharing))
 
-    def _sharing(self, name: str, wanted: frozenset[AddressOnNode]) -> frozenset[str]:
+    def _sharing(self, name: str, wanted: set[tuple[str, str]]) -> frozenset[str]:
         return frozenset(other for place in wanted for other in self._by_place.get(place, ()) if other != name)
 
 
-def _all(claim: AddressRequest | None) -> frozenset[AddressOnNode]:
-    return claim.requested | claim.held if claim else frozenset()
+def held_addresses(claim: AddressRequest | None) -> set[str]:
+    """Return the shared addresses that a cluster holds on any node."""
+    return {place.address for place in claim.held if not (place.is_target or place.kernel_object)} if claim else set()
+
+
+def _all(claim: AddressRequest | None) -> set[tuple[str, str]]:
+    return {place.slot for place in claim.requested | claim.held} if claim else set()
+
+
+def _reindex(index: dict[K, set[str]], cluster: str, old: set[K], new: set[K]) -> None:
+    for key in old - new:
+        index[key].discard(cluster)
+        if not index[key]:
+            del index[key]
+    for key in new - old:
+        index.setdefault(key, set()).add(cluster)

@@ -2,6 +2,9 @@
 
 Such a router keeps running, and may own groups. Without its node address, the members would not hear each other on a
 LAN that drops multicast. Without its cordon, groups would return to it.
+
+A kubelet without --node-ip may report a shared address as its Node's. Heartbeats to that address would reach whichever
+member holds it, so the last known address stays in use then, too.
 """
 
 from __future__ import annotations
@@ -22,12 +25,25 @@ def configs(world: World) -> Iterator[NodeConfig]:
             yield config
 
 
-def addresses(world: World, members: Collection[str]) -> Mapping[str, tuple[str, ...]]:
-    """Return the addresses of each Node. A member without any keeps its last known ones."""
-    missing = [member for member in members if not world.addresses.get(member)]
-    if not missing:
-        return world.addresses
-    return {**world.addresses, **{m: c.nodes[m] for c in configs(world) for m in missing if m in c.nodes}}
+def addresses(world: World, members: Collection[str]) -> tuple[Mapping[str, tuple[str, ...]], tuple[str, ...]]:
+    """Return the heartbeat targets of each member, and the `NodeConfig.shared_node_addresses`.
+
+    A member keeps its last known addresses while its Node reports none, or one that is or was shared: a kubelet goes on
+    reporting an address for a while after it has left the spec. A new cluster learns them from the one that shares it.
+    """
+    own = list(configs(world))
+    known = [*own, *filter(None, map(manifests.config_of, world.holders_config_maps))]
+    were_shared = {ip for config in own for ip in config.shared_node_addresses or ()}
+    targets: dict[str, tuple[str, ...]] = {}
+    doubted: set[str] = set()
+    for member in members:
+        reported = world.addresses.get(member, ())
+        doubted.update(ip for ip in reported if ip in world.holders or ip in were_shared)
+        if not reported or doubted.intersection(reported):
+            previous = next((config.nodes[member] for config in known if member in config.nodes), ())
+            reported = (*reported, *(ip for ip in previous if ip not in were_shared or not reported))
+        targets[member] = tuple(ip for ip in dict.fromkeys(reported) if ip not in world.holders)
+    return targets, tuple(sorted(doubted))
 
 
 def cordoned(world: World, members: Collection[str]) -> frozenset[str]:

@@ -64,6 +64,7 @@ class Rendering:
         cordoned: Collection[str],
         departing: Sequence[str] = (),
         local_services: LocalServices = MappingProxyType({}),
+        shared_node_addresses: tuple[str, ...] = (),
     ) -> tuple[NodeConfig, ...]:
         """Return the configurations of the members, then of departing nodes. Unchanged ones are the same objects."""
         cluster = self._ordered
@@ -75,11 +76,20 @@ class Rendering:
             frozenset(m for m in self.members if m in cordoned),
             tuple(departing),
             local_services,
+            shared_node_addresses,
         )
         if key != self._key:
             found = [render(cluster, m, addresses, cordoned, departing) for m in nodes]
             # The groups and nodes of a spec are the same for all members, so the configurations share one copy
-            shared = (msgspec.structs.replace(c, groups=found[0].groups, nodes=found[0].nodes) for c in found)
+            shared = (
+                msgspec.structs.replace(
+                    c,
+                    groups=found[0].groups,
+                    nodes=found[0].nodes,
+                    shared_node_addresses=shared_node_addresses or msgspec.UNSET,
+                )
+                for c in found
+            )
             self._configs = tuple(
                 service_checks.add(c, local_services, addresses.get(c.node, ())) if local_services else c
                 for c in shared

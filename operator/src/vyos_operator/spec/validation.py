@@ -63,14 +63,19 @@ def judge(world: World, known: Status) -> ValidationResult:
     )
     if cluster.spec.paused:
         return ValidationResult(refusal=None, note=note, paused=True)
+    departing = departures.departing(world, rendering.members, known)
+    addresses, shared_node_addresses = (
+        last_known.addresses(world, (*rendering.members, *departing)) if cluster.spec.unicast else (world.addresses, ())
+    )
     return ValidationResult(
         refusal=None,
         note=note,
         configs=rendering.configs(
-            last_known.addresses(world, rendering.members) if cluster.spec.unicast else world.addresses,
+            addresses,
             last_known.cordoned(world, rendering.members),
-            departures.departing(world, rendering.members, known),
+            departing,
             world.local_services,
+            shared_node_addresses,
         ),
         rendering=rendering,
         secret=secret,
@@ -78,7 +83,7 @@ def judge(world: World, known: Status) -> ValidationResult:
 
 
 def addresses_free(world: World, rendering: Rendering, cluster: VyosCluster) -> Finding | None:
-    """Check that no other cluster holds an address of this one on the same node, or claimed it first."""
+    """Check that no other cluster holds an address, route or rule of this one on the same node, or claimed it first."""
     mine = address_conflicts.AddressRequest(
         cluster=cluster.metadata.name,
         created=world.created,
@@ -90,15 +95,23 @@ def addresses_free(world: World, rendering: Rendering, cluster: VyosCluster) -> 
         return None
     by_winner: dict[tuple[str, str, bool], list[str]] = {}
     for conflict in taken:
-        key = (conflict.place.address, conflict.winner, conflict.held)
+        key = (conflict.place.text, conflict.winner, conflict.held)
         by_winner.setdefault(key, []).append(conflict.place.node)
     fields = {address.scoped: field_ for field_, address in spec_fields.shared_addresses(cluster.spec)}
     for i, group in enumerate(cluster.spec.groups):
         macvlans = (address.macvlan for address in group.rendered_addresses(cluster.metadata.name))
         fields |= {each.text: f"spec.groups[{i}].virtualMAC" for each in macvlans if each}
+    fields |= {
+        entry.ip: f"spec.unicastAddresses[{i}].address" for i, entry in enumerate(cluster.spec.unicast_addresses)
+    }
+    hints = dict.fromkeys(fields, "remove it from one of the two")
+    lost = {(conflict.place.node, conflict.place.text) for conflict in taken}
+    for (i, kind, j), item in cluster.spec.kernel_objects():
+        if any((member, item.text) in lost for member in cluster.spec.groups[i].members):
+            fields[item.text], hints[item.text] = f"spec.groups[{i}].{kind}[{j}]", item.CURE
     parts = [
         f"{fields[address]}: {address} on {wording.names(nodes)} is {'held' if held else 'claimed'} by the "
-        f"{'' if held else 'older '}VyosCluster {winner}: remove it from one of the two."
+        f"{'' if held else 'older '}VyosCluster {winner}: {hints[address]}."
         for (address, winner, held), nodes in by_winner.items()
     ]
     return Finding(AcceptedReason.ADDRESS_CONFLICT, wording.sentences(parts))
@@ -106,7 +119,7 @@ def addresses_free(world: World, rendering: Rendering, cluster: VyosCluster) -> 
 
 def addresses_foreign(world: World, spec: Spec) -> Finding | None:
     """Check that no new address belongs to a Node, to pods or to the API server, or is a monitor."""
-    held = {place.address for place in world.held}
+    held = {place.address for place in world.held if not place.is_target}
     monitors = spec_fields.monitors(spec)
     parts = []
     for field_, shared in spec_fields.shared_addresses(spec):
@@ -122,9 +135,16 @@ def addresses_foreign(world: World, spec: Spec) -> Finding | None:
 def nodes_with_shared_addresses(world: World, spec: Spec) -> Finding | None:
     """Find shared addresses that a Node has received later. The members keep their configuration."""
     parts = [
-        f"{field_}: {address.ip} is now {owner}, too: change the Node's address, or use another shared address."
+        f"{field_}: {address.ip} is now {owner}, too: set the kubelet's --node-ip, or use another shared address."
         for field_, address in spec_fields.shared_addresses(spec)
         if (owner := world.used_addresses.owner(address.ip)) is not None
+    ]
+    parts += [
+        f"spec.unicast: the InternalIP {ip} of {member} is a shared address of VyosCluster {min(world.holders[ip])}, "
+        "so heartbeats go to its last known address, if there is one: set the kubelet's --node-ip."
+        for member in (spec.members if spec.unicast else ())
+        for ip in world.addresses.get(member, ())
+        if ip in world.holders and ip not in spec.shared_ips
     ]
     return Finding(AcceptedReason.NODE_HAS_ADDRESS, wording.sentences(parts)) if parts else None
 

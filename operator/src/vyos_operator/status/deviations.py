@@ -133,7 +133,7 @@ def _sentence(found: Reported, members: str, spec: Spec | None) -> str:
     if kind == DeviationKind.ROUTING:
         return (
             f"{members} cannot add the {name} of group {found.group} ({message}): correct the node, or "
-            f"{spec_fields.kernel_object(spec, found.group, name)}. A standby tries again after force active."
+            f"{spec_fields.kernel_object(spec, found.group, name)}. To retry at once, use force active."
         )
     if kind == DeviationKind.CONNECTIONS:
         of_group = f" of group {found.group}" if found.group else ""

@@ -6,7 +6,7 @@ import dataclasses
 import functools
 import itertools
 import logging
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from typing import Annotated, Any, TypeVar
 
 import msgspec
@@ -15,7 +15,7 @@ from vyos_agent.core.events import Hint
 from vyos_agent.core.model import Config
 from vyos_agent.edge.config import resolve as configs
 from vyos_api import control_protocol, names, node_config
-from vyos_api.limits import EPOCH_MAX
+from vyos_api.limits import EPOCH_MAX, NODE_ADDRESSES
 from vyos_api.node_config import Address, ConfigError, File, KeySet, NodeConfig
 
 logger = logging.getLogger(__name__)
@@ -112,14 +112,17 @@ class DesiredClusters:
         return named or running.from_file != self.from_file
 
 
-def read(raw: object, node: str) -> DesiredClusters:
-    """Read the `clusters` of a request. Raises InvalidClusters if they are not a list of objects."""
+def read(raw: object, node: str, running: Collection[str] = ()) -> DesiredClusters:
+    """Read the `clusters` of a request. Raises InvalidClusters if they are not a list of objects.
+
+    Of two clusters that conflict, one whose name is in `running` is accepted, and otherwise the first.
+    """
     if not isinstance(raw, list) or not all(isinstance(entry, Mapping) for entry in raw):
         raise InvalidClusters("clusters: must be a list of objects")
     clusters: list[DesiredCluster] = []
     refused: list[Refusal] = []
     unchanged: set[Identity] = set()
-    for fields in raw:
+    for fields in sorted(raw, key=lambda fields: _identity(fields.get("config")).cluster not in running):
         try:
             entry = _convert(fields, Entry)
             if entry.keys is None:
@@ -155,12 +158,52 @@ def apart(new: DesiredCluster, other: DesiredCluster) -> None:
                 raise ConfigError(
                     f"{path}: {address.scoped} belongs to cluster {other.config.cluster} here; remove one"
                 )
+    for path, sender, holder in (("unicastAddresses", new, other), ("groups", other, new)):
+        for target in (ip for nodes in sender.config.unicast_addresses.values() for ip in nodes.values()):
+            if target in shared_ips([holder]):
+                raise ConfigError(
+                    f"{path}: {target} is a shared address of cluster {holder.config.cluster}, and cluster "
+                    f"{sender.config.cluster} sends heartbeats to it; change one"
+                )
     for mine, theirs in itertools.product(_with_mac(new.core), _with_mac(other.core)):
         if why := mine.clash(theirs):
             raise ConfigError(f"groups: a virtual MAC conflicts with one of cluster {other.config.cluster} here: {why}")
     pairs = itertools.product(new.core.objects, other.core.objects)
     for found in (mine for mine, theirs in pairs if mine.table == theirs.table and mine.clashes(theirs)):
         raise ConfigError(f"groups: {found.text} belongs to cluster {other.config.cluster} here; {found.CURE}")
+
+
+def shared_ips(clusters: Iterable[DesiredCluster]) -> set[str]:
+    """Return the shared addresses of these clusters, without prefix length and interface."""
+    return {address.ip for desired in clusters for group in desired.core.groups for address in group.addresses}
+
+
+def node_targets(running: Iterable[DesiredCluster]) -> dict[str, str]:
+    """Return the node addresses that these clusters use for heartbeats, and the name of a cluster for each."""
+    return {ip: desired.config.cluster for desired in running for ips in desired.config.nodes.values() for ip in ips}
+
+
+def check_shares_no_target(new: DesiredCluster, targets: Mapping[str, str]) -> None:
+    """Raise ConfigError if a cluster shares one of the `node_targets` of another one."""
+    for ip in sorted(shared_ips([new]) & targets.keys()):
+        if targets[ip] != new.config.cluster:
+            raise ConfigError(f"groups: cluster {targets[ip]} sends heartbeats to {ip}; share another address")
+
+
+def without_targets(desired: DesiredCluster, shared: set[str], previous: DesiredCluster | None) -> DesiredCluster:
+    """Return a cluster without shared node addresses. A member that has one, or has none, keeps its previous ones.
+
+    The operator does the same, but it does not know clusters from files, and may be of an earlier release.
+    """
+    nodes, known = dict(desired.config.nodes), previous.config.nodes if previous else {}
+    for member in desired.config.members if desired.config.unicast else ():
+        if member not in nodes or shared.intersection(nodes[member]):
+            candidates = dict.fromkeys((*nodes.pop(member, ()), *known.get(member, ())))
+            if own := tuple(ip for ip in candidates if ip not in shared):
+                nodes[member] = own[:NODE_ADDRESSES]
+    if nodes == desired.config.nodes:
+        return desired
+    return dataclasses.replace(desired, config=msgspec.structs.replace(desired.config, nodes=nodes))
 
 
 def _with_mac(config: Config) -> Iterable[Address]:
@@ -206,9 +249,13 @@ def _log_unknown(field: str) -> None:
     logger.warning("%s: is ignored, because this release does not know it (the operator is newer)", field)
 
 
-def _refusal(config: object, message: str) -> Refusal:
+def _identity(config: object) -> Identity:
     try:
-        found = msgspec.convert(config, Identity)
+        return msgspec.convert(config, Identity)
     except msgspec.ValidationError:
-        found = Identity(uid="")
-    return Refusal(found.cluster, found.uid, found.generation, message)
+        return Identity(uid="")
+
+
+def _refusal(config: object, message: str) -> Refusal:
+    identity = _identity(config)
+    return Refusal(identity.cluster, identity.uid, identity.generation, message)

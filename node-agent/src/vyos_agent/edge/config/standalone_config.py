@@ -41,6 +41,8 @@ def load(path: Path, node: str, peers: Mapping[str, Sequence[str]] | None = None
         unknown = [m for m in config.members if m != node and m not in config.nodes] if config.unicast else []
         if unknown:
             text = f"where {', '.join(unknown)} can be reached is not known; give --peer {unknown[0]}=ADDRESS"
+            if peers and peers.get(unknown[0]):
+                text = f"--peer {unknown[0]}={peers[unknown[0]][0]} is a shared address; give that member's own address"
             raise FileError(_lines(path, [f"spec.unicast: {text}"]))
         if config.quorum == "Witness":
             text = "Witness needs the Kubernetes API, which a file cannot name; use Majority or None"

@@ -24,7 +24,9 @@ def handlers(daemon: Daemon, *, file: str | None, restart: Callable[[], Awaitabl
             raise RequestError(f"this daemon is configured by {file}; edit that and send SIGHUP")
         try:
             async with in_order:  # in a thread, because reading hundreds of clusters would delay heartbeats
-                desired = await asyncio.to_thread(configure_request.read, request.clusters, daemon.node)
+                desired = await asyncio.to_thread(
+                    configure_request.read, request.clusters, daemon.node, daemon.cluster_names
+                )
         except configure_request.InvalidClusters as error:
             raise RequestError(str(error)) from None
         return protocol.ConfigureAnswer(tuple(refusal.report for refusal in await daemon.configure(desired)))

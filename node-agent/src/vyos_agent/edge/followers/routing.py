@@ -1,8 +1,9 @@
 """Report the routes, rules and macvlans that the kernel refuses, and let the address worker try them again.
 
 A refusal counts as a failed check, so a better member gets the group. The former owner cannot try again, and would get
-the group back only to fail again. It therefore keeps the refusal until something has changed that may cure it. A
-standby has the macvlans too, and sees which IPv4 routes of other programs are in the way, so those are always current.
+the group back only to fail again. It therefore keeps the refusal until something has changed that may cure it, or until
+a back-off ends. A standby has the macvlans too, and sees most routes of other programs that are in the way, so those
+are always current.
 """
 
 from __future__ import annotations
@@ -32,6 +33,9 @@ RETRY_S = 2.0
 REVIEW_S = 10.0
 """How often the objects are checked without a cause. The kernel sends no event when a setting for ARP changes, and
 those for the routes of other programs are too many to read."""
+BACKOFF_MS, BACKOFF_MAX_MS = 30_000, 3_600_000
+"""How long a previous owner remembers its first refusal, and the limit of the doubling. Each attempt can interrupt the
+clients for GRACE_MS and a move."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -39,6 +43,27 @@ class _Refusal:
     reasons: dict[KernelObject | Macvlan, str]
     circumstances: object
     """What the kernel's answer may depend on."""
+
+
+@dataclasses.dataclass(slots=True)
+class _Backoff:
+    """How long a group's refusal is remembered."""
+
+    delay_ms: int = BACKOFF_MS
+    observed_ms: int = 0
+    """When the kernel last refused an object."""
+
+    def observe(self) -> None:
+        if now() > self.observed_ms + self.delay_ms + BACKOFF_MAX_MS:  # not the same fault
+            self.delay_ms = BACKOFF_MS
+        self.observed_ms = now()
+
+    def expire(self) -> bool:
+        """Return whether the delay is over, and double the next one if so."""
+        is_over = now() >= self.observed_ms + self.delay_ms
+        if is_over:
+            self.delay_ms = min(2 * self.delay_ms, BACKOFF_MAX_MS)
+        return is_over
 
 
 class RoutingFollower(Follower):
@@ -56,10 +81,13 @@ class RoutingFollower(Follower):
         """For each group that has a refused object now."""
         self._refusals: dict[str, _Refusal] = {}
         """Those that count, by group."""
+        self._backoffs: dict[str, _Backoff] = {}
         self._retry_timer: asyncio.TimerHandle | None = None
         self._review_timer: asyncio.TimerHandle | None = None
 
     def configure(self) -> list[Refused]:
+        groups = self._member.desired.core.groups
+        self._backoffs = {group.name: self._backoffs[group.name] for group in groups if group.name in self._backoffs}
         if self._review_timer is None:
             self._review_later()
         return [Refused(frozenset(self._refusals))] if self._judge() else []
@@ -90,6 +118,7 @@ class RoutingFollower(Follower):
     def _review(self) -> None:
         self._try_again()
         self._review_later()
+        self._report()
 
     def _retry(self) -> None:
         self._retry_timer = asyncio.get_running_loop().call_later(RETRY_S, self._retry) if self._since_ms else None
@@ -108,7 +137,11 @@ class RoutingFollower(Follower):
         for group in self._member.desired.core.groups:
             name, known = group.name, before.get(group.name)
             reasons = self._present(group)
-            if known is not None and name not in self._latest and known.circumstances == self._circumstances(group):
+            backoff = self._backoffs.setdefault(name, _Backoff())
+            if reasons:
+                backoff.observe()
+            untried = name not in self._latest
+            if known and untried and known.circumstances == self._circumstances(group) and not backoff.expire():
                 reasons |= {found: why for found, why in known.reasons.items() if not isinstance(found, Macvlan)}
             if reasons and (known is not None or now() >= self._since_ms.get(name, now()) + GRACE_MS - 1):
                 self._refusals[name] = _Refusal(reasons, self._circumstances(group))

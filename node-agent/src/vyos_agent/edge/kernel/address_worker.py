@@ -23,7 +23,7 @@ from typing import Any
 
 from vyos_agent.core.effects import Objects
 from vyos_agent.core.events import Held
-from vyos_agent.edge.kernel import address_diff
+from vyos_agent.edge.kernel import address_diff, subnet_routes
 from vyos_agent.edge.kernel.address_diff import SLIP_MS, Grant, Placing, Seen, granted
 from vyos_agent.edge.kernel.kube_proxy import without_harmless_copies
 from vyos_agent.edge.kernel.macvlans import Macvlans
@@ -299,7 +299,7 @@ class AddressWorker(threading.Thread):
         if not (any(wanted[address].life_ms for address in scope.placed.keys() & wanted) and scope.gate(self._clock())):
             return None
         try:
-            return scope.objects.add(kernel, objects, protected)
+            return scope.objects.add(kernel, objects, protected, scope.placed.values())
         except OSError as error:
             return {group: dict.fromkeys(found, error.strerror or str(error)) for group, found in objects.items()}
 
@@ -345,6 +345,12 @@ class AddressWorker(threading.Thread):
             if problem := address_diff.conflict(new, others, scope.own, in_vrf=link is not None and link.in_vrf):
                 found.failed[address] = problem
                 del found.absent[address]
+        for primary in subnet_routes.missing(kernel, (*found.there, *found.absent), seen):
+            if subnet_routes.restore(kernel, primary):
+                About(logger, scope.name).warning("restored the missing route to the subnet %s", primary.network)
+            elif primary.ip.version == 6:
+                renewed = {address for address, entry in found.there.items() if entry == primary}
+                found = dataclasses.replace(found, outdated=found.outdated | renewed)
         return found
 
     def _promote(self, kernel: Kernel, scope: AddressScope, found: Placing, index: int) -> None:

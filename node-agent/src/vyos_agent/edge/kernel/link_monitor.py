@@ -21,6 +21,7 @@ from typing import TypeVar
 from pyroute2.netlink.rtnl import (
     RTM_DELADDR,
     RTM_DELLINK,
+    RTM_DELROUTE,
     RTM_NEWADDR,
     RTM_NEWLINK,
     RTMGRP_IPV4_IFADDR,
@@ -29,6 +30,7 @@ from pyroute2.netlink.rtnl import (
 )
 
 from vyos_agent.edge import socket_filter
+from vyos_agent.edge.kernel import routes
 from vyos_agent.edge.kernel.netlink_socket import RECEIVE_BYTES, NetlinkMessage, split
 from vyos_agent.edge.kernel.rtnetlink import KINDS, MARK, READY, Kernel, Link
 from vyos_agent.edge.process import realtime
@@ -65,6 +67,7 @@ class Links:
         on_link: Callable[[str, Link | None], None],
         on_address: Callable[[int | None, int], None],
         on_routing: Callable[[], None] = lambda: None,
+        on_subnet_route: Callable[[int], None] = lambda index: None,
     ) -> None:
         """Create the table. `on_link(name, link)` is called for each change of a link.
 
@@ -73,10 +76,13 @@ class Links:
 
         `on_routing()` is called when a kernel object of ours may have changed, or may be accepted now. IPv4
         routes disappear without an event of their own when their interface goes down or loses an address.
+
+        `on_subnet_route(index)` is called when the route to a subnet of interface `index` was removed.
         """
         self._on_link = on_link
         self._on_address = on_address
         self._on_routing = on_routing
+        self._on_subnet_route = on_subnet_route
         self._table: dict[str, Link | None] = {}
         self._wanted: frozenset[str] = frozenset()
         self._worker = concurrent.futures.ThreadPoolExecutor(1, "links", realtime.use_worker_priority)
@@ -192,6 +198,8 @@ class Links:
         if message.kind in (RTM_NEWADDR, RTM_DELADDR):
             (index,) = ADDRESS.unpack_from(message.data)
             self._on_address(index, message.port)
+        elif message.kind == RTM_DELROUTE and (subnet_index := routes.subnet_interface(message.data)):
+            self._on_subnet_route(subnet_index)
         elif message.kind in (RTM_NEWLINK, RTM_DELLINK):
             index, flags = LINK.unpack_from(message.data)
             known = [(name, link) for name, link in self._table.items() if link is not None and link.index == index]

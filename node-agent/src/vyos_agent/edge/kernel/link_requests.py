@@ -11,7 +11,14 @@ from pyroute2.netlink.rtnl.ifinfmsg import IFF_UP, ifinfmsg
 
 from vyos_agent.edge.kernel.netlink_socket import encode
 
-IPV4_SETTINGS = {"forwarding": 1, "rp_filter": 8, "arp_announce": 18, "arp_ignore": 19, "promote_secondaries": 20}
+IPV4_SETTINGS = {
+    "forwarding": 1,
+    "rp_filter": 8,
+    "arpfilter": 13,
+    "arp_announce": 18,
+    "arp_ignore": 19,
+    "promote_secondaries": 20,
+}
 """The settings of an interface that this daemon changes, and their numbers in linux/ip.h."""
 DOWN_MAX = 8
 """More macvlans are deleted instead of set down: the kernel needs 13 ms to set one down, and 60 ms to delete 64."""

@@ -32,10 +32,12 @@ logger = logging.getLogger(__name__)
 ON_PARENT = {"arp_ignore": 1, "arp_announce": 2}
 """The real interface must neither answer for the shared addresses nor send its own requests from them. Neighbors would
 learn its MAC address from both."""
-ON_MACVLAN = {"arp_ignore": 1, "rp_filter": 2, "promote_secondaries": 1}
-"""The route back to a client may use the real interface, which a strict reverse-path filter would not accept."""
+ON_MACVLAN = {"arp_ignore": 1, "rp_filter": 2, "arpfilter": 0, "promote_secondaries": 1}
+"""The route back to a client may use the real interface, which neither a strict rp_filter nor arp_filter accepts."""
 STRICT, LOOSE = 1, 2
 """Values of rp_filter. The higher one of an interface's and that of `all` counts."""
+OURS = ON_PARENT | {"rp_filter": LOOSE}
+"""The only values that this daemon gives a real interface. Any other is the administrator's."""
 ALL = "/proc/sys/net/ipv4/conf/all/{}"
 TOLERATED = {"arp_filter": 0, "arp_ignore": 1}
 """With higher values for `all`, which no interface can override, a macvlan does not answer the clients' ARP."""
@@ -91,9 +93,12 @@ class Macvlans:
             if renamed := [link for link in existing if link.index in known and link.name not in self._links]:
                 _delete(kernel, renamed)
                 existing = kernel.macvlans()
+            parents = {name: kernel.link(name) for name in {each.interface for each in wanted}}
+            if updates := [request for link in parents.values() if link for request in _mark_updates(link, existing)]:
+                kernel.attempt(updates)
+                existing = kernel.macvlans()
             names = self._wanted | self._links.keys()
             self._links = {link.name: link for link in existing if link.name in names and _mark(link)}
-            parents = {name: kernel.link(name) for name in {each.interface for each in wanted}}
             of_all = functools.cache(_of_all)
             for each in sorted(wanted):
                 parent = devices[each.name] = parents[each.interface]
@@ -207,13 +212,22 @@ class Macvlans:
         return link
 
 
-def sweep(kernel: Kernel, named: Iterable[Macvlan]) -> list[str]:
-    """Delete the macvlans of a former run, except the `named` ones. Returns their names. Raises OSError."""
-    names = {each.name for each in named}
+def sweep(kernel: Kernel, is_used: Callable[[str], bool]) -> list[str]:
+    """Delete the macvlans of a former run, except those in use. Returns their names. Raises OSError."""
     with _lock:
-        left = [link for link in kernel.macvlans() if _mark(link) and link.name not in names]
+        left = [link for link in kernel.macvlans() if _mark(link) and not is_used(link.name)]
         _delete(kernel, left)
     return [link.name for link in left]
+
+
+def _mark_updates(parent: Link, existing: Iterable[Link]) -> list[bytes]:
+    """Return the requests that record the administrator's later settings of a real interface in its macvlans."""
+    later = {name: value for name, value in parent.details.ipv4.items() if value != OURS.get(name, value)}
+    return [
+        encode(ifinfmsg(), rtnl.RTM_SETLINK, 0, {"index": link.index}, [("IFLA_IFALIAS", updated.alias)])
+        for link in existing
+        if (mark := _mark(link)) and mark.parent == parent.index and (updated := mark._replace(**later)) != mark
+    ]
 
 
 def _create(kernel: Kernel, wanted: Macvlan, parent: Link, existing: Iterable[Link]) -> Link:
@@ -252,8 +266,10 @@ def _delete(kernel: Kernel, links: Collection[Link]) -> None:
             raise
     in_use = {mark.parent for link in kernel.macvlans() if (mark := _mark(link))}
     for mark in {mark for link in links if (mark := _mark(link)) and mark.parent not in in_use}:
-        former = dict(zip(Mark._fields[1:], mark[1:], strict=True))
-        kernel.change([link_requests.ipv4_change(mark.parent, former)])
+        if (parent := kernel.link(mark.parent)) is not None:
+            ours = OURS if max(_of_all("rp_filter"), mark.rp_filter) == STRICT else ON_PARENT
+            unchanged = (name for name, value in ours.items() if parent.details.ipv4.get(name) == value)
+            kernel.change(_changes(parent, {name: getattr(mark, name) for name in unchanged}))
 
 
 def _of_all(name: str) -> int:

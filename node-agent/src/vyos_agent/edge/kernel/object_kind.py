@@ -19,9 +19,9 @@ class ObjectKind(Protocol):
     """The messages for one kind of `node_config.KernelObject`."""
 
     EVENT_GROUPS: int
-    """The netlink groups that report the removal of such an object."""
+    """The netlink groups that report a change of such an object."""
     IGNORED_EVENTS: tuple[tuple[tuple[int, int], ...], ...]
-    """Filter checks for events of these groups that cannot be such a removal."""
+    """Filter checks for events of these groups that need no immediate check."""
 
     def addition(self, found: Any, index: int | None, *, replace: bool) -> bytes:
         """Encode the request that adds an object. `index`: its interface. `replace`: one of ours has the same key."""
@@ -30,7 +30,7 @@ class ObjectKind(Protocol):
         """Encode the request that removes the object with this key, if it is ours. See `guardian.process.GONE`."""
 
     def listed(self, netlink: NetlinkSocket) -> Iterator[Any]:
-        """Yield our objects in the kernel. Only their keys must be complete. Raises OSError."""
+        """Yield our objects in the kernel. They need only the fields that `removal` uses. Raises OSError."""
 
     def may_divert(self, found: Any, ip: ipaddress.IPv4Address | ipaddress.IPv6Address) -> bool:
         """Return whether the object could change the path to another member, and must be refused if it does."""

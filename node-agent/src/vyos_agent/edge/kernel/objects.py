@@ -2,6 +2,7 @@
 
 A takeover does not read the routing tables, which takes long on a router with a full BGP table. It adds each object,
 and the kernel refuses one that exists. The same requests restore objects that another program has removed.
+A route that exists is compared with the wanted one. Ours is corrected, and that of another program is only reported.
 """
 
 from __future__ import annotations
@@ -10,15 +11,16 @@ import contextlib
 import errno
 import ipaddress
 import logging
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
 from typing import NamedTuple
 
 from vyos_agent.core.effects import Objects
 from vyos_agent.edge.kernel import macvlans
 from vyos_agent.edge.kernel.prepared_release import PreparedRelease
-from vyos_agent.edge.kernel.rtnetlink import KINDS, Kernel
+from vyos_agent.edge.kernel.routes import RouteState
+from vyos_agent.edge.kernel.rtnetlink import KINDS, Entry, Kernel
 from vyos_agent.guardian.process import GONE
-from vyos_api.node_config import KernelObject, Macvlan
+from vyos_api.node_config import KernelObject, Route
 from vyos_api.runtime.log_format import About
 
 logger = logging.getLogger(__name__)
@@ -43,6 +45,8 @@ class GroupObjects:
         self._release = release
         self._present: dict[object, KernelObject] = {}
         """What the kernel may have, by key."""
+        self._overridden: set[object] = set()
+        """The keys of those over which the kernel prefers a route of another program."""
         self._first = True
         self._protected: frozenset[MemberPath] = frozenset()
 
@@ -56,16 +60,26 @@ class GroupObjects:
             self._remove(kernel, [found for key, found in self._present.items() if key not in keys])
         except OSError as error:  # the addresses must not wait for that
             self._log.error("cannot remove routes and rules: %s", error.strerror)
-        self._release.cover_objects(wanted)
+        self._release.cover_objects({group: (*objects, *self._previous(objects)) for group, objects in wanted.items()})
 
-    def add(self, kernel: Kernel, wanted: Objects, protected: frozenset[MemberPath]) -> Refusals:
-        """Add the objects that are missing or differ, unless they change one of these paths. Raises OSError."""
+    def _previous(self, objects: Iterable[KernelObject]) -> list[Route]:
+        """Return the forms of these routes with another next hop, which stay until the kernel accepts the new ones."""
+        pairs = ((route, self._present.get(route.key)) for route in objects if isinstance(route, Route))
+        return [previous for route, previous in pairs if isinstance(previous, Route) and previous.via != route.via]
+
+    def add(
+        self, kernel: Kernel, wanted: Objects, protected: frozenset[MemberPath], shared: Collection[Entry]
+    ) -> Refusals:
+        """Add the objects that are missing or differ, unless they change one of these paths. Raises OSError.
+
+        `shared`: the cluster's addresses on this node.
+        """
         new, self._protected = protected - self._protected, protected
         # An object that was added before a member was known must be tried again, if it may be the cause of a detour.
         detours = [p for p in new if self._present and not _is_direct(kernel, p)]
         self._remove(kernel, [found for found in self._present.values() if _concerned(found, detours)])
         return {
-            group: {found: why for found in objects if (why := self._add(kernel, found, protected))}
+            group: {found: why for found in objects if (why := self._add(kernel, found, protected, shared))}
             for group, objects in wanted.items()
         }
 
@@ -76,23 +90,34 @@ class GroupObjects:
         except OSError:  # a takeover tries them anyway
             return {}
 
-    def _add(self, kernel: Kernel, found: KernelObject, protected: Iterable[MemberPath]) -> str:
+    def _add(
+        self, kernel: Kernel, found: KernelObject, protected: Iterable[MemberPath], shared: Collection[Entry]
+    ) -> str:
         """Add one object. Returns why it is refused, or ""."""
         former = self._present.get(found.key)
         before = {p: kernel.route(p.address, p.source) for p in _concerned(found, protected)}
-        refusal = kernel.add_object(found, replace=former not in (None, found))
-        if refusal is not None and former == found and refusal.errno == errno.EEXIST:
-            return ""
-        if refusal is not None:
-            if former == found:  # otherwise, the former form stays and still forwards
-                self._remove(kernel, [found])
-            if refusal.errno == errno.EEXIST:
-                return _conflict(found)
-            return refusal.strerror or str(refusal)
+        error = kernel.add_object(found, shared, replace=False)
+        if error is not None and error.errno == errno.EEXIST and former is not None:
+            state = kernel.route_state(found, shared) if isinstance(found, Route) else RouteState.CURRENT
+            if state is RouteState.REPLACED:
+                self._forget(found)
+            elif state is RouteState.OVERRIDDEN:
+                self._overridden.add(found.key)
+                return "a route of another program overrides it; remove that one, or give it a higher metric"
+            elif state is RouteState.CURRENT and former == found:
+                self._overridden.discard(found.key)
+                return ""
+            elif found.key in self._overridden:  # the kernel would replace the other program's route
+                self._remove(kernel, [former])
+                error = kernel.add_object(found, shared, replace=False)
+            else:
+                error = kernel.add_object(found, shared, replace=True)
+        if error is not None:  # a previous form stays, because it may still forward
+            return _conflict(found) if error.errno == errno.EEXIST else error.strerror or str(error)
         self._present[found.key] = found
         for each, path in before.items():
             if path is not None and kernel.route(each.address, each.source) != path:
-                kernel.remove_objects([self._present.pop(found.key)])
+                kernel.remove_objects([self._forget(found)])
                 return f"it would divert the traffic to {each.member} at {each.address}"
         self._log.info("added %s", found.text)
         return ""
@@ -104,17 +129,20 @@ class GroupObjects:
             if refusal.errno not in GONE:
                 raise refusal
         for found in objects:
-            self._log.info("removed %s", self._present.pop(found.key).text)
+            self._log.info("removed %s", self._forget(found).text)
+
+    def _forget(self, gone: KernelObject) -> KernelObject:
+        self._overridden.discard(gone.key)
+        return self._present.pop(gone.key)
 
 
-def sweep(named: Iterable[KernelObject], named_macvlans: Iterable[Macvlan]) -> None:
-    """Remove what a former run has left, except the named objects, which their clusters adopt or remove."""
-    keys = {found.key for found in named}
+def sweep(is_used: Callable[[KernelObject | str], bool]) -> None:
+    """Remove what a former run has left. `is_used`: whether a cluster has an object, or a macvlan of this name."""
     try:
         with contextlib.closing(Kernel()) as kernel:
-            left = [found for found in kernel.objects() if found.key not in keys]
+            left = [found for found in kernel.objects() if not is_used(found)]
             kernel.remove_objects(left)
-            texts = [*(found.text for found in left), *macvlans.sweep(kernel, named_macvlans)]
+            texts = [*(found.text for found in left), *macvlans.sweep(kernel, is_used)]
     except OSError as error:
         logger.error("cannot remove the kernel objects of a former run: %s", error.strerror)
         return

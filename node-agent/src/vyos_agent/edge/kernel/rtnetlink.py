@@ -93,6 +93,8 @@ class Entry:
     broadcast: str | None = dataclasses.field(default=None, compare=False)
     """IPv4 only. Not compared, because the kernel identifies an address without it."""
     deprecated: bool = dataclasses.field(default=False, compare=False)
+    has_subnet_route: bool = dataclasses.field(default=False, compare=False)
+    """Whether the kernel has added a route to the subnet with it: it has no host prefix, and no noprefixroute."""
 
     @property
     def place(self) -> tuple[str, int]:
@@ -154,8 +156,8 @@ class Kernel:
         """Close the socket."""
         self._socket.close()
 
-    def link(self, name: str) -> Link | None:
-        """Return the interface with this name or alternative name, or None. Raises OSError."""
+    def link(self, name: str | int) -> Link | None:
+        """Return the interface with this name, alternative name or index, or None. Raises OSError."""
         try:
             return _link(self._socket.get(_link_request(name)))
         except OSError as error:
@@ -192,8 +194,8 @@ class Kernel:
         try:
             answer = self._socket.get(_route_request(address, source))
         except OSError as error:
-            if error.errno in (errno.ENETUNREACH, errno.EHOSTUNREACH, errno.EACCES, errno.EINVAL):
-                return None  # no route, or an unreachable, prohibit or blackhole route
+            if error.errno in routes.NO_ROUTE:
+                return None
             raise
         return _route(answer)
 
@@ -206,18 +208,40 @@ class Kernel:
         return self._socket.change([removal(entry) for entry in entries])
 
     def objects(self) -> list[KernelObject]:
-        """Return the routes and rules that a daemon has added. Only their keys are complete. Raises OSError."""
+        """Return the routes and rules that a daemon has added. See `ObjectKind.listed`. Raises OSError."""
         return [found for kind in KINDS.values() for found in kind.listed(self._socket)]
 
-    def add_object(self, found: KernelObject, *, replace: bool) -> OSError | None:
-        """Add a route or a rule, or `replace` ours with the same key. Returns the kernel's refusal, or None."""
-        link = None if found.interface is None else self.link(found.interface)
-        if found.interface is not None and link is None:
-            return OSError(errno.ENODEV, f"there is no interface {found.interface}")
-        if link is not None and isinstance(found, Route):
-            link = self._outgoing(found, link)
-        request = KINDS[type(found)].addition(found, link.index if link else None, replace=replace)
-        return self._socket.change([request])[0]
+    def add_object(self, found: KernelObject, shared: Iterable[Entry], *, replace: bool) -> OSError | None:
+        """Add a route or a rule, or `replace` ours with the same key. Returns the kernel's refusal, or None.
+
+        `shared`: the cluster's addresses on this node. A next hop in the subnet of one uses its interface.
+        """
+        try:
+            index = self._index(found, shared) if isinstance(found, Route) else None
+        except OSError as error:
+            return error
+        return self._socket.change([KINDS[type(found)].addition(found, index, replace=replace)])[0]
+
+    def route_state(self, route: Route, shared: Iterable[Entry]) -> routes.RouteState:
+        """Compare what `add_object` would add with the kernel's route of the same key. Raises OSError."""
+        return routes.state(self._socket, route, self._index(route, shared))
+
+    def matching_prefix(self, address: str) -> int:
+        """Return the prefix length of the route to an address; 0 if there is none. Raises OSError."""
+        used = routes.lookup(self._socket, address)
+        return ipaddress.ip_network(used.route.to).prefixlen if used else 0
+
+    def _index(self, route: Route, shared: Iterable[Entry]) -> int | None:
+        """Return the outgoing interface of a route; None if the kernel chooses it."""
+        if route.interface is None:
+            # The kernel could choose the previous interface of an IPv6 address, whose subnet route expires later.
+            subnets = (entry for entry in shared if entry.prefix < entry.ip.max_prefixlen)
+            indexes = {entry.index for entry in subnets if route.via and _ip(route.via) in entry.network}
+            return indexes.pop() if len(indexes) == 1 else None
+        link = self.link(route.interface)
+        if link is None:
+            raise OSError(errno.ENODEV, f"there is no interface {route.interface}")
+        return self._outgoing(route, link).index
 
     def is_taken(self, found: KernelObject) -> bool:
         """Return whether the kernel is known to have a route with the key of this object."""
@@ -256,7 +280,9 @@ def _ip(text: str) -> IpAddress:
 
 # A takeover repeats the requests of the cluster's start, and mostly gets the same answers. The caches save 1 ms then.
 @functools.lru_cache(maxsize=1024)
-def _link_request(name: str) -> bytes:
+def _link_request(name: str | int) -> bytes:
+    if isinstance(name, int):
+        return encode(ifinfmsg(), rtnl.RTM_GETLINK, 0, {"index": name}, [("IFLA_EXT_MASK", RTEXT_FILTER_SKIP_STATS)])
     kind = "IFLA_IFNAME" if len(name.encode()) <= NAME_BYTES else "IFLA_ALT_IFNAME"
     attributes = ((kind, name), ("IFLA_EXT_MASK", RTEXT_FILTER_SKIP_STATS))
     return encode(ifinfmsg(), rtnl.RTM_GETLINK, 0, {"index": 0}, attributes)
@@ -365,4 +391,6 @@ def _entry(answer: bytes) -> Entry | None:
             left_s=lifetime["ifa_valid"],
             broadcast=address.get_attr("IFA_BROADCAST") if address["family"] == socket.AF_INET else None,
             deprecated=bool(address["flags"] & IFA_F_DEPRECATED),
+            has_subnet_route=address["prefixlen"] < (32 if address["family"] == socket.AF_INET else 128)
+            and not (address.get_attr("IFA_FLAGS") or 0) & IFA_F_NOPREFIXROUTE,
         )
