@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import dataclasses
+import functools
 import ipaddress
 import time
 from collections.abc import Iterable
@@ -51,20 +52,19 @@ class Uncopied:
 
     def observe(self, messages: Iterable[bytes]) -> None:
         """Examine events or dumped entries that belong to no group that this node sends."""
-        now_s = time.monotonic()
+        # A verdict needs several route lookups, and a busy pod must not delay the copy.
+        now_s, judge = time.monotonic(), functools.cache(self._judge)
         for message in messages:
+            original, ends = entry.original(message), entry.ends(message)
             if entry.change(message) < 0:
                 for finding in self._findings.values():
-                    finding.examples.pop(entry.original(message), None)
-            elif verdict := self._judge(message):
-                examples, original = (
-                    self._findings.setdefault(verdict[:2], _Finding()).examples,
-                    entry.original(message),
-                )
-                _, destination, reply_source, _ = entry.ends(message)
-                target = reply_source if reply_source != destination else b""
+                    finding.examples.pop(original, None)
+            elif (verdict := judge(ends)) and self._is_evidence(verdict[1], message):
+                key, reason, cause = verdict
+                examples = self._findings.setdefault((key, reason), _Finding()).examples
+                target = ends[2] if ends[2] != ends[1] else b""
                 if (len(examples) < EXAMPLES_MAX or original in examples) and not self._is_endpoint.get(target):
-                    examples[original] = _Example(verdict[2], target, now_s)
+                    examples[original] = _Example(cause, target, now_s)
 
     def forget_before(self, dump_s: float) -> None:
         """Forget what a dump that began at this time has not shown. The end of an old entry may cause no event."""
@@ -94,37 +94,35 @@ class Uncopied:
             self._is_endpoint |= {target: target in endpoints for target in unknown}
         finding.examples = {n: kept for n, kept in finding.examples.items() if not self._is_endpoint.get(kept.target)}
 
-    def _judge(self, message: bytes) -> tuple[GroupKey, FailoverReason, bytes] | None:
+    def _judge(self, ends: Ends) -> tuple[GroupKey, FailoverReason, bytes] | None:
         """Return the group of the client, the reason, and the address that causes it; None if there is no problem."""
         context, classifier = self._context, self._context.classifier
-        source, destination, reply_source, reply_destination = ends = entry.ends(message)
+        source, destination, reply_source, reply_destination = ends
         if any(host in classifier.members or host in classifier.shared for host in (source, reply_source)):
             return None
         client = source if self._client_group(source) else reply_source
         key = self._client_group(client)
         if key is None or not context.owns(key):
             return None
-        translated = reply_destination if reply_destination != source else destination
-        if translated in classifier.own:
-            # A port forward from an own address is meant for this router only.
-            reason = FailoverReason.OWN_ADDRESS if destination not in classifier.own else None
-        elif translated in classifier.shared:
-            reason = self._of_foreign_nat(message, translated)
-        else:  # broadcasts get no reply
-            replied = any(local.answered for local in entry.usable([message]))
-            reason, translated = (
-                FailoverReason.UNLISTED_NETWORK if replied and not classifier.group(ends) else None,
-                client,
-            )
-        if reason is None or not self._applies(reason, translated) or self._is_of_kubernetes(ends):
+        nat_address = reply_destination if reply_destination != source else destination
+        if nat_address in classifier.own:
+            reason, cause = FailoverReason.OWN_ADDRESS, nat_address
+        elif nat_address in classifier.shared and classifier.shared[nat_address] not in context.groups:
+            reason, cause = FailoverReason.NAT_NOT_SYNCED, nat_address
+        elif reply_destination in classifier.shared:
+            reason, cause = FailoverReason.ASYMMETRIC_PATH, nat_address
+        elif classifier.group(ends) is None:
+            reason, cause = FailoverReason.UNLISTED_NETWORK, client
+        else:
             return None
-        return key, reason, translated
+        return (key, reason, cause) if self._applies(reason, cause) and not self._is_of_kubernetes(ends) else None
 
-    def _of_foreign_nat(self, message: bytes, address: bytes) -> FailoverReason | None:
-        if self._context.classifier.shared[address] not in self._context.groups:
-            return FailoverReason.NAT_NOT_SYNCED
-        begins_here = entry.change(message) > 0 and self._context.was_settled(time.monotonic())
-        return FailoverReason.ASYMMETRIC_PATH if begins_here and address == entry.ends(message)[3] else None
+    def _is_evidence(self, reason: FailoverReason, message: bytes) -> bool:
+        if reason == FailoverReason.ASYMMETRIC_PATH:  # any other entry may be a copy, or a rest of the last move
+            return entry.change(message) > 0 and self._context.was_settled(time.monotonic())
+        if reason == FailoverReason.UNLISTED_NETWORK:  # a broadcast has an entry, too
+            return any(local.answered for local in entry.usable([message]))
+        return True
 
     def _applies(self, reason: FailoverReason, address: bytes) -> bool:
         """Return whether an address is a cause under the present orders."""
@@ -153,8 +151,11 @@ class Uncopied:
             return True
         if topology.is_hosted(source) and not classifier.networks.group(source):
             return True
-        if destination != reply_source and destination not in classifier.shared:
-            return True  # a ClusterIP
+        # A port forward leads from a shared address to a LAN. A ClusterIP or a NodePort does not, nor does the
+        # connection to a pod whose route has gone with it.
+        on_lan = classifier.networks.group(reply_source) or topology.groups_toward(reply_source)
+        if destination != reply_source and not (destination in classifier.shared and on_lan):
+            return True
         # Without an overlay, the next hop to a pod is its node, on the client's own network.
         route = topology.route(reply_source)
         masqueraded = reply_destination in classifier.own
@@ -172,19 +173,12 @@ class Uncopied:
         )
         if reason == FailoverReason.UNLISTED_NETWORK:
             return f"{amount} not copied, for hosts such as {address}: list all clients in connectionSync.networks"
+        amount += " translated to"
         if reason == FailoverReason.OWN_ADDRESS:
             subnets = [subnet for subnet in map(ipaddress.ip_network, group.subnets) if address in subnet]
-            shared = next((text for text in group.addresses for s in subnets if ipaddress.ip_address(text) in s), None)
-            hint = (
-                f"use `snat to {shared}`"
-                if shared
-                else "add an address of that network to the group, and use `snat to`"
-            )
-            return f"{amount} translated to {group.owner}'s own address {address}: {hint}"
+            hints = (f"use `snat to {a}`" for a in group.addresses for s in subnets if ipaddress.ip_address(a) in s)
+            hint = next(hints, "add an address of that network to the group, and use `snat to`")
+            return f"{amount} {group.owner}'s own address {address}: {hint}"
         other = self._context.classifier.shared[packed][1]
-        why = (
-            "has no connectionSync"
-            if reason == FailoverReason.NAT_NOT_SYNCED
-            else "has another owner, which gets the replies"
-        )
-        return f"{amount} translated to {address}, whose group {other} {why}: move that address to group {group.name}"
+        has = "no connectionSync" if reason == FailoverReason.NAT_NOT_SYNCED else "another owner"
+        return f"{amount} {address}, whose group {other} has {has}: move that address to group {group.name}"
