@@ -1,14 +1,9 @@
 # One address for the API servers of three control-plane nodes. It is on a node whose API server is ready.
 #
 # The nodes need this address to reach Kubernetes, so they must run the daemon as a static pod (docs/static-pods.md).
-apiVersion: v1
-kind: Secret
-metadata:
-  name: control-plane-psk
-  namespace: vyos-cluster
-stringData:
-  secret: "replace this with the output of: openssl rand -base64 32"
----
+#
+# Create the pre-shared secret once:
+#   kubectl -n vyos-cluster create secret generic control-plane-psk --from-literal=secret="$(openssl rand -base64 24)"
 apiVersion: cluster.vyos.io/v1alpha1
 kind: VyosCluster
 metadata:

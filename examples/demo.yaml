@@ -1,14 +1,9 @@
 # Like seed.yaml, but with short intervals, to watch a failover: the address moves within 3 s after its owner is lost.
 #
 # In production, use longer intervals, as in seed.yaml.
-apiVersion: v1
-kind: Secret
-metadata:
-  name: edge-psk
-  namespace: vyos-cluster
-stringData:
-  secret: "S3cr#t"
----
+#
+# Create the pre-shared secret once:
+#   kubectl -n vyos-cluster create secret generic edge-psk --from-literal=secret="$(openssl rand -base64 24)"
 apiVersion: cluster.vyos.io/v1alpha1
 kind: VyosCluster
 metadata:

@@ -2,14 +2,9 @@
 #
 # eth0 is the LAN, and eth1 the uplink, on which the routers have no address of their own. Load gateway.nft on both.
 # eth2 connects the routers, for example with a direct cable, and has an address on each. It works without eth2, too.
-apiVersion: v1
-kind: Secret
-metadata:
-  name: gateway-psk
-  namespace: vyos-cluster
-stringData:
-  secret: "replace this with the output of: openssl rand -base64 32"
----
+#
+# Create the pre-shared secret once:
+#   kubectl -n vyos-cluster create secret generic gateway-psk --from-literal=secret="$(openssl rand -base64 24)"
 apiVersion: cluster.vyos.io/v1alpha1
 kind: VyosCluster
 metadata:

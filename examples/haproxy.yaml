@@ -1,14 +1,9 @@
 # An address in front of two haproxy servers. It moves to the other one if the owner's haproxy stops or hangs.
 #
 # haproxy runs on both nodes, with haproxy.cfg.
-apiVersion: v1
-kind: Secret
-metadata:
-  name: proxy-psk
-  namespace: vyos-cluster
-stringData:
-  secret: "replace this with the output of: openssl rand -base64 32"
----
+#
+# Create the pre-shared secret once:
+#   kubectl -n vyos-cluster create secret generic proxy-psk --from-literal=secret="$(openssl rand -base64 24)"
 apiVersion: cluster.vyos.io/v1alpha1
 kind: VyosCluster
 metadata:

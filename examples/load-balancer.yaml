@@ -1,14 +1,9 @@
 # A Service of type LoadBalancer on a shared address (docs/kubernetes-services.md).
 #
 # Install the chart with --set operator.services.enabled=true. The pods have the label app: web, and listen on 8080.
-apiVersion: v1
-kind: Secret
-metadata:
-  name: services-psk
-  namespace: vyos-cluster
-stringData:
-  secret: "replace this with the output of: openssl rand -base64 32"
----
+#
+# Create the pre-shared secret once:
+#   kubectl -n vyos-cluster create secret generic services-psk --from-literal=secret="$(openssl rand -base64 24)"
 apiVersion: cluster.vyos.io/v1alpha1
 kind: VyosCluster
 metadata:

@@ -12,13 +12,15 @@ import shutil
 import sys
 import time
 
+import yaml
+
 from testbed import gateway, layout
 from testbed.api import Testbed, running
 from testbed.cli import INSTALL
 from testbed.gateway import EXAMPLE, NAME
 from testbed.kind import __main__ as kind_demo
 from testbed.kind.cluster import has_docker
-from testbed.product import AGENTS_NAMESPACE, NAMESPACE, ROOT, Product
+from testbed.product import AGENTS_NAMESPACE, NAMESPACE, ROOT, Product, secret_for
 from testbed.programs import packages
 from testbed.shell import TestbedError, exit_code, progress
 
@@ -63,6 +65,7 @@ def show(testbed: Testbed) -> str:
     progress(f"the operator runs in namespace {NAMESPACE}, the agents in {AGENTS_NAMESPACE}")
     progress(f"loading {gateway.FIREWALL} on {' and '.join(gateway.ROUTERS)}: NAT and a stateful firewall")
     with gateway.prepared() as connections:
+        product.apply(secret_for(yaml.safe_load((ROOT / EXAMPLE).read_text())))
         _run(testbed, "apply", "-f", EXAMPLE)
         for condition in ("Available", "FailoverReady"):
             product.wait_condition(NAME, condition)

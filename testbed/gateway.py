@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import re
 from collections.abc import Iterator
 
 from testbed import layout, netns
@@ -19,6 +20,7 @@ ROUTERS = ("node1", "node2")
 INSIDE, PUBLIC, PROVIDER = "192.168.0.254", "203.0.113.2", "203.0.113.1"
 SERVER = "198.51.100.1"
 """It is beyond the provider's router, so only the default route leads to it."""
+_ROUTES = (f"default via {INSIDE} metric 1000", "10.96.0.0/12 dev eth0")
 
 
 @contextlib.contextmanager
@@ -26,35 +28,72 @@ def prepared() -> Iterator[Connections]:
     """Prepare the routers as docs/gateway.md says, and return a client and a server. Everything is undone at the
     end."""
     client, provider = layout.netns("client"), layout.netns("provider")
-    with netns.named(provider), contextlib.ExitStack() as undo:
-        undo.callback(quiet, "ip", "-n", LAN_NETNS, "link", "del", "provider")
-        # The routers remember the MAC address of an earlier provider.
-        network.ip(
-            provider,
-            *f"link add eth0 up address 02:00:00:00:71:01 type veth peer name provider netns {LAN_NETNS}".split(),
-        )
-        network.ip(LAN_NETNS, "link", "set", "provider", "master", "br-eth1", "up")
+    with host("provider", "eth1", "02:00:00:00:71:01"), client_route(SERVER), contextlib.ExitStack() as undo:
         network.ip(provider, "address", "add", f"{PROVIDER}/30", "dev", "eth0")
         network.ip(provider, "address", "add", SERVER, "dev", "lo")
-        network.ip(client, "route", "add", SERVER, "via", INSIDE)
-        undo.callback(network.ip, client, "route", "del", SERVER)
         for router in ROUTERS:
             undo.callback(_restore, router)
             prepare(router)
         yield undo.enter_context(contextlib.closing(Connections(client, provider, SERVER)))
 
 
+@contextlib.contextmanager
+def host(name: str, lan: str, mac: str) -> Iterator[None]:
+    """Connect eth0 of a new machine to the switch of the nodes' interface `lan`.
+
+    The MAC address is fixed, because the routers remember that of an earlier test.
+    """
+    with netns.named(layout.netns(name)) as (place,):
+        try:
+            network.ip(place, *f"link add eth0 up address {mac} type veth peer name {name} netns {LAN_NETNS}".split())
+            network.ip(LAN_NETNS, "link", "set", name, "master", f"br-{lan}", "up")
+            yield
+        finally:
+            quiet("ip", "-n", LAN_NETNS, "link", "del", name)
+
+
+@contextlib.contextmanager
+def client_route(destination: str) -> Iterator[None]:
+    """Let the client reach an address or a network through the gateway."""
+    network.ip(layout.netns("client"), "route", "add", destination, "via", INSIDE)
+    try:
+        yield
+    finally:
+        network.ip(layout.netns("client"), "route", "del", destination)
+
+
+def firewall(*, examples: bool = False) -> str:
+    """Return the example's ruleset. With `examples`, the rules that it has as comments are active."""
+    rules = (ROOT / FIREWALL).read_text()
+    return re.sub(r"(?m)^( +)#(?=\w)", r"\1", rules) if examples else rules
+
+
+def load_firewall(router: str, *, examples: bool = False) -> None:
+    """Load the result of `firewall` on a router."""
+    run(*network.inside(layout.netns(router), "nft", "-f", "-"), stdin=firewall(examples=examples))
+
+
 def prepare(router: str) -> None:
-    """Load the firewall, and give the router's own default route a worse metric. A reboot undoes both."""
+    """Load the firewall, remove the router's addresses from the uplink, and set its routes. A reboot undoes this."""
     place = layout.netns(router)
-    run(*network.inside(place, "nft", "-f", str(ROOT / FIREWALL)))
-    network.ip(place, "route", "add", "default", "via", INSIDE, "metric", "1000")
+    load_firewall(router)
+    for address in _uplink_addresses(router):
+        network.ip(place, "address", "del", address, "dev", "eth1")
+    for route in _ROUTES:
+        network.ip(place, "route", "add", *route.split())
     network.ip(place, "route", "del", "default", "via", layout.CTL_ADDRESS)
+
+
+def _uplink_addresses(router: str) -> tuple[str, str]:
+    return f"{layout.address(router, 'eth1')}/24", f"{layout.address6(router, 'eth1')}/64"
 
 
 def _restore(router: str) -> None:
     """Errors are ignored, because the router may be off, or have rebooted."""
     place = layout.netns(router)
     quiet(*network.inside(place, "nft", "delete table inet gateway"))
+    for address in _uplink_addresses(router):
+        quiet("ip", "-n", place, "address", "add", address, "dev", "eth1", *["nodad"] * (":" in address))
     quiet("ip", "-n", place, "route", "append", "default", "via", layout.CTL_ADDRESS)
-    quiet("ip", "-n", place, "route", "del", "default", "via", INSIDE, "metric", "1000")
+    for route in _ROUTES:
+        quiet("ip", "-n", place, "route", "del", *route.split())

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import datetime
 import json
+import secrets
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -256,6 +257,17 @@ class Product(Release):
             self.delete(name)
 
 
+def secret_for(cluster: Manifest) -> Manifest:
+    """Return the Secret that a cluster refers to, with a random value."""
+    reference = cluster["spec"]["preSharedSecret"]["secretKeyRef"]
+    return {
+        "apiVersion": "v1",
+        "kind": "Secret",
+        "metadata": {"name": reference["name"], "namespace": NAMESPACE},
+        "stringData": {reference["key"]: secrets.token_urlsafe()},
+    }
+
+
 def group(name: str, members: tuple[str, ...], *services: str, auto_failback: bool = False, **more: object) -> Manifest:
     """Return a group for a spec. The first member is the primary."""
     return {
@@ -278,7 +290,7 @@ def manifest(name: str, *groups: Manifest, **spec: object) -> Manifest:
         "spec": {
             **settings,
             "monitorDeadInterval": "3s",
-            "preSharedSecret": {"value": f"secret of {name}"},
+            "preSharedSecret": {"value": f"the test secret of {name}"},
             **spec,
             "groups": list(groups),
         },

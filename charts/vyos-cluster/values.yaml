@@ -20,6 +20,13 @@ policy:
   # Install a policy that refuses a Service with externalIPs and the TCP port of a VyosCluster (694). Such a Service could
   # intercept connection sync.
   externalIPs: true
+  # On a gateway, a Service receives the clients' traffic to each of its externalIPs. Report one that is neither a shared
+  # address nor allowed below, in the gateway's Degraded condition. The operator may then list and watch all Services.
+  reportExternalIPs: true
+  # Install a policy that rejects such externalIPs, unless the Service already has them. Set this if you run a gateway.
+  restrictExternalIPs: false
+  # Other IP addresses that Services may use as externalIPs.
+  allowedExternalIPs: []
 
 remoteControl:
   # Create a ClusterRole and a Role named <name>-agent-remote-control, which allow the force, history and restart

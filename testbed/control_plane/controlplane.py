@@ -4,7 +4,7 @@ from pathlib import Path
 
 from testbed.control_plane.pki import Pki
 
-SERVICE_NETWORK = "10.96.0.0/16"
+SERVICE_NETWORKS = "10.96.0.0/16,fd00:96::/112"
 SERVICE_API = "10.96.0.1"  # the first address of the range: the Service `kubernetes`
 API_NAMES = tuple("DNS:kubernetes" + tail for tail in ("", ".default", ".default.svc", ".default.svc.cluster.local"))
 
@@ -34,7 +34,7 @@ def kube_apiserver(pki: Pki, *, etcd_port: int, bind: str, port: int, advertise:
         "--service-account-issuer=https://kubernetes.default.svc.cluster.local",
         f"--service-account-signing-key-file={pki.key('sa')}",
         f"--service-account-key-file={pki.folder / 'sa.pub'}",
-        f"--service-cluster-ip-range={SERVICE_NETWORK}", "--authorization-mode=Node,RBAC",
+        f"--service-cluster-ip-range={SERVICE_NETWORKS}", "--authorization-mode=Node,RBAC",
         "--enable-admission-plugins=NodeRestriction", "--allow-privileged=true",
         # the same CA signs all client certificates, so the front proxy is identified by its name
         f"--requestheader-client-ca-file={pki.crt('ca')}", "--requestheader-allowed-names=front-proxy-client",

@@ -19,7 +19,7 @@ from testbed.containers.images import DOCKERFILES, IMAGES, images
 from testbed.kind import daemon
 from testbed.machines import cgroups
 from testbed.paths import REPO, cache
-from testbed.product import Release
+from testbed.product import Release, secret_for
 from testbed.programs import packages
 from testbed.shell import TestbedError, quiet, run, step
 
@@ -84,10 +84,10 @@ class Kind(Cluster):
 
     def example(self) -> str:
         """Return the example of the demo with this cluster's nodes and an address of its network."""
-        documents = list(yaml.safe_load_all(EXAMPLE.read_text()))
-        (group,) = documents[1]["spec"]["groups"]
+        cluster = yaml.safe_load(EXAMPLE.read_text())
+        (group,) = cluster["spec"]["groups"]
         group.update(primary=self.nodes[0], secondaries=[self.nodes[1]], services=[self.address()])
-        return yaml.safe_dump_all(documents, sort_keys=False)
+        return yaml.safe_dump_all([secret_for(cluster), cluster], sort_keys=False)
 
     def holders(self, address: str) -> set[str]:
         running = set(self.nodes) & set(self._running())

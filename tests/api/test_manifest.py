@@ -189,7 +189,8 @@ def test_stored_resource_is_a_valid_manifest() -> None:
 @pytest.mark.parametrize("path", sorted((ROOT / "examples").glob("*.yaml")), ids=lambda p: p.name)
 def test_examples_are_valid(path: Path) -> None:
     without_service = path.read_text().partition("---\napiVersion: v1\nkind: Service\n")[0]
-    found = manifest_file.read(without_service)
+    found = manifest_file.read(without_service, default_secret=b"default")
+    assert (found.secret == b"default") == (path.name != "seed.yaml"), "users would install a published secret"
     assert found.cluster.spec.members[:2] == ("node1", "node2")
 
 

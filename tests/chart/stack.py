@@ -182,11 +182,12 @@ def prometheus(stack: Stack, rules: Path, folder: Path) -> Iterator[Prometheus]:
 
 
 @contextlib.contextmanager
-def operator_process(api: ApiServer, log: Path) -> Iterator[int]:
+def operator_process(api: ApiServer, log: Path, **settings: str) -> Iterator[int]:
     """Run an operator with the permissions of the chart. Yield the port of its metrics page."""
     token = helm.token(api, namespace=RELEASE_NAMESPACE, account="vyos-cluster-operator")
     port = free_port()
     environment = {
+        **settings,
         "KUBECONFIG": str(api.kubeconfig_with_token(token)),
         "OPERATOR_NAMESPACE": RELEASE_NAMESPACE,
         "AGENT_NAMESPACE": AGENT_NAMESPACE,

@@ -166,6 +166,7 @@ def test_permissions(objects: list[dict[str, Any]]) -> None:
         ("operator", "", "vyosclusters"): read,
         ("operator", "", "vyosclusters/status"): {"patch"},
         ("operator", "", "nodes"): read,
+        ("operator", "", "services"): {"list", "watch"},
         ("operator", AGENT_NAMESPACE, "configmaps"): read | write,
         ("operator", AGENT_NAMESPACE, "secrets"): read | write,
         ("operator", AGENT_NAMESPACE, "pods"): read,

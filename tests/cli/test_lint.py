@@ -28,7 +28,7 @@ ROOT = Path(__file__).resolve().parents[2]
 SECRET = """apiVersion: v1
 kind: Secret
 metadata: {name: edge-psk, namespace: vyos-cluster}
-stringData: {secret: "S3cr#t"}
+stringData: {secret: "S3cr#t-of-the-test"}
 ---
 """
 CLUSTER = """apiVersion: cluster.vyos.io/v1alpha1
@@ -101,17 +101,23 @@ ERRORS = [
     (CLEAN.replace("name: edge-psk, n", "n", 1), "3:1: error: document 1: metadata.name: is required; add it"),
     (CLEAN.replace("edge-psk, n", "Edge, n"), "3:12: error: Secret Edge: metadata.name: must be lower-case"),
     (CLEAN.replace("stringData", "data"), "4:8: error: Secret edge-psk: data.secret: is not base64"),
-    (CLEAN.replace('"S3cr#t"', "5"), "4:14: error: Secret edge-psk: stringData.secret: must be a string"),
-    (CLEAN.replace('{secret: "S3cr#t"}', "[a]"), "4:1: error: Secret edge-psk: stringData: must be an object"),
+    (CLEAN.replace('"S3cr#t-of-the-test"', "5"), "4:14: error: Secret edge-psk: stringData.secret: must be a string"),
+    (
+        CLEAN.replace('{secret: "S3cr#t-of-the-test"}', "[a]"),
+        "4:1: error: Secret edge-psk: stringData: must be an object",
+    ),
     (
         CLEAN.replace("key: secret", "key: psk"),
         "14:36: error: VyosCluster edge: .*.key: key psk of .* is not there; add ",
     ),
     (
-        CLEAN.replace("S3cr#t", ""),
+        CLEAN.replace("S3cr#t-of-the-test", ""),
         "14:36: error: VyosCluster edge: .*.key: key secret of Secret edge-psk is empty; put",
     ),
-    (CLEAN.replace("S3cr#t", "x" * 1025), "14:36: error: .*secretKeyRef.key: .* 1025 bytes; .* at most 1024"),
+    (
+        CLEAN.replace("S3cr#t-of-the-test", "x" * 1025),
+        "14:36: error: .*secretKeyRef.key: .* 1025 bytes; .* at most 1024",
+    ),
     ('a: "\\e[31m"\n"\\e[31m": 1\n', "1:1: error: document 1: must be an object"),
     (CLEAN.replace("spec:", '"\\e[31m": 1\nspec:', 1), r"9:1: .*: .x1b.31m: is not a known field"),
     ('a: 1\nb: "\\ud800"\n', "2:4: error: not YAML .* a character that YAML does not allow"),
@@ -232,7 +238,15 @@ ADVICE = [
         "12:3: .*mcastGroup: ff05::4:2 is IPv6, and all addresses on eth0 are IPv4: ",
     ),
     (AdviceRule.MACVLAN_NAME, VIRTUAL.replace("24/eth0", "24/enp1s0f0.100"), ".*virtualMAC: .* enp1s0f0.100"),
-    (AdviceRule.MISSING_SECRET, CLUSTER, "9:5: .*secretKeyRef: the Secret edge-psk is not in these files"),
+    *(
+        (AdviceRule.WEAK_SECRET, CLEAN.replace("S3cr#t-of-the-test", secret), "14:5: .*secretKeyRef: ")
+        for secret in ("a", "S3cr#t-S3cr#t", "replace this with the output of: openssl rand -base64 32")
+    ),
+    (
+        AdviceRule.MISSING_SECRET,
+        CLUSTER + "---\n" + SECRET.replace("edge-psk", "egde-psk"),
+        "9:5: .*secretKeyRef: the Secret edge-psk is not in these files",
+    ),
     (
         AdviceRule.SECRET_NAMESPACE,
         CLEAN.replace(", namespace: vyos-cluster", ""),
@@ -240,7 +254,7 @@ ADVICE = [
     ),
     (
         AdviceRule.OPEN_SECRET,
-        CLUSTER.replace("secretKeyRef: {name: edge-psk, key: secret}", "value: x"),
+        CLUSTER.replace("secretKeyRef: {name: edge-psk, key: secret}", "value: S3cr#t-of-the-test"),
         "9:5: .*preSharedSecret.value: users who can read",
     ),
     (
@@ -426,8 +440,7 @@ def test_kubernetes_list_is_accepted() -> None:
     items = [objects.cluster(status=objects.status()), yaml.safe_load(CLUSTER)]
     items[1]["spec"]["interfaces"] = 5
     text = yaml.safe_dump({"apiVersion": "v1", "items": [*items, 7], "kind": "List"})
-    (missing, wrong, stray) = found(text)
-    assert missing.rule is AdviceRule.MISSING_SECRET
+    (wrong, stray) = found(text)
     assert (wrong.document, wrong.field, wrong.text) == ("VyosCluster edge", "spec.interfaces", "must be a list, not 5")
     assert text.splitlines()[wrong.at.line - 1].strip() == "interfaces: 5"
     assert (stray.document, text.splitlines()[stray.at.line - 1]) == ("document 1 item 3", "- 7")
@@ -436,7 +449,7 @@ def test_kubernetes_list_is_accepted() -> None:
 def test_several_files_are_checked_together_and_reported_in_order(tmp_path: Path) -> None:
     names = [tmp_path / name for name in ("b.yaml", "a.yaml")]
     names[0].write_text(CLUSTER.replace("6s", "0s"))
-    names[1].write_text(SECRET.replace("S3cr#t", ""))
+    names[1].write_text(SECRET.replace("S3cr#t-of-the-test", ""))
     done = CliRunner().invoke(app, ["lint", *map(str, names), str(tmp_path / "missing")])
     assert done.exit_code == 1
     assert [line.partition(":")[0] for line in done.stdout.splitlines()] == [
@@ -472,10 +485,10 @@ def test_wrong_usage_has_exit_code_2() -> None:
 
 def test_no_secret_is_printed() -> None:
     for text in (
-        CLEAN.replace('"S3cr#t"', "[S3cr]"),
-        CLEAN.replace('{secret: "S3cr#t"}', "S3cr"),
+        CLEAN.replace('"S3cr#t-of-the-test"', "[S3cr]"),
+        CLEAN.replace('{secret: "S3cr#t-of-the-test"}', "S3cr"),
         CLEAN.replace("stringData", "data"),
-        CLEAN.replace('"S3cr#t"', "*S3cr"),
+        CLEAN.replace('"S3cr#t-of-the-test"', "*S3cr"),
         CLEAN.replace("secretKeyRef: {name: edge-psk, key: secret}", "value: [S3cr]"),
         CLEAN.replace("secretKeyRef: {name: edge-psk, key: secret}", "value: !S3cr S3cr"),
     ):
@@ -499,9 +512,11 @@ def shipped() -> list[tuple[str, str]]:
 def test_published_manifests_have_no_findings(text: str) -> None:
     """Published manifests cause no advice, with some exceptions.
 
-    Most have one interface, like VyOS's own examples, and some leave the Secret to `kubectl create secret`.
+    Most have one interface, like VyOS's own examples. The seed has the secret of the VyOS manual.
     """
-    allowed = [AdviceRule.ONE_INTERFACE, AdviceRule.MISSING_SECRET, AdviceRule.SINGLE_MONITOR]
+    allowed = [AdviceRule.ONE_INTERFACE, AdviceRule.SINGLE_MONITOR]
+    if text == (ROOT / "examples/seed.yaml").read_text():
+        allowed.append(AdviceRule.WEAK_SECRET)
     done = run(text, "--strict", *(o for rule in allowed for o in ("--allow", rule)))
     assert (done.exit_code, done.stdout) == (0, "0 errors, 0 advice\n")
 

@@ -179,7 +179,7 @@ def test_heartbeat_with_wrong_secret_is_ignored_and_counted(product: Product, ho
 def test_pre_shared_secret_is_not_readable_by_agents(product: Product) -> None:
     """The pre-shared secret is in no ConfigMap, status, Event or log, and agents have no permission to read Secrets."""
     testbed = product.testbed
-    secret = "secret of hidden"
+    secret = "the test secret of hidden"
     with product.cluster(pair("hidden", SHARED)):
         account = f"system:serviceaccount:{AGENTS_NAMESPACE}:vyos-cluster-agent"
         for namespace in (NAMESPACE, AGENTS_NAMESPACE):

@@ -49,7 +49,7 @@ def test_service_on_the_multicast_group_does_not_get_the_heartbeats(product: Pro
             product.apply(service)
             place(product, "node3")
             for node in PAIR:
-                testbed.wait(lambda n=node: MULTICAST in testbed.exec(n, "nft", "list", "ruleset"), 30, "kube-proxy")  # type: ignore[misc]
+                testbed.wait(lambda n=node: MULTICAST in testbed.exec(n, "iptables-save"), 30, "kube-proxy")  # type: ignore[misc]
             time.sleep(2 * DEAD_S)
             assert holders.history(SHARED) == STAYED
             assert product.status(name)["members"] == "2/2"

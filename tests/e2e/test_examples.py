@@ -16,7 +16,7 @@ import yaml
 from e2e.test_services import PATIENCE_S, WORD, ask, web
 from testbed import layout, netns
 from testbed.api import Testbed
-from testbed.product import ROOT, Product
+from testbed.product import ROOT, Product, secret_for
 
 __all__ = ["web"]
 pytestmark = [pytest.mark.e2e_long, pytest.mark.timeout(300, func_only=True)]
@@ -30,6 +30,7 @@ def applied(product: Product, example: str) -> Iterator[None]:
     path = ROOT / "examples" / example
     (cluster,) = (each for each in yaml.safe_load_all(path.read_text()) if each["kind"] == "VyosCluster")
     name = cluster["metadata"]["name"]
+    product.apply(secret_for(cluster))
     product.testbed.kubectl("apply", "-f", str(path))
     try:
         product.wait_condition(name, "Available", timeout_s=PATIENCE_S)

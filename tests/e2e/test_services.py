@@ -9,7 +9,7 @@ from __future__ import annotations
 import http.client
 import socket
 from collections.abc import Iterator
-from contextlib import closing
+from contextlib import closing, contextmanager
 from pathlib import Path
 
 import pytest
@@ -30,14 +30,16 @@ PATIENCE_S = 60
 LOCAL = next(block for block in reading.fences(SERVICES) if '"externalTrafficPolicy": "Local"' in block.text)
 """The block of the page that sets the policy. The page's other blocks expect that it is not set."""
 SERVER = """
-import os
-from http.server import BaseHTTPRequestHandler, HTTPServer
+import os, socket
+from http.server import BaseHTTPRequestHandler
+from socketserver import ThreadingTCPServer
 class Handler(BaseHTTPRequestHandler):
     def do_GET(self):
         self.send_response(200)
         self.end_headers()
         self.wfile.write(f"the pod on {os.environ['NODE']}".encode())
-HTTPServer(("", 8080), Handler).serve_forever()
+ThreadingTCPServer.address_family = socket.AF_INET6  # it accepts IPv4, too
+ThreadingTCPServer(("::", 8080), Handler).serve_forever()
 """
 
 
@@ -110,33 +112,39 @@ def web(product: Product) -> Iterator[None]:
     product.upgrade("--set=operator.services.enabled=false")
 
 
-def set_proxy_mode(testbed: Testbed, mode: str) -> None:
-    """Restart kube-proxy on all nodes in iptables or ipvs mode. It removes its nftables rules."""
-    for node in testbed.nodes:
-        testbed.exec(node, "sed", "-i", f"s/^mode: .*/mode: {mode}/", "/etc/kubernetes/kube-proxy.yaml")
-        testbed.exec(node, "systemctl", "restart", "kube-proxy")
-
-    def switched(node: str) -> bool:
-        tables, links = testbed.exec(node, "nft", "list", "tables"), testbed.exec(node, "ip", "link")
-        return "table ip kube-proxy" not in tables and ("kube-ipvs0" in links) == (mode == "ipvs")
-
-    testbed.wait(lambda: all(map(switched, testbed.nodes)), PATIENCE_S, f"kube-proxy to use {mode}")
-
-
-@pytest.fixture(params=["nftables", *(pytest.param(m, marks=pytest.mark.e2e_long) for m in ("iptables", "ipvs"))])
-def proxy_mode(product: Product, request: pytest.FixtureRequest) -> Iterator[None]:
-    """Run kube-proxy in each mode. The testbed normally uses nftables."""
-    if request.param == "nftables":
+@contextmanager
+def kube_proxy(testbed: Testbed, mode: str) -> Iterator[None]:
+    """Run kube-proxy on all nodes in this mode. The testbed normally uses iptables."""
+    if mode == "iptables":
         yield
         return
+
+    def switched(node: str) -> bool:
+        if mode == "ipvs":
+            return "kube-ipvs0" in testbed.exec(node, "ip", "link")
+        tables = testbed.exec(node, "nft", "list", "tables")
+        return "table ip kube-proxy" in tables and "KUBE-SVC" not in testbed.exec(node, "iptables-save")
+
+    try:
+        for node in testbed.nodes:
+            testbed.exec(node, "sed", "-i", f"s/^mode: .*/mode: {mode}/", "/etc/kubernetes/kube-proxy.yaml")
+            testbed.exec(node, "systemctl", "restart", "kube-proxy")
+        testbed.wait(lambda: all(map(switched, testbed.nodes)), PATIENCE_S, f"kube-proxy to use {mode}")
+        yield
+    finally:
+        # kube-proxy does not remove all rules and interfaces of a mode. A boot does, and also restores its settings.
+        for node in testbed.nodes:
+            testbed.fault.power_off(node)
+        testbed.mend()
+
+
+@pytest.fixture(params=["iptables", *(pytest.param(m, marks=pytest.mark.e2e_long) for m in ("nftables", "ipvs"))])
+def proxy_mode(product: Product, request: pytest.FixtureRequest) -> Iterator[None]:
+    """Run kube-proxy in each mode."""
     if request.param == "ipvs" and not Path("/proc/net/ip_vs").exists():
         pytest.skip("the kernel module ip_vs is not loaded: load it, or run `make e2e ON=ipvs`")
-    set_proxy_mode(product.testbed, request.param)
-    yield
-    # kube-proxy does not remove all rules and interfaces of these modes. A boot does, and also restores its settings.
-    for node in product.testbed.nodes:
-        product.testbed.fault.power_off(node)
-    product.testbed.mend()
+    with kube_proxy(product.testbed, request.param):
+        yield
 
 
 @pytest.mark.usefixtures("proxy_mode")

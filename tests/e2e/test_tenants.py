@@ -103,11 +103,11 @@ def test_tenant_cannot_harm_the_routers(
                 create(thing)
         create(*ACCEPTED)
         testbed.kubectl("wait", *tenant, "pod/web", "--for=condition=Ready")
-        testbed.wait(lambda: MULTICAST in testbed.exec("node1", "nft", "list", "ruleset"), 30, "kube-proxy")
+        testbed.wait(lambda: MULTICAST in testbed.exec("node1", "iptables-save"), 30, "kube-proxy")
         time.sleep(8)  # two dead intervals, and the time in which a group follows a pod
         assert not any(each["status"]["loadBalancer"] for each in testbed.get("services", *tenant)["items"])
         assert "namespaceSelector: {matchLabels:" in testbed.kubectl("describe", *tenant, "service/local")
         assert holders.history(SHARED) == ["0 ms: node1"]
         product.wait_condition(name, "FailoverReady")
-        product.wait_condition(name, "Degraded", "False")
+        product.wait_condition(name, "Degraded", reason="ForeignExternalIP", says=f"{TENANT}/heartbeats")
     assert probe.lost == 0

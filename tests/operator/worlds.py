@@ -17,7 +17,7 @@ Json = dict[str, Any]
 NOW = datetime.datetime(2026, 11, 24, 12, 0, 0, tzinfo=datetime.UTC)
 UID = "11111111-2222-3333-4444-555555555555"
 CREATED = "2026-11-24T11:00:00Z"
-SECRET = "S3cr#t"
+SECRET = "S3cr#t-never-to-be-shown"
 
 
 def at(seconds: int) -> str:

@@ -82,6 +82,12 @@ spec:
             {{- if .Values.operator.services.enabled }}
             - {name: SERVICES_ENABLED, value: "true"}
             {{- end }}
+            {{- if .Values.policy.reportExternalIPs }}
+            - {name: REPORT_EXTERNAL_IPS, value: "true"}
+            {{- end }}
+            {{- with .Values.policy.allowedExternalIPs }}
+            - {name: ALLOWED_EXTERNAL_IPS, value: {{ join "," . | quote }}}
+            {{- end }}
           ports:
             - {name: health, containerPort: {{ .Values.operator.healthPort }}}
           # /healthz reports whether the watches are up to date. It also answers while the operator waits for the CRD.

@@ -29,6 +29,11 @@ rules:
   - apiGroups: [events.k8s.io]
     resources: [events]
     verbs: [create]
+  {{- else if .Values.policy.reportExternalIPs }}
+  # To report Services whose externalIPs intercept the traffic of a gateway.
+  - apiGroups: [""]
+    resources: [services]
+    verbs: [list, watch]
   {{- end }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1

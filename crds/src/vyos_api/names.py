@@ -39,6 +39,11 @@ ANNOTATION_GROUP = f"{GROUP}/group"
 ANNOTATION_ADDRESS = f"{GROUP}/address"
 """Optional annotation of such a Service: the addresses of the group that it gets, separated by commas."""
 
+POLICY_PARAMETERS = f"shared-addresses.{GROUP}"
+"""The Secret in the agents' namespace that the admission policy for externalIPs reads. No cluster's name has a dot."""
+ANNOTATION_SHARED_ADDRESSES = f"{GROUP}/shared-addresses"
+"""Annotation of that Secret: the shared addresses of all clusters, separated by commas."""
+
 FILE_UID = "file"
 """The UID of a cluster that was read from a file, and not from Kubernetes."""
 AGENT_LABELS = {"app.kubernetes.io/part-of": "vyos-cluster", "app.kubernetes.io/component": "agent"}

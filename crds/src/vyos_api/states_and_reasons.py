@@ -162,6 +162,7 @@ class DegradedReason(enum.StrEnum):
     DAEMON_OUTDATED = "DaemonOutdated"
     SPLIT_BRAIN = "SplitBrain"
     PEER_UNHEARD = "PeerUnheard"
+    FOREIGN_EXTERNAL_IP = "ForeignExternalIP"
     OTHER = "Other"
     SEVERAL = "Several"
 

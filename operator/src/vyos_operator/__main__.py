@@ -23,7 +23,7 @@ from vyos_api.runtime.log_format import About
 from vyos_operator import logs, plan, settings
 from vyos_operator.http_server import ProcessHealth
 from vyos_operator.kube import handlers, kube_client, resources
-from vyos_operator.kube.cache import SERVICES, Store
+from vyos_operator.kube.cache import POLICY, SERVICES, Store
 from vyos_operator.kube.election import Election
 from vyos_operator.kube.kube_client import KubeClient
 from vyos_operator.kube.watch_audit import WatchAudit
@@ -38,7 +38,8 @@ USAGE = """usage: vyos-cluster-operator [--help | --version]
 Configures the agents of each VyosCluster, and writes its conditions and Events.
 
 Settings are environment variables: OPERATOR_NAMESPACE and AGENT_NAMESPACE (required), POD_NAME, LIVENESS_PORT,
-LIVENESS_ADDRESS, RESYNC_SECONDS, AUDIT_SECONDS, LOG_FORMAT (text or json), SERVICES_ENABLED (false or true).
+LIVENESS_ADDRESS, RESYNC_SECONDS, AUDIT_SECONDS, LOG_FORMAT (text or json), SERVICES_ENABLED and REPORT_EXTERNAL_IPS
+(false or true), ALLOWED_EXTERNAL_IPS (separated by commas).
 KUBERNETES_SERVICE_HOST, set by Kubernetes, is an address that no cluster may share.
 The operator uses the ServiceAccount of its pod, or KUBECONFIG.
 """
@@ -104,7 +105,7 @@ async def _operate(
     audit = WatchAudit(api, store, liveness, [w for each in watches.values() for w in each], every_s=found.audit_s)
 
     def mark_all() -> None:
-        for name in (*store.clusters(), *([SERVICES] if found.services else [])):
+        for name in (*store.clusters(), POLICY, *([SERVICES] if found.services else [])):
             queue.mark(name)
 
     async def lead() -> None:
@@ -139,10 +140,13 @@ async def _operate(
 
 
 async def _reconcile(name: str, store: Store, api: KubeClient, queue: WorkQueue) -> None:
-    """Reconcile a cluster, or all Services: collect the state, plan, and carry out the plan."""
+    """Reconcile a cluster, all Services, or the policy: collect the state, plan, and carry out the plan."""
     now = datetime.datetime.now(datetime.UTC)
     if name == SERVICES:
         await api.carry_out_services(store.services_plan(now), store)
+        return
+    if name == POLICY:
+        await api.carry_out(name, store.policy_plan(), store)
         return
     world = store.world(name, now)
     if world is None:

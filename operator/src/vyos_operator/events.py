@@ -8,6 +8,7 @@ from __future__ import annotations
 import datetime
 from collections.abc import Iterator
 
+from vyos_api.keys import secret_strength
 from vyos_api.member_liveness import milliseconds
 from vyos_api.models.status import Deviation, GroupStatus, Status
 from vyos_api.node_config import NodeConfig
@@ -43,6 +44,7 @@ ACTIONS: dict[str, str] = {
 }
 """The `action` of an Event. Its `reason` is the same as in the status and in the agents' logs."""
 """The reason of a second Event about a new owner that was not in sync."""
+WEAK_SECRET = "WeakSecret"  # noqa: S105 (a reason, no password)
 STAYS = (Reason.ADOPTED, Reason.EPOCH_RAISED)
 """Reasons for a new epoch without a new owner, for which there is no Event."""
 
@@ -57,6 +59,7 @@ def of_cluster(
     """
     return (
         *_verdict_events(world, verdict, known),
+        *_secret_events(world, verdict),
         *_pause_events(world, fields, known),
         *_witness_events(world),
         *(_ownership_events(world, running, known) if running else ()),
@@ -80,6 +83,13 @@ def _verdict_events(world: World, verdict: ValidationResult, known: Status) -> t
     warning = result.reason != AcceptedReason.ACCEPTED
     note = result.message if not warning else f"generation {generation}: {result.message}"
     return (manifests.event(world, *identity, action=result.reason, reason=result.reason, note=note, warning=warning),)
+
+
+def _secret_events(world: World, verdict: ValidationResult) -> Iterator[Body]:
+    """Yield a warning about a weak secret. It is repeated each hour, because the API server keeps Events that long."""
+    if verdict.applied and (text := secret_strength.warning(verdict.secret)):
+        identity, note = ("secret", f"{world.now:%F %H}"), f"spec.preSharedSecret: {text}."
+        yield manifests.event(world, *identity, action=WEAK_SECRET, reason=WEAK_SECRET, note=note, warning=True)
 
 
 def _pause_events(world: World, fields: Body, known: Status) -> Iterator[Body]:

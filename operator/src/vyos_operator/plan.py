@@ -53,6 +53,7 @@ def plan_for(world: World) -> Plan:
         health=state,
         status=known,
         spec=world.rendered().spec,
+        foreign_external_ips=world.foreign_external_ips,
         now=now,
     )
     lost = bool(known.observed_generation) and any(there is None for _, there in children)

@@ -32,6 +32,10 @@ class Settings:
     """The name of the operator's pod, for Events and leader election."""
     services: bool = False
     """Whether to assign shared addresses to Services of type LoadBalancer."""
+    report_external_ips: bool = False
+    """Whether gateways report Services with external IPs that are neither shared nor allowed."""
+    allowed_external_ips: frozenset[str] = frozenset()
+    """In canonical spelling."""
 
 
 def from_environment(environ: Mapping[str, str]) -> Settings:
@@ -47,7 +51,16 @@ def from_environment(environ: Mapping[str, str]) -> Settings:
         api_address=_address(environ.get("KUBERNETES_SERVICE_HOST", "")),
         instance=(environ.get("POD_NAME") or socket.gethostname())[:128],  # Event.reportingInstance takes 128
         services=env_settings.choice(environ, "SERVICES_ENABLED", "false", ("false", "true")) == "true",
+        report_external_ips=env_settings.choice(environ, "REPORT_EXTERNAL_IPS", "false", ("false", "true")) == "true",
+        allowed_external_ips=_addresses(environ, "ALLOWED_EXTERNAL_IPS"),
     )
+
+
+def _addresses(environ: Mapping[str, str], name: str) -> frozenset[str]:
+    texts = environ.get(name, "").replace(",", " ").split()
+    if invalid := [text for text in texts if not _address(text)]:
+        raise env_settings.SettingsError(f"{name}: {invalid[0]!r} is not an IP address: list them without a prefix")
+    return frozenset(map(_address, texts))
 
 
 def _address(text: str) -> str:

@@ -1,5 +1,6 @@
 # Enables every optional feature, and sets every other value, except those that would change all objects.
 imagePullSecrets: [{name: registry}]
+policy: {restrictExternalIPs: true, allowedExternalIPs: [192.0.2.1]}
 remoteControl: {enabled: true}
 test: {interface: eth1, address: 2001:db8::1/128, nodes: [a, b]}
 metrics:

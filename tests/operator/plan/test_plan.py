@@ -36,7 +36,11 @@ REF = "spec.preSharedSecret.secretKeyRef"
     [
         pytest.param(world(), "True", "Accepted", "Generation 3 is accepted.", id="good"),
         pytest.param(
-            world(cluster(preSharedSecret={"value": "x"})), "True", "Accepted", "Generation 3 is", id="secret by value"
+            world(cluster(preSharedSecret={"value": "x" * 16})),
+            "True",
+            "Accepted",
+            "Generation 3 is",
+            id="secret by value",
         ),
         pytest.param(
             world(cluster(deadInterval="6s")),

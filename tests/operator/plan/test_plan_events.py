@@ -6,7 +6,7 @@ import pytest
 
 from vyos_operator import plan
 
-from ..worlds import at, carried_out, node_entry, owned, reported, world
+from ..worlds import at, carried_out, node_entry, owned, reported, secret, world
 
 
 @pytest.mark.parametrize(
@@ -162,3 +162,12 @@ def test_obstacle_to_a_first_claim_creates_one_event(deviation: tuple[str, ...],
     assert [e for e in plan.plan_for(found).events if e["reason"] == reason] == [], (
         "a problem that began an hour ago must not cause an Event"
     )
+
+
+@pytest.mark.parametrize("text", ["hunter2", "replace this with the output of: openssl rand -base64 32"])
+def test_weak_secret_is_used_with_a_warning(text: str) -> None:
+    todo = plan.plan_for(world(secret=secret(secret=text)))
+    (warning,) = (event for event in todo.events if event["type"] == "Warning")
+    assert warning["reason"] == "WeakSecret"
+    assert text not in str(warning)
+    assert todo.apply

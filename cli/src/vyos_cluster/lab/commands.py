@@ -43,7 +43,7 @@ def _about() -> None:
 
 @app.command()
 def up(
-    file: Annotated[Path, typer.Argument(metavar="FILE", help="Manifest of a VyosCluster and its Secret.")],
+    file: Annotated[Path, typer.Argument(metavar="FILE", help="Manifest of a VyosCluster. It needs no Secret.")],
     fast: Annotated[
         bool, typer.Option("--fast", help="Set the keepalive interval to 200 ms and the dead interval to 3 s.")
     ] = False,

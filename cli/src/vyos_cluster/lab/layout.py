@@ -10,6 +10,7 @@ import base64
 import dataclasses
 import ipaddress
 import itertools
+import secrets
 from collections.abc import Collection, Iterator
 from typing import Any
 
@@ -84,7 +85,7 @@ class Layout:
 def plan(text: str, *, fast: bool = False) -> Layout:
     """Return the layout for a manifest. Raises CommandError."""
     try:
-        found = manifest_file.read(text)
+        found = manifest_file.read(text, default_secret=secrets.token_bytes())
     except manifest_file.ManifestError as error:
         raise CommandError(str(error)) from None
     spec = found.cluster.spec

@@ -11,6 +11,7 @@ import ipaddress
 from collections.abc import Iterator
 
 from vyos_api import host_units, lease_timing, limits
+from vyos_api.keys import secret_strength
 from vyos_api.models import services
 from vyos_api.models.v1alpha1 import Group, Spec
 from vyos_api.node_config import is_link_local, subnets
@@ -52,6 +53,7 @@ class AdviceRule(enum.StrEnum):
     SINGLE_MONITOR = "single-monitor"
     SPLIT_GATEWAY = "split-gateway"
     SYNC_NETWORKS = "sync-networks"
+    WEAK_SECRET = "weak-secret"  # noqa: S105 - a rule's name
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -75,6 +77,8 @@ def of_spec(spec: Spec, gap_ms: int | None = None) -> Iterator[Advice]:
     if spec.pre_shared_secret.value is not None:
         text = "users who can read this resource see the secret; put it into a Secret and name that in secretKeyRef"
         yield Advice("spec.preSharedSecret.value", AdviceRule.OPEN_SECRET, text)
+        if warning := secret_strength.warning(spec.pre_shared_secret.value.get_secret_value().encode()):
+            yield Advice("spec.preSharedSecret.value", AdviceRule.WEAK_SECRET, warning)
     yield from _dead_interval(spec, gap_ms)
     yield from _renewals(spec)
     for i, group in enumerate(spec.groups):

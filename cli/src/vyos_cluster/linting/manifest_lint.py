@@ -6,12 +6,14 @@ other resources, is not checked.
 
 from __future__ import annotations
 
+import contextlib
 import dataclasses
 import re
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any
 
 from vyos_api import limits, names
+from vyos_api.keys import secret_strength
 from vyos_api.manifests import manifest_file
 from vyos_api.models import v1alpha1
 from vyos_api.models.v1alpha1 import Spec, VyosCluster
@@ -158,7 +160,7 @@ def _secret(item: ManifestObject) -> Iterator[LintFinding]:
 def _reference(item: ManifestObject, spec: Spec, secrets: Mapping[str, list[ManifestObject]]) -> Iterator[LintFinding]:
     """Check the Secret that the cluster names. If several have that name, one of them must be valid."""
     ref = spec.pre_shared_secret.secret_key_ref
-    if ref is None:
+    if ref is None or not secrets:  # Secrets are best kept out of manifests
         return
     if ref.name not in secrets:
         text = f"the Secret {ref.name} is not in these files; the cluster needs it, with the key {ref.key}, in the "
@@ -168,6 +170,9 @@ def _reference(item: ManifestObject, spec: Spec, secrets: Mapping[str, list[Mani
     if all(faults):
         yield _find(item, f"{SECRET_AT}.key", f"key {ref.key} of Secret {ref.name} {faults[0]}")
     for secret in secrets[ref.name]:
+        with contextlib.suppress(manifest_file.ManifestError):  # the Secret's own error
+            if (content := manifest_file.content(secret.raw, ref.key)) and (weak := secret_strength.warning(content)):
+                yield _find(item, SECRET_AT, weak, AdviceRule.WEAK_SECRET)
         metadata = secret.raw["metadata"]
         if not metadata.get("namespace"):
             text = "is not given; kubectl would take its current one, and the operator looks in its own (vyos-cluster)"

@@ -32,8 +32,8 @@ class Manifest:
     secret: bytes = dataclasses.field(repr=False)
 
 
-def read(text: str) -> Manifest:
-    """Parse a manifest file. Raises ManifestError."""
+def read(text: str, default_secret: bytes | None = None) -> Manifest:
+    """Parse a manifest file. It may omit its Secret if there is a `default_secret`. Raises ManifestError."""
     clusters, secrets = _sort(_documents(text))
     if len(clusters) != 1:
         raise ManifestError(f"the file must hold exactly one VyosCluster, not {len(clusters)}")
@@ -48,10 +48,10 @@ def read(text: str) -> Manifest:
             "generation": named.generation or FIRST_GENERATION,
         }
     )
-    return Manifest(cluster.model_copy(update={"metadata": metadata}), _secret(cluster, secrets))
+    return Manifest(cluster.model_copy(update={"metadata": metadata}), _secret(cluster, secrets, default_secret))
 
 
-def _secret(cluster: VyosCluster, secrets: dict[str, dict[str, Any]]) -> bytes:
+def _secret(cluster: VyosCluster, secrets: dict[str, dict[str, Any]], default: bytes | None) -> bytes:
     source = cluster.spec.pre_shared_secret
     wanted = source.secret_key_ref.name if source.secret_key_ref else ""
     for name in secrets:
@@ -64,6 +64,8 @@ def _secret(cluster: VyosCluster, secrets: dict[str, dict[str, Any]]) -> bytes:
     assert source.secret_key_ref is not None
     path, key = "spec.preSharedSecret.secretKeyRef", source.secret_key_ref.key
     if wanted not in secrets:
+        if default is not None:
+            return default
         raise ManifestError(f"{path}.name: the file holds no Secret {wanted!r}; add it as a second document")
     try:
         found = content(secrets[wanted], key)

@@ -13,11 +13,11 @@ from typing import Any, NamedTuple
 
 from vyos_api import names
 from vyos_api.runtime.resource_version import is_newer
-from vyos_operator import load_balancer, manifests
+from vyos_operator import external_ips, load_balancer, manifests
 from vyos_operator.kube import resources
 from vyos_operator.kube.resources import ResourceKind, ResourceWatch
 from vyos_operator.load_balancer import ServicesPlan
-from vyos_operator.observed import Absence, Body, World
+from vyos_operator.observed import Absence, Body, Plan, World
 from vyos_operator.settings import Settings
 from vyos_operator.spec import address_conflicts, node_addresses
 from vyos_operator.spec.address_conflicts import AddressOnNode, AddressRequest, Claims
@@ -29,6 +29,8 @@ from vyos_operator.status.witness_changes import WitnessChanges
 
 SERVICES = "Services"
 """The name under which all Services are marked together. No cluster can have it, because of the upper-case letter."""
+POLICY = "Policy"
+"""The same for the parameters of the admission policy for externalIPs."""
 Version = tuple[str, str]
 """An object's uid and resourceVersion."""
 
@@ -86,6 +88,8 @@ class Store:
         """The ConfigMaps and Services of each cluster, and the pods on each Node."""
         self._known: dict[str, _Known] = {}
         self._agents: dict[str, Absence | None] = {}
+        self._external_ips: dict[str, tuple[str, ...]] = {}
+        """Of each Service (NAMESPACE/NAME) that has any."""
         self._claims = Claims()
         self._shared: _Shared | None = None
 
@@ -95,7 +99,7 @@ class Store:
         before = self._objects[kind].get(key)
         if before is not None and not _newer(body, before):
             return
-        self._replace(kind, key, before, _trimmed(kind, body, self._settings.services))
+        self._replace(kind, key, before, _trimmed(kind, body, self._settings))
 
     def drop(self, kind: ResourceKind, namespace: str | None, name: str, uid: str) -> None:
         """Remove an object, unless another one with the same name has replaced it."""
@@ -183,8 +187,28 @@ class Store:
             former={group: found.former for group, found in self._known[name].owners.items() if found.former},
             used_addresses=shared.used_addresses,
             local_services=self._local_services(name),
+            foreign_external_ips=self._foreign_external_ips(name),
             rendering=self._known[name].rendering,
         )
+
+    def policy_plan(self) -> Plan:
+        """Plan the parameters of the admission policy for externalIPs."""
+        return external_ips.plan(self._policy_parameters(), self._shared_ips())
+
+    def _policy_parameters(self) -> Body | None:
+        return self._objects[resources.SECRETS].get((self._settings.agent_namespace, names.POLICY_PARAMETERS))
+
+    def _shared_ips(self) -> set[str]:
+        """Return the addresses in the members' configurations, which excludes those of a rejected spec."""
+        return {ip for body in self._objects[resources.CONFIG_MAPS].values() for ip in body["shared_ips"]}
+
+    def _is_gateway(self, name: str) -> bool:
+        return any(body["gateway"] for body in self._belonging(resources.CONFIG_MAPS, name))
+
+    def _foreign_external_ips(self, name: str) -> dict[str, str]:
+        if not self._external_ips or not self._is_gateway(name):
+            return {}
+        return external_ips.foreign(self._external_ips, self._shared_ips() | self._settings.allowed_external_ips)
 
     def services_plan(self, now: datetime.datetime) -> ServicesPlan:
         """Plan the addresses of all Services."""
@@ -243,8 +267,7 @@ class Store:
                 self._mark_members(name)
                 self._mark_sharing(before, after)
         elif kind is resources.CONFIG_MAPS:
-            if before is None or after is None or before["groups"] != after["groups"]:
-                self._mark_services()
+            self._config_changed(before, after)
             self._mark_all(related)
             for cluster in related:
                 self._claim(cluster)
@@ -255,15 +278,32 @@ class Store:
             for node in related:
                 self._agent_changed(node)
         elif kind is resources.SERVICES:
-            if before is None or after is None or before["service"] != after["service"]:
-                self._mark_services()
-                self._mark_all(related)
+            self._service_changed(f"{namespace}/{name}", before or {}, after or {}, related)
         elif kind is resources.NAMESPACES:
             if _labels(before) != _labels(after):
                 self._mark_services()
                 self._mark_all(b["of"] for (at, _), b in self._objects[resources.SERVICES].items() if at == name)
         else:
             self._secret_changed(namespace, name)
+
+    def _config_changed(self, before: Body | None, after: Body | None) -> None:
+        if before is None or after is None or before["groups"] != after["groups"]:
+            self._mark_services()
+        if before is None or after is None or before["shared_ips"] != after["shared_ips"]:
+            if self._policy_parameters() is not None:
+                self._mark(POLICY)
+            if self._external_ips:
+                self._mark_all(filter(self._is_gateway, self._known))
+
+    def _service_changed(self, path: str, before: Body, after: Body, clusters: Iterable[str]) -> None:
+        if before.get("service") != after.get("service"):
+            self._mark_services()
+            self._mark_all(clusters)
+        previous = self._external_ips.pop(path, ())
+        if addresses := after.get("external_ips", ()):
+            self._external_ips[path] = addresses
+        if addresses != previous:
+            self._mark_all(filter(self._is_gateway, self._known))
 
     def _cluster_changed(self, name: str, body: Body | None) -> None:
         if body is None:
@@ -300,6 +340,8 @@ class Store:
     def _secret_changed(self, namespace: str, name: str) -> None:
         if namespace == self._settings.agent_namespace:
             self._mark_all(n for n in self._known if names.key_secret(n) == name)
+            if name == names.POLICY_PARAMETERS:
+                self._mark(POLICY)
         if namespace == self._settings.operator_namespace:
             self._mark_all(n for n, known in self._known.items() if known.secret == name)
 
@@ -356,7 +398,7 @@ def _newer(body: Body, known: Body) -> bool:
     return is_newer(version(body)[1], version(known)[1])
 
 
-def _trimmed(kind: ResourceKind, body: Body, services: bool) -> Body:
+def _trimmed(kind: ResourceKind, body: Body, settings: Settings) -> Body:
     """Reduce an object to the fields that the operator uses, to save memory. `of` is its cluster or Node, if any."""
     meta = {key: value for key, value in body["metadata"].items() if key != "managedFields"}
     if kind is resources.NODES:
@@ -373,15 +415,28 @@ def _trimmed(kind: ResourceKind, body: Body, services: bool) -> Body:
         return {"metadata": meta, "of": node or None, "absence": agent_pods.of_pod(body), "half": agent_pods.half(body)}
     if kind is resources.CONFIG_MAPS:
         config = manifests.config_of(body)
-        groups = (config.uid, config.generation, load_balancer.groups(config)) if config and services else None
+        groups = (config.uid, config.generation, load_balancer.groups(config)) if config and settings.services else None
         cluster = (meta.get("labels") or {}).get(names.LABEL_CLUSTER)
-        return {**body, "metadata": meta, "of": cluster, "held": address_conflicts.held(config), "groups": groups}
+        return {
+            **body,
+            "metadata": meta,
+            "of": cluster,
+            "held": address_conflicts.held(config),
+            "groups": groups,
+            "shared_ips": {address.ip for group in config.groups for address in group.addresses} if config else set(),
+            "gateway": config is not None and external_ips.is_gateway(config),
+        }
     if kind is resources.LEASES:
         return {**resources.LEASES.type_meta, "metadata": meta}
     if kind is resources.SERVICES:
         few = {key: meta[key] for key in ("namespace", "name", "uid", "resourceVersion") if key in meta}
-        service = load_balancer.of_body(body)
-        return {"metadata": few, "of": service.cluster if service is not None else None, "service": service}
+        service = load_balancer.of_body(body) if settings.services else None
+        return {
+            "metadata": few,
+            "of": service.cluster if service is not None else None,
+            "service": service,
+            "external_ips": external_ips.of_service(body) if settings.report_external_ips else (),
+        }
     return {**body, "metadata": meta}
 
 

@@ -49,7 +49,7 @@ SECRETS = ResourceKind("v1", "Secret", "secrets", namespaced=True, field_selecto
 """Secrets, except Helm's releases, which can have a megabyte each."""
 LEASES = ResourceKind("coordination.k8s.io/v1", "Lease", "leases", namespaced=True, label_selector=names.LABEL_CLUSTER)
 PODS = ResourceKind("v1", "Pod", "pods", namespaced=True, label_selector=names.AGENT_SELECTOR)
-SERVICES = ResourceKind("v1", "Service", "services", namespaced=True, field_selector="spec.type=LoadBalancer")
+SERVICES = ResourceKind("v1", "Service", "services", namespaced=True)
 NAMESPACES = ResourceKind("v1", "Namespace", "namespaces", namespaced=False)
 EVENTS = ResourceKind("events.k8s.io/v1", "Event", "events", namespaced=True)
 
@@ -88,4 +88,6 @@ def watches(settings: Settings) -> dict[str | None, tuple[ResourceWatch, ...]]:
         found[own] = (ResourceWatch(SECRETS, own),)
     if settings.services:
         found[None] = (ResourceWatch(SERVICES, None), ResourceWatch(NAMESPACES, None))
+    elif settings.report_external_ips:
+        found[None] = (ResourceWatch(SERVICES, None),)
     return found

@@ -26,6 +26,7 @@ from vyos_api.states_and_reasons import (
     ProgrammedReason,
     VerifiedReason,
 )
+from vyos_operator import external_ips
 from vyos_operator.key_rotation import Rotation
 from vyos_operator.spec.validation import ValidationResult
 from vyos_operator.status import deviations, failover, wording
@@ -56,6 +57,7 @@ def fields(
     health: Health | None,
     status: Status,
     spec: Spec | None,
+    foreign_external_ips: Mapping[str, str],
     now: str,
 ) -> dict[str, Any]:
     """Return the operator's whole part of the status.
@@ -68,7 +70,7 @@ def fields(
         programmed(generation, verdict, rotation, unusable_keys, running, health, status),
         available(running, health, spec),
         verified(running, health, spec),
-        degraded(health, spec),
+        degraded(health, spec, foreign_external_ips),
     ]
     if running is not None and health is not None and any(group.connection_sync for group in running.groups):
         results.append(failover_ready(running, health, status, spec))
@@ -239,7 +241,7 @@ def failover_ready(running: NodeConfig, health: Health, status: Status, spec: Sp
     return Result(kind, "True", FailoverReason.READY, "Every standby has the connections, and could carry them.")
 
 
-def degraded(health: Health | None, spec: Spec | None) -> Result:
+def degraded(health: Health | None, spec: Spec | None, foreign_external_ips: Mapping[str, str]) -> Result:
     """Return the condition Degraded: whether there is a problem, even if the addresses are served."""
     kind = ConditionType.DEGRADED
     if health is None:
@@ -254,6 +256,8 @@ def degraded(health: Health | None, spec: Spec | None) -> Result:
         if deviation.kind not in (DeviationKind.CONFIGURATION, DeviationKind.ANSWER, DeviationKind.CONNECTIONS):
             reported.setdefault(deviations.reason(deviation.kind, deviation.state), []).append(deviation)
     found |= {reason: deviations.explain(each, spec) for reason, each in reported.items()}
+    if foreign_external_ips:
+        found[DegradedReason.FOREIGN_EXTERNAL_IP] = [external_ips.message(foreign_external_ips)]
     if not found:
         return Result(kind, "False", DegradedReason.HEALTHY, "No member reports a problem.")
     split = DegradedReason.SPLIT_BRAIN in found

@@ -1,6 +1,6 @@
 apiVersion: kubeproxy.config.k8s.io/v1alpha1
 kind: KubeProxyConfiguration
-mode: nftables
+mode: iptables  # the default of Kubernetes
 ipvs: {strictARP: true}  # for the test that changes the mode
 clusterCIDR: @ALL_PODS@
 hostnameOverride: @NODE@
