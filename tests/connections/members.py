@@ -4,19 +4,20 @@ from __future__ import annotations
 
 import contextlib
 import itertools
+import queue
 import secrets
 import socket
 import subprocess
 import sys
 import threading
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from typing import Any
 
 import msgspec
 
 from connections.router import INSIDE, PUBLIC, PUBLIC6, UDP, Flow, Router
 from edge.support.waiting import wait
-from stability.record import RECORD_HEAD, read_record
+from stability.record import RECORD_HEAD
 from testbed import netns
 from vyos_agent.connections import entry, stream, table
 from vyos_agent.connections.tls import Credentials
@@ -101,8 +102,8 @@ class Member:
         sock.settimeout(10)
         return sock
 
-    def play_owner(self, standby: Member, **fields: Any) -> socket.socket:
-        """Accept the stream of a standby in place of this member's sync process, and read its HELLO."""
+    def play_owner(self, standby: Member, **fields: Any) -> Callable[[bytes], None]:
+        """Accept the stream of a standby in place of this member's sync process. Returns a function that sends."""
         listener = self.socket()
         listener.bind(("", PORT))
         listener.listen()
@@ -111,8 +112,20 @@ class Member:
         sock.settimeout(10)
         sock.recv(stream.PREAMBLE_BYTES)
         secured = self._stack.enter_context(Credentials([SECRET]).server.wrap_socket(sock, server_side=True))
-        read_record(secured)
-        return secured
+        outbox, ended = queue.SimpleQueue[bytes](), threading.Event()
+
+        def send() -> None:
+            with contextlib.suppress(OSError):
+                while not ended.is_set():
+                    with contextlib.suppress(queue.Empty):
+                        secured.sendall(outbox.get(timeout=0.05))
+                    secured.sendall(record(stream.Kind.PONG, b'{"entries": null, "host": {}}'))
+
+        sender = threading.Thread(target=send)
+        sender.start()
+        self._stack.callback(sender.join)
+        self._stack.callback(ended.set)
+        return outbox.put
 
     def _start(self) -> subprocess.Popen[bytes]:
         command = ["ip", "netns", "exec", self.place, sys.executable, "-P", "-m", "vyos_agent.connections"]

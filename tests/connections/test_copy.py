@@ -35,7 +35,7 @@ def kinds_on(member: Member) -> set[str]:
 @pytest.mark.parametrize("parts", [("dump",), ("events", "dump")], ids="+".join)
 def test_standby_forwards_each_recorded_flow_as_the_owner_did(r1: Member, r2: Member, parts: tuple[str, ...]) -> None:
     messages = (m for flow in RECORDED.values() for part in parts for m in entry.split(getattr(flow, part)))
-    r1.play_owner(r2).sendall(complete_copy(*messages))
+    r1.play_owner(r2)(complete_copy(*messages))
     wait(lambda: r2.state.in_sync, "a complete copy", 10)
     assert (kinds_on(r2), r2.state.counts.refused) == (KINDS.keys(), 0)
     r2.order("r2")
@@ -43,13 +43,13 @@ def test_standby_forwards_each_recorded_flow_as_the_owner_did(r1: Member, r2: Me
 
 
 def test_recorded_flows_end_with_their_events_or_with_the_sweep(r1: Member, r2: Member) -> None:
-    owner = r1.play_owner(r2)
+    send = r1.play_owner(r2)
     everything = complete_copy(*(flow.events for flow in RECORDED.values()))
     deletions = record(Kind.ENTRIES, b"".join(flow.deletions for flow in RECORDED.values()))
     for end, expiring in ((deletions, set()), (complete_copy(), {"udp-routed"})):
-        owner.sendall(everything)
+        send(everything)
         wait(lambda: kinds_on(r2) == KINDS.keys(), "all copies", 10)
-        owner.sendall(end)
+        send(end)
         wait(lambda expiring=expiring: kinds_on(r2) == expiring, "their end", 10)  # type: ignore[misc]
 
 
@@ -67,15 +67,15 @@ def test_sender_passes_on_each_kind_of_flow_from_its_dump_and_its_events(r1: Mem
 
 @pytest.mark.rule("SYNC-10")
 def test_odd_entries_are_skipped_and_counted_and_only_broken_framing_ends_the_stream(r1: Member, r2: Member) -> None:
-    owner, good = r1.play_owner(r2), RECORDED["udp"].dump
+    send, good = r1.play_owner(r2), RECORDED["udp"].dump
     odd = good[:16] + b"\xff" + good[17:]  # an unknown address family
-    owner.sendall(complete_copy(odd + good))
+    send(complete_copy(odd + good))
     wait(lambda: r2.state.in_sync, "a complete copy", 10)
     assert (kinds_on(r2), r2.state.counts.refused) == ({"udp"}, 1)
-    owner.sendall(record(Kind.ENTRIES, odd * 20))
+    send(record(Kind.ENTRIES, odd * 20))
     wait(lambda: r2.state.counts.refused == 21, "the count", 10)
     assert (r2.state.in_sync, r2.report.errors) == (False, {})
-    owner.sendall(record(Kind.ENTRIES, good[:-4]))
+    send(record(Kind.ENTRIES, good[:-4]))
     wait(lambda: r2.report.errors == {"Garbage": 1}, "the end of the stream", 10)
 
 
@@ -88,7 +88,7 @@ def test_damaged_entries_neither_end_the_stream_nor_delete_other_connections(r1:
         for _ in range(rng.randint(1, 3)):
             message[rng.randrange(4, len(message))] = rng.choice((0, 1, 4, 8, 255, rng.randrange(256)))
     last = RECORDED["udp"].dump
-    r1.play_owner(r2).sendall(complete_copy(*map(bytes, damaged)) + complete_copy(last))
+    r1.play_owner(r2)(complete_copy(*map(bytes, damaged)) + complete_copy(last))
     wait(lambda: r2.state.counts.refused and "EntriesRefused" not in r2.state.problems, "the second copy")
     assert r2.report.errors == {}
     assert own.passes(r2.router, "<A")

@@ -74,5 +74,5 @@ def test_winner_of_release_0_1_begins_its_copy_at_once(r1: Member, r2: Member) -
     r1.order("r1")
     flow = new_flow()
     assert flow.passes(r1.router, OPEN)
-    r2.play_owner(r1, merge=1).sendall(record(Kind.BEGIN) + record(Kind.END))
+    r2.play_owner(r1, merge=1)(record(Kind.BEGIN) + record(Kind.END))
     wait(lambda: r1.state.merged.problem and not r1.has(flow), "the report and the sweep", 10)

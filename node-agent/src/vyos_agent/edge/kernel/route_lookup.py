@@ -9,17 +9,18 @@ import sys
 from typing import NamedTuple
 
 from pyroute2.netlink import NLM_F_REQUEST
-from pyroute2.netlink.rtnl import RTM_GETROUTE, RTMGRP_IPV4_ROUTE, RTMGRP_IPV6_ROUTE
+from pyroute2.netlink.rtnl import RTM_GETROUTE
 
 from vyos_agent.edge import socket_filter
 from vyos_agent.edge.kernel.netlink_socket import HEADER, NetlinkSocket
 from vyos_agent.edge.kernel.nft_messages import pack, unpack
 from vyos_agent.edge.kernel.object_kind import PROTOCOL
+from vyos_agent.edge.kernel.routes import EVENT_GROUPS, RTM_F_FIB_MATCH
 
 _ROUTE = struct.Struct("=BBxxxBxBI")
 """struct rtmsg: family, prefix length, protocol, type, flags. pyroute2 would need 0.2 ms for a lookup."""
 _PROTOCOL_AT = HEADER.size + 5
-_FIB_MATCH, _LOCAL = 0x2000, 2
+_LOCAL = 2
 _DESTINATION, _INTERFACE, _NEXT_HOP = 1, 4, 5
 
 
@@ -39,7 +40,7 @@ class RouteMatch(NamedTuple):
 def match(netlink: NetlinkSocket, address: bytes) -> RouteMatch:
     """Look up the route to a packed address, as `ip route get fibmatch` does."""
     family = socket.AF_INET if len(address) == 4 else socket.AF_INET6
-    body = _ROUTE.pack(family, 8 * len(address), 0, 0, _FIB_MATCH) + pack({_DESTINATION: address})
+    body = _ROUTE.pack(family, 8 * len(address), 0, 0, RTM_F_FIB_MATCH) + pack({_DESTINATION: address})
     try:
         reply = netlink.get(HEADER.pack(HEADER.size + len(body), RTM_GETROUTE, NLM_F_REQUEST, 0, 0) + body)
     except OSError:  # it is unreachable
@@ -57,5 +58,5 @@ def subscribe() -> socket.socket:
     socket_filter.attach(
         sock, socket_filter.program([(socket_filter.LD_B, _PROTOCOL_AT), (socket_filter.JEQ, PROTOCOL)])
     )
-    sock.bind((0, RTMGRP_IPV4_ROUTE | RTMGRP_IPV6_ROUTE))
+    sock.bind((0, EVENT_GROUPS))
     return sock
