@@ -80,7 +80,7 @@ CONNECTIONS = (
     Mutant(
         "sync-no-merge",
         "a healed partition loses no connection",
-        "Sender.serve",
+        "Merges.receive",
         "hello.merge",
         "False",
         "connections/test_merge.py::test_flows_of_both_sides",

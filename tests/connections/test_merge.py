@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import dataclasses
+
 import pytest
 
 from connections.members import Member, new_flow, record
@@ -68,6 +70,24 @@ def test_entries_of_the_winner_give_way_only_if_they_do_not_work(r1: Member, r2:
     assert moved.passes(r1.router, ">A <A")
     r1.follow("r2", merge=1)
     assert [flow for flow in (early, adapted, moved) if not flow.passes(r2.router, "<A")] == []
+
+
+def test_call_gets_its_port_back_even_if_the_server_has_replied_to_another(r1: Member, r2: Member) -> None:
+    r1.order("r1")
+    r2.order("r2")
+    call = new_flow(UDP)
+    wait(lambda: call.passes(r1.router, "> <") and "ASSURED" in r1.exec("conntrack", "-L", "-p", "udp"), "a stream")
+    assert dataclasses.replace(call).passes(r2.router, "> <")
+    r1.follow("r2", merge=1)
+    assert call.passes(r2.router, "<")
+
+
+def test_owner_without_a_copy_gets_the_entries_of_a_member_that_has_just_started(r1: Member, r2: Member) -> None:
+    flow = new_flow()
+    assert flow.passes(r1.router, OPEN)
+    r2.order("r2", without_copy=True)
+    r1.follow("r2", without_copy=True)
+    assert flow.passes(r2.router, "<A")
 
 
 def test_winner_of_release_0_1_begins_its_copy_at_once(r1: Member, r2: Member) -> None:

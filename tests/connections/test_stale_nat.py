@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from connections.members import Member, new_flow
-from connections.router import OPEN, POD, PUBLIC, ROUTED_PORT, SERVER, UDP, Flow, endpoints
+from connections.router import INSIDE, OPEN, POD, PUBLIC, ROUTED_PORT, RULES, SERVER, UDP, Flow, endpoints
 from edge.support.waiting import wait
 
 pytestmark = pytest.mark.netns
@@ -49,3 +49,18 @@ def test_flows_from_before_the_groups_route_get_nat_and_working_ones_stay(r1: Me
     r1.exec(*OF_GROUP)
     wait(lambda: source(r1, phone) == source(r1, pod) == PUBLIC, "the search after the route", 10)
     assert all(flow.passes(r1.router, "<A") for flow in routed)
+
+
+def test_flows_follow_a_reloaded_firewall_and_a_new_public_address(r1: Member) -> None:
+    phone, unanswered = new_flow(UDP), new_flow(UDP, server=(SERVER, ROUTED_PORT))
+    assert unanswered.passes(r1.router, ">")
+    r1.order("r1")
+    wait(lambda: not r1.has(unanswered), "the search after the claim", 10)
+    r1.exec("nft", "flush chain inet gateway postrouting")
+    assert source(r1, phone) != PUBLIC
+    r1.exec("nft", f"flush ruleset\n{RULES}")
+    wait(lambda: source(r1, phone) == PUBLIC, "the search after the reload", 10)
+    assert phone.passes(r1.router, "> <")
+    r1.exec("nft", "insert rule inet gateway postrouting snat ip to 203.0.113.3")
+    r1.order("r1", addresses=(INSIDE, "203.0.113.3"))
+    wait(lambda: source(r1, phone) == "203.0.113.3", "the search after the edit", 10)

@@ -52,6 +52,8 @@ class GroupOrder(msgspec.Struct, frozen=True):
     """Whether a move changes this node's routes. NAT then goes stale, even if no connection is copied."""
     merge: int = 0
     """Identifies a request to pass this node's entries to the owner; 0: there is none."""
+    without_copy: bool = False
+    """Of an owner: it has taken the group without being in sync. Of a standby: it has had no copy since its start."""
 
 
 class ClusterOrder(msgspec.Struct, frozen=True):

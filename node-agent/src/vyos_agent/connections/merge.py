@@ -8,11 +8,12 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import dataclasses
+import time
 from collections.abc import Iterable
 
 from vyos_agent.connections import entry, table
 from vyos_agent.connections.context import Context
-from vyos_agent.connections.stream import SILENCE_S, Kind, Merged, Stream
+from vyos_agent.connections.stream import SILENCE_S, Hello, Kind, Merged, Stream
 from vyos_agent.connections.writer import Writer
 from vyos_api.sync_protocol import MERGE_S, GroupKey, MergeResult
 
@@ -38,11 +39,14 @@ class Merges:
         """Of the last merge in which this node was the loser."""
         self._context, self._writer = context, writer
         self._late: dict[GroupKey, _Late] = {}
+        self._merged: set[tuple[GroupKey, str]] = set()
+        """The members whose entries this node has got since it took each group."""
 
     def follow(self) -> None:
         """Apply new orders."""
         groups = self._context.groups
         self.results = {key: result for key, result in self.results.items() if key in groups}
+        self._merged = {(key, member) for key, member in self._merged if self._context.owns(key)}
         losing = {key for key, group in groups.items() if self._context.owns(key) and group.held != group.addresses}
         self._late = {key: late for key, late in self._late.items() if self.is_due(key) or key in losing}
 
@@ -100,8 +104,12 @@ class Merges:
         self.results[key] = MergeResult(self._context.groups[key].merge, problem)
         self._context.changed.set()
 
-    async def receive(self, key: GroupKey, stream: Stream) -> None:
-        """Ask for the loser's entries, and merge them while this node owns the group. Raises what `Stream` raises."""
+    async def receive(self, key: GroupKey, hello: Hello, stream: Stream) -> None:
+        """Merge the entries that a standby offers, if this owner may lack them. Raises what `Stream` raises."""
+        # Later, or a second time, a restarted member would only bring back connections that have ended.
+        lacking = self._context.groups[key].without_copy and time.monotonic() < self._context.moved_s + MERGE_S
+        if not (hello.merge or (hello.started and lacking and (key, hello.member) not in self._merged)):
+            return
         stream.send(Kind.MERGE)
         lost = 0
         async with asyncio.timeout(MERGE_S):
@@ -117,6 +125,7 @@ class Merges:
                     self._context.counters[key, "received"] += len(entries)
                 await asyncio.sleep(0)  # `receive` does not wait while records are queued
         self._context.counters[key, "refused"] += lost
+        self._merged.add((key, hello.member))
         stream.send(Kind.MERGED, Merged(lost))
 
 

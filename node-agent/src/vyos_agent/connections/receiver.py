@@ -141,9 +141,8 @@ class Receiver:
             cure = f"allow TCP port {cluster.port} between the members, unless its sync process is just starting"
             return f"it cannot connect to {self.owner} ({why}): {cure}"
         self._stream, self._ping_s, self._lag_s = secured, None, 0.0
-        secured.send(
-            Kind.HELLO, Hello(group.name, cluster.node, self.owner, group.epoch, self._merges.is_due(self._key))
-        )
+        offers = self._merges.is_due(self._key), group.without_copy
+        secured.send(Kind.HELLO, Hello(group.name, cluster.node, self.owner, group.epoch, *offers))
         pinging = self._context.spawn(self._ping(secured))
         try:
             await self._receive(secured)
@@ -194,15 +193,15 @@ class Receiver:
             kind, body = await secured.receive(stream.SILENCE_S)
 
     async def _merge(self, secured: Stream) -> tuple[int, bytes]:
-        """Pass this node's entries to the owner if that is due ([SYNC-11]). Returns the last record that was read."""
-        asked = self._merges.is_due(self._key)
+        """Pass this node's entries to the owner if it asks for them ([SYNC-11]). Returns the last record read."""
+        due = self._merges.is_due(self._key)
         kind, body = await secured.receive(stream.SILENCE_S)
-        if asked and kind == Kind.MERGE:
+        if kind == Kind.MERGE:
             await self._merges.send(self._key, secured)
             while kind != Kind.MERGED:
                 kind, body = await secured.receive(stream.SILENCE_S)
             self._ping_s = None  # the owner has ignored it
-        if asked:
+        if due:
             self._merges.finish(self._key, self.owner, stream.decode(body, Merged) if kind == Kind.MERGED else None)
         return kind, body
 

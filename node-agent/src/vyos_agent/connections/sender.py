@@ -84,8 +84,7 @@ class Sender:
             return
         if hello.member not in group.members:
             return
-        if hello.merge:
-            await self._merges.receive(key, stream)
+        await self._merges.receive(key, hello, stream)
         standby, others = _Standby(key, hello.member, stream), self._standbys.setdefault(key, {})
         if hello.member in others:
             others[hello.member].stream.close()

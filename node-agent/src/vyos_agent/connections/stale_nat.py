@@ -15,7 +15,8 @@ from vyos_agent.connections import entry, table
 from vyos_agent.connections.context import Context
 from vyos_agent.connections.entry import Ends, Entry
 from vyos_agent.connections.merge import Merges
-from vyos_agent.edge.kernel import route_lookup
+from vyos_agent.edge.kernel import nat, route_lookup
+from vyos_agent.edge.kernel.netlink_socket import RECEIVE_BYTES
 
 REPLY_S = 1.0
 """How long a flow has to get a reply. Deleting its entry earlier would make the firewall drop that reply."""
@@ -30,13 +31,20 @@ class StaleNat:
         self._context, self._merges = context, merges
         self._inputs: object = None
         self._wake = asyncio.Event()
-        self._routes = route_lookup.subscribe()
-        asyncio.get_running_loop().add_reader(self._routes, self._route_changed)
+        self._shared = context.classifier.shared
+        self._removed: set[bytes] = set()
+        """The addresses that an edit has taken from a group since the last search."""
+        loop, routes, rules = asyncio.get_running_loop(), route_lookup.subscribe(), nat.subscribe()
+        loop.add_reader(routes, self._read_changes, routes, bool)
+        loop.add_reader(rules, self._read_changes, rules, lambda events: nat.adds_nat(events, self._shared))
 
     def follow(self) -> None:
         """Apply new orders or settings."""
-        nat, groups = self._context.settings.nat, self._context.orders.groups.values()
-        inputs = nat.enabled, [(text, text in g.held, nat.translates_to(text)) for g in groups for text in g.addresses]
+        rules, groups = self._context.settings.nat, self._context.orders.groups
+        before, self._shared = self._shared, self._context.classifier.shared
+        self._removed |= {address for address, key in before.items() if key in groups}
+        self._removed -= self._shared.keys()
+        inputs = rules.enabled, [(a, a in g.held, rules.translates_to(a)) for g in groups.values() for a in g.addresses]
         if inputs != self._inputs:
             self._inputs = inputs
             self._wake.set()
@@ -46,6 +54,7 @@ class StaleNat:
         while await self._wake.wait():
             self._wake.clear()
             await self.delete_lost_snat()
+            await self._delete_removed_snat()
             await self._delete_missing_nat()
             await asyncio.sleep(REPLY_S)
 
@@ -65,6 +74,13 @@ class StaleNat:
                     if key := context.classifier.group(entry.ends(message)):
                         self._merges.remember(key, [message])
                 context.table.delete(entry.usable(messages))
+
+    async def _delete_removed_snat(self) -> None:
+        """A TCP connection could not go on with another address, so its entry stays in case the edit is undone."""
+        removed, self._removed = self._removed, set()
+        if removed:
+            async for messages in _search(lambda ends: ends[3] in removed):
+                self._context.table.delete(e for e in entry.usable(messages) if e.protocol != socket.IPPROTO_TCP)
 
     async def _delete_missing_nat(self) -> None:
         """Delete the entries that were made before this owner had its addresses, routes and rules."""
@@ -98,19 +114,18 @@ class StaleNat:
 
     def _leaves_without_snat(self, source: bytes, peer: bytes, sent_from: bytes) -> bool:
         """Return whether a flow of this node or its pods, which passed another owner, now takes the uplink."""
-        classifier, topology, nat = self._context.classifier, self._context.topology, self._context.settings.nat
+        classifier, topology, rules = self._context.classifier, self._context.topology, self._context.settings.nat.rules
         if not (source in classifier.own or topology.is_hosted(source)):
             return False
         # A rule with masquerade names no address, so IPv4 is assumed to need NAT.
-        needs_nat = len(peer) == 4 or any(len(address) == 16 and address in nat.rules for address in classifier.shared)
+        needs_nat = len(peer) == 4 or any(len(address) == 16 and address in rules for address in classifier.shared)
         route = topology.route(peer)
         return needs_nat and route.of_group and route.interface != topology.route(sent_from).interface
 
-    def _route_changed(self) -> None:
-        with contextlib.suppress(OSError):  # the queue is empty, or has overflowed
-            while self._routes.recv(1):
-                pass
-        self._wake.set()
+    def _read_changes(self, sock: socket.socket, matters: Callable[[bytes], bool]) -> None:
+        with contextlib.suppress(OSError):  # the queue has overflowed; `follow` still notices a lasting change
+            if matters(sock.recv(RECEIVE_BYTES)):
+                self._wake.set()
 
 
 async def _search(matches: Callable[[Ends], bool]) -> AsyncIterator[list[bytes]]:

@@ -4,7 +4,7 @@
     "VYCS", the cluster's ID  ->
                               <-  TLS 1.3  ->
     HELLO                     ->
-                              <-               MERGE, only if HELLO asks for it
+                              <-               MERGE, only if HELLO offers it
     ENTRIES ..., END          ->
                               <-               MERGED
                               <-               BEGIN, ENTRIES ..., END: a complete copy, repeated from time to time
@@ -73,6 +73,8 @@ class Hello(msgspec.Struct, frozen=True):
     epoch: int
     merge: bool = False
     """Whether it has owned the group until now, and has entries that the owner may lack."""
+    started: bool = False
+    """Whether it has had no copy since its start, so that its entries may be those of the last owner."""
 
 
 class Merged(msgspec.Struct, frozen=True):

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import errno
+import socket
 from collections.abc import Callable, Collection
 
 from vyos_agent.connections import entry
@@ -128,7 +129,9 @@ class Writer:
         if has_snat(received.ends) and not has_snat(local.ends):
             return True
         outdated = self._is_unused(local) and not self._is_unused(received)
-        return local.is_closed or outdated or (received.answered and not local.answered and not received.is_closed)
+        # A UDP flow is assured after 2 s, so the entry that a packet has just created here is behind.
+        older = received.is_ahead_of(local) and not (local.answered and local.protocol == socket.IPPROTO_TCP)
+        return local.is_closed or outdated or (older and not received.is_closed)
 
     def _is_port_free(self, received: Entry) -> bool:
         rival = self._context.table.get(received, by_reply=True)

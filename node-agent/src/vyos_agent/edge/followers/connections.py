@@ -133,8 +133,15 @@ class ConnectionFollower(Follower):
             if peer.member == owner and peer.source is not None and sync.interface in (None, peer.interface)
         )
         merge = self._merges[group.name].until_ms if group.name in self._merges else 0
+        lacking = report.connections_lost or report.reason is Reason.FIRST_CLAIM
         return msgspec.structs.replace(
-            order, members=group.members, owner=owner, epoch=report.epoch, paths=paths, merge=merge
+            order,
+            members=group.members,
+            owner=owner,
+            epoch=report.epoch,
+            paths=paths,
+            merge=merge,
+            without_copy=lacking if report.state in OWNING else self.catching_up,
         )
 
     def _state(self, name: str) -> GroupState | None:

@@ -10,13 +10,14 @@ import contextlib
 import dataclasses
 import ipaddress
 import re
+import socket
 from collections.abc import Collection, Iterator
 from pathlib import Path
 
 from pyroute2.netlink import NETLINK_NETFILTER, NLM_F_DUMP
 
-from vyos_agent.edge.kernel.netlink_socket import HEADER, NetlinkSocket
-from vyos_agent.edge.kernel.nft_messages import GET_CHAIN, GET_RULE, message, pack, unpack
+from vyos_agent.edge.kernel.netlink_socket import HEADER, NetlinkSocket, split
+from vyos_agent.edge.kernel.nft_messages import EVENT_GROUP, GET_CHAIN, GET_RULE, NEW_RULE, message, pack, unpack
 
 _TABLE, _RULE_CHAIN, _CHAIN_NAME, _CHAIN_HOOK, _CHAIN_TYPE = 1, 2, 3, 4, 7
 _POSTROUTING = pack({1: 4})
@@ -49,6 +50,19 @@ def read() -> Nat:
             rules = (rule for chain in chains for rule in _rules_after_routing(netlink, chain))
             return Nat(True, b"".join(rule for rule in rules if any(name in rule for name in _SNAT)))
     return Nat(_has_legacy_table())
+
+
+def subscribe() -> socket.socket:
+    """Return a non-blocking socket that gets the changes of the ruleset, for `adds_nat`. Raises OSError."""
+    sock = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW | socket.SOCK_NONBLOCK, NETLINK_NETFILTER)
+    sock.bind((0, EVENT_GROUP))
+    return sock
+
+
+def adds_nat(events: bytes, addresses: Collection[bytes]) -> bool:
+    """Return whether a datagram of `subscribe` reports a new rule for NAT that names one of these packed addresses."""
+    rules = (event.data for event in split(events) if event.kind == NEW_RULE)
+    return any(address in rule for rule in rules if any(name in rule for name in _SNAT) for address in addresses)
 
 
 def service_endpoints(addresses: Collection[bytes]) -> set[bytes]:

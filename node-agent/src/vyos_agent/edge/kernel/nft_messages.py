@@ -13,6 +13,8 @@ from vyos_agent.edge.kernel.netlink_socket import HEADER
 NFTABLES = 10
 NEW_TABLE, GET_TABLE, DELETE_TABLE, NEW_CHAIN, GET_CHAIN = (NFTABLES << 8 | kind for kind in range(5))
 NEW_RULE, GET_RULE = NFTABLES << 8 | 6, NFTABLES << 8 | 7
+EVENT_GROUP = 1 << 6
+"""The bit of NFNLGRP_NFTABLES."""
 _INET = 1
 _FAMILY = struct.Struct("!BxH")
 """struct nfgenmsg: the family, and in the limits of a transaction the subsystem."""

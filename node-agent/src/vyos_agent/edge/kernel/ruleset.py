@@ -35,6 +35,7 @@ from vyos_agent.core.wire import MAGIC
 from vyos_agent.edge.kernel.netlink_socket import NetlinkSocket
 from vyos_agent.edge.kernel.nft_messages import (
     DELETE_TABLE,
+    EVENT_GROUP,
     GET_RULE,
     GET_TABLE,
     NEW_CHAIN,
@@ -54,7 +55,6 @@ PAUSE_S = 0.05
 READS_MAX = 64
 """More events than fit into the socket's small buffer."""
 
-_EVENT_GROUP = 7
 _BATCH_BEGIN, _BATCH_END = 16, 17
 _PREROUTING, _OUTPUT, _RAW_PRIORITY = 0, 3, -300
 _REGISTER, _L4PROTO, _TRANSPORT_HEADER, _ADDRESS_TYPE, _OF_DESTINATION, _UNICAST = 1, 16, 2, 3, 2, 1
@@ -123,7 +123,7 @@ class Ruleset:
         """Treat each event as a mere hint, because a large ruleset causes thousands."""
         try:
             events.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 0)
-            events.bind((0, 1 << _EVENT_GROUP - 1))
+            events.bind((0, EVENT_GROUP))
         except OSError as error:
             self._report(error)
             return
