@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import dataclasses
 import random
 import socket
 
@@ -123,14 +124,18 @@ def test_flows_that_pass_both_routers_keep_the_standbys_entry_until_it_takes_ove
     for flow in ended + translated:
         assert flow.passes(r2.router, ">S")
         assert flow.passes(r1.router, ">S")
+    r1.exec("nft", f"add rule inet gateway prerouting th dport 88 dnat ip to {POD}")
+    to_service = new_flow(server=("203.0.113.2", 88))
+    assert dataclasses.replace(to_service, server=(POD, 88)).passes(r2.router, OPEN)
+    assert to_service.passes(r1.router, OPEN)
     r2.catch_up(r1)
-    r1.exec("conntrack", "-D", "--reply-dst", ended[0].client[0])
+    r1.exec("conntrack", "-D", "--dst", SERVER, "--reply-dst", ended[0].client[0])
     r2.catch_up(r1)
     assert all(map(r2.has, ended))
     for flow in translated:
         assert endpoints(r2.router.forward(flow.packet(">")))[0] == flow.client
     r2.order("r2")
-    assert all(flow.passes(r2.router, "<") for flow in translated)
+    assert all(flow.passes(r2.router, "<A") for flow in (*translated, to_service))
 
 
 def test_pod_of_a_member_cannot_take_the_handshake_slot_of_its_standby(r1: Member, r2: Member) -> None:

@@ -170,6 +170,11 @@ class Entry:
         return bool(self._status & _SEEN_REPLY)
 
     @property
+    def has_nat(self) -> bool:
+        """Whether the connection has SNAT or DNAT."""
+        return bool(self._status & (_SOURCE_NAT | _DESTINATION_NAT))
+
+    @property
     def hosts(self) -> tuple[bytes, bytes]:
         """The real addresses of the client and the server."""
         return self.ends[0], self.ends[2]
@@ -282,8 +287,8 @@ class Entry:
         It keeps the translated source port if the address changes: with the original port, the kernel would compare
         the entry with all others of the same source socket.
         """
-        original, reply, status = self.original, self.reply, self._status
-        if not status & (_SOURCE_NAT | _DESTINATION_NAT):
+        original, reply = self.original, self.reply
+        if not self.has_nat:
             return reply
         size = _ADDRESS_BYTES[self._family[0]]
         first, second = slice(12, 12 + size), slice(16 + size, 16 + 2 * size)

@@ -27,7 +27,10 @@ class Writer:
         """Apply new orders."""
         for key in list(self._deferred):
             if self._context.owns(key):
-                self.merge(self._deferred.pop(key).values())
+                # This node must now do the NAT of the previous owner. Where that did none, its own NAT stays.
+                deferred = self._deferred.pop(key).values()
+                self._context.table.replace((copy for copy in deferred if copy.has_nat), loud=True)
+                self.merge([copy for copy in deferred if not copy.has_nat])
             elif key not in self._context.groups:
                 del self._deferred[key]
 
