@@ -111,6 +111,28 @@ def test_address_of_a_renamed_group_waits_for_the_owner_of_the_former_name() -> 
     assert lab.run(2 * K).holds() == {SHARED}
 
 
+@pytest.mark.rule("SKEW-2")
+@pytest.mark.parametrize("removed", ["address", "group"])
+@pytest.mark.parametrize("new_group", [False, True])
+@pytest.mark.parametrize("knows_removal", [False, True])
+def test_address_that_moves_in_two_edits_waits_for_an_owner_that_missed_both(
+    removed: str, new_group: bool, knows_removal: bool
+) -> None:
+    """Seed 625783735/0/any: a group was removed, and came back with another name."""
+    lab = Lab(config(groups=[group(), group("h", members="ba", addresses=(TWO,))]))
+    b = lab.scripted_peer("b").set_state(State.STANDBY).set_state(State.OWNER, "h", epoch=1)
+    lab.meet(b).run(2 * K)
+    emptied = [group("h", members="ba", addresses=())] if removed == "address" else []
+    lab.feed(newer(lab.node.config, group(), *emptied))
+    b.generation += knows_removal
+    lab.run(D)
+    groups = [group(), group("new", addresses=(TWO,))] if new_group else [group(addresses=(SHARED, TWO))]
+    lab.feed(newer(lab.node.config, *groups, *emptied))
+    assert (TWO in lab.run(2 * INIT).holds()) is knows_removal
+    b.generation = 3
+    assert lab.run(2 * K).holds() == {SHARED, TWO}
+
+
 @pytest.mark.rule("ARP-7")
 def test_moved_address_is_announced_again_when_its_former_holder_has_heard_of_it() -> None:
     """Seed 1/21/any: frames were late, so the former holder still answered ARP after the last announcement."""

@@ -17,8 +17,12 @@ from vyos_agent.core.ownership import guards
 from vyos_agent.core.ownership.group import GroupMachine
 from vyos_agent.core.ownership.relocation import Relocated, relocated
 from vyos_agent.core.ownership.summary import Summary
-from vyos_api.node_config import Address
+from vyos_api.node_config import Address, Group
 from vyos_api.states_and_reasons import OWNING, Quorum, Reason, State
+
+FORMER_ADDRESSES_MAX = 4_096
+"""How many addresses of earlier configurations are remembered while a member lacks the current one. The limit only
+bounds the memory if that member never gets it."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -48,9 +52,9 @@ class Groups:
         self._machines: dict[str, GroupMachine] = {}
         self._snapshots: dict[str, GroupSnapshot] = {}
         self._served: set[str] = set()
-        self._former: dict[str, str] = {}
-        """The group to which each address belonged before the last configuration. For a pending address: before the
-        configuration that added it to its group."""
+        self._former: dict[str, Group] = {}
+        """The last group that had each address before the current configuration, until all members have that one. A
+        group in which the address was still pending does not count."""
 
     @property
     def all(self) -> ValuesView[GroupMachine]:
@@ -78,8 +82,9 @@ class Groups:
         """
         named = {g.name for g in config.groups}
         pending = {v.scoped for machine in self.all for v in machine.pending_config.addresses}
-        self._former = {scoped: name for scoped, name in self._former.items() if scoped in pending} | {
-            v.scoped: machine.group.name
+        remembered = pending.union([*self._former][-FORMER_ADDRESSES_MAX:])
+        self._former = {scoped: group for scoped, group in self._former.items() if scoped in remembered} | {
+            v.scoped: machine.group
             for machine in self.all
             for v in machine.group.addresses
             if v not in machine.pending_config.addresses
@@ -101,14 +106,17 @@ class Groups:
                 machine.remove(now)
         for group in config.groups:
             known = self._machines.get(group.name)
+            moved_in = [
+                address for address in group.addresses if self._former.get(address.scoped, group).name != group.name
+            ]
             if known is not None:
                 known.reconfigure(group, now, running=running)
             else:
                 epoch, fresh_ms = epochs.get(group.name, 0), now if running else None
                 known = GroupMachine(group, config.me, now, epoch=epoch, fresh_since_ms=fresh_ms)
-                known.pending_config.addresses = {v: now for v in group.addresses if v.scoped in self._former}
+                known.pending_config.addresses = dict.fromkeys(moved_in, now)
                 self._machines[group.name] = known
-            known.defence.moved_in |= any(self._former.get(v.scoped, group.name) != group.name for v in group.addresses)
+            known.defence.moved_in |= bool(moved_in)
             known.first_use.configure({v.scoped for v in group.addresses} - used, now, asks=config.asks_first)
 
     def stop(self, now: int, *, at_once: bool) -> None:
@@ -177,7 +185,7 @@ class Groups:
                 occupied=self._health.occupies(machine.group),
                 address_links=node.config.address_links(machine.group),
             )
-            self._await_former_owners(machine, node)
+            self._await_former_owners(machine, node, peers)
             preparing = machine.preparing
             guards.decide(machine, snap)
             news |= preparing and not machine.preparing  # addresses are added only after a frame
@@ -194,6 +202,8 @@ class Groups:
                 del self._machines[name], self._snapshots[name], self.entries[name]
         for machine in self.all:
             self._give_up_relocated(machine, node, reachable)
+        if node.same_generation and peers.all_members_believed():
+            self._former.clear()
         self.awaits_ack = any(m.awaits_ack for m in self.all)
         self.summarize()
         return Outcome(tuple(decided), tuple(acquired), news, soon, moved)
@@ -207,13 +217,13 @@ class Groups:
         """Replace `summary`. Call it after each change of a group that no decision follows."""
         self.summary = Summary(self.pairs())
 
-    def _await_former_owners(self, machine: GroupMachine, node: NodeSnapshot) -> None:
+    def _await_former_owners(self, machine: GroupMachine, node: NodeSnapshot, peers: Peers) -> None:
         """Restart the wait for addresses whose former group has an owner without this configuration."""
         for address in machine.pending_config.addresses:
-            former = self._former.get(address.scoped, machine.group.name)
-            if former == machine.group.name or former not in self._snapshots:
+            former = self._former.get(address.scoped, machine.group)
+            if former.name == machine.group.name:
                 continue
-            reported = self._snapshots[former].view
+            reported = view(peers, former, frozenset(), node.config.generation, node.now)
             claim = strongest(reported.claims)
             owner = reported.standings.get(claim.owner) if claim is not None else None
             if owner is not None and owner.peer.generation < node.config.generation:
@@ -221,7 +231,8 @@ class Groups:
 
     def _is_awaited(self, name: str) -> bool:
         """Whether another group waits for an address that was in this one."""
-        return any(self._former.get(v.scoped) == name for m in self.all for v in m.pending_config.addresses)
+        pending = {address.scoped for machine in self.all for address in machine.pending_config.addresses}
+        return any(group.name == name for scoped, group in self._former.items() if scoped in pending)
 
     def _give_up_relocated(self, machine: GroupMachine, node: NodeSnapshot, reachable: Container[MemberId]) -> None:
         """Give up addresses that another group has taken over, on this node or on another one."""
