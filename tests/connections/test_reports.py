@@ -87,4 +87,4 @@ def test_replies_that_arrive_at_the_standby_are_reported(r1: Member, r2: Member)
     assert reasons(r2, to_pod) | reasons(r2) == set()
     assert flow.passes(r2.router, "<SA")
     wait(lambda: "AsymmetricPath" in r2.state.problems, "the report", 10)
-    assert r2.state.in_sync, "the cure may be a move"
+    assert r2.state.in_sync, "a move may be the fix"
