@@ -149,21 +149,21 @@ STRICT = (
     f"{RULE} forward tcp sport 80 ct mark != 7 drop",
     f"{RULE} forward ct state new tcp dport 80 ct mark set 7 ct label set 3",
     f'{RULE} forward ct state new tcp dport 21 ct helper set "ftp"',
-    f"{RULE} postrouting tcp dport 82 snat ip6 to 2001:db8:1::1 fully-random",
+    f"{RULE} postrouting tcp dport 82 snat ip6 to 2001:db8:2::1 fully-random",
 )
 """Rules under which a connection survives only with its mark, label, zone, helper and translation."""
 
 
 @pytest.mark.rule("SYNC-6")
 def test_every_kind_of_connection_survives(tmp_path: Path) -> None:
-    services = [f"{INSIDE}/24/eth0", f"{OUTSIDE}/24/eth1", "2001:db8::1/64/eth0", "2001:db8:1::1/64/eth1"]
+    services = [f"{INSIDE}/24/eth0", f"{OUTSIDE}/24/eth1", "2001:db8::1/64/eth0", "2001:db8:2::1/64/eth1"]
     with started(tmp_path, *STRICT, services=services) as routers:
         (r1, r2), client, server = routers.routers, routers.client, routers.server
-        for host, link, prefix in ((client, "eth0", "2001:db8::"), (server, "eth1", "2001:db8:1::")):
+        for host, link, prefix in ((client, "eth0", "2001:db8::"), (server, "eth1", "2001:db8:2::")):
             host.ip("address", "add", f"{prefix}50/64", "dev", link, "nodad")
             host.ip("-6", "route", "add", "default", "via", f"{prefix}1")
         pairs = [pair(routers, client, server, (SERVER, port)) for port in (80, 81)]
-        pairs += [pair(routers, client, server, ("2001:db8:1::50", port)) for port in (82, 83)]
+        pairs += [pair(routers, client, server, ("2001:db8:2::50", port)) for port in (82, 83)]
         pairs += [pair(routers, server, client, (OUTSIDE, 2222), (CLIENT, 22)), *ftp(routers)]
         raw = [
             (

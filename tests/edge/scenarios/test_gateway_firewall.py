@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from edge.scenarios.test_gateway_connections import entries, pair, talk, tcp
-from edge.support.gateway import INSIDE, OUTSIDE, SERVER, Gateway, gateway
+from edge.scenarios.test_gateway_connections import entries
+from edge.support.gateway import INSIDE, OUTSIDE, SERVER, Gateway, gateway, pair, talk, tcp
 from testbed.gateway import PUBLIC, firewall
 from testbed.programs import packages
 
@@ -43,6 +43,29 @@ def test_dnat_of_another_program_opens_only_listed_ports(routers: Gateway) -> No
         sock.settimeout(0.2)
         with pytest.raises(TimeoutError):
             sock.connect(target)
+
+
+def test_uplink_cannot_use_a_source_address_of_the_inside(routers: Gateway) -> None:
+    router, attacker = routers.routers[0], routers.server
+    router.exec("nft", "add rule inet gateway allow_input udp dport 51820 accept")
+    router.exec("sysctl", "-qw", "net.ipv4.conf.all.rp_filter=0", "net.ipv4.conf.eth1.rp_filter=0")
+    router.ip("address", "add", "2001:db8:ffff::2/64", "dev", "eth1", "nodad")
+    attacker.ip("address", "add", "2001:db8:ffff::1/64", "dev", "eth1", "nodad")
+    daemon = tcp(routers, router, socket.AF_INET6, socket.SOCK_DGRAM)
+    daemon.bind(("::", 51820))
+    daemon.sendto(b"query", (f"::ffff:{WEB}", 53))  # so that a forged reply is established
+    for target, sources in (
+        ("192.168.0.11", (SERVER, WEB, "10.244.1.99", SERVER)),
+        ("2001:db8:ffff::2", ("2001:db8:ffff::1", "2001:db8:1::99", "2001:db8:ffff::1")),
+    ):
+        for source in sources:
+            with tcp(
+                routers, attacker, socket.AF_INET6 if ":" in source else socket.AF_INET, socket.SOCK_DGRAM
+            ) as sock:
+                sock.setsockopt(socket.SOL_IP, socket.IP_TRANSPARENT, 1)
+                sock.bind((source, 53))
+                sock.sendto(source.encode(), (target, 51820))
+        assert [daemon.recv(64).decode() for _ in range(2)] == [sources[0]] * 2
 
 
 def test_packet_before_its_conntrack_entry_causes_no_entry_and_no_reset(routers: Gateway) -> None:

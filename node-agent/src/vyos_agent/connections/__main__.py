@@ -80,7 +80,8 @@ class Sync:
             context.changed.clear()
             if time.monotonic() >= review_s or self._listener.problems:
                 review_s = time.monotonic() + REVIEW_S
-                context.settings, self._unsupported = host.Settings(), host.unsupported(context.table)
+                context.review()
+                self._unsupported = host.unsupported(context.table)
                 self._listener.follow()
                 self.stale_nat.follow()
             report = SyncReport(tuple(map(self._state, context.groups)), dict(context.errors))

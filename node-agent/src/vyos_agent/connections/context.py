@@ -60,6 +60,10 @@ class Context:
         self.topology = Topology(self._rtnetlink, orders, self.classifier)
         self.counters = collections.Counter({key: n for key, n in self.counters.items() if key[0] in self.groups})
 
+    def review(self) -> None:
+        """Read the node's settings and routes again."""
+        self.settings, self.topology = host.Settings(), Topology(self._rtnetlink, self.orders, self.classifier)
+
     def owns(self, key: GroupKey) -> bool:
         """Return whether this node owns a group."""
         return key in self.groups and self.groups[key].owner == self.clusters[key[0]].node

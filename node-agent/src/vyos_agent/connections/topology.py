@@ -52,6 +52,17 @@ class Topology:
         return self._shared_interfaces.get(route.interface, []) if route.specific else []
 
     @functools.cached_property
+    def listed(self) -> set[tuple[GroupKey, int]]:
+        """The groups, and lengths of addresses, for which the user has listed a network that is behind the group."""
+        return {
+            (key, network.max_prefixlen // 8)
+            for key, group in self._orders.groups.items()
+            for network in map(ipaddress.ip_network, group.networks if group.networks != group.subnets else ())
+            if key in self.groups_toward(network[network.num_addresses // 2].packed)
+            or any(network.overlaps(ipaddress.ip_network(subnet)) for subnet in group.subnets)
+        }
+
+    @functools.cached_property
     def _shared_interfaces(self) -> dict[str, list[GroupKey]]:
         """The interfaces to networks that all members are on, and the groups that have an address there."""
         groups: dict[str, list[GroupKey]] = {name: [] for c in self._orders.clusters for name in c.interfaces}

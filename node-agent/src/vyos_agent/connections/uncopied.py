@@ -100,8 +100,9 @@ class Uncopied:
         source, destination, reply_source, reply_destination = ends
         if any(host in classifier.members or host in classifier.shared for host in (source, reply_source)):
             return None
-        client = source if self._client_group(source) else reply_source
-        key = self._client_group(client)
+        client, key = source, self._client_group(source)
+        if key is None:
+            client, key = reply_source, self._client_group(reply_source)
         if key is None or not context.owns(key):
             return None
         nat_address = reply_destination if reply_destination != source else destination
@@ -137,12 +138,14 @@ class Uncopied:
         return context.classifier.networks.group(address) is None
 
     def _client_group(self, host: bytes) -> GroupKey | None:
-        """Return the group with connection sync that serves a host. Networks that the user has listed are final."""
+        """Return the group with connection sync that serves a host, unless the user has left that host out."""
         context = self._context
-        if (key := context.classifier.networks.group(host)) or context.classifier.subnets.group(host):
+        if key := context.classifier.networks.group(host):
             return key
-        nearby = (key for key in context.topology.groups_toward(host) if key in context.groups)
-        return next((key for key in nearby if context.groups[key].networks == context.groups[key].subnets), None)
+        nearby = [key] if (key := context.classifier.subnets.group(host)) else context.topology.groups_toward(host)
+        return next(
+            (key for key in nearby if key in context.groups and (key, len(host)) not in context.topology.listed), None
+        )
 
     def _is_of_kubernetes(self, ends: Ends) -> bool:
         source, destination, reply_source, reply_destination = ends
