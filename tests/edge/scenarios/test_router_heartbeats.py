@@ -140,7 +140,7 @@ def test_nothing_moves_with_full_conntrack_tables(tmp_path: Path) -> None:
         for router in routers.routers:
             router.exec("nft", STATEFUL)
         routers.start_all()
-        for router in routers.routers:
+        for router in (r2, r1):  # r1 is last, because the kernel soon evicts the few entries that are not assured
             fill_conntrack_table(router)
         with (
             pytest.raises(PermissionError),

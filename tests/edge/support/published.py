@@ -64,6 +64,7 @@ class Published:
             status=status,
             spec=v1alpha1.parse(self._cluster).spec,
             now=NOW,
+            foreign_external_ips={},
         )
         return {c["type"]: f"{c['status']} {c['reason']}: {c['message']}" for c in fields["conditions"]}
 

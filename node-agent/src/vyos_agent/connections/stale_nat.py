@@ -12,7 +12,7 @@ import socket
 from collections.abc import AsyncIterator, Callable
 
 from vyos_agent.connections import entry, table
-from vyos_agent.connections.context import Context
+from vyos_agent.connections.context import MOVE_S, Context
 from vyos_agent.connections.entry import Ends, Entry
 from vyos_agent.connections.merge import Merges
 from vyos_agent.edge.kernel import nat, route_lookup
@@ -52,11 +52,11 @@ class StaleNat:
     async def run(self) -> None:
         """Search after each change, for ever."""
         while await self._wake.wait():
+            await asyncio.sleep(MOVE_S)  # a dump blocks, and the last entries of a move are more urgent
             self._wake.clear()
             await self.delete_lost_snat()
             await self._delete_removed_snat()
             await self._delete_missing_nat()
-            await asyncio.sleep(REPLY_S)
 
     async def delete_lost_snat(self) -> None:
         """Delete the entries that give this node's and its pods' traffic a shared address that is elsewhere now."""
