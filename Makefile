@@ -99,8 +99,8 @@ E2E_kind = $(PYTEST) -m e2e_kind tests/e2e/test_kind.py
 E2E_vm = $(PYTEST) -m e2e_vm tests/vm
 E2E_ipvs = $(RUN) testbed.vm.stock ipvs "modprobe -a ip_vs_rr dummy; $(PYTEST) -v tests/e2e/test_services.py -k ipvs"
 
-# These tests run alone, because they step the machine's clock, build images, or start another cluster
-ALONE := clock_step or upgrade or test_release or test_tutorial or test_scale
+# These tests run alone, because they fill the conntrack table, step the clock, build images, or start another cluster
+ALONE := full_conntrack or clock_step or upgrade or test_release or test_tutorial or test_scale
 
 .PHONY: e2e-long
 e2e-long: setup ## run the end-to-end tests that take minutes each, about an hour

@@ -72,6 +72,8 @@ def test_connections_survive_every_kind_of_move(tmp_path: Path) -> None:
     with started(tmp_path, names=("r1", "r2", "r3")) as routers:
         r1, r2, r3 = routers.routers
         connections = routers.connect(COUNT)
+        # This firewall resets a connection whose entry is still on its way. The next test has one that drops instead.
+        wait(lambda: len(entries(r2, "-p", "tcp", "--dport", "7000", "--state", "ESTABLISHED")) == COUNT, "the copies")
         for move in (
             lambda: routers.move_to(r2),
             lambda: routers.move_to(r1),

@@ -134,19 +134,22 @@ def fill_conntrack_table(router: Router) -> None:
     raise AssertionError("the table takes more than its limit")
 
 
+@pytest.mark.e2e_long
 def test_nothing_moves_with_full_conntrack_tables(tmp_path: Path) -> None:
+    """It runs alone: all namespaces share one hash table, so each dump of another test would walk these entries."""
     with gateway(tmp_path) as routers:
         r1, r2 = routers.routers
         for router in routers.routers:
             router.exec("nft", STATEFUL)
         routers.start_all()
-        for router in (r2, r1):  # r1 is last, because the kernel soon evicts the few entries that are not assured
+        for router in routers.routers:
             fill_conntrack_table(router)
         with (
             pytest.raises(PermissionError),
             netns.within(r1.place, lambda: socket.socket(type=socket.SOCK_DGRAM)) as sock,
         ):
-            sock.sendto(b"needs an entry", ("192.168.0.12", 9))
+            # The kernel evicts the few entries that are not assured, which makes room for as many.
+            _ = [sock.sendto(b"needs an entry", ("192.168.0.12", port)) for port in range(1, 100)]
         since_s = time.monotonic()
         r2.end()
         routers.start(r2)
