@@ -10,7 +10,7 @@ import pytest
 
 from connections.members import CLUSTER, LINK, PORT, SECRET, Member, dumped, new_flow, record
 from connections.record import load
-from connections.router import KINDS, OPEN, POD, ROUTED_PORT, SERVER, TCP, UDP, begin, endpoints
+from connections.router import KINDS, OPEN, POD, PUBLIC, ROUTED_PORT, SERVER, TCP, UDP, begin, endpoints
 from edge.support.waiting import wait
 from testbed import netns
 from vyos_agent.connections import entry, listener, stream
@@ -112,6 +112,17 @@ def test_sweep_leaves_what_the_standby_carries(r1: Member, r2: Member) -> None:
     r2.follow("r1")
     wait(lambda: not r2.has(stale), "the sweep", 10)
     assert [flow for flow, _ in carried if not r2.has(flow)] == []
+
+
+def test_sweep_leaves_the_connections_of_a_new_owner_whose_orders_are_late(r1: Member, r2: Member) -> None:
+    send, opened = r1.play_owner(r2), new_flow()
+    send(record(Kind.ENTRIES, RECORDED["tcp-established"].dump))
+    wait(lambda: kinds_on(r2), "a stale copy", 10)
+    r2.exec("ip", "address", "add", PUBLIC, "dev", "wan")
+    assert opened.passes(r2.router, OPEN)
+    send(complete_copy())
+    wait(lambda: not kinds_on(r2), "the sweep", 10)
+    assert opened.passes(r2.router, "<A")
 
 
 @pytest.mark.rule("SYNC-9")

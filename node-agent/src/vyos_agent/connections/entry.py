@@ -38,8 +38,17 @@ _EXPECTED, _SEEN_REPLY, _ASSURED, _CONFIRMED, _SOURCE_NAT, _DESTINATION_NAT = 1,
 _OFFLOADED = 1 << 14
 _TCP, _LIBERAL, _SEEN_ACK = 1, 8, 32
 _ESTABLISHED, _FIN_WAIT, _CLOSE_WAIT, _TIME_WAIT, _CLOSE = 3, 4, 5, 7, 8
+_EXTENDED_BY_TRAFFIC = frozenset({None, _ESTABLISHED, _FIN_WAIT, _CLOSE_WAIT})
+"""The TCP states in which packets renew the timeout. None stands for other protocols."""
 _TUPLES_AT = HEADER.size + 4
 _ADDRESS_BYTES: dict[int, int] = {socket.AF_INET: 4, socket.AF_INET6: 16}
+_TUPLE_FIELDS: dict[int, tuple[slice, slice, slice, slice]] = {
+    socket.AF_INET: (slice(12, 16), slice(20, 24), slice(40, 42), slice(48, 50)),
+    socket.AF_INET6: (slice(12, 28), slice(32, 48), slice(64, 66), slice(72, 74)),
+}
+"""Where an encoded tuple has its two addresses and its two ports."""
+_ADDRESS_PAIRS = {True: struct.Struct("12x4s4x4s"), False: struct.Struct("12x16s4x16s")}
+"""The addresses in an encoded tuple, by whether it is of IPv4."""
 _ICMP = (socket.IPPROTO_ICMP, socket.IPPROTO_ICMPV6)
 _WITH_PORTS = (socket.IPPROTO_TCP, socket.IPPROTO_UDP, socket.IPPROTO_GRE, socket.IPPROTO_SCTP, socket.IPPROTO_UDPLITE)
 
@@ -83,9 +92,8 @@ def split(data: bytes) -> Iterator[bytes]:
 def ends(message: bytes) -> Ends:
     """Return the addresses in a message of the kernel, whose first attributes are the two tuples."""
     reply = _TUPLES_AT + _ATTRIBUTE.unpack_from(message, _TUPLES_AT)[0]
-    if message[HEADER.size] == socket.AF_INET:
-        return message[32:36], message[40:44], message[reply + 12 : reply + 16], message[reply + 20 : reply + 24]
-    return message[32:48], message[52:68], message[reply + 12 : reply + 28], message[reply + 32 : reply + 48]
+    pair = _ADDRESS_PAIRS[message[HEADER.size] == socket.AF_INET]
+    return pair.unpack_from(message, _TUPLES_AT) + pair.unpack_from(message, reply)
 
 
 def original(message: bytes) -> bytes:
@@ -128,7 +136,7 @@ class Entry:
     Each request takes a `number`, which the kernel repeats if it refuses the request.
     """
 
-    __slots__ = ("_attributes", "_family", "change", "ends", "key", "original", "reply")
+    __slots__ = ("_attributes", "_family", "_status", "change", "ends", "key", "original", "reply")
 
     def __init__(self, message: bytes) -> None:
         attributes: dict[int, bytes] = {}
@@ -152,8 +160,10 @@ class Entry:
         ):
             raise Malformed("an entry lacks a tuple")
         self.ends = ends(message)
-        if self.change >= 0 and not len(attributes.get(_STATUS, b"")) == len(attributes.get(_TIMEOUT, b"")) == 8:
-            if len(attributes.get(_STATUS, b"")) != 8 or not self._status & _OFFLOADED:
+        status = attributes.get(_STATUS, b"")
+        self._status = int.from_bytes(status[4:])
+        if self.change >= 0 and not len(status) == len(attributes.get(_TIMEOUT, b"")) == 8:
+            if len(status) != 8 or not self._status & _OFFLOADED:
                 raise Malformed("an entry lacks its status or its timeout")
             attributes[_TIMEOUT] = _TIMEOUT_HEAD + _NUMBER.pack(OFFLOADED_S)
             if self.protocol == socket.IPPROTO_TCP:  # a FIN or a reset ends the offload
@@ -250,10 +260,6 @@ class Entry:
         return self.reply + self._attributes.get(_ZONE, b"")
 
     @property
-    def _status(self) -> int:
-        return int.from_bytes(self._attributes[_STATUS][4:], "big")
-
-    @property
     def _timeout_s(self) -> int:
         return int.from_bytes(self._attributes[_TIMEOUT][4:], "big")
 
@@ -273,8 +279,10 @@ class Entry:
 
     def _state(self, more_status: int) -> bytes:
         attributes, tcp_state, timeout_s = self._attributes, self._tcp_state, self._timeout_s
-        if tcp_state in (None, _ESTABLISHED, _FIN_WAIT, _CLOSE_WAIT):  # in other states, no traffic extends it
-            timeout_s = min(max(timeout_s + MARGIN_S, ESTABLISHED_MIN_S * (tcp_state == _ESTABLISHED)), 2**31)
+        if tcp_state in _EXTENDED_BY_TRAFFIC and timeout_s < 2**31:
+            timeout_s += MARGIN_S
+        if tcp_state == _ESTABLISHED:
+            timeout_s = max(timeout_s, ESTABLISHED_MIN_S)
         status = self._status & (_SEEN_REPLY | _ASSURED | more_status) | _CONFIRMED
         info = attributes.get(_PROTOINFO, b"") if tcp_state is None else _TCP_STATES[tcp_state]
         rest = [attributes[kind] for kind in _UNCHANGED if kind in attributes]
@@ -290,10 +298,8 @@ class Entry:
         original, reply = self.original, self.reply
         if not self.has_nat:
             return reply
-        size = _ADDRESS_BYTES[self._family[0]]
-        first, second = slice(12, 12 + size), slice(16 + size, 16 + 2 * size)
+        first, second, one, two = _TUPLE_FIELDS[self._family[0]]
         protocol = self.protocol
-        one, two = slice(second.stop + 16, second.stop + 18), slice(second.stop + 24, second.stop + 26)
         before = bytearray(reply)
         before[first], before[second] = original[second], original[first]
         source_port = destination_port = b""

@@ -133,4 +133,4 @@ async def _send(stream: Stream, messages: list[bytes]) -> None:
     stream.send(Kind.ENTRIES, b"".join(messages))  # even if it is empty, so that the winner goes on waiting
     async with asyncio.timeout(SILENCE_S):
         await stream.drain()
-    await asyncio.sleep(0)
+    await asyncio.sleep(0)  # `drain` does not wait while the socket keeps up

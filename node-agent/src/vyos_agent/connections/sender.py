@@ -228,8 +228,8 @@ class Sender:
         by_group = self._sort(events + self._context.table.masters(events), self.tallies, dumped=False)
         for key, messages in by_group.items():
             owns, orphans = self._context.owns(key), self._deleted_with_address(messages)
-            by_group[key] = [m for m in messages if entry.change(m) >= 0 or (owns and m not in orphans)]
             if orphans or not owns:
+                by_group[key] = [m for m in messages if entry.change(m) >= 0 or (owns and m not in orphans)]
                 self._merges.remember(key, [*(() if owns else by_group[key]), *orphans])
         self._send_entries(self._all(), by_group)
 

@@ -133,4 +133,4 @@ async def _search(matches: Callable[[Ends], bool]) -> AsyncIterator[list[bytes]]
     with contextlib.suppress(OSError):
         for part in table.dump():
             yield [message for message in part if matches(entry.ends(message))]
-            await asyncio.sleep(0)
+            await asyncio.sleep(0)  # the streams must not wait for a large table

@@ -5,10 +5,12 @@ from __future__ import annotations
 import asyncio
 import mmap
 import secrets
+import time
 
 from vyos_agent.connections import entry, table
 from vyos_agent.connections.context import Context
 from vyos_agent.connections.entry import Entry
+from vyos_agent.connections.stream import LINGER_S
 from vyos_api.sync_protocol import GroupKey
 
 MARK_BITS = 1 << 24
@@ -52,7 +54,8 @@ class Sweeper:
     async def run(self) -> None:
         """Carry out the requests for ever."""
         while await self._wake.wait():
-            await asyncio.sleep(GATHER_S)
+            # The first copy of a new owner may lack the last entries of the previous one, which are still on their way.
+            await asyncio.sleep(max(GATHER_S, self._context.moved_s + LINGER_S - time.monotonic()))
             self._wake.clear()
             groups, self._pending = self._pending, {}
             for part in table.dump():
@@ -66,6 +69,9 @@ class Sweeper:
         key = classifier.group(local.ends)
         if key not in groups or not groups[key].valid or groups[key].has(local.key):
             return False
-        # This node may carry any other connection itself ([SYNC-9]). A long timeout is no proof against that, because
-        # a rule can set it, and only the copies of TCP connections would stay for days.
-        return classifier.has_shared_snat(local.ends) or local.is_unused_copy(timeouts_s={})
+        # A long timeout is no proof of an unused copy, because a rule can set it. Only TCP copies stay for days.
+        if local.is_unused_copy(timeouts_s={}):
+            return True
+        # This node may carry any other connection itself ([SYNC-9]), and even these: the kernel has the address of a
+        # new owner before this process has its orders.
+        return classifier.has_shared_snat(local.ends) and not self._context.topology.route(local.ends[3]).local

@@ -63,7 +63,7 @@ class Writer:
         for received in entries:
             if (earlier := deferred.pop(received.key, None)) is not None:
                 received.follow(earlier)
-            if not hosted.isdisjoint(received.hosts):
+            if hosted and not hosted.isdisjoint(received.hosts):
                 errors += self._defer(key, received) if received.change >= 0 else ()
             elif received.change >= 0 or self._may_delete(received):
                 writable.append(received)
