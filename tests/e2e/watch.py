@@ -1,7 +1,7 @@
-"""Record which routers hold an address, from each kernel's notifications of address changes.
+"""Record which routers hold an address, and what the status says meanwhile.
 
-It reads RTM_NEWADDR and RTM_DELADDR in each router's namespace. A router that is switched off holds nothing from then
-on.
+`Holders` reads RTM_NEWADDR and RTM_DELADDR in each router's namespace. A router that is switched off holds nothing from
+then on.
 """
 
 from __future__ import annotations
@@ -10,16 +10,36 @@ import contextlib
 import socket
 import threading
 import time
+from collections.abc import Iterator
 from dataclasses import dataclass, field
 
 from testbed.api import Testbed
+from testbed.apiserver import CLUSTERS
 from testbed.instruments.sockets import RTM_NEWADDR, address_messages, be_prompt
 from testbed.layout import NODES
 from testbed.machines import daemons
+from testbed.product import Product
 from testbed.shell import TestbedError
 
 RTMGRP_ADDRESSES = 0x10 | 0x100
 """RTMGRP_IPV4_IFADDR and RTMGRP_IPV6_IFADDR of linux/rtnetlink.h."""
+
+
+@contextlib.contextmanager
+def stays_available(product: Product, name: str) -> Iterator[None]:
+    """Fail if Available is not True in any version of a cluster during the `with` block.
+
+    The watch is replayed at the end, so the API server must not restart meanwhile.
+    """
+    before = product.testbed.read(CLUSTERS)
+    yield
+    events = product.testbed.api.changes(CLUSTERS, before["metadata"]["resourceVersion"])
+    versions = [*before["items"], *(event["object"] for event in events)]
+    statuses = [version["status"] for version in versions if version["metadata"]["name"] == name]
+    assert statuses, f"there is no cluster {name}"
+    for status in statuses:
+        (available,) = (condition for condition in status["conditions"] if condition["type"] == "Available")
+        assert available["status"] == "True", f"{available}\n{status.get('groups')}\n{status.get('nodes')}"
 
 
 @dataclass(frozen=True)
