@@ -94,6 +94,30 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: '{{ $value }} VyosClusters are not Available. `kubectl get vyosclusters` lists them, and `kubectl describe` shows the reason.'
+      - alert: VyosClusterNotProgrammed
+        expr: max(vyos_cluster_operator_clusters{condition="Programmed",status="False"}) - (max(vyos_cluster_operator_paused_clusters) or vector(0)) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $value }} VyosClusters do not run their newest spec on all members. The Programmed condition shows why.'
+      - alert: VyosClusterNotVerified
+        expr: max(vyos_cluster_operator_clusters{condition="Verified",status="False"}) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $value }} VyosClusters have an address that does not answer, or not only from its owner. The Verified condition shows why.'
+      - alert: VyosClusterFailoverAtRisk
+        expr: sum(max by (status) (vyos_cluster_operator_clusters{condition="FailoverReady",status!="True"})) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $value }} VyosClusters may not survive a failover. The FailoverReady condition shows why.'
+      - alert: VyosClusterDegraded
+        expr: max(vyos_cluster_operator_clusters{condition="Degraded",status="True"}) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $value }} VyosClusters have a problem. The Degraded condition shows why.'
       - alert: VyosClusterOperatorErrors
         expr: increase(vyos_cluster_operator_reconcile_errors_total[10m]) > 5
         for: 10m

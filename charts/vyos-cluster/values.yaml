@@ -73,6 +73,8 @@ operator:
     digest: ""
     # Always, IfNotPresent or Never.
     pullPolicy: IfNotPresent
+  # Like agents.apiServer. Set it if the operator runs on the routers.
+  apiServer: {host: "", port: 6443}
   services:
     # Assign shared addresses to Services of type LoadBalancer (docs/kubernetes-services.md). The operator may then read
     # all Services and Namespaces, write the Services' status, and create Events in all namespaces.
@@ -117,6 +119,9 @@ agents:
     digest: ""
     # Always, IfNotPresent or Never.
     pullPolicy: IfNotPresent
+  # Address or name of the API server, as in the kubelet's kubeconfig. If the host is empty, agents use its ClusterIP,
+  # and cannot report while the rules of kube-proxy are missing.
+  apiServer: {host: "", port: 6443}
   # For routers that must boot without the API server.
   staticPods:
     # On Nodes with the label cluster.vyos.io/heartbeat=static, run only kube-sync. The kubelet must start the heartbeat

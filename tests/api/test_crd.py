@@ -231,15 +231,27 @@ def test_largest_status_is_accepted(client: Client) -> None:
 
 def test_kubectl_get(apiserver: ApiServer, client: Client, with_status: dict[str, Any]) -> None:
     merged = with_status["status"]["conditions"] + [
-        with_status["status"]["conditions"][0] | {"type": "Available", "status": "Unknown"}
+        with_status["status"]["conditions"][0] | {"type": "Available", "status": "Unknown"},
+        with_status["status"]["conditions"][0] | {"type": "FailoverReady", "status": "False", "reason": "NoNAT"},
     ]
     client.merge("with-status", {"status": {"conditions": merged}}, status=True)
     head, row = apiserver.kubectl("get", "vyc", "with-status").splitlines()
-    assert head.split() == ["NAME", "OWNERS", "AVAILABLE", "MEMBERS", "AGE"]
-    assert row.split()[:4] == ["with-status", "cluster=node1", "Unknown", "2/2"]
+    assert head.split() == ["NAME", "OWNERS", "AVAILABLE", "FAILOVER-READY", "MEMBERS", "AGE"]
+    assert row.split()[:5] == ["with-status", "cluster=node1", "Unknown", "False", "2/2"]
     head, row = apiserver.kubectl("get", "vyosclusters", "with-status", "-o", "wide").splitlines()
-    assert head.split() == ["NAME", "OWNERS", "AVAILABLE", "MEMBERS", "KEEPALIVE", "DEAD", "INTERFACES", "AGE"]
-    assert row.split()[4:7] == ["5s", "20s", '["eth0","eth1"]']
+    assert head.split() == [
+        "NAME",
+        "OWNERS",
+        "AVAILABLE",
+        "FAILOVER-READY",
+        "MEMBERS",
+        "REASON",
+        "KEEPALIVE",
+        "DEAD",
+        "INTERFACES",
+        "AGE",
+    ]
+    assert row.split()[5:9] == ["NoNAT", "5s", "20s", '["eth0","eth1"]']
 
 
 def test_kubectl_explain(apiserver: ApiServer, client: Client) -> None:

@@ -129,6 +129,25 @@ CASES: dict[str, tuple[dict[str, str], dict[str, str]]] = {
             'vyos_cluster_operator_clusters{condition="Verified",status="False",instance="a"}': "3x40",
         },
     ),
+    "VyosClusterNotProgrammed": (
+        {'vyos_cluster_operator_clusters{condition="Programmed",status="False"}': "1x40"},
+        {
+            'vyos_cluster_operator_clusters{condition="Programmed",status="False"}': "1x40",
+            "vyos_cluster_operator_paused_clusters": "1x40",
+        },
+    ),
+    "VyosClusterNotVerified": (
+        {'vyos_cluster_operator_clusters{condition="Verified",status="False"}': "1x40"},
+        {'vyos_cluster_operator_clusters{condition="Verified",status="True"}': "1x40"},
+    ),
+    "VyosClusterFailoverAtRisk": (
+        {'vyos_cluster_operator_clusters{condition="FailoverReady",status="Unknown"}': "1x40"},
+        {'vyos_cluster_operator_clusters{condition="FailoverReady",status="True"}': "1x40"},
+    ),
+    "VyosClusterDegraded": (
+        {'vyos_cluster_operator_clusters{condition="Degraded",status="True"}': "1x40"},
+        {'vyos_cluster_operator_clusters{condition="Degraded",status="False"}': "1x40"},
+    ),
     "VyosClusterOperatorErrors": (
         {'vyos_cluster_operator_reconcile_errors_total{instance="a"}': "0+2x40"},
         {'vyos_cluster_operator_reconcile_errors_total{instance="a"}': "2x40"},

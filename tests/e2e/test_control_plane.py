@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 import yaml
 
-from e2e.watch import Holders
+from e2e.watch import Holders, stays_available
 from testbed import layout
 from testbed.machines import network, nodes
 from testbed.product import AGENTS_NAMESPACE, NAMESPACE, OPERATOR, OPERATORS, ROOT, Product, group, manifest
@@ -36,7 +36,7 @@ def test_operator_restart_moves_no_group(product: Product, holders: Holders) -> 
     look again.
     """
     testbed = product.testbed
-    with product.cluster(pair("restart", SHARED)) as name:
+    with product.cluster(pair("restart", SHARED)) as name, stays_available(product, name):
         before = testbed.get("vyoscluster", name)
         holders.watch(SHARED)
         with testbed.probe(SHARED) as probe:

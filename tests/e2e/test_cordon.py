@@ -6,7 +6,7 @@ import time
 
 import pytest
 
-from e2e.watch import Holders
+from e2e.watch import Holders, stays_available
 from testbed.product import Product, group, manifest
 
 pytestmark = pytest.mark.e2e
@@ -25,6 +25,7 @@ def test_cordon_moves_only_clusters_with_on_cordon_standby(product: Product, hol
     staying = group("g", ("node1", "node2"), f"{OTHER_SHARED}/24/eth0", auto_failback=True)
     with (
         product.cluster(manifest("moving", moving, onCordon="Standby")) as name,
+        stays_available(product, name),
         product.cluster(manifest("staying", staying)),
     ):
         holders.watch(SHARED)
@@ -61,6 +62,7 @@ def test_drain_moves_groups_but_does_not_evict_the_agent(product: Product, holde
     staying = group("g", ("node1", "node2"), f"{OTHER_SHARED}/24/eth0")
     with (
         product.cluster(manifest("moving", moving, onCordon="Standby")) as name,
+        stays_available(product, name),
         product.cluster(manifest("staying", staying)) as other,
     ):
         agent = product.agent("node1")

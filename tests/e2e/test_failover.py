@@ -6,7 +6,7 @@ import time
 
 import pytest
 
-from e2e.watch import Holders
+from e2e.watch import Holders, stays_available
 from testbed.layout import NODES
 from testbed.product import AGENTS_NAMESPACE, Product, group, manifest
 
@@ -58,8 +58,8 @@ def test_power_loss_moves_the_address_and_updates_the_status(product: Product, h
         testbed.wait(lambda: product.status(name)["members"] == "1/2", 10, "node1 to be reported as missing")
         product.wait_condition(name, "Available")
         heading, line = testbed.kubectl("get", "vyosclusters", name).splitlines()
-        assert heading.split() == ["NAME", "OWNERS", "AVAILABLE", "MEMBERS", "AGE"]
-        assert line.split()[:4] == [name, "g=node2", "True", "1/2"]
+        assert heading.split() == ["NAME", "OWNERS", "AVAILABLE", "FAILOVER-READY", "MEMBERS", "AGE"]
+        assert [*line.split()[:3], line.split()[-2]] == [name, "g=node2", "True", "1/2"]
         event = ("PeerDead", "node1 sent no heartbeats for the dead interval, so node2 took over group g (epoch 2).")
         testbed.wait(lambda: event in [(e["reason"], e["message"]) for e in product.events(name)], 10, str(event))
         described = testbed.kubectl("describe", "vyosclusters", name)
@@ -69,7 +69,10 @@ def test_power_loss_moves_the_address_and_updates_the_status(product: Product, h
 @pytest.mark.parametrize("signal", ["pod deleted", "TERM"])
 def test_agent_hands_over_on_sigterm(product: Product, holders: Holders, signal: str) -> None:
     testbed = product.testbed
-    with product.cluster(manifest("term", group("g", ("node1", "node2"), f"{SHARED}/24/eth0"))) as name:
+    with (
+        product.cluster(manifest("term", group("g", ("node1", "node2"), f"{SHARED}/24/eth0"))) as name,
+        stays_available(product, name),
+    ):
         holders.watch(SHARED)
         with testbed.probe(SHARED) as probe:
             time.sleep(1)

@@ -14,6 +14,7 @@ from documents import reading
 from e2e.test_documents import SERVICES
 from e2e.test_release_upgrade import later
 from e2e.test_services import ask, pod
+from e2e.watch import stays_available
 from testbed import gateway, layout
 from testbed.api import Testbed
 from testbed.control_plane.controlplane import SERVICE_API
@@ -216,7 +217,8 @@ def test_connections_survive_an_upgrade_with_a_large_table(
     fill_table(testbed, ENTRIES)
     before = {router: product.agent(router) for router in ROUTERS}
     try:
-        product.upgrade(f"--set=operator.image.tag={later},agents.image.tag={later}")
+        with stays_available(product, NAME):
+            product.upgrade(f"--set=operator.image.tag={later},agents.image.tag={later}")
         assert all(product.agent(router) != pod for router, pod in before.items())
         assert connections.check().survived == 1_000
         (group,) = product.ask(testbed.wait_holder(PUBLIC), {"op": "status"})["clusters"][0]["groups"]

@@ -8,7 +8,7 @@ from collections.abc import Callable
 
 import pytest
 
-from e2e.watch import Holders
+from e2e.watch import Holders, stays_available
 from testbed.instruments.probe import Probe
 from testbed.product import AGENTS_NAMESPACE, Product, group, manifest
 
@@ -92,7 +92,7 @@ MOVES = [terminate, force_standby, force_active]
 
 @pytest.mark.parametrize("move", MOVES)
 def test_planned_move_does_not_interrupt_clients(product: Product, holders: Holders, move: Move) -> None:
-    with product.cluster(cluster(product, "planned")) as name:
+    with product.cluster(cluster(product, "planned")) as name, stays_available(product, name):
         holders.watch(SHARED)
         probe = probe_move(product, move)
         assert probe.longest_gap_ms < NOTICEABLE_MS, probe
@@ -103,12 +103,15 @@ def test_planned_move_does_not_interrupt_clients(product: Product, holders: Hold
 
 def test_failback_does_not_interrupt_clients(product: Product, holders: Holders) -> None:
     testbed = product.testbed
-    with product.cluster(cluster(product, "failback", auto_failback=True)):
+    with product.cluster(cluster(product, "failback", auto_failback=True)) as name:
         testbed.fault.power_off("node1")
         testbed.wait_holder(SHARED, 10, other_than="node1")
+        product.wait_owner(name, "g", "node2")
+        product.wait_condition(name, "Available")
         testbed.fault.power_on("node1")
         holders.watch(SHARED)
-        probe = probe_failback(product)
+        with stays_available(product, name):
+            probe = probe_failback(product)
         assert probe.longest_gap_ms < NOTICEABLE_MS, probe
         assert holders.without_holder_ms(SHARED) < NOTICEABLE_MS, holders.history(SHARED)
 

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from e2e.watch import Holders
+from e2e.watch import Holders, stays_available
 from testbed.layout import netns
 from testbed.machines import network, seed
 from testbed.product import AGENTS_NAMESPACE, Product, group, manifest
@@ -130,7 +130,7 @@ def test_unit_that_nodes_need_is_neither_started_nor_stopped(product: Product) -
 
 def test_dbus_restart_does_not_interrupt_the_service(product: Product) -> None:
     testbed = product.testbed
-    with product.cluster(example("dbus")):
+    with product.cluster(example("dbus")), stays_available(product, "dbus"):
         testbed.wait(lambda: serving(product) == {"node1"}, 20, "ssh to run at the owner only")
         testbed.exec("node1", "systemctl", "restart", "dbus.service")
         time.sleep(DEAD_S + 1)

@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 
-from e2e.watch import Holders
+from e2e.watch import Holders, stays_available
 from hack.release import archives
 from testbed.containers.images import images_of
 from testbed.machines import nodes
@@ -55,7 +55,7 @@ def test_helm_upgrade_does_not_interrupt_clients(
         group("a", THREE, f"{SHARED}/24/eth0", auto_failback=True),
         group("b", THREE[1:], f"{SECOND}/24/eth0"),
     ]
-    with product.cluster(manifest("release", *groups)) as name:
+    with product.cluster(manifest("release", *groups)) as name, stays_available(product, name):
         before = {node: product.agent(node) for node in THREE}
         for address in (SHARED, SECOND):
             holders.watch(address)
@@ -106,7 +106,8 @@ def test_cluster_can_be_edited_between_the_upgrades_of_operator_and_agents(
     kept = group("a", THREE, f"{SHARED}/24/eth0")
     with product.cluster(manifest("order", kept)) as name:
         holders.watch(SHARED)
-        product.upgrade(f"--set={first}.image.tag={later}")
+        with stays_available(product, name):
+            product.upgrade(f"--set={first}.image.tag={later}")
         product.apply(manifest(name, kept, group("b", THREE, f"{SECOND}/24/eth0")))
         product.wait_condition(name, "Programmed")
         testbed.wait_holder(SECOND)

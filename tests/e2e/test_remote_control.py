@@ -13,6 +13,7 @@ from pathlib import Path
 
 import pytest
 
+from e2e.watch import stays_available
 from testbed.product import AGENT, AGENTS_NAMESPACE, Product, group, manifest
 from testbed.programs.bins import bins
 from vyos_api.keys.heartbeat_key import heartbeat_key
@@ -59,7 +60,10 @@ def mover(product: Product) -> Iterator[Path]:
 
 
 def test_kubectl_plugin_moves_groups(product: Product) -> None:
-    with product.cluster(manifest("remote", group("g", ("node1", "node2"), f"{SHARED}/24/eth0"))):
+    with (
+        product.cluster(manifest("remote", group("g", ("node1", "node2"), f"{SHARED}/24/eth0"))),
+        stays_available(product, "remote"),
+    ):
         product.wait_owner("remote", "g", "node1")
         given = run(product, "force", "standby", "remote")
         assert (given.returncode, given.stdout, given.stderr) == (
@@ -94,7 +98,10 @@ def test_kubectl_plugin_moves_groups(product: Product) -> None:
 
 
 def test_kubectl_plugin_restarts_a_daemon(product: Product) -> None:
-    with product.cluster(manifest("remote", group("g", ("node1", "node2"), f"{SHARED}/24/eth0"))):
+    with (
+        product.cluster(manifest("remote", group("g", ("node1", "node2"), f"{SHARED}/24/eth0"))),
+        stays_available(product, "remote"),
+    ):
         product.wait_owner("remote", "g", "node1")
         before = product.testbed.kubectl(*RESTARTS)
         done = run(product, "restart", "--node", "node1")
@@ -108,7 +115,10 @@ def test_kubectl_plugin_restarts_a_daemon(product: Product) -> None:
 
 
 def test_remote_control_roles_allow_only_moving_groups(product: Product, mover: Path) -> None:
-    with product.cluster(manifest("remote", group("g", ("node1", "node2"), f"{SHARED}/24/eth0"))):
+    with (
+        product.cluster(manifest("remote", group("g", ("node1", "node2"), f"{SHARED}/24/eth0"))),
+        stays_available(product, "remote"),
+    ):
         product.wait_owner("remote", "g", "node1")
         shell = ("exec", f"-n{AGENTS_NAMESPACE}", product.agent("node1"), "-c=heartbeat", "--", "sh", "-c", "echo in")
 
@@ -150,6 +160,7 @@ def test_commands_explain_a_router_that_is_off(product: Product, tmp_path: Path)
     with tarfile.open(tmp_path / "bundle.tar.gz") as archive:
         files = {e.name.partition("/")[2]: file.read().decode() for e in archive if (file := archive.extractfile(e))}
     assert SHARED in files["nodes/node1/network.json"]
+    assert "udp dport 694" in files["nodes/node1/ruleset.txt"]
     assert "FirstClaim" in files["nodes/node1/history.json"]
     assert "FirstClaim" in files["events.json"]
     assert any(name.startswith("logs/node1/") and "FirstClaim" in text for name, text in files.items())

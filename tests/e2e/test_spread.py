@@ -6,6 +6,7 @@ from collections import Counter
 
 import pytest
 
+from e2e.watch import stays_available
 from testbed.product import Product, group, manifest
 
 pytestmark = pytest.mark.e2e
@@ -24,7 +25,10 @@ def test_groups_are_spread_evenly_before_and_after_a_failure(product: Product) -
 
         testbed.wait(met, TIMEOUT_S, f"{expected} groups {when}")
 
-    with product.cluster(manifest("spread", *groups, placement="Spread", onCordon="Standby")):
+    with (
+        product.cluster(manifest("spread", *groups, placement="Spread", onCordon="Standby")),
+        stays_available(product, "spread"),
+    ):
         wait_owners(dict.fromkeys(NODES, 2), "at rest")
         try:
             testbed.kubectl("cordon", "node1")

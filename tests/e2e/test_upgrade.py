@@ -10,7 +10,7 @@ from collections.abc import Collection
 
 import pytest
 
-from e2e.watch import Holders
+from e2e.watch import Holders, stays_available
 from testbed.product import AGENT, AGENTS_NAMESPACE, Manifest, Product, group, manifest
 
 pytestmark = pytest.mark.e2e
@@ -45,7 +45,7 @@ def test_rolling_restart_of_agents_does_not_interrupt_clients(
         group("a", THREE, f"{SHARED}/24/eth0", auto_failback=True),
         group("b", THREE[1:], f"{SECOND}/24/eth0"),
     ]
-    with product.cluster(manifest("rolling", *groups)) as name:
+    with product.cluster(manifest("rolling", *groups)) as name, stays_available(product, name):
         before = {node: product.agent(node) for node in THREE}
         version = testbed.read(PODS)["metadata"]["resourceVersion"]
         for address in (SHARED, SECOND):

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from e2e.watch import Holders
+from e2e.watch import Holders, stays_available
 from testbed.product import Product, group, manifest
 
 pytestmark = [pytest.mark.e2e, pytest.mark.e2e_long]
@@ -32,7 +32,10 @@ def test_kubectl_get_shows_a_move_quickly(
     """Each measured time includes one run of kubectl, as a person would wait for it."""
     testbed = product.testbed
     took_ms: list[int] = []
-    with product.cluster(manifest("shown", group("g", ("node1", "node2"), f"{SHARED}/24/eth0"))) as name:
+    with (
+        product.cluster(manifest("shown", group("g", ("node1", "node2"), f"{SHARED}/24/eth0"))) as name,
+        stays_available(product, name),
+    ):
         holders.watch(SHARED)
         for _ in range(MOVES):
             owner = testbed.wait_holder(SHARED)

@@ -309,6 +309,7 @@ class FakeApi:
         self.applied: list[tuple[str, str, dict[str, Any]]] = []
         """Every successful apply: cluster, manager, entry."""
         self.requests = 0
+        self.renewals = 0
         self.version = "1"
         """The resource version of lists."""
         self.counts = Counts()
@@ -406,6 +407,9 @@ class FakeApi:
         if field == "nodes" and entry["publicKey"] not in known:
             self._seal(name)
         return copy.deepcopy(self.clusters[name])
+
+    async def renew_agent_lease(self, node: str) -> None:
+        self.renewals += 1
 
     def is_watched(self, kind: WatchedKind) -> bool:
         return bool(self._events[kind])

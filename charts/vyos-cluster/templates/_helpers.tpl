@@ -99,6 +99,12 @@ app.kubernetes.io/part-of: vyos-cluster
 {{ printf "%s:%s%s" $image.repository (default (index . 0).Chart.AppVersion $image.tag) (empty $image.digest | ternary "" (printf "@%s" $image.digest)) | quote }}
 {{- end }}
 
+{{/* The variables that replace the API server's ClusterIP. Call with the value apiServer. */}}
+{{- define "vyos-cluster.apiServerEnv" -}}
+- {name: KUBERNETES_SERVICE_HOST, value: {{ .host | quote }}}
+- {name: KUBERNETES_SERVICE_PORT, value: {{ .port | default 6443 | quote }}}
+{{- end }}
+
 {{/* The number of operator pods. Without access to the cluster, as in `helm template`, lookup finds no Node. */}}
 {{- define "vyos-cluster.operatorReplicas" -}}
 {{- if eq (toString .Values.operator.replicas) "auto" -}}

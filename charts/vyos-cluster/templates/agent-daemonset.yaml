@@ -137,6 +137,9 @@ spec:
               valueFrom: {fieldRef: {fieldPath: spec.nodeName}}
             - name: AGENT_NAMESPACE
               valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
+            {{- if (.Values.agents.apiServer).host }}
+            {{- include "vyos-cluster.apiServerEnv" .Values.agents.apiServer | nindent 12 }}
+            {{- end }}
             - {name: CONTROL_SOCKET, value: "{{ .Values.agents.paths.run }}/control.sock"}
             - {name: HEALTH_PORT, value: {{ .Values.agents.kubeSync.healthPort | quote }}}
             - {name: LOG_LEVEL, value: {{ .Values.agents.logLevel | quote }}}

@@ -95,7 +95,7 @@ spec:
 # RBAC lets an agent patch any Lease in the agents' namespace: the vote of the Kubernetes API (`quorum: Witness`). This
 # policy restricts it to Leases of clusters of which its node is a member. It can make only its own node the holder, and
 # can release only what its node holds. The operator writes the list of members into an annotation, which agents cannot
-# change.
+# change. An agent's own Lease has its node as the only member.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:

@@ -41,8 +41,8 @@ rules:
   - apiGroups: [""]
     resources: [configmaps]
     verbs: [get, list, watch]
-  # The vote of the Kubernetes API, for clusters with `quorum: Witness`. The ValidatingAdmissionPolicy restricts what an
-  # agent can write.
+  # The vote of the Kubernetes API, for clusters with `quorum: Witness`, and the agent's own Lease. The
+  # ValidatingAdmissionPolicy restricts what an agent can write.
   - apiGroups: [coordination.k8s.io]
     resources: [leases]
     verbs: [list, watch, patch]

@@ -74,6 +74,9 @@ spec:
             - name: OPERATOR_NAMESPACE
               valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
             - {name: AGENT_NAMESPACE, value: {{ include "vyos-cluster.agentsNamespace" . | quote }}}
+            {{- if (.Values.operator.apiServer).host }}
+            {{- include "vyos-cluster.apiServerEnv" .Values.operator.apiServer | nindent 12 }}
+            {{- end }}
             {{- with .Values.operator.healthAddress }}
             - {name: LIVENESS_ADDRESS, value: {{ . | quote }}}
             {{- end }}

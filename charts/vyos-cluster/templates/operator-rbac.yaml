@@ -61,7 +61,7 @@ rules:
   - apiGroups: [""]
     resources: [pods]
     verbs: [get, list, watch]
-  # The vote of the Kubernetes API, for clusters with `quorum: Witness`.
+  # The vote of the Kubernetes API, for clusters with `quorum: Witness`, and the Leases that the agents renew.
   - apiGroups: [coordination.k8s.io]
     resources: [leases]
     verbs: [get, list, watch, create, patch]

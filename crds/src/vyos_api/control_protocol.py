@@ -363,6 +363,8 @@ class GroupStatus(GroupReport, frozen=True, kw_only=True):
     """All members, best first."""
     connections: ConnectionCounts | None = None
     """None without connection sync."""
+    peer_problems: dict[str, str] = {}
+    """Why other members could not carry the connections, for people. A standby knows this only of the owner."""
 
 
 class PeerStatus(Message, frozen=True):

@@ -80,3 +80,6 @@ CONDITION_MESSAGE = 32_768
 """The limits of metav1.Condition: message 32768, reason 1024, type 316 characters."""
 CONDITION_REASON = 1024
 CONDITION_TYPE = 316
+
+AGENT_LEASE_S = 40
+"""How long the status entries of an agent count after the last renewal of its Lease. A kubelet has the same time."""

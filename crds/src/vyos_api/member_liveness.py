@@ -63,7 +63,7 @@ def _standing(reporters: Collection[str], deaths: Iterable[Death], dead_ms: int)
 
 
 def deaths(entries: Mapping[str, NodeStatus], absent: Collection[str]) -> list[Death]:
-    """Return which member reports which other one as dead, and since when.
+    """Return which member reports which other one as dead, and since when. One that has left counts as dead.
 
     `absent`: members whose agent does not run, or cannot report, according to Kubernetes. A restarted member has never
     heard a member that died before the restart. Its "Unheard" therefore counts like "Dead", unless a member that all
@@ -73,14 +73,14 @@ def deaths(entries: Mapping[str, NodeStatus], absent: Collection[str]) -> list[D
     away = {(r, d.name): d for r, entry in entries.items() for d in entry.deviations or () if is_away(d)}
     unheard = {pair for pair, d in away.items() if d.state == Liveness.UNHEARD and pair[1] in entries}
     vanished = {subject for reporter, subject in unheard if (subject, reporter) not in away}
-    found = [Death(r, s, milliseconds(d.since)) for (r, s), d in away.items() if d.state == Liveness.DEAD]
+    found = [Death(r, s, milliseconds(d.since)) for (r, s), d in away.items() if d.state != Liveness.UNHEARD]
     for reporter, subject in sorted(unheard):
         answer, since_ms = away.get((subject, reporter)), milliseconds(away[reporter, subject].since)
         if answer is None:
             counts = all((witness, subject) in away for witness in entries.keys() - vanished - {subject})
         else:
             counts = subject in absent
-            if not counts and answer.state == Liveness.DEAD:
+            if not counts and answer.state != Liveness.UNHEARD:
                 found.append(Death(reporter, subject, milliseconds(answer.since)))
         if counts:
             found.append(Death(reporter, subject, since_ms))

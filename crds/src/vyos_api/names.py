@@ -21,9 +21,9 @@ DNS_SUBDOMAIN = r"[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)
 """Regular expression for names of Nodes and Secrets (RFC 1123). They have at most limits.NODE_NAME characters."""
 
 LABEL_CLUSTER = f"{GROUP}/cluster"
-"""Label of every child object: the name of its VyosCluster."""
+"""Label of every child object: the name of its VyosCluster. It is empty on the Lease of an agent."""
 LABEL_NODE = f"{GROUP}/node"
-"""Label of a ConfigMap: the member that it is for, shortened by `short`."""
+"""Label of a ConfigMap and of an agent's Lease: the member that it is for, shortened by `short`."""
 ANNOTATION_NODE = f"{GROUP}/node-name"
 """Annotation of a ConfigMap: the full name of the member that it is for."""
 
@@ -93,6 +93,11 @@ def key_secret(cluster: str) -> str:
 def witness_lease(cluster: str) -> str:
     """Return the name of the Lease with the vote of the Kubernetes API, in the agents' namespace."""
     return cluster
+
+
+def agent_lease(node: str) -> str:
+    """Return the name of the Lease that the agent of a node renews. No cluster's name has a dot."""
+    return f"agent.{short(node)}"
 
 
 def node_manager(node: str) -> str:

@@ -66,6 +66,7 @@ class AvailableReason(enum.StrEnum):
     SPLIT_BRAIN = "SplitBrain"
     DISAGREEMENT = "Disagreement"
     NO_AGENTS = "NoAgents"
+    NOT_REPORTING = "NotReporting"
     NOT_INSTALLED = "NotInstalled"
 
 
@@ -88,6 +89,7 @@ class FailoverReason(enum.StrEnum):
     """
 
     READY = "Ready"
+    NOT_REPORTING = "NotReporting"
     OWNER_UNHEALTHY = "OwnerUnhealthy"
     NO_STANDBY = "NoStandby"
     STANDBY_UNHEALTHY = "StandbyUnhealthy"

@@ -106,6 +106,8 @@ class GroupState(msgspec.Struct, frozen=True):
     """Messages for people, by FailoverReason."""
     counts: ConnectionCounts = ConnectionCounts()
     merged: MergeResult = MergeResult()
+    peer_problems: dict[str, str] = {}
+    """By member; "" if it reports none."""
 
 
 class SyncReport(msgspec.Struct, frozen=True):

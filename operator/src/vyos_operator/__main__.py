@@ -40,11 +40,12 @@ Configures the agents of each VyosCluster, and writes its conditions and Events.
 Settings are environment variables: OPERATOR_NAMESPACE and AGENT_NAMESPACE (required), POD_NAME, LIVENESS_PORT,
 LIVENESS_ADDRESS, RESYNC_SECONDS, AUDIT_SECONDS, LOG_FORMAT (text or json), SERVICES_ENABLED and REPORT_EXTERNAL_IPS
 (false or true), ALLOWED_EXTERNAL_IPS (separated by commas).
-KUBERNETES_SERVICE_HOST, set by Kubernetes, is an address that no cluster may share.
+KUBERNETES_PORT_443_TCP_ADDR or else KUBERNETES_SERVICE_HOST, set by Kubernetes, is an address that no cluster may
+share.
 The operator uses the ServiceAccount of its pod, or KUBECONFIG.
 """
 POLL_S = 2.0
-"""The interval of the checks for a missing CRD."""
+"""The interval of the checks for a missing CRD, and for expired Leases."""
 STOP_SIGNALS = (signal.SIGTERM, signal.SIGINT)
 IDENTITY: Any = "vyos-cluster-operator"
 """Required by kopf, which otherwise looks up the user's name. In a container there may be none."""
@@ -110,6 +111,7 @@ async def _operate(
 
     async def lead() -> None:
         store.forget_plans()
+        store.extend_leases()
         mark_all()  # a former leader, which may be this process, may not have completed its work
         await queue.run(lambda name: metrics.timed(_reconcile(name, store, api, queue)))
 
@@ -117,6 +119,11 @@ async def _operate(
         while True:
             await asyncio.sleep(found.resync_s)
             mark_all()
+
+    async def expire_leases() -> None:
+        while True:
+            await asyncio.sleep(POLL_S)
+            store.expire_leases()
 
     async def watch(namespace: str | None) -> None:
         await kopf.operator(
@@ -130,7 +137,7 @@ async def _operate(
         raise RuntimeError("kopf has stopped watching")
 
     async with asyncio.TaskGroup() as group:
-        for coroutine in (resync(), audit.run(), *map(watch, watches)):
+        for coroutine in (resync(), expire_leases(), audit.run(), *map(watch, watches)):
             group.create_task(coroutine)
         # This is not a task of the group, so that it releases the Lease before kopf stops. kopf then cancels all tasks
         # that were created after its start, including the one in which aiohttp sends the body of a request.
@@ -152,6 +159,7 @@ async def _reconcile(name: str, store: Store, api: KubeClient, queue: WorkQueue)
     if world is None:
         return
     todo = plan.plan_for(world)
+    store.record_contradiction(name, contradicted=todo.contradicted)
     if todo.unreadable_status:
         About(logger, name).warning("the status cannot be read, so keys, status and Events stay unchanged")
     if todo.holds is not None:  # before any request, so that no other worker assigns the same address

@@ -83,6 +83,24 @@ def witness_lease(config: NodeConfig, namespace: str) -> Body:
     return {**resources.LEASES.type_meta, "metadata": meta}
 
 
+def agent_lease(node: str, node_uid: str, namespace: str) -> Body:
+    """Build the Lease that only this node's agent may renew. It serves all clusters, and is deleted with the Node."""
+    meta = {
+        "name": names.agent_lease(node),
+        "namespace": namespace,
+        "labels": {names.LABEL_CLUSTER: "", names.LABEL_NODE: names.short(node)},
+        "annotations": {names.ANNOTATION_MEMBERS: node},
+        "ownerReferences": [{**resources.NODES.type_meta, "name": node, "uid": node_uid}],
+    }
+    return {**resources.LEASES.type_meta, "metadata": meta}
+
+
+def node_of_lease(lease: Body) -> str | None:
+    """Return the node of an agent's Lease; None for another Lease."""
+    node: str = (lease["metadata"].get("annotations") or {}).get(names.ANNOTATION_MEMBERS, "")
+    return node if lease["metadata"]["name"] == names.agent_lease(node) else None
+
+
 def event(world: World, *identity: str, action: str, reason: str, note: str, warning: bool) -> Body:
     """Build an Event about a cluster. `identity`: see `event_about`."""
     meta = world.cluster["metadata"]

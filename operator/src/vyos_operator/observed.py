@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import dataclasses
 import datetime
+import math
 from collections.abc import Collection, Mapping
 from typing import Any
 
@@ -16,6 +17,7 @@ from vyos_operator.spec.address_conflicts import AddressOnNode, AddressRequest
 from vyos_operator.spec.node_addresses import UsedAddresses
 from vyos_operator.spec.render_cache import Rendering
 from vyos_operator.spec.service_checks import LocalServices
+from vyos_operator.status.agent_leases import LeaseState
 from vyos_operator.status.witness_changes import WitnessChange
 
 Body = Mapping[str, Any]
@@ -71,6 +73,11 @@ class World:
     """Cordoned Nodes."""
     agents: Mapping[str, Absence | None] = dataclasses.field(default_factory=dict)
     """For each Node with an agent pod, why that agent does not run or cannot report; None if it can."""
+    leases: Mapping[str, LeaseState] = dataclasses.field(default_factory=dict)
+    """Of each agent that has a status entry and a Lease."""
+    node_uids: Mapping[str, str] = dataclasses.field(default_factory=dict)
+    contradicted_s: float = math.inf
+    """For how long each plan has been `Plan.contradicted`."""
     witness: Body | None = None
     """The Lease with the vote of the Kubernetes API, without its spec."""
     witness_changes: tuple[WitnessChange, ...] = ()
@@ -118,6 +125,8 @@ class Plan:
     """The status cannot be read. Until it can, keys, status and Events stay unchanged."""
     holds: frozenset[AddressOnNode] | None = None
     """Addresses that agents may hold after these changes; None if the configuration stays unchanged."""
+    contradicted: bool = False
+    """Whether the status says Available, and the members' reports show no owner, or several."""
     again_s: float | None = None
     """When to plan again, even if nothing changes; None if this is not necessary."""
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import dataclasses
 from collections.abc import Collection, Iterable
-from typing import Any
 
 from pydantic import ValidationError
 
@@ -12,6 +11,7 @@ from vyos_api import names
 from vyos_api.member_liveness import milliseconds
 from vyos_api.models.status import Status
 from vyos_api.node_config import NodeConfig
+from vyos_api.states_and_reasons import AvailableReason, ConditionType
 from vyos_operator import events, key_rotation, manifests
 from vyos_operator.key_rotation import Rotation, rotate
 from vyos_operator.key_sealing import Sealing
@@ -20,9 +20,13 @@ from vyos_operator.observed import Body, Plan, Ref, World
 from vyos_operator.spec import last_known, spec_fields, validation
 from vyos_operator.spec.validation import ValidationResult
 from vyos_operator.status import agent_pods, conditions, health
+from vyos_operator.status.agent_leases import LeaseState
 
 REPORTED_S = 10
 """The time after a move in which all members report the new owner. This usually takes less than a second."""
+CONTRADICTION_S = 5
+"""For how long reports may contradict each other before Available changes. In a move, they arrive one by one."""
+CONTRADICTIONS = (AvailableReason.NO_OWNER, AvailableReason.SPLIT_BRAIN, AvailableReason.DISAGREEMENT)
 
 
 def plan_for(world: World) -> Plan:
@@ -57,16 +61,46 @@ def plan_for(world: World) -> Plan:
         now=now,
     )
     lost = bool(known.observed_generation) and any(there is None for _, there in children)
+    contradicted = _is_contradicted(known, fields)
+    wait_s = max(0.0, CONTRADICTION_S - world.contradicted_s) if contradicted else 0.0
     return Plan(
         verify_uid=meta.get("uid") if lost else None,
-        apply=_to_apply(children),
+        apply=(*_to_apply(children), *_missing_leases(world, known)),
         delete=_to_delete(world, verdict),
         prune=_to_prune(known, verdict),
         events=events.of_cluster(world, verdict, fields, running, known),
-        status=None if conditions.same(fields, raw) else fields,
+        status=None if wait_s or conditions.same(fields, raw) else fields,
         holds=holds,
-        again_s=REPORTED_S if moved else None,
+        contradicted=contradicted,
+        again_s=wait_s or (REPORTED_S if moved else None),
     )
+
+
+def _is_contradicted(known: Status, fields: Body) -> bool:
+    """Return whether Available would cease to be True because of who reports to own a group, and not of an edit."""
+    return (
+        known.observed_generation == fields["observedGeneration"]
+        and any((c.type, c.status) == (ConditionType.AVAILABLE, "True") for c in known.conditions)
+        and any(c["type"] == ConditionType.AVAILABLE and c["reason"] in CONTRADICTIONS for c in fields["conditions"])
+    )
+
+
+def _missing_leases(world: World, known: Status) -> list[Body]:
+    return [
+        manifests.agent_lease(entry.name, world.node_uids[entry.name], world.agent_namespace)
+        for entry in known.nodes
+        if entry.renews_lease and entry.name not in world.leases and entry.name in world.node_uids
+    ]
+
+
+def _expired(world: World, known: Status) -> set[str]:
+    """Return the members that should renew their Lease, and do not."""
+    states = {entry.name: world.leases.get(entry.name) for entry in known.nodes if entry.renews_lease}
+    return {
+        member
+        for member, state in states.items()
+        if state is LeaseState.EXPIRED or (state is not LeaseState.RENEWED and member in (known.unknown_members or ()))
+    }
 
 
 def _just_moved(world: World, known: Status) -> frozenset[str]:
@@ -82,7 +116,7 @@ def _health(world: World, running: NodeConfig, known: Status, moved: Collection[
     for member, absence in absent.items():
         if absence in (agent_pods.NO_NODE, agent_pods.NO_POD):
             absent[member] = dataclasses.replace(absence, why=f"{absence.why} ({spec_fields.member(groups, member)})")
-    return health.assess(running, known, absent, moved)
+    return health.assess(running, known, absent, moved, _expired(world, known))
 
 
 def _rotation(world: World, verdict: ValidationResult, known: Status, state: health.Health | None) -> Rotation | None:
@@ -121,7 +155,7 @@ def _children(
     else:
         edited = (manifests.config_map(config, world.agent_namespace) for config in last_known.with_maintenance(world))
         kept = found | {body["metadata"]["name"]: manifests.inherit(body, world.cluster) for body in edited}
-        wanted += [(sealing.add(kept[name], there), there) for name, there in found.items() if _ours(there["metadata"])]
+        wanted += [(sealing.add(kept[name], there), there) for name, there in found.items() if _ours(there)]
     return tuple(wanted)
 
 
@@ -140,9 +174,9 @@ def _to_delete(world: World, verdict: ValidationResult) -> tuple[Ref, ...]:
         return ()
     wanted = {names.config_map(config.cluster, config.node) for config in verdict.configs}
     return tuple(
-        Ref(resources.CONFIG_MAPS, world.agent_namespace, meta["name"], meta["uid"])
-        for meta in (body["metadata"] for body in world.config_maps)
-        if meta["name"] not in wanted and _ours(meta)
+        Ref(resources.CONFIG_MAPS, world.agent_namespace, body["metadata"]["name"], body["metadata"]["uid"])
+        for body in world.config_maps
+        if body["metadata"]["name"] not in wanted and _ours(body)
     )
 
 
@@ -171,6 +205,10 @@ def _running(world: World) -> NodeConfig | None:
     return max(last_known.configs(world), key=lambda config: (config.generation, config.node), default=None)
 
 
-def _ours(meta: dict[str, Any]) -> bool:
-    """Return whether a ConfigMap belongs to a VyosCluster, instead of only having its label."""
-    return any(owner.get("kind") == names.KIND for owner in meta.get("ownerReferences") or ())
+def _ours(config_map: Body) -> bool:
+    """Return whether a ConfigMap belongs to a VyosCluster or was orphaned by one, instead of only having its label."""
+    meta = config_map["metadata"]
+    if any(owner.get("kind") == names.KIND for owner in meta.get("ownerReferences") or ()):
+        return True
+    config = manifests.config_of(config_map)
+    return config is not None and meta["name"] == names.config_map(config.cluster, config.node)

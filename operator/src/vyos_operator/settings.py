@@ -48,7 +48,8 @@ def from_environment(environ: Mapping[str, str]) -> Settings:
         log_format=env_settings.choice(environ, "LOG_FORMAT", Settings.log_format, env_settings.LOG_FORMATS),
         resync_s=env_settings.number(environ, "RESYNC_SECONDS", Settings.resync_s, 1, 86_400),
         audit_s=env_settings.number(environ, "AUDIT_SECONDS", Settings.audit_s, 1, 3_600),
-        api_address=_address(environ.get("KUBERNETES_SERVICE_HOST", "")),
+        # operator.apiServer replaces the second variable, and may be a shared address.
+        api_address=_address(environ.get("KUBERNETES_PORT_443_TCP_ADDR") or environ.get("KUBERNETES_SERVICE_HOST", "")),
         instance=(environ.get("POD_NAME") or socket.gethostname())[:128],  # Event.reportingInstance takes 128
         services=env_settings.choice(environ, "SERVICES_ENABLED", "false", ("false", "true")) == "true",
         report_external_ips=env_settings.choice(environ, "REPORT_EXTERNAL_IPS", "false", ("false", "true")) == "true",

@@ -29,7 +29,9 @@ async def run() -> None:
         "message": MESSAGE,
         "lastTransitionTime": conditions.timestamp(datetime.datetime.now(datetime.UTC)),
     }
-    body = {"status": {"conditions": [condition], "owners": None, "members": None, "nodes": None}}
+    body = {
+        "status": {"conditions": [condition], "owners": None, "members": None, "unknownMembers": None, "nodes": None}
+    }
     try:
         for name in await api.versions(resources.ResourceWatch(kind, None)):
             path, query = kind.path(name=name, sub="status"), {"fieldManager": names.OPERATOR_MANAGER}

@@ -18,6 +18,7 @@ operator:
   image: {repository: registry.example/operator, tag: "1", pullPolicy: Always}
   services: {enabled: true}
   logFormat: json
+  apiServer: {host: "2001:db8::1", port: 443}
   healthAddress: 0.0.0.0
   nodeSelector: {role: infra}
   affinity: {nodeAffinity: {preferredDuringSchedulingIgnoredDuringExecution: []}}
@@ -27,6 +28,7 @@ agents:
   image: {repository: registry.example/agent, tag: "1", pullPolicy: Always}
   logLevel: DEBUG
   logFormat: json
+  apiServer: {host: "2001:db8::1", port: 443}
   nodeSelector: {role: router}
   affinity: {nodeAffinity: {preferredDuringSchedulingIgnoredDuringExecution: []}}
   priorityClass: {create: true, name: routers}

@@ -92,8 +92,8 @@ def test_agent_reports_update_conditions_owners_and_events(api: Api, running: Op
     assert "Group cluster had no owner, so node1 claimed it (epoch 1)." in events
     assert "Generation 1 is accepted." in events
     printed = api.server.kubectl("get", "vyc", "edge").splitlines()
-    assert printed[0].split() == ["NAME", "OWNERS", "AVAILABLE", "MEMBERS", "AGE"]
-    assert printed[1].split()[:4] == ["edge", "cluster=node2", "True", "2/3"]
+    assert printed[0].split() == ["NAME", "OWNERS", "AVAILABLE", "FAILOVER-READY", "MEMBERS", "AGE"]
+    assert [*printed[1].split()[:3], printed[1].split()[-2]] == ["edge", "cluster=node2", "True", "2/3"]
     took = next(e for e in api.events("edge") if e["reason"] == "PeerDead")
     assert (took["type"], took["reportingController"], took["reportingInstance"]) == (
         "Warning",

@@ -6,6 +6,7 @@ router that takes the group. For `standby`, the default is the group's owner acc
 
 from __future__ import annotations
 
+import contextlib
 import time
 from pathlib import Path
 from typing import Annotated
@@ -27,12 +28,13 @@ from vyos_api.control_protocol import (
 from vyos_api.states_and_reasons import Force, State
 from vyos_cluster.connect import agent_pod
 from vyos_cluster.connect.agent_pod import AgentPod, ask
-from vyos_cluster.connect.kubectl import Kubectl
+from vyos_cluster.connect.kubectl import Kubectl, KubectlError
 from vyos_cluster.connect.options import node_of, selects_target
 from vyos_cluster.connect.target import Selection, Target
+from vyos_cluster.output.diagnostics import printable
 from vyos_cluster.output.exits import exit_on_error
 from vyos_cluster.output.formats import NOT_CONFIGURED
-from vyos_cluster.views import from_daemon
+from vyos_cluster.views import from_daemon, from_resource
 from vyos_cluster.views.failover_forecast import PredictedMove
 from vyos_cluster.views.group_view import GroupView
 
@@ -147,8 +149,18 @@ def _follow(to: Force, where: Path | AgentPod, selection: Selection, before: Gro
             break
     for key, group in now.items():
         typer.echo(PredictedMove(*key, before[key].owner if key in before else None, group.owner).line())
-    late = f"no member was ready within {wait_s:g} s; vyos-cluster explain shows why"
-    return [f"{'/'.join(key)} has not moved: {hindered.get(key) or late}" for key in left]
+    if left and isinstance(where, AgentPod):  # a daemon knows little about the problems of other members
+        with contextlib.suppress(KubectlError):
+            views = [view.group() for view in from_resource.views(where.kubectl.clusters()[0], None)]
+    causes = {(view.cluster, view.name): _causes(to, report.node, view) for view in views}
+    late = f"no member was ready within {wait_s:g} s"
+    return [f"{'/'.join(key)} has not moved: {hindered.get(key) or late}{causes.get(key, '')}" for key in left]
+
+
+def _causes(to: Force, node: str, group: GroupView) -> str:
+    """Return the problems of the members that should take a group, each on a new line."""
+    targets = (m for m in group.members if (m.name == node) == (to is Force.ACTIVE))
+    return "".join(f"\n  On {m.name}: {printable(problem)}" for m in targets for problem in m.problems)
 
 
 def _hindrance(to: Force, group: GroupView) -> str:

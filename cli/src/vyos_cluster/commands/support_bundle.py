@@ -8,6 +8,7 @@ import dataclasses
 import functools
 import io
 import json
+import subprocess
 import tarfile
 import time
 from collections.abc import Callable, Iterator
@@ -21,6 +22,7 @@ from vyos_api import __version__, names
 from vyos_cluster.connect import agent_pod
 from vyos_cluster.connect.kubectl import RESOURCE, Kubectl, KubectlError
 from vyos_cluster.connect.options import selects_target
+from vyos_cluster.output.diagnostics import CommandError
 from vyos_cluster.output.exits import exit_on_error
 
 LIMIT_S = 15.0
@@ -46,7 +48,7 @@ def command(
     """Write versions, resources, Events, logs, and the state of each member's daemon and network into one archive.
 
     It contains names and addresses, but no secret or key. What cannot be read is listed in errors.txt. With --socket,
-    it has only the state of this daemon.
+    it has only the state of this daemon, and this router's ruleset.
 
     Exit codes: 0 if the archive was written, even if parts are missing; 1 if not; 2 for wrong usage.
     """
@@ -56,6 +58,7 @@ def command(
             parts = list(_of_kubernetes(dataclasses.replace(where, limit_s=LIMIT_S)))
         else:
             parts = [(f"{op}.json", functools.partial(_of_socket, where, op)) for op in OPERATIONS]
+            parts.append(("ruleset.txt", _local_ruleset))
     errors = []
     with tarfile.open(file, "x:gz") as archive, concurrent.futures.ThreadPoolExecutor(WORKERS) as threads:
         _add(archive, "version.txt", f"vyos-cluster {__version__}\n")
@@ -64,7 +67,7 @@ def command(
             line = pending[done]
             try:
                 _add(archive, line, done.result())
-            except (KubectlError, control_client.ControlError) as error:
+            except (CommandError, control_client.ControlError) as error:
                 errors.append(line := f"{line} is missing: {error}")
             typer.echo(f"[{number}/{len(parts)}] {line[:120]}", err=True)
         _add(archive, "errors.txt", "".join(f"{error}\n" for error in sorted(errors)))
@@ -100,6 +103,7 @@ def _of_kubernetes(kubectl: Kubectl) -> Iterator[Part]:
     for node in sorted(members):
         yield from ((f"nodes/{node}/{op}.json", functools.partial(_ask, kubectl, node, op)) for op in OPERATIONS)
         yield f"nodes/{node}/network.json", functools.partial(_network, kubectl, node)
+        yield f"nodes/{node}/ruleset.txt", functools.partial(_ruleset, kubectl, node)
 
 
 def _logs(kubectl: Kubectl, pod: dict[str, Any]) -> Iterator[Part]:
@@ -119,6 +123,23 @@ def _ask(kubectl: Kubectl, node: str, op: str) -> str:
 
 def _network(kubectl: Kubectl, node: str) -> str:
     return agent_pod.of_node(kubectl, node).run("python3", "-I", "-m", "vyos_agent.edge.kernel.node_facts")
+
+
+def _ruleset(kubectl: Kubectl, node: str) -> str:
+    agent = agent_pod.of_node(kubectl, node)
+    directory = agent.socket.rpartition("/")[0]
+    answer = json.loads(agent.run("python3", "-I", "-m", "vyos_agent.edge.host.firewall_listing", directory))
+    if "error" in answer:
+        raise CommandError(answer["error"])
+    return str(answer["text"])
+
+
+def _local_ruleset() -> str:
+    command = ["nft", "list", "ruleset"]
+    try:
+        return subprocess.run(command, capture_output=True, errors="replace", check=True, timeout=LIMIT_S).stdout
+    except (OSError, subprocess.SubprocessError) as error:
+        raise CommandError(f"it needs nft, and root: {error}") from None
 
 
 def _listed(kubectl: Kubectl, words: tuple[str, ...]) -> str:

@@ -9,11 +9,13 @@ from __future__ import annotations
 import dataclasses
 import json
 import subprocess
+import time
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
-from vyos_api import names
+from vyos_api import limits, names
+from vyos_api.member_liveness import milliseconds
 from vyos_api.models import v1alpha1
 from vyos_api.models.v1alpha1 import VyosCluster
 from vyos_api.schema.validation_errors import InvalidObject
@@ -27,6 +29,8 @@ AGENTS = "vyos-cluster-agents"
 LIMIT_S = 60.0
 """Time limit for kubectl. Its own --request-timeout applies to each of up to eight requests, and not to `exec`. The
 longest request to a daemon takes 30 s (`force --wait`)."""
+EXPIRED_S = limits.AGENT_LEASE_S + 15
+"""The age at which an agent's Lease has expired, even if this machine's clock is a little ahead."""
 NOISE = ("E", "W", "I")
 """First letters of the log lines that kubectl's libraries write to stderr (klog: E1128 19:20:00 …)."""
 
@@ -116,7 +120,36 @@ class Kubectl:
                 clusters.append(cluster)
         if errors and not clusters:
             raise KubectlError("; ".join(errors))
-        return clusters, errors
+        renewing = any(entry.renews_lease for cluster in clusters for entry in cluster.status.nodes)
+        expired = self._expired_leases() if renewing else set()
+        return [_with_unknown_members(cluster, expired) for cluster in clusters], errors
+
+    def _expired_leases(self) -> set[str]:
+        """Return the names of the agents' expired Leases; none if the user may not list them.
+
+        The operator reports these, too, unless it has lost the API server together with the agents.
+        """
+        where = (f"--namespace={self.namespace}", f"--selector={names.LABEL_NODE}")
+        try:
+            leases = self.get("leases", *where, "--show-managed-fields")["items"]
+        except KubectlError:
+            return set()
+        oldest_ms = (time.time() - EXPIRED_S) * 1000
+        return {
+            meta["name"]
+            for meta in (lease["metadata"] for lease in leases)
+            # These times are the API server's, whereas renewTime is a router's.
+            if all(milliseconds(write.get("time")) < oldest_ms for write in meta.get("managedFields", ()))
+        }
+
+
+def _with_unknown_members(cluster: VyosCluster, expired_leases: set[str]) -> VyosCluster:
+    status = cluster.status
+    expired = {
+        entry.name for entry in status.nodes if entry.renews_lease and names.agent_lease(entry.name) in expired_leases
+    }
+    unknown = tuple(sorted(expired.union(status.unknown_members or ())))
+    return cluster.model_copy(update={"status": status.model_copy(update={"unknown_members": unknown})})
 
 
 def _words(stderr: str) -> str:

@@ -17,6 +17,7 @@ import msgspec
 from vyos_api import service_checks
 from vyos_api.node_config import OBJECTS_CHECK
 from vyos_api.states_and_reasons import State, reason_text
+from vyos_cluster.output.diagnostics import printable
 from vyos_cluster.output.formats import columns
 from vyos_cluster.views import connection_sync, member_votes
 from vyos_cluster.views.group_view import GroupView, Member
@@ -36,8 +37,9 @@ def text(group: GroupView) -> str:
     """Return the sentences and the table for one group."""
     cells = [_cells(group, member) for member in group.ranking]
     table = columns([list(cells[0]), *(list(each.values()) for each in cells)])
+    problems = [printable(f"On {member.name}: {problem}") for member in group.ranking for problem in member.problems]
     limits = [MISSING_DETAILS] if group.node is None else []
-    return "\n".join([*_why(group), "", table, *_order(group), *limits, "", ""])
+    return "\n".join([*_why(group), "", table, *_order(group), *problems, *limits, "", ""])
 
 
 def row(group: GroupView) -> dict[str, Any]:
@@ -77,6 +79,7 @@ def row(group: GroupView) -> dict[str, Any]:
                 "links": list(m.links),
                 "maintenance": m.maintenance,
                 "hindrances": list(m.hindrances),
+                "problems": list(m.problems),
             }
             for m in group.ranking
         ],
@@ -166,7 +169,10 @@ def _recorded_owner(group: GroupView) -> Iterator[str]:
     """Name the owner according to the reports of all members, and to status.groups."""
     name, owner = f"{group.cluster}/{group.name}", group.owner
     if owner is None:
-        yield f"{name}: no living member reports that it owns the group."
+        if group.owner_is_unknown:
+            yield f"{name}: the owner is unknown. To ask a router itself, use --socket there."
+        else:
+            yield f"{name}: no living member reports that it owns the group."
         if group.waits:
             yield f"Nobody claims it: {'; '.join(group.waits)}."
         if group.recorded is not None:

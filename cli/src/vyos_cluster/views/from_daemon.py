@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from vyos_api.control_protocol import CandidateReport, ClusterStatus, Deviation, GroupStatus, StatusAnswer
 from vyos_api.states_and_reasons import AddressProblem, DeviationKind, Liveness, State
 from vyos_cluster.views import member_votes
-from vyos_cluster.views.group_view import IN_MAINTENANCE, LISTENS, SILENT, GroupView, Member, Presence
+from vyos_cluster.views.group_view import IN_MAINTENANCE, LISTENS, SILENT, GroupView, Member, Presence, problems
 
 PRESENCE: Mapping[str, Presence] = {
     Liveness.ALIVE: Presence.HEARD,
@@ -73,6 +73,7 @@ def _group(node: str, cluster: ClusterStatus, group: GroupStatus) -> GroupView:
 def _member(node: str, cluster: ClusterStatus, group: GroupStatus, found: CandidateReport) -> Member:
     peer = next((peer for peer in cluster.peers if peer.name == found.name), None)
     liveness = peer.state if peer else None
+    of_peer = group.peer_problems.get(found.name) if found.state else None
     return Member(
         name=found.name,
         state=found.state or (State.LISTENING if liveness == Liveness.LISTENING else None),
@@ -89,6 +90,7 @@ def _member(node: str, cluster: ClusterStatus, group: GroupStatus, found: Candid
         links=peer.links if peer else (),
         in_sync=found.in_sync,
         unserved=found.unserved,
+        problems=problems(group.name, cluster.deviations) if found.name == node else (of_peer,) if of_peer else (),
     )
 
 

@@ -12,14 +12,14 @@ from collections.abc import Collection, Mapping, Sequence
 
 from vyos_api import placement, service_checks
 from vyos_api.control_protocol import CheckStatus, ConnectionCounts, Votes
-from vyos_api.member_liveness import Death, deaths, living, milliseconds
+from vyos_api.member_liveness import deaths, living
 from vyos_api.models.status import Condition, Deviation, GroupStatus, NodeStatus
 from vyos_api.models.v1alpha1 import Group as GroupSpec
 from vyos_api.models.v1alpha1 import VyosCluster
 from vyos_api.node_config import OBJECTS_CHECK, object_texts
 from vyos_api.states_and_reasons import OWNING, AddressProblem, ConditionType, DeviationKind, Liveness, Serving, State
 from vyos_cluster.views.from_daemon import UNIT
-from vyos_cluster.views.group_view import FLUX, IN_MAINTENANCE, LISTENS, SILENT, GroupView, Member, Presence
+from vyos_cluster.views.group_view import FLUX, IN_MAINTENANCE, LISTENS, SILENT, GroupView, Member, Presence, problems
 
 AWAY: Mapping[str | None, Presence] = {
     Liveness.DEAD: Presence.GONE,
@@ -27,7 +27,11 @@ AWAY: Mapping[str | None, Presence] = {
     Liveness.UNHEARD: Presence.UNHEARD,
 }
 """The presence of a member for each state of a Peer deviation (docs/control-socket.md)."""
-ABSENCE = {Presence.GONE: ("gone", "it is no longer heard"), Presence.UNHEARD: ("no report", "it has not reported")}
+ABSENCE = {
+    Presence.GONE: ("gone", "it is no longer heard"),
+    Presence.UNHEARD: ("no report", "it has not reported"),
+    Presence.UNKNOWN: ("unknown", "its agent does not report"),
+}
 """A word and a clause for a member that is not heard."""
 HEALTHY: Mapping[str, str] = {
     ConditionType.ACCEPTED: "True",
@@ -55,7 +59,7 @@ class ReportedGroup:
     node: str | None
     """The member whose reports are used. None uses the reports of all members."""
     entries: Mapping[str, NodeStatus]
-    """The status entries of the members by name, except those of agents that wait for their heartbeat keys."""
+    """The status entries of the members by name, except those of agents that lack their keys, or cannot report."""
     alive: frozenset[str]
     """The members that are alive according to all reports."""
 
@@ -74,6 +78,12 @@ class ReportedGroup:
 
     def presence(self, member: str) -> Presence:
         """Return whether a member is alive, according to `node`, or else to all members."""
+        unknown = self.cluster.status.unknown_members or ()
+        if self.node in unknown:
+            return Presence.UNKNOWN
+        if member in unknown:
+            missed = any(_missed(self.entries[reporter], member) in AWAY for reporter in self.alive)
+            return Presence.GONE if missed else Presence.UNKNOWN
         if member == self.node or (self.node is None and member in self.alive):
             return Presence.HEARD
         if self.node is not None:
@@ -246,6 +256,7 @@ class ReportedGroup:
             candidate=not hindrances,
             unserved=sum(check.startswith(service_checks.PREFIX) for check in failed),
             hindrances=(*inactive, *hindrances, *(f"it has only {text}" for text in votes)),
+            problems=problems(self.spec.name, _deviations(self.entries.get(name))) if state else (),
             in_sync=None
             if state is None or not self.spec.connection_sync
             else self.entries[name].in_sync(self.spec.name) or state in OWNING,
@@ -271,14 +282,9 @@ def views(clusters: Collection[VyosCluster], node: str | None) -> list[ReportedG
     """
     found = []
     for cluster in clusters:
-        entries = {n.name: n for n in cluster.status.nodes if n.groups is not None}
-        left = [
-            Death(name, d.name, milliseconds(d.since))
-            for name, entry in entries.items()
-            for d in _deviations(entry)
-            if (d.kind, d.state) == (DeviationKind.PEER, Liveness.LEFT)
-        ]
-        alive = living(entries, [*deaths(entries, ()), *left], cluster.spec.dead_interval.ms)
+        unknown = cluster.status.unknown_members or ()
+        entries = {n.name: n for n in cluster.status.nodes if n.groups is not None and n.name not in unknown}
+        alive = living(entries, deaths(entries, ()), cluster.spec.dead_interval.ms)
         found += [ReportedGroup(cluster, spec, node, entries, alive) for spec in placement.ordered(cluster).spec.groups]
     return [view for view in found if node in (None, *view.spec.members)] or found
 

@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import dataclasses
 import enum
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 
-from vyos_api.control_protocol import CheckStatus, ConnectionCounts, HandoverReport, Votes
+from vyos_api.control_protocol import CheckStatus, ConnectionCounts, Deviation, HandoverReport, Votes
+from vyos_api.models import status
 from vyos_api.node_config import OBJECTS_CHECK
-from vyos_api.states_and_reasons import State
+from vyos_api.states_and_reasons import DeviationKind, State
 from vyos_cluster.output.diagnostics import CommandError
 
 FLUX = frozenset({State.GIVING, State.SUSPENDED, State.YIELDING})
@@ -26,6 +27,8 @@ class Presence(enum.Enum):
     """Never heard."""
     GONE = enum.auto()
     """Dead, or it has left."""
+    UNKNOWN = enum.auto()
+    """Its agent does not report, and no other member says that it is gone."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True, kw_only=True)
@@ -59,6 +62,8 @@ class Member:
     """Whether it has the group's connections; None if that is unknown, or without connection sync."""
     unserved: int = 0
     """How many of its failed checks are those of Kubernetes Services. They count less than monitors."""
+    problems: tuple[str, ...] = ()
+    """What it reports about this group or the whole cluster, as far as that is known."""
 
     @property
     def own_checks(self) -> int | None:
@@ -129,6 +134,11 @@ class GroupView:
             raise CommandError(f"Error: this node ({self.node}) is {roles}")
         return found
 
+    @property
+    def owner_is_unknown(self) -> bool:
+        """Whether a member that cannot report may own the group."""
+        return self.owner is None and any(member.presence is Presence.UNKNOWN for member in self.members)
+
     def lacks(self, found: str) -> bool:
         """Return whether one of `objects` is refused. For a virtual MAC, only the refusal may name an interface."""
         return any(name == found or name.startswith(f"{found} on ") for name in self.refused)
@@ -136,6 +146,15 @@ class GroupView:
     def role(self, name: str) -> str:
         """Return "primary" or "secondary"."""
         return "primary" if name == self.members[0].name else "secondary"
+
+
+def problems(group: str, deviations: Iterable[Deviation | status.Deviation]) -> tuple[str, ...]:
+    """Return a line for each deviation that may concern a group, except those that `Presence` shows."""
+    return tuple(
+        ": ".join(filter(None, (f"{d.kind} {d.name}".strip(), d.state, d.message)))
+        for d in deviations
+        if d.group in ("", group) and d.kind != DeviationKind.PEER
+    )
 
 
 def check_title(name: str) -> str:

@@ -22,6 +22,7 @@ LIFE = {
     Presence.HEARD: ("Alive", "green"),
     Presence.GONE: ("Gone", "red"),
     Presence.UNHEARD: ("No report", "red"),
+    Presence.UNKNOWN: ("Unknown", "red"),
 }
 
 
@@ -61,7 +62,8 @@ def _group(view: ReportedGroup) -> tuple[Text, ...]:
         " ".join(view.group().resources),
     ]
     name = Text(f"{view.cluster.metadata.name}/{view.spec.name}")
-    return name, Text(printable(owner), "green") if owner else Text("nobody", "red"), *map(_plain, cells)
+    nobody = "unknown" if view.group().owner_is_unknown else "nobody"
+    return name, Text(printable(owner), "green") if owner else Text(nobody, "red"), *map(_plain, cells)
 
 
 def _member(views: Sequence[ReportedGroup], name: str) -> tuple[Text, ...]:

@@ -31,7 +31,7 @@ class Phase(enum.Enum):
     MOVING = enum.auto()
     SETTLED = enum.auto()
     UNKNOWN = enum.auto()
-    """This node reports a state that this release does not know."""
+    """The owner may be a member that cannot report, or this node has a state that this release does not know."""
 
 
 def text(groups: Sequence[GroupView]) -> str:
@@ -95,6 +95,8 @@ def _row(group: GroupView) -> dict[str, Any]:
 
 def _phase(group: GroupView) -> Phase:
     me = group.me
+    if group.owner_is_unknown:
+        return Phase.UNKNOWN
     if me is not None and me.presence is Presence.HEARD:
         if me.state == State.LISTENING:
             waits = any(m.presence is Presence.UNHEARD for m in group.members)
@@ -110,7 +112,7 @@ def _phase(group: GroupView) -> Phase:
 
 
 def _member(group: GroupView, phase: Phase, member: Member) -> str:
-    if phase is Phase.UNKNOWN:
+    if phase is Phase.UNKNOWN or member.presence is Presence.UNKNOWN:
         return UNKNOWN
     if phase is Phase.MOVING:
         return MOVING

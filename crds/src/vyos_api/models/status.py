@@ -163,6 +163,8 @@ class NodeStatus(LenientModel):
     public_key: Annotated[str, Field(max_length=limits.PUBLIC_KEY_TEXT)] | None = None
     """The X25519 key with which the operator encrypts the heartbeat keys for this member. The agent creates a new one
     at each start."""
+    renews_lease: bool = False
+    """Whether the agent renews a Lease while this entry is up to date. Agents of 0.1 do not."""
     send_key: Int64 | None = None
     """The number of the heartbeat key with which the member sends."""
     accept_keys: Annotated[Many[Int64], Field(max_length=node_config.KEYS_MAX), Ordered] | None = None
@@ -201,9 +203,12 @@ class Status(LenientModel):
     observed_generation: Int64 | None = None
     """The newest generation of the spec that the operator has processed."""
     owners: Annotated[str, Field(max_length=limits.OWNERS_TEXT)] | None = None
-    """The owner of each group as GROUP=OWNER, for kubectl get. Long lists are shortened."""
+    """The owner of each group as GROUP=OWNER, for kubectl get. OWNER may be <none> or <unknown>. Long lists are
+    shortened."""
     members: Count | None = None
     """How many members are ready, such as 1/2."""
+    unknown_members: Annotated[Many[_NodeName], Field(max_length=limits.MEMBERS), Ordered] | None = None
+    """The members whose agent does not run or cannot report. Ignore what they have written to nodes and groups."""
     conditions: Annotated[Many[Condition], Field(max_length=limits.CONDITIONS), ListMap("type")] = ()
     """The conditions Accepted, Programmed, Available, Verified and Degraded, and with connectionSync FailoverReady.
     Reconciling and Stalled exist only while they are True."""

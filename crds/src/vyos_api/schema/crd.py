@@ -24,10 +24,13 @@ NAME = f"{names.PLURAL}.{names.GROUP}"
 HEADER = "# Generated from crds/src/vyos_api by `make generate`; do not edit.\n"
 
 _AVAILABLE = '.status.conditions[?(@.type=="Available")].status'
+_FAILOVER_READY = '.status.conditions[?(@.type=="FailoverReady")]'
 COLUMNS = (
     ("Owners", "string", ".status.owners", 0, "group=owner"),
     ("Available", "string", _AVAILABLE, 0, "every group has exactly one owner, seen by every living member"),
+    ("Failover-Ready", "string", f"{_FAILOVER_READY}.status", 0, "each standby could take over"),
     ("Members", "string", ".status.members", 0, "ready/all"),
+    ("Reason", "string", f"{_FAILOVER_READY}.reason", 1, "the reason of FailoverReady"),
     ("Keepalive", "string", ".spec.keepaliveInterval", 1, "keepaliveInterval"),
     ("Dead", "string", ".spec.deadInterval", 1, "deadInterval"),
     ("Interfaces", "string", ".spec.interfaces", 1, "interfaces that carry heartbeats"),

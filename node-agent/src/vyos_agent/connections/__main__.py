@@ -21,6 +21,7 @@ from vyos_agent.connections.merge import Merges
 from vyos_agent.connections.receiver import Receiver
 from vyos_agent.connections.sender import Sender
 from vyos_agent.connections.stale_nat import StaleNat
+from vyos_agent.connections.stream import PROBLEM_MAX
 from vyos_agent.connections.sweeper import Sweeper
 from vyos_agent.connections.table import Table
 from vyos_agent.connections.writer import Writer
@@ -85,6 +86,7 @@ class Sync:
                 self._listener.follow()
                 self.stale_nat.follow()
             report = SyncReport(tuple(map(self._state, context.groups)), dict(context.errors))
+            context.problems = {g.key: "; ".join(g.problems.values())[:PROBLEM_MAX] for g in report.groups}
             # This blocks if the daemon hangs. Its groups move then, so the orders are out of date anyway.
             with contextlib.suppress(BrokenPipeError):
                 sys.stdout.buffer.write(msgspec.json.encode(report) + b"\n")
@@ -104,6 +106,9 @@ class Sync:
         if receiver is not None:
             entries = None if receiver.pong is None else receiver.pong.entries
             lag_ms = None if receiver.lag_s is None else round(receiver.lag_s * 1000)
+        peers = self._sender.problems(key) if context.owns(key) else {}
+        if receiver is not None and receiver.pong is not None:
+            peers[receiver.owner] = receiver.pong.problem[:PROBLEM_MAX]
         counted = {field: context.counters[key, field] for field in ("sent", "received", "refused")}
         return GroupState(
             key,
@@ -112,6 +117,7 @@ class Sync:
             problems=problems,
             counts=ConnectionCounts(entries, lag_ms, **counted),
             merged=self._merges.results.get(key, MergeResult()),
+            peer_problems=peers,
         )
 
 

@@ -42,6 +42,8 @@ class Context:
         self.errors: collections.Counter[str] = collections.Counter()
         self.counters: collections.Counter[tuple[GroupKey, str]] = collections.Counter()
         """By group and field of `ConnectionCounts`."""
+        self.problems: dict[GroupKey, str] = {}
+        """What this node has last reported about each group, shortened for its peers."""
         self.changed = asyncio.Event()
         """Set when the daemon should get a report at once."""
         self._tasks = tasks

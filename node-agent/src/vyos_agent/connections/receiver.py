@@ -163,7 +163,7 @@ class Receiver:
         while True:
             if self._ping_s is None:
                 self._ping_s = time.monotonic()
-                secured.send(Kind.PING, Ping(round(self._lag_s * 1000)))
+                secured.send(Kind.PING, Ping(round(self._lag_s * 1000), self._context.problems.get(self._key, "")))
             await asyncio.sleep(PING_S)
 
     async def _receive(self, secured: Stream) -> None:

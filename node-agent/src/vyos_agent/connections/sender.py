@@ -40,6 +40,7 @@ class _Standby:
     member: str
     stream: Stream
     lag_ms: int = 0
+    problem: str = ""
     waits: bool = True
     """For a complete copy."""
     released: bool = False
@@ -99,6 +100,13 @@ class Sender:
         """Return the longest lag that a standby of a group has reported; None: none has a stream."""
         return max((standby.lag_ms for standby in self._standbys.get(key, {}).values()), default=None)
 
+    def problems(self, key: GroupKey) -> dict[str, str]:
+        """Return what each other member of a group reports, "" for nothing, or that it has no stream."""
+        cluster, standbys = self._context.clusters[key[0]], self._standbys.get(key, {})
+        absent = f"its sync process is not connected to {cluster.node}: allow TCP port {cluster.port}, or see its log"
+        others = (member for member in self._context.groups[key].members if member != cluster.node)
+        return {member: standbys[member].problem if member in standbys else absent for member in others}
+
     async def run(self) -> None:
         """Send events and complete copies for ever."""
         loop, events = asyncio.get_running_loop(), self._context.table.events
@@ -151,11 +159,13 @@ class Sender:
             if len(times_s) == PINGS_MAX and times_s[-1] - times_s[0] < QUIET_S:
                 raise Malformed("too many records")
             if kind == Kind.PING:
-                standby.lag_ms = decode(body, Ping).lag_ms
+                ping = decode(body, Ping)
+                standby.lag_ms, standby.problem = ping.lag_ms, ping.problem
                 tally, group = self.tallies.get(standby.key), self._context.groups.get(standby.key)
                 if group is not None:  # a PING may still be queued when the group is removed
                     entries = None if tally is None else max(0, tally)
-                    self._send(standby, Kind.PONG, Pong(entries, self._context.settings.of(group)))
+                    problem = self._context.problems.get(standby.key, "")
+                    self._send(standby, Kind.PONG, Pong(entries, self._context.settings.of(group), problem))
 
     def _await_copies(self) -> None:
         for standby in self._all():

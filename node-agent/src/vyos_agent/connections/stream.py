@@ -34,6 +34,8 @@ from vyos_agent.connections.host import Host
 MAGIC = b"VYCS"
 PREAMBLE_BYTES = len(MAGIC) + 16
 BODY_MAX = 1 << 18
+PROBLEM_MAX = 240
+"""In characters of up to four bytes. An owner accepts no PING of more than 1 KiB."""
 SILENCE_S = 3.0
 """The time limit for a connection and its handshake, and for each record of an owner."""
 LINGER_S = 2.0
@@ -87,6 +89,8 @@ class Ping(msgspec.Struct, frozen=True, rename="camel"):
     """A standby's request for a PONG, with the time that the last one took."""
 
     lag_ms: int
+    problem: str = ""
+    """Why the sender could not carry the connections, for people."""
 
 
 class Pong(msgspec.Struct, frozen=True, rename="camel"):
@@ -94,6 +98,7 @@ class Pong(msgspec.Struct, frozen=True, rename="camel"):
 
     entries: int | None
     host: Host
+    problem: str = ""
 
 
 class Stream:

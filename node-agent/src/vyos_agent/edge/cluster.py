@@ -247,7 +247,7 @@ class Cluster:
         reported = self.report()
         if reported is None:
             return None
-        return status.cluster(self.desired.config, reported, self.node.report(), self._connections.counts())
+        return status.cluster(self.desired.config, reported, self.node.report(), self._connections.states())
 
     def metrics(self) -> control_protocol.ClusterMetrics | None:
         """Return this cluster's part of the daemon's metrics, or None if it is not running."""

@@ -19,7 +19,7 @@ from vyos_agent.kube_sync.http_server import Answer, LoopActivity, Server, probe
 from vyos_agent.kube_sync.metrics import CONTENT_TYPE, MetricsPage
 from vyos_agent.kube_sync.settings import Settings
 from vyos_agent.kube_sync.state import SharedState, now_ms
-from vyos_agent.kube_sync.status import report_listener
+from vyos_agent.kube_sync.status import lease_renewal, report_listener
 from vyos_agent.kube_sync.status.status_publisher import Publisher
 from vyos_agent.kube_sync.witness import WitnessClient
 from vyos_api import names
@@ -42,6 +42,7 @@ class KubeSync:
 
     def __init__(self, settings: Settings, api: Api) -> None:
         self._settings = settings
+        self._api = api
         self.shared = SharedState()
         self._clusters = Clusters(api, settings.node, self.shared.changed)
         activity = LoopActivity()
@@ -69,10 +70,12 @@ class KubeSync:
     async def run(self, stop: asyncio.Event) -> None:
         """Run until `stop` is set and the daemon's last report is published, or until a loop fails."""
         async with asyncio.TaskGroup() as group:
+            renewal = lease_renewal.run(self.shared, self._api, self._settings.node, self._publisher.can_publish)
             tasks = [
                 group.create_task(self._listener.run(), name="report"),
                 group.create_task(self._configurer.run(), name="configure"),
                 group.create_task(self._publisher.run(), name="publish"),
+                group.create_task(renewal, name="renew"),
                 group.create_task(self._witness.run(), name="witness"),
                 group.create_task(self._informer.run(), name=WatchedKind.CONFIG_MAP.value),
             ]

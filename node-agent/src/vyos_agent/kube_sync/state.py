@@ -34,19 +34,19 @@ class Attempts:
         self._logger = logger
         self._problem = problem
         self._delays = retry_delays()
-        self._failing = False
+        self.failing = False
 
     def failed(self, error: Exception | None = None) -> int:
         """Record a failure and return the delay in milliseconds. Without `error`, nothing is logged."""
         if error is not None:
-            self._logger.log(logging.DEBUG if self._failing else logging.WARNING, "%s: %s", self._problem, error)
-            self._failing = True
+            self._logger.log(logging.DEBUG if self.failing else logging.WARNING, "%s: %s", self._problem, error)
+            self.failing = True
         return self._delays.failed()
 
     def worked(self) -> bool:
         """Record a success. Returns whether it ended an outage."""
         self._delays.worked()
-        ended, self._failing = self._failing, False
+        ended, self.failing = self.failing, False
         return ended
 
 

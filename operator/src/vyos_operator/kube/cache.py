@@ -8,6 +8,7 @@ from __future__ import annotations
 import dataclasses
 import datetime
 import ipaddress
+import time
 from collections.abc import Callable, Iterable, Mapping
 from typing import Any, NamedTuple
 
@@ -25,6 +26,7 @@ from vyos_operator.spec.node_addresses import UsedAddresses
 from vyos_operator.spec.render_cache import Rendering
 from vyos_operator.spec.service_checks import LocalServices
 from vyos_operator.status import agent_pods
+from vyos_operator.status.agent_leases import AgentLeases
 from vyos_operator.status.witness_changes import WitnessChanges
 
 SERVICES = "Services"
@@ -63,6 +65,8 @@ class _Known:
     planned: frozenset[AddressOnNode] = frozenset()
     owners: dict[str, _Ownership] = dataclasses.field(default_factory=dict)
     witness: WitnessChanges = dataclasses.field(default_factory=WitnessChanges)
+    contradicted_since_s: float | None = None
+    """By `time.monotonic`."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -71,6 +75,7 @@ class _Shared:
 
     addresses: Mapping[str, tuple[str, ...]]
     nodes: frozenset[str]
+    node_uids: Mapping[str, str]
     lost: frozenset[str]
     cordoned: frozenset[str]
     agents: Mapping[str, Absence | None]
@@ -91,6 +96,7 @@ class Store:
         self._external_ips: dict[str, tuple[str, ...]] = {}
         """Of each Service (NAMESPACE/NAME) that has any."""
         self._claims = Claims()
+        self._leases = AgentLeases()
         self._shared: _Shared | None = None
 
     def put(self, kind: ResourceKind, body: Body) -> None:
@@ -147,6 +153,21 @@ class Store:
         """Undo all reservations of `plan_to_hold`, because another operator may have changed the plans since."""
         for name in list(self._known):
             self.plan_to_hold(name, frozenset())
+            self.record_contradiction(name, contradicted=False)
+
+    def record_contradiction(self, name: str, *, contradicted: bool) -> None:
+        """Record `Plan.contradicted` of the latest plan for a cluster."""
+        known = self._known[name]
+        known.contradicted_since_s = (known.contradicted_since_s or time.monotonic()) if contradicted else None
+
+    def extend_leases(self) -> None:
+        """Give all agents time to renew their Lease, because this process may have missed renewals."""
+        self._leases.extend()
+
+    def expire_leases(self) -> None:
+        """Mark the clusters of each agent whose Lease has just expired."""
+        for node in self._leases.expire():
+            self._mark_reported(node)
 
     def world(self, name: str, now: datetime.datetime) -> World | None:
         """Return everything that affects a cluster; None if it does not exist."""
@@ -161,6 +182,7 @@ class Store:
         )
         reported = (ip for member in self._known[name].members for ip in shared.addresses.get(member, ()))
         holders = sorted({holder for ip in reported for holder in self._claims.holders.get(ip, ())})
+        since_s = self._known[name].contradicted_since_s
         return World(
             now=now,
             operator_namespace=settings.operator_namespace,
@@ -182,6 +204,9 @@ class Store:
                 config_map for holder in holders for config_map in self._belonging(resources.CONFIG_MAPS, holder)
             ),
             agents=shared.agents,
+            leases={node: state for node in _reporters(body) if (state := self._leases.state(node))},
+            node_uids=shared.node_uids,
+            contradicted_s=0.0 if since_s is None else time.monotonic() - since_s,
             witness=self._objects[resources.LEASES].get((settings.agent_namespace, names.witness_lease(name))),
             witness_changes=tuple(self._known[name].witness.latest.values()),
             former={group: found.former for group, found in self._known[name].owners.items() if found.former},
@@ -272,8 +297,7 @@ class Store:
             for cluster in related:
                 self._claim(cluster)
         elif kind is resources.LEASES:
-            if before is None or after is None or _set_by_operator(before) != _set_by_operator(after):
-                self._mark_all(known for known in self._known if names.witness_lease(known) == name)
+            self._lease_changed(name, before, after, related)
         elif kind is resources.PODS:
             for node in related:
                 self._agent_changed(node)
@@ -285,6 +309,18 @@ class Store:
                 self._mark_all(b["of"] for (at, _), b in self._objects[resources.SERVICES].items() if at == name)
         else:
             self._secret_changed(namespace, name)
+
+    def _lease_changed(self, name: str, before: Body | None, after: Body | None, nodes: Iterable[str]) -> None:
+        if before is None or after is None or _set_by_operator(before) != _set_by_operator(after):
+            self._mark_all(known for known in self._known if names.witness_lease(known) == name)
+        for node in nodes:
+            state = self._leases.state(node)
+            if after is not None and after["of"] == node:
+                self._leases.observe(node, after["renew_time"])
+            else:
+                self._leases.forget(node)
+            if self._leases.state(node) is not state:
+                self._mark_reported(node)
 
     def _config_changed(self, before: Body | None, after: Body | None) -> None:
         if before is None or after is None or before["groups"] != after["groups"]:
@@ -354,7 +390,8 @@ class Store:
             created = body["metadata"].get("creationTimestamp", "")
             claim = AddressRequest(name, created, known.requested, held | known.planned)
         elif held:  # deleted, but agents may hold its addresses until its ConfigMaps are gone
-            claim = AddressRequest(name, "", frozenset(), held)
+            children = sorted(child["metadata"]["name"] for child in self._belonging(resources.CONFIG_MAPS, name))
+            claim = AddressRequest(name, "", frozenset(), held, orphans=tuple(children))
         changed = address_conflicts.held_addresses(self._claims.of(name)) ^ address_conflicts.held_addresses(claim)
         self._mark_all(self._claims.replace(name, claim))
         for (_, node), facts in self._objects[resources.NODES].items() if changed else ():
@@ -367,6 +404,11 @@ class Store:
 
     def _mark_members(self, node: str) -> None:
         self._mark_all(name for name, known in self._known.items() if node in known.members)
+
+    def _mark_reported(self, node: str) -> None:
+        """Mark the clusters with a status entry of this node. A rejected spec may not name it."""
+        clusters = self._objects[resources.CLUSTERS].items()
+        self._mark_all(name for (_, name), body in clusters if node in _reporters(body))
 
     def _mark_sharing(self, before: Body | None, after: Body | None) -> None:
         """Mark the clusters that ask for an address that a Node has gained or lost, or that is in its pod network."""
@@ -387,6 +429,10 @@ class Store:
 def version(body: Body) -> Version:
     """Return the uid and resourceVersion of an object."""
     return body["metadata"].get("uid", ""), body["metadata"].get("resourceVersion", "")
+
+
+def _reporters(cluster: Body) -> list[str]:
+    return [entry["name"] for entry in (cluster.get("status") or {}).get("nodes") or ()]
 
 
 def _key(body: Body) -> tuple[str, str]:
@@ -427,7 +473,8 @@ def _trimmed(kind: ResourceKind, body: Body, settings: Settings) -> Body:
             "gateway": config is not None and external_ips.is_gateway(config),
         }
     if kind is resources.LEASES:
-        return {**resources.LEASES.type_meta, "metadata": meta}
+        renewal = {"of": manifests.node_of_lease(body), "renew_time": (body.get("spec") or {}).get("renewTime")}
+        return {**resources.LEASES.type_meta, "metadata": meta, **renewal}
     if kind is resources.SERVICES:
         few = {key: meta[key] for key in ("namespace", "name", "uid", "resourceVersion") if key in meta}
         service = load_balancer.of_body(body) if settings.services else None
@@ -452,6 +499,7 @@ def _shared(nodes: Mapping[tuple[str, str], Body], agents: Mapping[str, Absence 
             for (_, name), facts in nodes.items()
         },
         nodes=frozenset(name for _, name in nodes),
+        node_uids={name: version(facts)[0] for (_, name), facts in nodes.items()},
         lost=frozenset(name for (_, name), facts in nodes.items() if facts["lost"]),
         cordoned=frozenset(name for (_, name), facts in nodes.items() if facts["cordoned"]),
         agents=dict(agents),
@@ -481,7 +529,7 @@ def _owned(node: Body) -> set[str]:
 
 def _facts(node: Body) -> tuple[object, ...]:
     """Return the facts about a Node that clusters depend on."""
-    return node["lost"], node["cordoned"], node["addresses"], node["networks"]
+    return version(node)[0], node["lost"], node["cordoned"], node["addresses"], node["networks"]
 
 
 def _set_by_operator(lease: Body) -> tuple[object, ...]:

@@ -130,7 +130,7 @@ class KubeClient:
         refusals: list[ApiError] = []
         try:
             for body in plan.apply:
-                if body["kind"] == resources.LEASES.name:
+                if body["kind"] == resources.LEASES.name and manifests.node_of_lease(body) is None:
                     # This must succeed before ConfigMaps are written: the Lease says which configuration is the newest,
                     # so that a member with an outdated list of voters does not get the vote (docs/protocol.md
                     # [QUORUM-12]).

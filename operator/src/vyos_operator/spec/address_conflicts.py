@@ -54,6 +54,8 @@ class AddressRequest:
     """RFC 3339 in UTC and whole seconds, as written by the API server, so that it can be sorted as text."""
     requested: frozenset[AddressOnNode]
     held: frozenset[AddressOnNode]
+    orphans: tuple[str, ...] = ()
+    """If the cluster was deleted, the names of its remaining ConfigMaps."""
 
     def rank(self, rival: AddressOnNode) -> tuple[bool, str, str]:
         """Return the sort key against another cluster's claim: a holder comes first, then the older, then by name."""

@@ -109,11 +109,15 @@ def addresses_free(world: World, rendering: Rendering, cluster: VyosCluster) -> 
     for (i, kind, j), item in cluster.spec.kernel_objects():
         if any((member, item.text) in lost for member in cluster.spec.groups[i].members):
             fields[item.text], hints[item.text] = f"spec.groups[{i}].{kind}[{j}]", item.CURE
-    parts = [
-        f"{fields[address]}: {address} on {wording.names(nodes)} is {'held' if held else 'claimed'} by the "
-        f"{'' if held else 'older '}VyosCluster {winner}: {hints[address]}."
-        for (address, winner, held), nodes in by_winner.items()
-    ]
+    orphans = {claim.cluster: claim.orphans for claim in world.other_claims}
+    parts = []
+    for (address, winner, held), nodes in by_winner.items():
+        rival, hint = "held by the" if held else "claimed by the older", hints[address]
+        if orphans[winner]:
+            delete = f"kubectl --namespace {world.agent_namespace} delete configmap {' '.join(orphans[winner])}"
+            rival = "held by the ConfigMaps of the deleted"
+            hint = f"run `{delete}`, or name this cluster {winner} to adopt them"
+        parts.append(f"{fields[address]}: {address} on {wording.names(nodes)} is {rival} VyosCluster {winner}: {hint}.")
     return Finding(AcceptedReason.ADDRESS_CONFLICT, wording.sentences(parts))
 
 

@@ -26,6 +26,11 @@ NO_NODE = Absence("is not a Node of this Kubernetes cluster", "correct its name,
 SILENT_NODE = Absence(
     "has a kubelet that does not report", "check the Node and its connection to the API server", dead=False
 )
+EXPIRED_LEASE = Absence(
+    "has an agent that has stopped reporting",
+    "see the log of its kube-sync container, which needs the rules of kube-proxy unless agents.apiServer is set",
+    dead=False,
+)
 NO_POD = Absence(
     "has no agent pod",
     "check the nodeSelector and tolerations of the agents' DaemonSet, or name another Node",

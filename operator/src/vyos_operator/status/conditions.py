@@ -16,6 +16,7 @@ from vyos_api.models.status import Condition, Status
 from vyos_api.models.v1alpha1 import Spec
 from vyos_api.node_config import Group, NodeConfig
 from vyos_api.states_and_reasons import (
+    OWNING,
     AcceptedReason,
     AvailableReason,
     ConditionReason,
@@ -82,7 +83,9 @@ def fields(
     }
     if running is not None and health is not None:
         found["members"] = f"{len(health.ready)}/{len(health.members)}"
-        owned = owners(running, status)
+        if health.unknown:
+            found["unknownMembers"] = list(health.unknown)
+        owned = owners(running, health, status)
         if owned:
             found["owners"] = owned
     return found
@@ -91,15 +94,26 @@ def fields(
 def same(fields_: Mapping[str, Any], raw: Mapping[str, Any]) -> bool:
     """Return whether the status on the API server (`raw`) already has these fields."""
     conditions = {c.get("type"): c for c in raw.get("conditions") or () if c.get("type") in list(ConditionType)}
-    return all(raw.get(key) == fields_.get(key) for key in ("observedGeneration", "members", "owners")) and (
+    keys = ("observedGeneration", "members", "unknownMembers", "owners")
+    return all(raw.get(key) == fields_.get(key) for key in keys) and (
         conditions == {c["type"]: c for c in fields_["conditions"]}
     )
 
 
-def owners(running: NodeConfig, status: Status) -> str:
+def owners(running: NodeConfig, health: Health, status: Status) -> str:
     """Return group=owner pairs for `kubectl get`."""
     records = {g.name: g.owner for g in status.groups}
-    text = ",".join(f"{g.name}={records[g.name]}" for g in running.groups if g.name in records)
+
+    def owner(group: Group) -> str:
+        if health.no_agents or health.possible_owners(group):
+            return "<unknown>"
+        if group.name not in health.ownerless or records[group.name] in health.silent:
+            return records[group.name]
+        return next(
+            (n.name for n in status.nodes if n.name in health.living and n.state(group.name) in OWNING), "<none>"
+        )
+
+    text = ",".join(f"{g.name}={owner(g)}" for g in running.groups if g.name in records)
     return text if len(text) <= limits.OWNERS_TEXT else text[: limits.OWNERS_TEXT - 3] + "..."
 
 
@@ -169,7 +183,7 @@ def available(running: NodeConfig | None, health: Health | None, spec: Spec | No
     kind, reasons = ConditionType.AVAILABLE, AvailableReason
     if running is None or health is None:
         return Result(kind, "False", reasons.PENDING, NOTHING_RUNS)
-    if len(health.gone) == len(health.members):
+    if health.no_agents:
         message = f"{wording.sentences(health.gone.values())} No agent is left to report who owns the groups."
         return Result(kind, "Unknown", reasons.NO_AGENTS, message)
     if len(health.silent) == len(health.members):
@@ -178,6 +192,9 @@ def available(running: NodeConfig | None, health: Health | None, spec: Spec | No
         )
     if health.split:
         return Result(kind, "False", reasons.SPLIT_BRAIN, _split(health))
+    if mute := [health.gone[member] for group in running.groups for member in health.possible_owners(group)]:
+        message = f"{wording.sentences(mute)} Until then, the owner is unknown."
+        return Result(kind, "Unknown", reasons.NOT_REPORTING, message)
     ownerless = [group for group in running.groups if group.name in health.ownerless]
 
     def reported_by_all(kind: DeviationKind) -> dict[str, list[Reported]]:
@@ -236,6 +253,8 @@ def verified(running: NodeConfig | None, health: Health | None, spec: Spec | Non
 def failover_ready(running: NodeConfig, health: Health, status: Status, spec: Spec | None) -> Result:
     """Return the condition FailoverReady: whether each standby could carry the connections of its groups."""
     kind, found = ConditionType.FAILOVER_READY, failover.problems(running, health, status, spec)
+    if health.mute or health.no_agents:
+        return Result(kind, "Unknown", FailoverReason.NOT_REPORTING, wording.sentences(health.gone.values()))
     if found:
         return Result(kind, "False", found[0][0], wording.sentences(sentence for _, sentence in found))
     return Result(kind, "True", FailoverReason.READY, "Every standby has the connections, and could carry them.")

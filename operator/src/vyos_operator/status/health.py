@@ -11,7 +11,7 @@ from collections.abc import Collection, Mapping
 
 from vyos_api.member_liveness import deaths, is_away, living, misses
 from vyos_api.models.status import GroupStatus, NodeStatus, Status
-from vyos_api.node_config import NodeConfig
+from vyos_api.node_config import Group, NodeConfig
 from vyos_api.states_and_reasons import OWNING, DeviationKind, State
 from vyos_operator.observed import Absence
 from vyos_operator.status import agent_pods
@@ -38,6 +38,10 @@ class Health:
     members: tuple[str, ...]
     gone: Mapping[str, str]
     """Members whose last report is ignored, each with the reason (see `agent_pods.gone`)."""
+    unknown: tuple[str, ...]
+    """Members whose status entry is ignored, because their agent does not run or its Lease has expired."""
+    mute: tuple[str, ...]
+    """Those of `gone` that may own groups without reporting it: no living member misses their heartbeats."""
     living: frozenset[str]
     """Members that have reported, are not `gone`, and that no living member reports as dead."""
     stale: Mapping[str, str]
@@ -59,18 +63,39 @@ class Health:
     deviations: tuple[Reported, ...]
     """Deviations that living members report, except the deaths in `dead`."""
 
+    @property
+    def no_agents(self) -> bool:
+        """Whether no member has an agent that can report."""
+        return len(self.gone) == len(self.members)
 
-def assess(config: NodeConfig, status: Status, absent: Mapping[str, Absence], moved: Collection[str] = ()) -> Health:
+    def possible_owners(self, group: Group) -> list[str]:
+        """Return the `mute` members of a group that no living member reports to own."""
+        return [member for member in group.members if member in self.mute and group.name in self.ownerless]
+
+
+def assess(
+    config: NodeConfig,
+    status: Status,
+    absent: Mapping[str, Absence],
+    moved: Collection[str] = (),
+    expired: Collection[str] = (),
+) -> Health:
     """Assess the members and groups of `config`; status entries of others are ignored.
 
     `absent`: members whose agent does not run, or cannot report, according to Kubernetes.
 
     `moved`: groups that have just moved, so that the entries of the members may be older than the owner's claim.
+
+    `expired`: members whose agent has stopped renewing its Lease.
     """
     entries = {n.name: n for n in status.nodes if n.name in config.members and n.groups is not None}
+    absent = {**{member: agent_pods.EXPIRED_LEASE for member in entries if member in expired}, **absent}
     gone = agent_pods.gone(config.members, absent)
-    reporters = {name: entry for name, entry in entries.items() if name not in gone}
+    reporters = {name: entry for name, entry in entries.items() if name not in gone and name not in expired}
     alive = living(reporters, deaths(reporters, absent), config.dead_ms)
+    unknown = tuple(sorted(entries.keys() - reporters.keys()))
+    mute = tuple(m for m in unknown if not absent[m].dead and not any(misses(entries[r], m) for r in alive))
+    gone |= {member: absent[member].sentence(member) for member in mute}
     dead = frozenset(entries) - alive
     records = {g.name: g for g in status.groups}
     split: dict[str, tuple[str, ...]] = {}
@@ -91,13 +116,16 @@ def assess(config: NodeConfig, status: Status, absent: Mapping[str, Absence], mo
         if why:
             ownerless[group.name] = why
         elif record is not None:
-            seen = {m: entries[m].owner(group.name) for m in group.members if m in alive}
+            settled = (m for m in group.members if m in alive and entries[m].state(group.name) != State.LISTENING)
+            seen = {m: entries[m].owner(group.name) for m in settled}
             disagreements += [
                 Disagreement(group.name, m, s, record.owner) for m, s in seen.items() if s != record.owner
             ]
     return Health(
         members=config.members,
         gone=gone,
+        unknown=unknown,
+        mute=mute,
         living=alive,
         stale={member: absence.sentence(member) for member, absence in absent.items() if member in alive},
         dead={m: tuple(sorted(r for r in alive if misses(entries[r], m))) for m in sorted(dead)},

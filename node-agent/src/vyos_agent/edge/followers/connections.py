@@ -16,7 +16,7 @@ from vyos_agent.edge.followers.follower import Change, Follower, Member, Notice,
 from vyos_agent.edge.host.sync_process import SyncProcess
 from vyos_agent.edge.kernel.link_monitor import Links
 from vyos_agent.edge.process.clock import now
-from vyos_api.control_protocol import ConnectionCounts, Deviation
+from vyos_api.control_protocol import Deviation
 from vyos_api.node_config import Group, subnets
 from vyos_api.runtime.log_format import About
 from vyos_api.states_and_reasons import (
@@ -81,9 +81,9 @@ class ConnectionFollower(Follower):
     def deviations(self) -> list[Deviation]:
         return self._deviations
 
-    def counts(self) -> dict[str, ConnectionCounts]:
-        """Return the numbers of each group that has connection sync."""
-        return {name: state.counts if (state := self._state(name)) else ConnectionCounts() for name in self._owners}
+    def states(self) -> dict[str, GroupState]:
+        """Return the latest report on each group that has connection sync."""
+        return {name: self._state(name) or GroupState((self._id, name), owner) for name, owner in self._owners.items()}
 
     async def close(self, *, keep: bool) -> None:
         if self._limit is not None:

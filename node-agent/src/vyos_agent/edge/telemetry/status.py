@@ -16,13 +16,14 @@ from vyos_agent.edge.telemetry.report import interfaces
 from vyos_api import control_protocol as protocol
 from vyos_api.node_config import OBJECTS_CHECK, Group, NodeConfig, object_texts
 from vyos_api.states_and_reasons import DeviationKind, Force
+from vyos_api.sync_protocol import GroupState
 
 
 def cluster(
     config: NodeConfig,
     reported: protocol.ClusterReport,
     report: NodeReport,
-    connections: Mapping[str, protocol.ConnectionCounts],
+    connections: Mapping[str, GroupState],
 ) -> protocol.ClusterStatus:
     """Return the status of one cluster from its report, `reported`, and the core's report."""
     written, known = {group.name: group for group in config.groups}, {group.name: group for group in report.groups}
@@ -50,7 +51,7 @@ def _group(
     group: GroupReport,
     report: NodeReport,
     deviations: Sequence[protocol.Deviation],
-    connections: protocol.ConnectionCounts | None,
+    connections: GroupState | None,
 ) -> protocol.GroupStatus:
     problems = {d.name: d.message for d in deviations if (d.kind, d.group) == (DeviationKind.CHECK, group.name)}
     refused = (d for d in deviations if (d.kind, d.group) == (DeviationKind.ROUTING, group.name))
@@ -71,7 +72,8 @@ def _group(
         handover=group.handover,
         candidates=group.candidates,
         objects=object_texts(written.addresses, written.objects),
-        connections=connections,
+        connections=connections.counts if connections else None,
+        peer_problems={name: text for name, text in connections.peer_problems.items() if text} if connections else {},
     )
 
 
@@ -86,7 +88,8 @@ def lacking_copies(found: protocol.ClusterStatus, me: str, command: Force, name:
         target = next(targets, None)
         if target is not None and target.in_sync is False:
             mine = (d for d in found.deviations if d.kind == DeviationKind.CONNECTIONS and d.group in ("", group.name))
-            why = next((d.message for d in mine if target.name == me), "its status gives the reason")
+            theirs = group.peer_problems.get(target.name, "its status gives the reason")
+            why = next((d.message for d in mine if target.name == me), theirs)
             yield f"{target.name} could not carry the connections of group {group.name} ({why})"
 
 

@@ -27,13 +27,14 @@ from lightkube.resources import coordination_v1
 from lightkube.resources.core_v1 import ConfigMap
 from lightkube.types import PatchType
 
-from vyos_api import names
+from vyos_api import limits, names
 
 CONNECT_S = 2.0
 READ_S = 5.0
 """Read timeout. An apply to a cluster of 64 nodes and 32 groups took up to 0.6 s on a busy machine."""
 WATCH_S = 1.0
 """Least time between the starts of two watches of one kind. A server may end each watch immediately."""
+MICRO_TIME = "%Y-%m-%dT%H:%M:%S.%fZ"
 CONFLICT = 409
 """HTTP status: the object has changed since it was read."""
 _SOCKET_OPTIONS = (
@@ -145,16 +146,26 @@ class Api:
         authority = config.cluster.certificate_auth
         self._authority = str(config.abs_file(authority)) if authority else None
         self._tls = verify_cluster(config.cluster, config.user, config.abs_file, trust_env=False)
-        self._client = lightkube.AsyncClient(
-            config,
-            namespace=namespace,
-            timeout=httpx2.Timeout(READ_S, connect=CONNECT_S),
-            trust_env=False,
-            transport=_Transport(verify=self._tls, trust_env=False, socket_options=_SOCKET_OPTIONS),
-        )
+
+        def client(idle_s: float) -> lightkube.AsyncClient:
+            pool = httpx2.Limits(max_connections=100, max_keepalive_connections=20, keepalive_expiry=idle_s)
+            return lightkube.AsyncClient(
+                config,
+                namespace=namespace,
+                timeout=httpx2.Timeout(READ_S, connect=CONNECT_S),
+                trust_env=False,
+                transport=_Transport(verify=self._tls, trust_env=False, socket_options=_SOCKET_OPTIONS, limits=pool),
+            )
+
+        # Renewals keep their connection, which saves a TLS handshake each. Other requests follow a fault, which may
+        # have broken an idle connection.
+        self._client, self._renewals = client(idle_s=5), client(idle_s=limits.AGENT_LEASE_S)
         self._watched: dict[WatchedKind, tuple[Any, Any]] = {
             WatchedKind.CONFIG_MAP: (ConfigMap, {names.LABEL_NODE: names.short(node)}),
-            WatchedKind.LEASE: (coordination_v1.Lease, {names.LABEL_CLUSTER: operators.exists()}),
+            WatchedKind.LEASE: (
+                coordination_v1.Lease,
+                {names.LABEL_CLUSTER: operators.exists(), names.LABEL_NODE: operators.not_exists()},
+            ),
         }
         """The resource and the label selector of each kind."""
 
@@ -210,7 +221,7 @@ class Api:
         now = datetime.datetime.now(datetime.UTC)
         if lease.renewed is not None:  # a clock that was set back must not make a renewal look like the one before
             now = max(now, lease.renewed + datetime.timedelta(microseconds=1))
-        renewed = now.strftime("%Y-%m-%dT%H:%M:%S.%fZ")
+        renewed = now.strftime(MICRO_TIME)
         spec = {"holderIdentity": holder, "leaseDurationSeconds": duration_ms // 1000, "renewTime": renewed}
         if holder and lease.holder != holder:
             spec |= {"acquireTime": renewed, "leaseTransitions": lease.transitions + 1}
@@ -222,9 +233,23 @@ class Api:
             self.counts.writes += 1
             return _lease(found)
 
+    async def renew_agent_lease(self, node: str) -> None:
+        """Renew the Lease of a node's agent. The status is 404 if the operator has not created it."""
+        now = datetime.datetime.now(datetime.UTC).strftime(MICRO_TIME)
+        spec = {"holderIdentity": node, "leaseDurationSeconds": limits.AGENT_LEASE_S, "renewTime": now}
+        with self._problems():
+            await self._renewals.patch(
+                coordination_v1.Lease,
+                names.agent_lease(node),
+                {"spec": spec},
+                patch_type=PatchType.MERGE,
+                field_manager=names.node_manager(node),
+            )
+
     async def close(self) -> None:
         """Close all connections."""
         await self._client.close()
+        await self._renewals.close()
 
     @contextlib.contextmanager
     def _problems(self) -> Iterator[None]:

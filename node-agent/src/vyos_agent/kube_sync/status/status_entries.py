@@ -168,6 +168,7 @@ def _node_entry(node: str, public_key: str, whole: Report, cluster: ClusterRepor
         return StatusEntry(names.node_manager(node), "nodes", value)
     weak = (each for each in weaknesses(whole) if each.name in ("", cluster.cluster))
     value |= {
+        "renewsLease": True,
         "groups": _memberships(cluster.groups),
         "peers": cluster.peers.text,
         "monitors": cluster.monitors.text,

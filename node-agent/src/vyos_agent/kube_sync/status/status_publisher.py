@@ -83,6 +83,11 @@ class Publisher:
         self._done = -1
         self._progress = Signal()
 
+    def can_publish(self) -> bool:
+        """Return whether the API server answers, and accepts this node's own entries."""
+        own = names.node_manager(self._node)
+        return not self._attempts.failing and all(manager != own for _, manager in self._refused)
+
     async def caught_up(self, version: int) -> None:
         """Return when the status includes everything known at `version`."""
         while self._done < version:
@@ -140,6 +145,7 @@ class Publisher:
             entries = status_entries.entries(self._node, self._public_key, current, cluster, view)
             different = [entry for entry in entries if self._differs(name, entry, view)]
             if not different:
+                self._refused.pop((name, names.node_manager(self._node)), None)
                 return self._review_ms
         soonest_ms = self._review_ms
         for entry in different:

@@ -1,0 +1,35 @@
+"""Renew this node's Lease as long as its status entries are up to date (docs/decisions/0020-agent-leases.md)."""
+
+from __future__ import annotations
+
+import asyncio
+import http
+import logging
+from collections.abc import Callable
+
+from vyos_agent.kube_sync.api.kube_client import Api, ApiProblem
+from vyos_agent.kube_sync.state import Attempts, SharedState
+from vyos_api import limits
+
+logger = logging.getLogger(__name__)
+
+RENEW_S = limits.AGENT_LEASE_S / 4
+RETRY_S = 2
+
+
+async def run(shared: SharedState, api: Api, node: str, can_publish: Callable[[], bool]) -> None:
+    """Renew until cancelled. A node that is a member of no cluster sends no request."""
+    attempts = Attempts(logger, "cannot renew the Lease, so this member will be reported as unknown")
+    while True:
+        if not (shared.configs and shared.connected and can_publish()):
+            await shared.changed.wait(shared.changed.version, RETRY_S * 1000)
+            continue
+        wait_s = RENEW_S
+        try:
+            await api.renew_agent_lease(node)
+            attempts.worked()
+        except ApiProblem as problem:
+            if problem.status != http.HTTPStatus.NOT_FOUND:  # the operator creates it after the first report
+                attempts.failed(problem)
+                wait_s = RETRY_S
+        await asyncio.sleep(wait_s)
