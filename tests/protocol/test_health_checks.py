@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import dataclasses
 from typing import Any
 
+import msgspec
 import pytest
 
 from protocol.lab import D, K, Lab, ScriptedPeer, config, group, owner, owning
@@ -151,3 +153,21 @@ def test_service_moves_a_group_only_to_a_member_that_is_as_healthy(checks: int, 
         lab.run(K // 2)
         asked |= lab.state() is State.ASKING
     assert asked is moves
+
+
+@pytest.mark.rule("FAVOR-1")
+@pytest.mark.parametrize(("favored", "monitors", "moves"), [("b", 2, True), ("b", 1, False), ("ab", 2, False)])
+def test_group_moves_to_a_favored_member_that_is_as_healthy(favored: str, monitors: int, moves: bool) -> None:
+    base = checked(WEB, DNS)
+    groups = (msgspec.structs.replace(base.groups[0], favored=tuple(favored)),)
+    lab, (peer,) = owning(config_=dataclasses.replace(base, groups=groups))
+    report(lab, web=True, dns=True).feed(Monitored(dict.fromkeys(ADDRESSES, True)))
+    assert (lab.entry().favored, lab.entry().list_hash) == ("a" in favored, LIST)
+    peer.set_state(State.STANDBY, checks=2, monitors=monitors, list_hash=LIST, favored=True).send_frame()
+    asked_ms = []
+    for elapsed_ms in range(100, 7_000, 100):
+        lab.run(100)
+        if lab.state() is State.ASKING:
+            asked_ms.append(elapsed_ms)
+    assert bool(asked_ms) is moves
+    assert all(elapsed_ms >= 5_000 for elapsed_ms in asked_ms)

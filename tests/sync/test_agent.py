@@ -23,7 +23,7 @@ from vyos_agent.kube_sync.api.kube_client import Api, ApiProblem
 from vyos_agent.kube_sync.app import KubeSync
 from vyos_agent.kube_sync.settings import Settings
 from vyos_agent.kube_sync.state import now_ms
-from vyos_agent.kube_sync.status import status_publisher
+from vyos_agent.kube_sync.status import lease_renewal, status_publisher
 
 NODE_MANAGER = "vyos-cluster-node-node1"
 GROUP_MANAGER = "vyos-cluster-group-g1"
@@ -455,3 +455,20 @@ async def test_last_report_of_a_stopping_daemon_is_written(api: FakeApi, daemon:
     async with asyncio.timeout(30):
         await task
     assert api.entries(NODE_MANAGER)[-1]["groups"] == [{"name": "g1", "state": "Yielding"}]
+
+
+async def test_lease_is_not_renewed_while_the_entry_is_refused(
+    api: FakeApi, daemon: Daemon, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(lease_renewal, "RENEW_S", 0.01)
+    api.add(config())
+    async with daemon.life(), running(api, daemon):
+        await until(lambda: api.renewals and daemon.requests)
+        api.refuse[NODE_MANAGER] = ApiProblem("denied", 403)
+        await daemon.own("edge", "g1", 1)
+        await until(lambda: api.entries(GROUP_MANAGER))
+        before = api.renewals
+        await asyncio.sleep(PAUSE_S)
+        assert api.renewals == before
+        api.refuse.clear()
+        await until(lambda: api.renewals > before)

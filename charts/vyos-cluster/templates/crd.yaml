@@ -35,10 +35,19 @@ spec:
       type: string
       jsonPath: '.status.conditions[?(@.type=="Available")].status'
       description: every group has exactly one owner, seen by every living member
+    - name: Failover-Ready
+      type: string
+      jsonPath: '.status.conditions[?(@.type=="FailoverReady")].status'
+      description: each standby could take over
     - name: Members
       type: string
       jsonPath: '.status.members'
       description: ready/all
+    - name: Reason
+      type: string
+      jsonPath: '.status.conditions[?(@.type=="FailoverReady")].reason'
+      priority: 1
+      description: the reason of FailoverReady
     - name: Keepalive
       type: string
       jsonPath: '.spec.keepaliveInterval'
@@ -1005,7 +1014,7 @@ spec:
                 minimum: 0
                 type: integer
               owners:
-                description: The owner of each group as GROUP=OWNER, for kubectl get. Long lists are shortened.
+                description: The owner of each group as GROUP=OWNER, for kubectl get. OWNER may be <none> or <unknown>. Long lists are shortened.
                 maxLength: 256
                 type: string
               members:
@@ -1013,6 +1022,14 @@ spec:
                 maxLength: 16
                 pattern: '^[0-9]{1,4}/[0-9]{1,4}$'
                 type: string
+              unknownMembers:
+                description: The members whose agent does not run or cannot report. Ignore what they have written to nodes and groups.
+                items:
+                  maxLength: 253
+                  type: string
+                maxItems: 64
+                type: array
+                x-kubernetes-list-type: atomic
               conditions:
                 description: The conditions Accepted, Programmed, Available, Verified and Degraded, and with connectionSync FailoverReady. Reconciling and Stalled exist only while they are True.
                 items:
@@ -1151,6 +1168,9 @@ spec:
                       description: The X25519 key with which the operator encrypts the heartbeat keys for this member. The agent creates a new one at each start.
                       maxLength: 44
                       type: string
+                    renewsLease:
+                      description: Whether the agent renews a Lease while this entry is up to date. Agents of 0.1 do not.
+                      type: boolean
                     sendKey:
                       description: The number of the heartbeat key with which the member sends.
                       format: int64
@@ -1184,6 +1204,9 @@ spec:
                             type: string
                           inSync:
                             description: Whether this standby has a complete copy of the owner's connections. Absent without connectionSync.
+                            type: boolean
+                          favored:
+                            description: Whether the member is preferred for the group's Services, because its Node is Ready and another one is not.
                             type: boolean
                         required:
                         - name

@@ -106,6 +106,8 @@ class GroupReport(Message, frozen=True):
     """Whether this member has the owner's connections; None without connection sync, and unless it is a standby."""
     connections_lost: bool = False
     """Whether this member owns the group, and took it although it was not in sync."""
+    favored: bool = False
+    """Whether the member is preferred for the group's Services, because its Node is Ready and another one is not."""
 
 
 class KeyNumbers(Message, frozen=True):
@@ -301,6 +303,8 @@ class CandidateReport(Message, frozen=True):
     """Whether it has the group's connections; None without connection sync."""
     unserved: int = 0
     """How many of its failed checks are those of Kubernetes Services. They count less than monitors."""
+    favored: bool = False
+    """Whether the member is preferred for the group's Services, because its Node is Ready and another one is not."""
 
 
 class HandoverReport(Message, frozen=True):

@@ -322,6 +322,8 @@ class Group(msgspec.Struct, frozen=True, rename="camel"):
     objects: Annotated[tuple[KernelObject, ...], Meta(max_length=limits.ROUTES + 2 * limits.RULES)] = ()
     """In the order in which they are added."""
     connection_sync: ConnectionSync | None = None
+    favored: tuple[str, ...] = ()
+    """The members whose Node is Ready, if the group has Kubernetes Services and another member's Node is not."""
 
     def __post_init__(self) -> None:
         if len(set(self.members)) != len(self.members):

@@ -155,6 +155,8 @@ def _move(world: World, group: GroupStatus, known: Status) -> str:
     reported = (d for entry in known.nodes if entry.name == other for d in entry.deviations or ())
     refused = next((d.name for d in reported if (d.kind, d.group) == (DeviationKind.ROUTING, group.name)), None)
     failure = f"{who} cannot add the {refused}" if refused else f"a health check failed on {who}"
+    if other and not refused and other not in world.favored.get(group.name, (other,)):
+        failure = f"the Node {other} is not Ready"
     causes = {
         # If it owned the group before another member was recorded, the reason of its claim stays ([EPOCH-5]).
         Reason.FIRST_CLAIM: f"{owner} owned {name} before {other} was recorded as its owner, and keeps it"

@@ -86,6 +86,8 @@ class World:
     used_addresses: UsedAddresses = dataclasses.field(default_factory=UsedAddresses)
     """Addresses of Nodes, pods and the API server."""
     local_services: LocalServices = dataclasses.field(default_factory=dict)
+    favored: Mapping[str, tuple[str, ...]] = dataclasses.field(default_factory=dict)
+    """`Group.favored` by the name of the group."""
     foreign_external_ips: Mapping[str, str] = dataclasses.field(default_factory=dict)
     """For a gateway, the Services (NAMESPACE/NAME) that can intercept its traffic, each with one such address."""
     rendering: Rendering | None = dataclasses.field(default=None, repr=False, compare=False)

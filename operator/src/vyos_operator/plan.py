@@ -99,7 +99,7 @@ def _expired(world: World, known: Status) -> set[str]:
     return {
         member
         for member, state in states.items()
-        if state is LeaseState.EXPIRED or (state is not LeaseState.RENEWED and member in (known.unknown_members or ()))
+        if state is LeaseState.EXPIRED or (state is LeaseState.UNDECIDED and member in (known.unknown_members or ()))
     }
 
 

@@ -106,6 +106,7 @@ def test_standby_says_what_it_lacks(tmp_path: Path) -> None:
         routers.start(r1)
         wait(lambda: "allow TCP port 694" in problems(r1).get("NotInSync", ""), "the reason")
         assert (r1.state(), r1.cluster()["catchingUp"]) == ("Standby", True), "the failback and the rollout wait"
+        wait(lambda: "allow TCP port 694" in str(r2.ask("status")), "the owner to know the cause")
         r2.exec("nft", "flush chain inet gateway input")
         wait(lambda: r1.state() == "Owner" and not r1.cluster()["catchingUp"], "the failback")
         r2.exec("sysctl", "-qw", "net.ipv4.ip_forward=0")
@@ -113,6 +114,7 @@ def test_standby_says_what_it_lacks(tmp_path: Path) -> None:
         wait(lambda: problems(r2).keys() == {"NotForwarding", "NoNAT"}, "both reasons", 15)
         # Another standby must be preferred, and force must fail. The flag ends at the owner's next frame ([SYNC-1]).
         wait(lambda: r2.cluster()["groups"][0]["inSync"] is False, "the end of the flag", 5)
+        wait(lambda: "net.ipv4.ip_forward" in str(r1.ask("status")), "the owner to know the cause")
 
 
 def test_nat_of_kubernetes_does_not_replace_that_of_the_gateway(tmp_path: Path) -> None:

@@ -2,8 +2,8 @@
 
 The daemon ranks the members with the same order for takeovers, failbacks, checks and monitors: candidates first, then
 those that pass more of the same health checks, then those that reach more of the same monitors, then those with the
-pods of more Services, then those that are in sync, then by preference. This module only explains that order. A view
-without a `node` is from the status of the resource, which has fewer details.
+pods of more Services, then those on a Ready Node, then those that are in sync, then by preference. This module only
+explains that order. A view without a `node` is from the status of the resource, which has fewer details.
 """
 
 from __future__ import annotations
@@ -209,6 +209,8 @@ def _stays(group: GroupView, owner: str) -> Iterator[str]:
         yield f"{best.name} reaches more monitors than {owner}: a move follows when that lasts."
     elif best.unserved < found.unserved:
         yield f"{best.name} has pods of more Services than {owner}: a move follows when that lasts."
+    elif best.favored and not found.favored:
+        yield f"The Node {owner} is not Ready, and the group has Services: a move follows when that lasts."
     elif group.failback_ms is None:
         yield f"{best.name} comes first, but autoFailback is off: it stays until somebody moves it."
     else:
@@ -236,6 +238,8 @@ def _disadvantage(group: GroupView, before: Member, after: Member) -> str:
         return f"it reaches fewer monitors ({after.monitors} of {len(group.monitors)}, not {before.monitors})"
     if before.unserved < after.unserved:
         return "it has ready pods of fewer Services"
+    if before.favored and not after.favored:
+        return "its Node is not Ready, and the group has Services"
     if before.in_sync and after.in_sync is False:
         return "it does not have the connections"
     if group.node is not None:  # in the status, a count is also unknown while a result is undecided

@@ -90,6 +90,7 @@ def _member(node: str, cluster: ClusterStatus, group: GroupStatus, found: Candid
         links=peer.links if peer else (),
         in_sync=found.in_sync,
         unserved=found.unserved,
+        favored=found.favored,
         problems=problems(group.name, cluster.deviations) if found.name == node else (of_peer,) if of_peer else (),
     )
 

@@ -256,6 +256,7 @@ class ReportedGroup:
             candidate=not hindrances,
             unserved=sum(check.startswith(service_checks.PREFIX) for check in failed),
             hindrances=(*inactive, *hindrances, *(f"it has only {text}" for text in votes)),
+            favored=bool(state) and any(g.favored for g in self.entries[name].groups or () if g.name == self.spec.name),
             problems=problems(self.spec.name, _deviations(self.entries.get(name))) if state else (),
             in_sync=None
             if state is None or not self.spec.connection_sync
@@ -297,7 +298,7 @@ def abnormal_conditions(cluster: VyosCluster) -> list[Condition]:
 def _ranking(members: Sequence[Member]) -> tuple[Member, ...]:
     """Sort members as the daemon does. A count is compared only if it is known for all candidates."""
     candidates = [m for m in members if m.eligible]
-    candidates.sort(key=lambda m: (m.unserved, m.in_sync is False))
+    candidates.sort(key=lambda m: (m.unserved, not m.favored, m.in_sync is False))
     if all(m.monitors is not None for m in candidates):
         candidates.sort(key=lambda m: -(m.monitors or 0))
     if all(m.checks is not None for m in candidates):

@@ -62,6 +62,8 @@ class Member:
     """Whether it has the group's connections; None if that is unknown, or without connection sync."""
     unserved: int = 0
     """How many of its failed checks are those of Kubernetes Services. They count less than monitors."""
+    favored: bool = False
+    """Whether the member is preferred for the group's Services, because its Node is Ready and another one is not."""
     problems: tuple[str, ...] = ()
     """What it reports about this group or the whole cluster, as far as that is known."""
 

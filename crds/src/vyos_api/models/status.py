@@ -111,6 +111,8 @@ class MemberGroup(LenientModel):
     """The owner of the group as seen by this member. Absent if there is none."""
     in_sync: bool | None = None
     """Whether this standby has a complete copy of the owner's connections. Absent without connectionSync."""
+    favored: bool = False
+    """Whether the member is preferred for the group's Services, because its Node is Ready and another one is not."""
 
 
 class Deviation(LenientModel):

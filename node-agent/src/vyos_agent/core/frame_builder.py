@@ -73,6 +73,7 @@ def entry(machine: GroupMachine, snap: GroupSnapshot) -> wire.GroupEntry:
         occupied=snap.occupied,
         in_sync=snap.mine.in_sync or (machine.state in OWNING and machine.group.connection_sync is not None),
         checks=snap.mine.checks,
+        favored=snap.mine.favored,
         unserved=snap.mine.unserved,
         monitors=snap.mine.monitors,
         list_hash=snap.mine.list_hash,

@@ -48,6 +48,7 @@ class GroupReport:
     in_sync: bool | None = None
     """Whether this standby has the owner's connections; None: it is no standby, or there is no connection sync."""
     connections_lost: bool = False
+    favored: bool = False
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -111,6 +112,7 @@ def _group(machine: GroupMachine, snap: GroupSnapshot, held: frozenset[Address])
         withheld=machine.withheld,
         in_sync=machine.copy.in_sync if syncs and machine.state not in OWNING else None,
         connections_lost=syncs and machine.state in OWNING and machine.copy.missed,
+        favored=snap.mine.favored,
     )
 
 
@@ -169,7 +171,18 @@ def _row(
         return CandidateReport(name, state, candidate.rank, able, ready, None, None, in_sync)
     unserved = min(candidate.unserved, services)
     checks = candidate.checks + services - unserved
-    return CandidateReport(name, state, candidate.rank, able, ready, candidate.monitors, checks, in_sync, unserved)
+    return CandidateReport(
+        name,
+        state,
+        candidate.rank,
+        able,
+        ready,
+        candidate.monitors,
+        checks,
+        in_sync,
+        unserved,
+        favored=candidate.favored,
+    )
 
 
 def _peer(name: str, peer: Peer, interfaces: tuple[LinkName, ...]) -> PeerReport:

@@ -63,6 +63,8 @@ _CANDIDATE, _READY, _STOPPED, _OCCUPIED, _HARD, _EMPTY_HANDED, _CLAIM_EMPTY_HAND
 _IN_SYNC = 128
 _WITHHELD = 1
 """The type of the option for `GroupEntry.withheld`. Its value is the group's identity, followed by the bits."""
+_FAVORED = 6
+"""The type of the option for `GroupEntry.favored`. Its value is the group's identity."""
 
 
 class PeerState(enum.IntEnum):
@@ -128,6 +130,8 @@ class GroupEntry(msgspec.Struct, frozen=True, cache_hash=True):
     checks: int = 0
     unserved: int = 0
     """[CHECK-9]. It shares a byte with `checks`, so each is at most 15."""
+    favored: bool = False
+    """[FAVOR-1]. It is sent as an option."""
     monitors: int = 0
     list_hash: int = 0
     handover: Handover = Handover.NONE
@@ -362,16 +366,22 @@ def _unpack_groups(data: bytes, group_count: int, group_bytes: int, option_count
     if options is None:
         return None
     for kind, value in options:
-        if kind == _WITHHELD and (entry := groups.get(int.from_bytes(value[:4], "big"))) is not None:
+        if (entry := groups.get(int.from_bytes(value[:4], "big"))) is None:
+            continue
+        if kind == _WITHHELD:
             groups[entry.group] = msgspec.structs.replace(entry, withheld=int.from_bytes(value[4:], "big"))
+        elif kind == _FAVORED:
+            groups[entry.group] = msgspec.structs.replace(entry, favored=True)
     return tuple(groups.values())
 
 
 def _pack_options(g: GroupEntry) -> tuple[bytes, ...]:
-    if not g.withheld:
-        return ()
-    value = g.group.to_bytes(4, "big") + g.withheld.to_bytes((g.withheld.bit_length() + 7) // 8, "big")
-    return (_OPTION.pack(_WITHHELD, len(value)) + value,)
+    values: dict[int, bytes] = {}
+    if g.withheld:
+        values[_WITHHELD] = g.withheld.to_bytes((g.withheld.bit_length() + 7) // 8, "big")
+    if g.favored:
+        values[_FAVORED] = b""
+    return tuple(_OPTION.pack(kind, 4 + len(rest)) + g.group.to_bytes(4, "big") + rest for kind, rest in values.items())
 
 
 def _unpack_options(data: bytes, count: int) -> list[tuple[int, bytes]] | None:

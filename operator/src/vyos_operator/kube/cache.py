@@ -24,7 +24,6 @@ from vyos_operator.spec import address_conflicts, node_addresses
 from vyos_operator.spec.address_conflicts import AddressOnNode, AddressRequest, Claims
 from vyos_operator.spec.node_addresses import UsedAddresses
 from vyos_operator.spec.render_cache import Rendering
-from vyos_operator.spec.service_checks import LocalServices
 from vyos_operator.status import agent_pods
 from vyos_operator.status.agent_leases import AgentLeases
 from vyos_operator.status.witness_changes import WitnessChanges
@@ -77,6 +76,7 @@ class _Shared:
     nodes: frozenset[str]
     node_uids: Mapping[str, str]
     lost: frozenset[str]
+    ready: frozenset[str]
     cordoned: frozenset[str]
     agents: Mapping[str, Absence | None]
     used_addresses: UsedAddresses
@@ -211,7 +211,8 @@ class Store:
             witness_changes=tuple(self._known[name].witness.latest.values()),
             former={group: found.former for group, found in self._known[name].owners.items() if found.former},
             used_addresses=shared.used_addresses,
-            local_services=self._local_services(name),
+            local_services=load_balancer.local_services(self._assignments(name)),
+            favored=self._favored(name, shared.ready),
             foreign_external_ips=self._foreign_external_ips(name),
             rendering=self._known[name].rendering,
         )
@@ -245,9 +246,23 @@ class Store:
         wanted = {service.cluster for service in services} & self._known.keys()
         return services, {name: self._groups(name) for name in wanted}
 
-    def _local_services(self, name: str) -> LocalServices:
+    def _assignments(self, name: str) -> Iterable[load_balancer.Assignment]:
         mine = self._labeled(self._belonging(resources.SERVICES, name))
-        return load_balancer.local_services(load_balancer.assign(mine, {name: self._groups(name)})) if mine else {}
+        return load_balancer.assign(mine, {name: self._groups(name)}) if mine else ()
+
+    def _favored(self, name: str, ready: frozenset[str]) -> dict[str, tuple[str, ...]]:
+        """Return the Ready members of each group that has a Service, and a member that is not Ready."""
+        spec = self._known[name].rendering.spec
+        groups = [group for group in spec.groups if not ready.issuperset(group.members)] if spec else []
+        if not groups:
+            return {}
+        served = {ip for assigned in self._assignments(name) for ip in assigned.addresses}
+        served.update(*self._external_ips.values())
+        return {
+            group.name: tuple(member for member in group.members if member in ready)
+            for group in groups
+            if any(address.ip in served for address in group.addresses)
+        }
 
     def _labeled(self, bodies: Iterable[Body]) -> list[load_balancer.Service]:
         """Return the Services of this load balancer with the labels of their namespaces, as soon as these are known."""
@@ -339,6 +354,7 @@ class Store:
         if addresses := after.get("external_ips", ()):
             self._external_ips[path] = addresses
         if addresses != previous:
+            self._mark_all(name for ip in (*addresses, *previous) for name in self._claims.holders.get(ip, ()))
             self._mark_all(filter(self._is_gateway, self._known))
 
     def _cluster_changed(self, name: str, body: Body | None) -> None:
@@ -451,7 +467,7 @@ def _trimmed(kind: ResourceKind, body: Body, settings: Settings) -> Body:
         cordoned = bool((body.get("spec") or {}).get("unschedulable"))
         return {
             "metadata": meta,
-            "lost": _lost(body),
+            "ready": _readiness(body),
             "cordoned": cordoned,
             "addresses": node_addresses.of_node(body),
             "networks": node_addresses.pod_networks(body),
@@ -500,7 +516,8 @@ def _shared(nodes: Mapping[tuple[str, str], Body], agents: Mapping[str, Absence 
         },
         nodes=frozenset(name for _, name in nodes),
         node_uids={name: version(facts)[0] for (_, name), facts in nodes.items()},
-        lost=frozenset(name for (_, name), facts in nodes.items() if facts["lost"]),
+        lost=frozenset(name for (_, name), facts in nodes.items() if facts["ready"] == "Unknown"),
+        ready=frozenset(name for (_, name), facts in nodes.items() if facts["ready"] == "True"),
         cordoned=frozenset(name for (_, name), facts in nodes.items() if facts["cordoned"]),
         agents=dict(agents),
         used_addresses=_used_addresses(nodes.values(), api),
@@ -529,7 +546,7 @@ def _owned(node: Body) -> set[str]:
 
 def _facts(node: Body) -> tuple[object, ...]:
     """Return the facts about a Node that clusters depend on."""
-    return version(node)[0], node["lost"], node["cordoned"], node["addresses"], node["networks"]
+    return version(node)[0], node["ready"], node["cordoned"], node["addresses"], node["networks"]
 
 
 def _set_by_operator(lease: Body) -> tuple[object, ...]:
@@ -538,10 +555,10 @@ def _set_by_operator(lease: Body) -> tuple[object, ...]:
     return tuple(meta.get(key) for key in ("uid", "labels", "annotations", "ownerReferences"))
 
 
-def _lost(node: Body) -> bool:
-    """Return whether the kubelet has stopped reporting. The node controller then sets Ready to Unknown."""
-    found = (node.get("status") or {}).get("conditions") or ()
-    return any(c.get("type") == "Ready" and c.get("status") == "Unknown" for c in found)
+def _readiness(node: Body) -> str | None:
+    """Return the status of the condition Ready. It is Unknown if the kubelet has stopped reporting."""
+    conditions = (node.get("status") or {}).get("conditions") or ()
+    return next((c.get("status") for c in conditions if c.get("type") == "Ready"), None)
 
 
 def _record_owners(known: _Known, body: Body) -> None:

@@ -65,6 +65,7 @@ class Rendering:
         departing: Sequence[str] = (),
         local_services: LocalServices = MappingProxyType({}),
         shared_node_addresses: tuple[str, ...] = (),
+        favored: Mapping[str, tuple[str, ...]] = MappingProxyType({}),
     ) -> tuple[NodeConfig, ...]:
         """Return the configurations of the members, then of departing nodes. Unchanged ones are the same objects."""
         cluster = self._ordered
@@ -77,14 +78,16 @@ class Rendering:
             tuple(departing),
             local_services,
             shared_node_addresses,
+            favored,
         )
         if key != self._key:
             found = [render(cluster, m, addresses, cordoned, departing) for m in nodes]
             # The groups and nodes of a spec are the same for all members, so the configurations share one copy
+            groups = tuple(msgspec.structs.replace(g, favored=favored.get(g.name, ())) for g in found[0].groups)
             shared = (
                 msgspec.structs.replace(
                     c,
-                    groups=found[0].groups,
+                    groups=groups,
                     nodes=found[0].nodes,
                     shared_node_addresses=shared_node_addresses or msgspec.UNSET,
                 )

@@ -76,6 +76,7 @@ def judge(world: World, known: Status) -> ValidationResult:
             departing,
             world.local_services,
             shared_node_addresses,
+            world.favored,
         ),
         rendering=rendering,
         secret=secret,

@@ -6,7 +6,7 @@ from collections.abc import Iterable, Mapping
 
 from vyos_agent.core.election.health_checks import CheckResults
 from vyos_agent.core.election.ranking import Candidate, list_hash
-from vyos_agent.core.model import Config, LinkName, MemberId
+from vyos_agent.core.model import Config, LinkName, MemberId, wire_id
 from vyos_api.node_config import Group
 
 
@@ -64,7 +64,10 @@ class LocalHealth:
         """Return this node as a candidate. A monitor without a verdict counts as reachable ([ELECT-8])."""
         reachable = sum(self.monitors.get(address) is not False for address in group.monitors)
         lists = list_hash(group.monitors, tuple(self.checks.own(group)))
-        return Candidate(me, rank, reachable, lists, self.checks.passed(group), in_sync, self.checks.unserved(group))
+        favored = me in map(wire_id, group.favored)
+        return Candidate(
+            me, rank, reachable, lists, self.checks.passed(group), in_sync, self.checks.unserved(group), favored=favored
+        )
 
     def judged(self, group: Group) -> bool:
         """Whether every monitor and every check of the group has a verdict."""

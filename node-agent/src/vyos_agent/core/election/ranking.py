@@ -53,6 +53,8 @@ class Candidate(msgspec.Struct, frozen=True):
     """Whether it has the group's connections. This decides between candidates, but is never a reason for a move."""
     unserved: int = 0
     """The number of Kubernetes Services that need a pod on it, and have none."""
+    favored: bool = False
+    """Whether its Node is Ready, and that of another member is not ([FAVOR-1])."""
 
     def passes_more(self, other: Candidate) -> bool:
         """Whether, with the same lists, this member passes more checks."""
@@ -60,7 +62,7 @@ class Candidate(msgspec.Struct, frozen=True):
 
     def reaches_more(self, other: Candidate) -> bool:
         """Whether, with the same lists, this member is healthier: by checks, then by monitors, then by Services."""
-        mine, theirs = ((each.checks, each.monitors, -each.unserved) for each in (self, other))
+        mine, theirs = ((each.checks, each.monitors, -each.unserved, each.favored) for each in (self, other))
         return self.list_hash == other.list_hash and mine > theirs
 
     def outranks(self, other: Candidate) -> bool:

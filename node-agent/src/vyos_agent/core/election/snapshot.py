@@ -208,7 +208,16 @@ def view(peers: Peers, group: Group, reachable: frozenset[MemberId], generation:
 
 def _standing(peer: Peer, entry: wire.GroupEntry, rank: int, reachable: frozenset[MemberId]) -> Standing:
     """Combine a peer with its entry. `rank`: the stated one, or this node's if the configurations differ."""
-    candidate = Candidate(peer.id, rank, entry.monitors, entry.list_hash, entry.checks, entry.in_sync, entry.unserved)
+    candidate = Candidate(
+        peer.id,
+        rank,
+        entry.monitors,
+        entry.list_hash,
+        entry.checks,
+        entry.in_sync,
+        entry.unserved,
+        favored=entry.favored,
+    )
     return Standing(peer, entry, candidate, peer.id in reachable)
 
 

@@ -23,6 +23,8 @@ MONITORS_KEEPALIVES = 2
 CARRIER_MS = 200
 """The limit of that wait if only checks of links fail here ([CHECK-7]). If a switch fails, all its members notice that
 together, and each sends a frame at once."""
+FAVORED_MS = 5_000
+"""The least wait for a member that is only favored, because this one may be about to be favored, too ([FAVOR-1])."""
 
 _CONFIGURED = frozenset({Reason.MAINTENANCE, Reason.REMOVED})
 
@@ -192,6 +194,8 @@ class MovePolicy:
             if for_service:  # [CHECK-9]
                 lags_ms = (check.interval_ms + check.timeout_ms for check in group.checks if check.of_service)
                 lost, wait_ms = Reason.CHECK_FAILED, wait_ms + max(lags_ms, default=0)
+                if candidate.favored and candidate.unserved == snap.mine.unserved:
+                    wait_ms = max(wait_ms, FAVORED_MS)
             doubt_ms = 0 if snap.on_lans(candidate.member) else snap.node.config.init_dead_ms
             waits = [(lost, self._monitors, wait_ms)] if in_sync or not for_service else []
             if in_sync:  # [SYNC-4]

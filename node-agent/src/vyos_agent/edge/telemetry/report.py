@@ -84,6 +84,7 @@ class ClusterReporter:
             services=units if group.services is Serving.RUNNING else (),
             in_sync=group.in_sync,
             connections_lost=group.connections_lost,
+            favored=group.favored,
         )
 
     def _deviations(self, report: NodeReport, of_edge: Sequence[Deviation]) -> tuple[Deviation, ...]:

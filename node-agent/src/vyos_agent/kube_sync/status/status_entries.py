@@ -207,6 +207,8 @@ def _membership(group: GroupReport) -> dict[str, str | bool]:
         value["owner"] = group.owner[: limits.NODE_NAME]
     if group.in_sync is not None:
         value["inSync"] = group.in_sync
+    if group.favored:
+        value["favored"] = True
     return value
 
 
