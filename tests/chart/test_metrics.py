@@ -27,6 +27,7 @@ def alerts() -> dict[str, dict[str, Any]]:
 def test_alerts_use_only_existing_metrics_and_labels() -> None:
     known = {s.name: set(s.labels) for s in vars(metrics).values() if isinstance(s, metrics.Series)}
     known |= {operators.ERRORS: set(), operators.LEADER: set(), operators.CLUSTERS: {"condition", "status"}}
+    known[operators.PAUSED] = set()
     for name, rule in alerts().items():
         used = re.findall(r"vyos_cluster_\w+", rule["expr"])
         assert used, name

@@ -203,6 +203,7 @@ def test_reason_why_a_group_stays() -> None:
         "2  r1      Standby  yes        0/1       1\n"
         "\n"
         "r1 comes after r2: it reaches fewer monitors (0 of 1, not 1).\n"
+        "On r1: Monitor 192.0.2.254: Unreachable\n"
         f"{explanation.MISSING_DETAILS}\n"
         "\n"
     )

@@ -32,7 +32,7 @@ def test_only_a_gateway_reports_an_address_that_is_neither_shared_nor_allowed(fi
     news(marked)
     thief["spec"]["externalIPs"] = ["192.168.0.123", "2001:DB8:0::1", "198.51.100.1"]
     store.put(resources.SERVICES, thief)
-    assert news(marked) == ({"edge"} if fields else set())
+    assert news(marked) == {"edge"}
     world = store.world("edge", NOW)
     assert world is not None
     assert ("shop/web (198.51.100.1)" in str(plan.plan_for(world).status)) == bool(fields)

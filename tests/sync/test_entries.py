@@ -62,6 +62,7 @@ def test_owner_writes_group_and_node_entries() -> None:
             "name": "node1",
             "configGeneration": 3,
             "agentVersion": "0.1.0",
+            "renewsLease": True,
             "publicKey": PUBLIC_KEY,
             "groups": [{"name": "g1", "state": "Owner", "owner": "node1"}],
             "peers": "1/1",

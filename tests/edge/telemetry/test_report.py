@@ -70,6 +70,7 @@ def test_no_deviations_in_normal_operation(reporter: ClusterReporter) -> None:
                 "services": [],
                 "inSync": None,
                 "connectionsLost": False,
+                "favored": False,
             }
         ],
         "catchingUp": False,

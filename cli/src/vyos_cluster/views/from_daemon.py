@@ -73,7 +73,10 @@ def _group(node: str, cluster: ClusterStatus, group: GroupStatus) -> GroupView:
 def _member(node: str, cluster: ClusterStatus, group: GroupStatus, found: CandidateReport) -> Member:
     peer = next((peer for peer in cluster.peers if peer.name == found.name), None)
     liveness = peer.state if peer else None
-    of_peer = group.peer_problems.get(found.name) if found.state else None
+    if found.name == node:
+        reported = problems(group.name, group.resources, cluster.deviations)
+    else:
+        reported = (group.peer_problems[found.name],) if found.state and found.name in group.peer_problems else ()
     return Member(
         name=found.name,
         state=found.state or (State.LISTENING if liveness == Liveness.LISTENING else None),
@@ -91,7 +94,7 @@ def _member(node: str, cluster: ClusterStatus, group: GroupStatus, found: Candid
         in_sync=found.in_sync,
         unserved=found.unserved,
         favored=found.favored,
-        problems=problems(group.name, cluster.deviations) if found.name == node else (of_peer,) if of_peer else (),
+        problems=reported,
     )
 
 

@@ -257,7 +257,7 @@ class ReportedGroup:
             unserved=sum(check.startswith(service_checks.PREFIX) for check in failed),
             hindrances=(*inactive, *hindrances, *(f"it has only {text}" for text in votes)),
             favored=bool(state) and any(g.favored for g in self.entries[name].groups or () if g.name == self.spec.name),
-            problems=problems(self.spec.name, _deviations(self.entries.get(name))) if state else (),
+            problems=problems(self.spec.name, _places(self.spec)[1], _deviations(self.entries[name])) if state else (),
             in_sync=None
             if state is None or not self.spec.connection_sync
             else self.entries[name].in_sync(self.spec.name) or state in OWNING,

@@ -150,12 +150,16 @@ class GroupView:
         return "primary" if name == self.members[0].name else "secondary"
 
 
-def problems(group: str, deviations: Iterable[Deviation | status.Deviation]) -> tuple[str, ...]:
+def problems(
+    group: str, addresses: Iterable[str], deviations: Iterable[Deviation | status.Deviation]
+) -> tuple[str, ...]:
     """Return a line for each deviation that may concern a group, except those that `Presence` shows."""
+    ips = {text.partition("/")[0] for text in addresses}
     return tuple(
         ": ".join(filter(None, (f"{d.kind} {d.name}".strip(), d.state, d.message)))
         for d in deviations
         if d.group in ("", group) and d.kind != DeviationKind.PEER
+        if d.kind != DeviationKind.ADDRESS or d.name.partition("/")[0] in ips
     )
 
 
