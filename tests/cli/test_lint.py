@@ -154,7 +154,15 @@ def monitored(*monitors: str) -> str:
     return CLEAN.replace("      services:", f"      monitors: [{', '.join(monitors)}]\n      services:")
 
 
+def routed(*routes: str) -> str:
+    return f"{CLEAN}      routes: [{', '.join(routes)}]\n"
+
+
 ADVICE = [
+    (AdviceRule.NEXT_HOP, routed("{to: 0.0.0.0/0, via: 192.186.0.1}"), "22:.*routes.0..via: "),
+    (AdviceRule.NEXT_HOP, routed("{to: 0.0.0.0/0, via: 192.186.0.1, interface: eth0}"), "22:.*routes.0..via: "),
+    (AdviceRule.NULL_FIELD, f"{CLEAN}      connectionSync:\n", "22:7: .*groups.0..connectionSync: "),
+    (AdviceRule.NULL_FIELD, f"{CLEAN}      virtualMAC:\n", "22:7: .*groups.0..virtualMAC: "),
     (
         AdviceRule.ONE_INTERFACE,
         CLEAN.replace(", eth1", ""),
@@ -314,6 +322,11 @@ def test_advice_for_measured_heartbeat_gaps(gap: str, expected: str | None) -> N
 
 
 NO_ADVICE = [
+    (AdviceRule.NEXT_HOP, routed("{to: 0.0.0.0/0, via: 192.168.0.1}", "{to: '::/0', via: 'fe80::9', interface: eth0}")),
+    (AdviceRule.NEXT_HOP, routed("{to: 0.0.0.0/0, via: 10.0.0.1, interface: eth1}")),
+    (AdviceRule.NEXT_HOP, routed("{to: 0.0.0.0/0, via: 10.0.0.1, interface: eth0, onLink: true}")),
+    (AdviceRule.NEXT_HOP, routed("{to: 0.0.0.0/0, via: 10.0.0.1}", "{to: 10.0.0.1, interface: eth0}")),
+    (AdviceRule.NULL_FIELD, f"{CLEAN}      connectionSync: {{}}\n      virtualMAC: {{}}\n"),
     (AdviceRule.PROMISE, CLEAN.replace("6s", "2s\n  fence: Nftables").replace("1s", "100ms")),
     (AdviceRule.PROMISE, CLEAN.replace("6s", "3100ms\n  fence: Lifetime")),
     (AdviceRule.PROMISE, CLEAN.replace("6s", "2s").replace("1s", "100ms")),

@@ -51,6 +51,7 @@ class ProgrammedReason(enum.StrEnum):
     PENDING = "Pending"
     NOT_ACCEPTED = "NotAccepted"
     REFUSED = "Refused"
+    DEFERRED = "Deferred"
     PAUSED = "Paused"
 
 
@@ -348,7 +349,7 @@ class DeviationKind(enum.StrEnum):
     AGENT = "Agent"
     """Something weakens the daemon as a whole. The state is a DegradedReason."""
     CONFIGURATION = "Configuration"
-    """The agent refuses a configuration."""
+    """The agent refuses a configuration, or defers a part of it. The state is a ProgrammedReason."""
 
 
 class AddressProblem(enum.StrEnum):

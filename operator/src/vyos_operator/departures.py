@@ -29,7 +29,7 @@ def departing(world: World, members: Collection[str], known: Status) -> tuple[st
 
 
 def _holds(entry: NodeStatus) -> bool:
-    refuses = any(d.kind == DeviationKind.CONFIGURATION for d in entry.deviations or ())
+    refuses = any((d.kind, d.state) == (DeviationKind.CONFIGURATION, "Refused") for d in entry.deviations or ())
     return not refuses and any(group.state in HOLDING for group in entry.groups or ())
 
 

@@ -18,7 +18,7 @@ import pytest
 from edge.support.waiting import until
 from vyos_agent.core.model import UNICAST
 from vyos_agent.edge import program
-from vyos_agent.edge.config import command_line, standalone_config
+from vyos_agent.edge.config import command_line, manifest_reader, standalone_config
 from vyos_agent.edge.config.configure_request import DesiredCluster, DesiredClusters
 from vyos_agent.edge.config.manifest_reader import FileError
 from vyos_agent.edge.daemon import Daemon
@@ -50,6 +50,12 @@ def file(tmp_path: Path) -> Path:
     path = tmp_path / "cluster.yaml"
     path.write_text(MANIFEST)
     return path
+
+
+def test_feature_without_a_value_is_logged(file: Path, caplog: pytest.LogCaptureFixture) -> None:
+    file.write_text(MANIFEST.replace("      services:", "      connectionSync:\n      services:"))
+    assert manifest_reader.load(file, "r1", {}).config.groups[0].connection_sync is None
+    assert "spec.groups[0].connectionSync" in caplog.text
 
 
 def test_two_members_share_one_configuration_file(file: Path) -> None:

@@ -169,9 +169,9 @@ def test_truncated_state_file_is_reported_and_other_clusters_run(two: Lan) -> No
     two["r2"].start()
     assert two["r2"].cluster()["groups"] == []
     torn = "is ignored: it is damaged"
-    wait(lambda: two["r2"].log.count(torn) == 2, "configuration and endpoints to be called torn")
+    wait(lambda: two["r2"].log.count(torn) == 3, "configuration, groups and endpoints to be called torn")
     two["r2"].configure(values.entry(config("r2", ("r1", "r2"))))
-    wait(lambda: two["r2"].log.count(torn) == 3, "the epochs, too")
+    wait(lambda: two["r2"].log.count(torn) == 4, "the epochs, too")
     wait(lambda: two["r2"].owner() == "r1", "r2 to hear r1")
     two.held_by("r1")
 

@@ -451,6 +451,22 @@ def test_members_have_a_limited_time_to_report_a_move(seconds: int, again_s: flo
     assert plan.plan_for(reported(THREE, OWNER, groups=(owned("node1", seconds=seconds),))).again_s == again_s
 
 
+@pytest.mark.parametrize(
+    ("name", "field"),
+    [
+        ("192.168.0.123/24/eth0", "services[0]"),
+        ("route 0.0.0.0/0 via 10.0.0.1", "routes[0]"),
+        ("check up", "checks[0]"),
+    ],
+)
+def test_deferred_edit_names_its_field(name: str, field: str) -> None:
+    more = {"routes": [{"to": "0.0.0.0/0", "via": "10.0.0.1"}], "checks": [{"name": "up", "link": {"interface": "e"}}]}
+    entry = node_entry("node2", deviations=(("Configuration", name, "Deferred", "cluster", "why"),))
+    done = plan.plan_for(reported(carried_out(world(cluster(group() | more))), OWNER, entry))
+    assert conditions(done)["Programmed"] == ("False", "Deferred")
+    assert f"spec.groups[0].{field}" in message(done, "Programmed")
+
+
 def test_agent_that_refuses_the_configuration() -> None:
     refusal = ("Configuration", "", "Refused", "", "generation 3: groups[0].members: node1 twice")
     done = plan.plan_for(

@@ -28,7 +28,7 @@ from vyos_agent.edge import cluster, daemon
 from vyos_agent.edge.config.configure_request import DesiredClusters
 from vyos_agent.edge.followers import fence
 from vyos_agent.edge.host import hooks, services
-from vyos_agent.edge.kernel import node_addresses, objects
+from vyos_agent.edge.kernel import deferred_edits, node_addresses, objects
 from vyos_agent.edge.kernel.address_worker import AddressWorker
 from vyos_agent.edge.lan import verifier
 from vyos_agent.edge.process import clock, cluster_lock
@@ -113,6 +113,7 @@ class Agent:
         yield datagrams, "select", SimpleNamespace(poll=Poll, POLLIN=select.POLLIN)
         yield heartbeats, "open_socket", lambda endpoints, _, index: Socket(host, INTERFACES[index], endpoints.port)
         yield node_addresses, "Kernel", lambda: self.netlink
+        yield deferred_edits, "Kernel", lambda: self.netlink
         yield objects, "Kernel", lambda: self.netlink
         yield node_addresses, "socket", SimpleNamespace(if_indextoname=INTERFACES.__getitem__)
         yield fence, "open_socket", lambda: FenceSocket(host.kernel)

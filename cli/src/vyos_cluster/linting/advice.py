@@ -43,6 +43,8 @@ class AdviceRule(enum.StrEnum):
     MCAST_FAMILY = "mcast-family"
     MISSING_SECRET = "missing-secret"  # noqa: S105 - a rule's name
     NEEDED_UNIT = "needed-unit"
+    NEXT_HOP = "next-hop"
+    NULL_FIELD = "null-field"
     ONE_INTERFACE = "one-interface"
     ONE_MEMBER = "one-member"
     OPEN_SECRET = "open-secret"  # noqa: S105 - a rule's name
@@ -84,6 +86,7 @@ def of_spec(spec: Spec, gap_ms: int | None = None) -> Iterator[Advice]:
     for i, group in enumerate(spec.groups):
         yield from _group(f"spec.groups[{i}]", group)
         yield from _owner_only(f"spec.groups[{i}]", group)
+    yield from _next_hops(spec)
     yield from _sync_networks(spec)
     yield from _split_gateways(spec)
 
@@ -183,6 +186,25 @@ def _owner_only(at: str, group: Group) -> Iterator[Advice]:
         if check.unit is not None and check.when == "Always" and host_units.full_name(check.unit.name) in group.units:
             why = f"{check.unit.name} runs only on the owner, so this check fails on every standby"
             yield Advice(f"{at}.checks[{j}]", AdviceRule.OWNER_ONLY, f"{why}; remove it: a host service is watched")
+
+
+def _next_hops(spec: Spec) -> Iterator[Advice]:
+    """Advise on a next hop outside all networks of the manifest. The members' own networks are not known here."""
+    addresses = [address for group in spec.groups for address in group.addresses]
+    direct = (route.to for group in spec.groups for route in group.routes if route.interface and not route.via)
+    networks = [ipaddress.ip_network(text) for text in (*subnets(addresses), *direct)]
+    for i, group in enumerate(spec.groups):
+        for j, route in enumerate(written.rendered() for written in group.routes):
+            if route.via is None or route.on_link or is_link_local(route.via):
+                continue
+            next_hop = ipaddress.ip_address(route.via)
+            on_interface = subnets(a for a in addresses if a.interface == route.interface)
+            if route.interface and all(ipaddress.ip_network(text).version != next_hop.version for text in on_interface):
+                continue
+            if not any(next_hop in network for network in networks):
+                hint = "set onLink" if route.interface else "name its interface"
+                text = f"{next_hop} is in no subnet of a shared address; correct it, or {hint} if the members reach it"
+                yield Advice(f"spec.groups[{i}].routes[{j}].via", AdviceRule.NEXT_HOP, text)
 
 
 def _sync_networks(spec: Spec) -> Iterator[Advice]:

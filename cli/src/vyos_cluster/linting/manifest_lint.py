@@ -97,6 +97,7 @@ def check(texts: Iterable[tuple[str, str]], gap_ms: int | None = None) -> list[L
         found.append(LintFinding(Place(file=files[0]), "", "", f"the files contain no {names.KIND}"))
     for item, cluster in clusters:
         found += [_find(item, a.field, a.text, a.rule) for a in advice.of_spec(cluster.spec, gap_ms)]
+        found += [_find(item, *null, AdviceRule.NULL_FIELD) for null in manifest_file.null_fields(item.raw)]
         found += _reference(item, cluster.spec, secrets)
     found += _together(clusters)
     return sorted(found, key=lambda f: (files.index(f.at.file), f.at, f.level == ADVICE, f.text))

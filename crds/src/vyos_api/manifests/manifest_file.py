@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import base64
 import dataclasses
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from typing import Any
 
 from vyos_api import names
@@ -30,6 +30,8 @@ class Manifest:
 
     cluster: VyosCluster
     secret: bytes = dataclasses.field(repr=False)
+    warnings: tuple[str, ...] = ()
+    """Each begins with the path of a field."""
 
 
 def read(text: str, default_secret: bytes | None = None) -> Manifest:
@@ -48,7 +50,16 @@ def read(text: str, default_secret: bytes | None = None) -> Manifest:
             "generation": named.generation or FIRST_GENERATION,
         }
     )
-    return Manifest(cluster.model_copy(update={"metadata": metadata}), _secret(cluster, secrets, default_secret))
+    secret, warnings = _secret(cluster, secrets, default_secret), tuple(map(": ".join, null_fields(clusters[0])))
+    return Manifest(cluster.model_copy(update={"metadata": metadata}), secret, warnings)
+
+
+def null_fields(cluster: Mapping[str, Any]) -> Iterator[tuple[str, str]]:
+    """Yield the path and a warning for each feature of a valid VyosCluster that is off, because its value is null."""
+    for i, group in enumerate(cluster["spec"]["groups"]):
+        for field in ("connectionSync", "virtualMAC"):
+            if field in group and group[field] is None:
+                yield f"spec.groups[{i}].{field}", f"has no value, so it is off; write `{field}: {{}}`, or remove it"
 
 
 def _secret(cluster: VyosCluster, secrets: dict[str, dict[str, Any]], default: bytes | None) -> bytes:

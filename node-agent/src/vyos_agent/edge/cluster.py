@@ -168,7 +168,7 @@ class Cluster:
         """Apply a new configuration of this cluster, or new claims from its status."""
         if desired.claims:
             self.turn(Hinted(desired.claims))
-        if (desired.core, desired.config) == (self.desired.core, self.desired.config):
+        if dataclasses.replace(desired, claims=self.desired.claims) == self.desired:
             return
         await self._shared.addresses.read()
         # Open the new endpoints before the core uses them; the former ones are closed later.
@@ -176,6 +176,7 @@ class Cluster:
         self.desired = desired  # not before, so that a failed update can be repeated
         self.turn(*self._configure(), Configured(self._heartbeats.core))
         self._heartbeats.current.settle()
+        self.deviations_changed()
         self._log.info("generation %d applied", desired.core.generation)
 
     async def stop(self) -> None:
@@ -210,6 +211,8 @@ class Cluster:
 
     def _configure(self) -> list[Event]:
         """Apply the configuration outside the core. Returns what the core must know with it."""
+        for edit in self.desired.deferred:
+            self._log.warning("deferred an edit of group %s", edit.text)
         self._save_endpoints()
         events = [event for follower in self._followers for event in follower.configure()]
         return [*self._link_states.events(self.desired), *events, self._unprepared()]
@@ -232,6 +235,7 @@ class Cluster:
             return None
         if self._report is None:
             deviations = [*self._link_states.deviations(), *(d for f in self._followers for d in f.deviations())]
+            deviations += self.desired.deferred
             config, keyring = self.desired.config, self.desired.core.keyring
             built = self._reporter.build(config, keyring, self.node.report(), deviations)
             self._report = msgspec.structs.replace(built, catching_up=self._connections.catching_up)

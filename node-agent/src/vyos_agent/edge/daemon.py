@@ -329,6 +329,9 @@ class Daemon:
         self._object_locks.hold(desired.core for desired in found)
         saved = [each for desired in found for each in self._state.endpoints(desired.core.cluster_id)]
         names = {name for desired in found for name in watched(desired)}
+        for desired in found:  # a cluster that starts may have to keep the interfaces of its previous run
+            previous = dataclasses.replace(desired.core, groups=self._state.groups(desired.core.cluster_id).in_use)
+            names |= watched(dataclasses.replace(desired, core=previous))
         await self._links.want(names.union(*(each.interfaces for each in saved)))
         await self._shared.ruleset.untrack({desired.config.port for desired in found} | {each.port for each in saved})
 

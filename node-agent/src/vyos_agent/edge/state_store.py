@@ -17,6 +17,7 @@ from typing import Annotated, TypeVar
 
 import msgspec
 
+from vyos_agent.edge.config.configure_request import AppliedGroups
 from vyos_agent.edge.process import realtime
 from vyos_agent.edge.transport.endpoints import Endpoints
 from vyos_api.control_protocol import problem
@@ -26,7 +27,7 @@ logger = logging.getLogger(__name__)
 
 TITLE = "vyos-cluster"
 VERSION = 1
-CONFIG, EPOCHS, ENDPOINTS = ".config", ".epochs", ".endpoints"
+CONFIG, EPOCHS, ENDPOINTS, GROUPS = ".config", ".epochs", ".endpoints", ".groups"
 RETIRED = ".adopted"
 """A marker: Kubernetes has taken this cluster over from a manifest. It outlives the cluster."""
 POD = "pod"
@@ -77,6 +78,7 @@ class StateStore:
         self._retired: set[bytes] = set()
         self._configs: dict[bytes, Saved] = {}
         self._endpoints: dict[bytes, tuple[Endpoints, ...]] = {}
+        self._groups: dict[bytes, AppliedGroups] = {}
         self._thread = threading.Thread(target=self._run, name="state", daemon=True)
 
     def start(self) -> None:
@@ -84,6 +86,7 @@ class StateStore:
         if self._directory is not None:
             self._directory.mkdir(mode=0o700, parents=True, exist_ok=True)
             self._endpoints = {i: saved.endpoints for i, saved in self._read_all(ENDPOINTS, _SavedEndpoints).items()}
+            self._groups = self._read_all(GROUPS, AppliedGroups)
             self._retired = {bytes.fromhex(path.stem) for path in self._files(RETIRED)}
             self._thread.start()
 
@@ -136,6 +139,10 @@ class StateStore:
         """Return the endpoints and keys in use, newest first: several if a change was in progress."""
         return self._endpoints.get(cluster_id, ())
 
+    def groups(self, cluster_id: bytes) -> AppliedGroups:
+        """Return the groups that were last applied; none for a new cluster."""
+        return self._groups.get(cluster_id, AppliedGroups())
+
     def _read_all(self, kind: str, shape: type[Body]) -> dict[bytes, Body]:
         """Return the valid files of one kind by cluster ID, and report the others."""
         found = {}
@@ -166,6 +173,12 @@ class StateStore:
         self._endpoints[cluster_id] = endpoints
         self._write(self._path(cluster_id, ENDPOINTS), _SavedEndpoints(endpoints))
 
+    def save_groups(self, cluster_id: bytes, groups: AppliedGroups) -> None:
+        """Store the applied groups, so that an edit can be deferred across a restart."""
+        if self._groups.get(cluster_id) != groups:
+            self._groups[cluster_id] = groups
+            self._write(self._path(cluster_id, GROUPS), groups)
+
     def retire_manifest(self, cluster_id: bytes) -> None:
         """Record that the manifest of a cluster is out of date, so that it does not revive a deleted cluster."""
         self._retired.add(cluster_id)
@@ -175,7 +188,8 @@ class StateStore:
         """Delete the files of a cluster that this node no longer serves."""
         self._endpoints.pop(cluster_id, None)
         self._configs.pop(cluster_id, None)
-        for kind in (CONFIG, EPOCHS, ENDPOINTS):
+        self._groups.pop(cluster_id, None)
+        for kind in (CONFIG, EPOCHS, ENDPOINTS, GROUPS):
             self._write(self._path(cluster_id, kind), None)
 
     def _write(self, path: Path | None, body: msgspec.Struct | None) -> None:

@@ -1,6 +1,7 @@
 """Keep one cluster running: start it, update it, restart it after a failure, and keep its errors from other clusters.
 
 * A failed start or update is repeated after a delay, or at the next `configure`.
+* An edit with deferred parts is repeated until it is complete.
 * After an internal error, the cluster releases everything, and restarts after a delay that `configure` cannot shorten.
 * After RolledBack, it restarts at once, and adopts its addresses and host services.
 * After Twin, it releases everything, and is not started again.
@@ -17,7 +18,8 @@ from typing import Any, Concatenate, ParamSpec, TypeVar
 from vyos_agent.core.model import Ending
 from vyos_agent.edge.cluster import Cluster, SharedResources
 from vyos_agent.edge.config import configure_request
-from vyos_agent.edge.config.configure_request import DesiredCluster, Refusal
+from vyos_agent.edge.config.configure_request import AppliedGroups, DesiredCluster, Refusal
+from vyos_agent.edge.kernel import deferred_edits
 from vyos_agent.edge.process.clock import now
 from vyos_agent.edge.process.cluster_lock import ClusterLocked
 from vyos_api.runtime.backoff import Backoff
@@ -29,6 +31,8 @@ P = ParamSpec("P")
 T = TypeVar("T")
 RETRY_MS, RETRY_MAX_MS = 1_000, 60_000
 """First and longest delay before another attempt. Delays after crashes grow until a cluster has run for the longest."""
+DEFERRED_S = 1.0
+"""How often deferred edits are tried. The daemon gets no events for the routes of other programs."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -140,12 +144,28 @@ class Supervisor:
         """Start or update the cluster, or schedule another attempt. The caller has the lock."""
         self._cancel_timer()
         desired = self.desired
-        self._problem = await (self._start(desired) if self.cluster is None else self._update(self.cluster, desired))
+        try:
+            usable = await self._usable(desired)
+        except Exception:
+            self._log.exception("cannot compare generation %d with the kernel", desired.config.generation)
+            self._problem = "the agent failed to apply it and tries again; see the agent's log"
+        else:
+            self._problem = await (self._start(usable) if self.cluster is None else self._update(self.cluster, usable))
         if self._problem:
             self._try_again(self._retries)
-        else:
-            self._retries.worked()
-            self._daemon.applied(desired)
+            return
+        self._retries.worked()
+        self._shared.state.save_groups(desired.core.cluster_id, AppliedGroups(desired.core.groups, usable.core.groups))
+        self._daemon.applied(desired)
+        if usable.deferred:
+            self._timer = asyncio.get_running_loop().call_later(DEFERRED_S, self._delay_ended)
+
+    async def _usable(self, desired: DesiredCluster) -> DesiredCluster:
+        """Return the configuration without the edits that must be deferred. Raises OSError."""
+        previous = self._shared.state.groups(desired.core.cluster_id)
+        if not deferred_edits.has_new_parts(desired, previous):
+            return desired
+        return await self._shared.links.run(lambda: deferred_edits.defer(desired, previous))
 
     async def _start(self, desired: DesiredCluster) -> str:
         """Return why the cluster cannot be started, or "" if it runs now."""

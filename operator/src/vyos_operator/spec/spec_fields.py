@@ -94,6 +94,14 @@ def kernel_object(spec: Spec | None, group: str, text: str) -> str:
     return next(paths, "spec.groups")
 
 
+def deferred(spec: Spec | None, group: str, name: str) -> str:
+    """Return the path of a deferred edit, whose name is an address, the text of a route, or "check NAME"."""
+    kind, _, rest = name.partition(" ")
+    if kind == "check":
+        return check(spec, group, rest)
+    return kernel_object(spec, group, name) if rest else address(spec, name)
+
+
 def unit(spec: Spec | None, group: str, name: str) -> str:
     """Return the path of a host service of a group; spec.groups if there is none."""
     found = _services(spec) if spec else ()

@@ -147,11 +147,8 @@ def programmed(
         return Result(kind, "False", reasons.NOT_ACCEPTED, message)
     assert running is not None, "an accepted spec has configurations"
     assert health is not None, "the health of running configurations is assessed"
-    refusing = [
-        f"{d.member} refuses its configuration: {d.message}"
-        for d in health.deviations
-        if d.kind == DeviationKind.CONFIGURATION
-    ]
+    reported = [d for d in health.deviations if d.kind == DeviationKind.CONFIGURATION]
+    refusing = [f"{d.member} refuses its configuration: {d.message}" for d in reported if d.state != reasons.DEFERRED]
     if refusing:
         return Result(kind, "False", reasons.REFUSED, wording.sentences(refusing))
     if unusable_keys:
@@ -161,6 +158,9 @@ def programmed(
         )
         return Result(kind, "False", reasons.PENDING, message)
     runs = {n.name: n.config_generation for n in status.nodes}
+    if deferred := [d for d in reported if runs.get(d.member) == generation]:
+        spec = verdict.rendering.spec if verdict.rendering else None
+        return Result(kind, "False", reasons.DEFERRED, _explain(deferred, spec))
     missing = [
         f"{m} ({'has not reported' if m in health.silent else f'runs generation {runs[m] or 0}'})"
         for m in running.members

@@ -145,6 +145,9 @@ def _sentence(found: Reported, members: str, spec: Spec | None) -> str:
             f"{members} must not own a group with {message}: restore the network between the members, or start those "
             "that are down."
         )
+    if kind == DeviationKind.CONFIGURATION:
+        field = spec_fields.deferred(spec, found.group, name)
+        return f"{field} is not applied on {members}: {message}. Correct the field, or the node."
     if kind == DeviationKind.FENCE:
         return f"The nftables fence failed on {members} ({message}): correct this there, or change spec.fence."
     what = " ".join(filter(None, (kind, name)))

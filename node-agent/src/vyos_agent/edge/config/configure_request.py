@@ -16,7 +16,7 @@ from vyos_agent.core.model import Config
 from vyos_agent.edge.config import resolve as configs
 from vyos_api import control_protocol, names, node_config
 from vyos_api.limits import EPOCH_MAX, NODE_ADDRESSES
-from vyos_api.node_config import Address, ConfigError, File, KeySet, NodeConfig
+from vyos_api.node_config import Address, ConfigError, File, Group, KeySet, NodeConfig
 
 logger = logging.getLogger(__name__)
 
@@ -63,6 +63,8 @@ class DesiredCluster:
     """The epoch and owner of each group, from the cluster's status."""
     sought: frozenset[str] = frozenset()
     """Addresses without a configured interface; `core` has the interface that was found."""
+    deferred: tuple[control_protocol.Deviation, ...] = ()
+    """Where `config` and `core` differ from the written configuration (`kernel/deferred_edits.py`)."""
 
     @property
     def uid(self) -> str:
@@ -73,6 +75,13 @@ class DesiredCluster:
     def from_file(self) -> bool:
         """Whether the configuration is from a file, and not from Kubernetes."""
         return self.config.uid == names.FILE_UID
+
+
+class AppliedGroups(msgspec.Struct, frozen=True):
+    """The groups of the configuration that was last applied. Both forms are equal unless an edit is deferred."""
+
+    written: tuple[Group, ...] = ()
+    in_use: tuple[Group, ...] = ()
 
 
 @dataclasses.dataclass(frozen=True, slots=True)

@@ -7,6 +7,7 @@ edge/config/standalone_config.py; this module passes its answer on.
 from __future__ import annotations
 
 import json
+import logging
 import subprocess
 import sys
 from collections.abc import Mapping, Sequence
@@ -14,6 +15,8 @@ from pathlib import Path
 
 from vyos_agent.edge.config import configure_request
 from vyos_agent.edge.config.configure_request import DesiredCluster
+
+logger = logging.getLogger(__name__)
 
 READ_S = 60.0
 """Limit for reading; Python starts in 0.5 s on an idle router, and much more slowly on a busy one."""
@@ -42,6 +45,8 @@ def load(path: Path, node: str, peers: Mapping[str, Sequence[str]]) -> DesiredCl
         raise FileError(f"{path}: cannot be read: the process that reads it ended with {done.returncode}") from None
     if "error" in answer:
         raise FileError(str(answer["error"]))
+    for warning in answer.get("warnings", ()):
+        logger.warning("%s: %s", path, warning)
     found = configure_request.read([answer], node)
     if found.refused:
         raise FileError(f"{path}: {found.refused[0].message}")

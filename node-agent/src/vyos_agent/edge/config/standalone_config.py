@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import json
 import sys
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 
 from vyos_agent.edge.config import configure_request
@@ -23,7 +23,12 @@ KEY_ID = 1
 """The ID of the operator's first key, so that routers with and without Kubernetes can form one cluster."""
 
 
-def load(path: Path, node: str, peers: Mapping[str, Sequence[str]] | None = None) -> DesiredCluster:
+def load(
+    path: Path,
+    node: str,
+    peers: Mapping[str, Sequence[str]] | None = None,
+    warn: Callable[[str], None] = lambda text: None,
+) -> DesiredCluster:
     """Return the manifest's cluster as configured for this node. Raises FileError.
 
     A node that the manifest does not name also gets a configuration, because a former member needs one to hand over its
@@ -37,6 +42,8 @@ def load(path: Path, node: str, peers: Mapping[str, Sequence[str]] | None = None
         raise FileError(f"{path}: cannot be read: {getattr(error, 'strerror', None) or 'it is not UTF-8'}") from None
     try:
         found = manifest_file.read(text)
+        for warning in found.warnings:
+            warn(warning)
         config = node_config_render.render(found.cluster, node, peers, departing=(node,))
         unknown = [m for m in config.members if m != node and m not in config.nodes] if config.unicast else []
         if unknown:
@@ -65,13 +72,14 @@ def main() -> None:
     Keys never appear on the command line.
     """
     question = json.load(sys.stdin)
+    warnings: list[str] = []
     try:
-        found = load(Path(question["path"]), question["node"], question["peers"])
+        found = load(Path(question["path"]), question["node"], question["peers"], warnings.append)
     except FileError as error:
         json.dump({"error": str(error)}, sys.stdout)
         return
     config, key_set = node_config.to_dict(found.config), node_config.to_dict(found.keys)
-    json.dump({"config": config, "keys": key_set}, sys.stdout)
+    json.dump({"config": config, "keys": key_set, "warnings": warnings}, sys.stdout)
 
 
 if __name__ == "__main__":
