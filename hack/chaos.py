@@ -4,7 +4,8 @@ A seed gives a spec and a sequence of events for each round. A harmless event mu
 datagram. A fault must interrupt the traffic no longer than docs/concepts.md says. After each event, the routers must
 agree on one owner, and report no problem. Three of four rounds have a route and connection sync. There, TCP
 connections must survive every event: old ones, those that are opened during it, and those to a pod on each router. Half
-have a virtual MAC, and a client that ignores announcements. Run it as root, on an otherwise idle machine.
+have a virtual MAC, and a client that ignores announcements. Each third seed draws an administrator's mistakes instead
+(`chaos_mistakes`). Run it as root, on an otherwise idle machine.
 """
 
 from __future__ import annotations
@@ -28,6 +29,7 @@ from typing import Any
 from edge.support.gateway import ANSWER_S, SERVER, Gateway, gateway, pair, talk
 from edge.support.lan import Router
 from edge.support.waiting import wait
+from hack import chaos_mistakes
 from testbed import netns
 from testbed.programs import packages
 from vyos_agent.edge.followers.lan import TEACH_S
@@ -504,18 +506,23 @@ def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--minutes", type=float, default=10)
     parser.add_argument("--seed", type=int, default=random.randrange(10**6), help="of the first round; then the next")
-    # Only a partition tests the merge of two owners' connections, so it is drawn twice as often.
-    parser.add_argument("--events", nargs="+", choices=EVENTS, default=[*EVENTS, "standby_isolated"], metavar="NAME")
+    parser.add_argument("--events", nargs="+", choices=EVENTS, metavar="NAME")
     arguments = parser.parse_args()
-    packages.install(["conntrack", "nftables"])
+    packages.install(["conntrack", "iptables", "nftables"])
     end_s, seed = time.monotonic() + 60 * arguments.minutes, arguments.seed
     drawn: collections.Counter[str] = collections.Counter()
     failed: list[int] = []
     while time.monotonic() < end_s:
-        failed += [] if _round(str(seed), arguments.events, end_s, drawn) else [seed]
+        if seed % 3 == 0 and not arguments.events:
+            passed = chaos_mistakes.play(str(seed), end_s, drawn)
+        else:  # only a partition tests the merge of two owners' connections, so it is drawn twice as often
+            passed = _round(str(seed), arguments.events or [*EVENTS, "standby_isolated"], end_s, drawn)
+        failed += [] if passed else [seed]
         seed += 1
     for name, found in EVENTS.items():
         print(f"{drawn[name]:5}  {'harmless' if found.harmless else 'fault':9} {name.replace('_', ' ')}")
+    for name in sorted(drawn.keys() - EVENTS.keys()):
+        print(f"{drawn[name]:5}  {'harmless' if name in chaos_mistakes.HARMLESS else 'mistake':9} {name}")
     for each in failed:
         print(f"chaos: round {each} failed; to repeat it: make chaos SEED={each} MINUTES=3")
     return int(bool(failed))

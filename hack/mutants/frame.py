@@ -18,7 +18,7 @@ FRAME = (
     Mutant(
         "misreads-unknown-options",
         "an unknown option does not make the next owner withhold an address",
-        "_unpack_groups",
+        "_with_option",
         "kind == _WITHHELD",
         "True",
         _X + "test_unknown_bytes_flags_and_options_are_ignored",

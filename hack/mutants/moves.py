@@ -8,6 +8,14 @@ _H = "sim/schedules/test_handover.py::"
 
 MOVES = (
     Mutant(
+        "verdict-on-another-owner",
+        "a healthy owner does not lose the group for the failure of the previous one",
+        "Forwarding._as_owner",
+        "(verdict.owner, verdict.epoch) == (claim.owner, claim.epoch)",
+        "True",
+        "sim/schedules/test_forwarding.py::test_verdict_on_an_earlier_owner_does_not_count",
+    ),
+    Mutant(
         "ready-while-unprepared",
         "a target answers READY only when it is prepared",
         "_signal",

@@ -554,13 +554,13 @@
   model:
   - 'spec.groups[0].checks: must have at most 8 items'
 
-- breaks: spec.groups[].checks[]:rule=exactly one of tcp, http, exec, link and unit must be set
+- breaks: spec.groups[].checks[]:rule=exactly one of tcp, http, exec, link, unit and forwarding must be set
   set:
     spec.groups[0].checks[0].exec: {command: dns}
   api:
-  - 'spec.groups[0].checks[0]: Invalid value: "object": exactly one of tcp, http, exec, link and unit must be set'
+  - 'spec.groups[0].checks[0]: Invalid value: "object": exactly one of tcp, http, exec, link, unit and forwarding must be set'
   model:
-  - 'spec.groups[0].checks[0]: exactly one of tcp, http, exec, link and unit must be set'
+  - 'spec.groups[0].checks[0]: exactly one of tcp, http, exec, link, unit and forwarding must be set'
 
 - breaks: spec.groups[].checks[].name:rule=a check's name is letters, digits, '-' and '_', with a letter or digit at both ends
   set:

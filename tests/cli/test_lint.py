@@ -163,6 +163,7 @@ ADVICE = [
     (AdviceRule.NEXT_HOP, routed("{to: 0.0.0.0/0, via: 192.186.0.1, interface: eth0}"), "22:.*routes.0..via: "),
     (AdviceRule.NULL_FIELD, f"{CLEAN}      connectionSync:\n", "22:7: .*groups.0..connectionSync: "),
     (AdviceRule.NULL_FIELD, f"{CLEAN}      virtualMAC:\n", "22:7: .*groups.0..virtualMAC: "),
+    (AdviceRule.NO_FORWARDING_CHECK, CLEAN + "      connectionSync: {}\n", "16:7: .*spec.groups.0.: "),
     (
         AdviceRule.ONE_INTERFACE,
         CLEAN.replace(", eth1", ""),
@@ -367,7 +368,7 @@ def beside(name: str, *groups: str) -> str:
 
 
 HERE, AWAY = "primary: node1, secondaries: [node2]", "primary: node3, secondaries: [node4]"
-ROUTE, RULE = "routes: [{to: 0.0.0.0/0, via: 10.0.0.254}]", "rules: [{from: 10.1.0.0/16, table: 7}]"
+ROUTE, RULE = "routes: [{to: 10.8.0.0/16, via: 10.0.0.254}]", "rules: [{from: 10.1.0.0/16, table: 7}]"
 FIRST = beside("edge", f"{HERE}, services: [10.0.0.1/24/eth0], virtualMAC: {{vrid: 7}}, {ROUTE}, {RULE}")
 PLAIN = "services: [10.0.0.2/24/eth0]"
 TOGETHER = [
@@ -453,7 +454,7 @@ def test_kubernetes_list_is_accepted() -> None:
     items = [objects.cluster(status=objects.status()), yaml.safe_load(CLUSTER)]
     items[1]["spec"]["interfaces"] = 5
     text = yaml.safe_dump({"apiVersion": "v1", "items": [*items, 7], "kind": "List"})
-    (wrong, stray) = found(text)
+    (wrong, stray) = (finding for finding in found(text) if finding.level == manifest_lint.ERROR)
     assert (wrong.document, wrong.field, wrong.text) == ("VyosCluster edge", "spec.interfaces", "must be a list, not 5")
     assert text.splitlines()[wrong.at.line - 1].strip() == "interfaces: 5"
     assert (stray.document, text.splitlines()[stray.at.line - 1]) == ("document 1 item 3", "- 7")

@@ -120,7 +120,8 @@ def test_masqueraded_pods_and_services_raise_no_condition(product: Product) -> N
         product.wait_condition(NAME, "FailoverReady")
         owner = testbed.wait_holder(PUBLIC)
         product.apply(service)
-        testbed.exec(owner, "nft", masquerade)
+        for router in ROUTERS:
+            testbed.exec(router, "nft", masquerade)
         with testbed.socket("client", socket.AF_INET, socket.SOCK_STREAM) as listener:
             listener.bind((client, 0))
             listener.listen()

@@ -439,7 +439,7 @@ def test_only_one_unauthenticated_answer_enters_the_core() -> None:
     assert expected == {
         "Aligned",
         "Woke", "Sent", "Held", "LinkChanged", "Occupied", "Monitored", "Checked", "Served", "Forced", "Configured",
-        "Hinted", "Stopping", "WitnessAnswered", "LanAnswered", "Unprepared", "Refused", "InSync",
+        "Hinted", "Stopping", "WitnessAnswered", "LanAnswered", "Unprepared", "Refused", "InSync", "Examined",
     }  # fmt: skip
 
 

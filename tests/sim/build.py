@@ -13,6 +13,7 @@ from vyos_api.node_config import (
     Announcements,
     Check,
     ConnectionSync,
+    ForwardingProbe,
     Group,
     KernelObject,
     Key,
@@ -25,6 +26,7 @@ from vyos_api.states_and_reasons import Fence, Quorum
 KEY = bytes(range(32))
 KEYRING = Keyring(1, {1: KEY})
 SHARED = Address("192.168.0.123", 24, "eth0")
+INTERNET = Check("internet", ForwardingProbe(("198.51.100.1",)), 2_000, 1_000, fall=3, rise=2)
 CLUSTER_ID = b"sim-cluster-uid!"
 UID = str(uuid.UUID(bytes=CLUSTER_ID))
 

@@ -13,7 +13,7 @@ from collections.abc import Iterator
 
 from msgspec import structs
 
-from sim.build import KEYRING, check
+from sim.build import INTERNET, KEYRING, check
 from sim.checks import bounds
 from sim.faults import kinds as faults
 from sim.faults.driver import Driver, Spec
@@ -36,6 +36,8 @@ QUORUM = "/quorum/"
 """The members of a cluster vote if its seed contains this."""
 GATEWAY = "/gateway/"
 """Most groups have routes, rules and connection sync if the seed contains this."""
+FORWARDING = "/forwarding/"
+"""All groups have a forwarding check if the seed contains this."""
 FENCES = (Fence.NFTABLES, Fence.NONE, Fence.LIFETIME)
 """With a quorum rule, the API refuses None, and the daemon treats it like Lifetime."""
 MONITORS = ("192.0.2.1", "192.0.2.2", "192.0.2.3")
@@ -97,6 +99,8 @@ class Scenario:
         groups = tuple(_group(rng, i, names, interfaces, dead_ms) for i in range(count))
         if GATEWAY in seed:
             groups = tuple(_as_gateway(rng, i, group) for i, group in enumerate(groups))
+        if FORWARDING in seed:
+            groups = tuple(structs.replace(group, checks=(*group.checks, INTERNET)) for group in groups)
         spec = Spec(
             groups=groups,
             keepalive_ms=keepalive_ms,
@@ -143,6 +147,8 @@ class Scenario:
                 drawn = self._with("api", drawn, api)
             if GATEWAY in self.seed:
                 drawn = self._with("gateway", drawn, api)
+            if FORWARDING in self.seed:
+                drawn = self._with("forwarding", drawn, api)
             yield Burst(drawn, rng.choice(("none", "settled", "placed", "placed")))
 
     def _with(self, feature: str, drawn: tuple[Fault, ...], rng: random.Random) -> tuple[Fault, ...]:

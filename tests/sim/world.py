@@ -50,6 +50,12 @@ class World:
         self.held: dict[str, frozenset[Address]] = {}
         self.stalled_copies: set[str] = set()
         """The hosts whose sync process does not run."""
+        self.dropping: set[str] = set()
+        """The hosts that forward nothing, for a reason that no inspection finds."""
+        self.have_dropped: set[str] = set()
+        """The hosts that have dropped the requests of a forwarding check."""
+        self.not_forwarding: set[str] = set()
+        """The hosts on which forwarding is turned off."""
         self.strangers: set[Address] = set()
         """Addresses that a host outside the cluster has."""
         self.refused_ms: dict[Address, int] = {}

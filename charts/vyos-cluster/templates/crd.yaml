@@ -312,6 +312,15 @@ spec:
                 - Refuse
                 - Report
                 type: string
+              ignoredChains:
+                description: Tables, chains, sets and maps of nftables that may differ between the members of a gateway, as NAME or TABLE/NAME, with * for any text. Those of Kubernetes and of the common network plugins are always ignored.
+                items:
+                  maxLength: 256
+                  minLength: 1
+                  type: string
+                maxItems: 64
+                type: array
+                x-kubernetes-list-type: atomic
               preSharedSecret:
                 description: The secret that authenticates heartbeats.
                 properties:
@@ -430,7 +439,7 @@ spec:
                       default: []
                       description: Health checks that decide which members can own the group.
                       items:
-                        description: A health check of a group. Set one of tcp, http, exec, link and unit.
+                        description: A health check of a group. Set one of tcp, http, exec, link, unit and forwarding.
                         properties:
                           name:
                             description: The name of the check, unique in the group.
@@ -557,6 +566,32 @@ spec:
                             required:
                             - name
                             type: object
+                          forwarding:
+                            description: Ping through the owner from each standby. The result always counts for the owner.
+                            properties:
+                              addresses:
+                                description: IP addresses beyond the gateway. One reply is enough, so use separate checks for IPv4 and IPv6.
+                                items:
+                                  maxLength: 45
+                                  type: string
+                                maxItems: 8
+                                minItems: 1
+                                type: array
+                                x-kubernetes-list-type: atomic
+                              interface:
+                                description: 'The LAN of the clients, on which each member needs an address of its own. Default: the interface of the group''s first address.'
+                                maxLength: 127
+                                minLength: 1
+                                pattern: '^[!-.0-9;-~]{1,127}$'
+                                type: string
+                              size:
+                                description: 'The size of each IP packet in bytes, which is not fragmented. 1500 tests the MTU of Ethernet. Default: 64.'
+                                maximum: 9216
+                                minimum: 64
+                                type: integer
+                            required:
+                            - addresses
+                            type: object
                           members:
                             description: 'The members that run the check. It counts as passed on the others. Default: all members of the group.'
                             items:
@@ -618,9 +653,9 @@ spec:
                         - name
                         type: object
                         x-kubernetes-validations:
-                        - message: exactly one of tcp, http, exec, link and unit must be set
+                        - message: exactly one of tcp, http, exec, link, unit and forwarding must be set
                           reason: FieldValueInvalid
-                          rule: '[has(self.tcp), has(self.http), has(self.exec), has(self.link), has(self.unit)].exists_one(x, x)'
+                          rule: '[has(self.tcp), has(self.http), has(self.exec), has(self.link), has(self.unit), has(self.forwarding)].exists_one(x, x)'
                       maxItems: 8
                       type: array
                       x-kubernetes-list-map-keys:

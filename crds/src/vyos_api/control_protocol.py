@@ -305,6 +305,8 @@ class CandidateReport(Message, frozen=True):
     """How many of its failed checks are those of Kubernetes Services. They count less than monitors."""
     favored: bool = False
     """Whether the member is preferred for the group's Services, because its Node is Ready and another one is not."""
+    handicap: tuple[int, ...] = ()
+    """Empty unless it is known not to forward. It counts before all other criteria, and the lower one is better."""
 
 
 class HandoverReport(Message, frozen=True):

@@ -46,6 +46,10 @@ GROUP_CHECKS = 14
 """Checks of one group, including those of Services."""
 SERVICE_CHECK_NAME = 135
 """`Service NAMESPACE/NAME`. Both names are DNS labels with at most 63 characters (RFC 1123)."""
+FORWARDING_ADDRESSES = 8
+PACKET_LEAST, PACKET_MOST = 64, 9_216
+"""The size of an echo request: room for the headers of IPv6 and a token, and the largest common jumbo frame."""
+IGNORED_CHAINS, CHAIN_PATTERN = 64, 256
 HTTP_PATH = 256
 COMMAND = 64
 MAINTENANCE = 32

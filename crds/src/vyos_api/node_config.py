@@ -12,7 +12,7 @@ from __future__ import annotations
 import dataclasses
 import ipaddress
 import json
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Annotated, Any, ClassVar, Literal, TypeVar
 
 import msgspec
@@ -99,6 +99,11 @@ class Address:
     broadcast: str | None = None
     mac: Mac | None = None
     """The virtual MAC address. The kernel then has the address on a macvlan, but the carrier of `interface` counts."""
+
+    @property
+    def version(self) -> int:
+        """The IP version: 4 or 6."""
+        return 6 if ":" in self.ip else 4
 
     @property
     def macvlan(self) -> Macvlan | None:
@@ -275,7 +280,24 @@ class UnitProbe(msgspec.Struct, frozen=True, rename="camel", tag_field="kind", t
     name: str
 
 
-Probe = TcpProbe | HttpProbe | ExecProbe | LinkProbe | UnitProbe
+class ForwardingProbe(msgspec.Struct, frozen=True, rename="camel", tag_field="kind", tag="forwarding"):
+    """Echo requests that each standby sends through the owner. `size` is that of the IP packet, in bytes."""
+
+    addresses: Annotated[tuple[str, ...], Meta(min_length=1, max_length=limits.FORWARDING_ADDRESSES)]
+    interface: Interface | None = None
+    size: Annotated[int, Meta(ge=limits.PACKET_LEAST, le=limits.PACKET_MOST)] = limits.PACKET_LEAST
+
+    def __post_init__(self) -> None:
+        for text in self.addresses:
+            ipaddress.ip_address(text)
+
+    def gateways(self, shared: Sequence[Address], version: int) -> list[Address]:
+        """Return those of a group's addresses of one IP version that are, or may be, on the LAN of this check."""
+        lan = self.interface or next((address.interface for address in shared), None)
+        return [a for a in shared if a.version == version and (lan is None or a.interface in (lan, None))]
+
+
+Probe = TcpProbe | HttpProbe | ExecProbe | LinkProbe | UnitProbe | ForwardingProbe
 
 
 class Check(msgspec.Struct, frozen=True, rename="camel"):
@@ -305,6 +327,16 @@ class Check(msgspec.Struct, frozen=True, rename="camel"):
     def immediate(self) -> bool:
         """Whether an event decides it, and not periodic runs. On a new owner, a link may need time to appear."""
         return isinstance(self.probe, LinkProbe) and self.when == "Always"
+
+    @property
+    def of_forwarding(self) -> bool:
+        """Whether the standbys run it, and its result counts for the owner."""
+        return isinstance(self.probe, ForwardingProbe)
+
+    @property
+    def periodic(self) -> bool:
+        """Whether a member runs it on itself, at each interval."""
+        return not (self.immediate or self.of_forwarding)
 
 
 class Group(msgspec.Struct, frozen=True, rename="camel"):
@@ -340,6 +372,16 @@ class Group(msgspec.Struct, frozen=True, rename="camel"):
     def has_objects(self) -> bool:
         """Whether the group needs anything in the kernel besides its addresses."""
         return bool(self.objects) or any(address.mac for address in self.addresses)
+
+    @property
+    def forwarding_checks(self) -> list[Check]:
+        """The checks of the kind forwarding, by name. Frames number them in this order."""
+        return sorted((check for check in self.checks if check.of_forwarding), key=lambda check: check.name)
+
+    @property
+    def is_gateway(self) -> bool:
+        """Whether its owner forwards the traffic of clients, as far as the configuration shows."""
+        return bool(self.connection_sync or self.objects or self.forwarding_checks)
 
 
 def subnets(addresses: Iterable[Address]) -> tuple[str, ...]:
@@ -406,6 +448,7 @@ class NodeConfig(msgspec.Struct, frozen=True, rename="camel", tag_field="version
     """The namespaceSelector of each group that has one. The operator reads it here while a newer spec is refused."""
     shared_node_addresses: tuple[str, ...] | msgspec.UnsetType = msgspec.UNSET
     """Addresses that the members' Nodes report, and that are or were shared. Only the operator reads it."""
+    ignored_chains: tuple[str, ...] = ()
 
     def __post_init__(self) -> None:
         if self.dead_ms <= 2 * self.keepalive_ms:

@@ -63,6 +63,7 @@ def render(
         fence=spec.effective_fence,
         quorum=spec.quorum,
         conflict_policy=spec.conflict_policy,
+        ignored_chains=spec.ignored_chains or (),
         nodes=_nodes(spec, (*spec.members, *departing), addresses or {}) if spec.unicast else {},
         unicast_addresses=unicast.by_interface(spec.unicast_addresses),
         standby=spec.on_cordon == "Standby" and node in cordoned,
@@ -135,6 +136,8 @@ def _probe(check: health_checks.Check) -> node_config.Probe:
         return node_config.HttpProbe(http.address, http.port, http.path, http.host or host, tls, http.expect)
     if check.link is not None:
         return node_config.LinkProbe(check.link.interface)
+    if check.forwarding is not None:
+        return check.forwarding.rendered()
     if check.unit is not None:
         return node_config.UnitProbe(host_units.full_name(check.unit.name))
     assert check.exec is not None, "a rule of the model"

@@ -84,13 +84,14 @@ class VerifiedReason(enum.StrEnum):
 
 
 class FailoverReason(enum.StrEnum):
-    """Whether connections would survive a failover. Agents report problems under these names, as deviations.
+    """Whether clients are served now, and after a failover. Agents report problems under these names.
 
     Of several problems, the condition has the reason that is first in this list.
     """
 
     READY = "Ready"
     NOT_REPORTING = "NotReporting"
+    CHECKING = "Checking"
     OWNER_UNHEALTHY = "OwnerUnhealthy"
     NO_STANDBY = "NoStandby"
     STANDBY_UNHEALTHY = "StandbyUnhealthy"
@@ -98,6 +99,12 @@ class FailoverReason(enum.StrEnum):
     KERNEL_UNSUPPORTED = "KernelUnsupported"
     NOT_FORWARDING = "NotForwarding"
     NO_NAT = "NoNAT"
+    NEXT_HOP_UNREACHABLE = "NextHopUnreachable"
+    FORWARDING_FAILED = "ForwardingFailed"
+    FORWARDING_UNKNOWN = "ForwardingUnknown"
+    VIRTUAL_MAC_UNMATCHED = "VirtualMACUnmatched"
+    MTU_DIFFERS = "MTUDiffers"
+    RULESET_DIFFERS = "RulesetDiffers"
     TABLE_TOO_SMALL = "TableTooSmall"
     ENTRIES_REFUSED = "EntriesRefused"
     NOT_IN_SYNC = "NotInSync"
@@ -110,6 +117,15 @@ class FailoverReason(enum.StrEnum):
 
 UNFIT = frozenset({FailoverReason.NOT_IN_SYNC, FailoverReason.NOT_FORWARDING, FailoverReason.NO_NAT})
 """A standby with one of these problems does not count as in sync: it lacks the connections, or cannot use them."""
+UNABLE_TO_FORWARD = frozenset(
+    {
+        FailoverReason.NOT_FORWARDING,
+        FailoverReason.NO_NAT,
+        FailoverReason.NEXT_HOP_UNREACHABLE,
+        FailoverReason.FORWARDING_FAILED,
+    }
+)
+"""A member with a deviation of the kind Gateway in one of these states ranks below those without."""
 CONNECTIONS_LOST = "ConnectionsLost"
 """The reason of an Event, and the state of the deviation that causes one. It says nothing about the next failover."""
 
@@ -334,6 +350,8 @@ class DeviationKind(enum.StrEnum):
     """This member cannot add a shared address. The state is an AddressProblem."""
     ROUTING = "Routing"
     """This member cannot add a route, a rule or a virtual MAC address."""
+    GATEWAY = "Gateway"
+    """This member may not forward the traffic of a group as the others do. The state is a FailoverReason."""
     CONNECTIONS = "Connections"
     """Connections would not survive a failover. The state is a FailoverReason, or CONNECTIONS_LOST."""
     FENCE = "Fence"

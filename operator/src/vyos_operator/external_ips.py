@@ -26,7 +26,7 @@ def of_service(body: Body) -> tuple[str, ...]:
 def is_gateway(config: NodeConfig) -> bool:
     """Return whether a cluster forwards traffic: it has connection sync, routes, or addresses on several interfaces."""
     interfaces = {address.interface for group in config.groups for address in group.addresses if address.interface}
-    return len(interfaces) > 1 or any(group.connection_sync or group.objects for group in config.groups)
+    return len(interfaces) > 1 or any(group.is_gateway for group in config.groups)
 
 
 def foreign(services: Mapping[str, Iterable[str]], allowed: Collection[str]) -> dict[str, str]:

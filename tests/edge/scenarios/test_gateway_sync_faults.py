@@ -131,15 +131,13 @@ def test_nat_of_kubernetes_does_not_replace_that_of_the_gateway(tmp_path: Path) 
         wait(lambda: not problems(r2), "the recovery", 15)
 
 
-def test_owner_that_does_not_translate_or_forward_is_reported_and_can_be_replaced(tmp_path: Path) -> None:
+def test_owner_that_does_not_translate_or_forward_is_replaced_without_a_check(tmp_path: Path) -> None:
     with started(tmp_path) as routers:
         r1, r2 = routers.routers
         r1.exec("sysctl", "-qw", "net.ipv4.ip_forward=0")
         r1.exec("nft", "flush chain inet gateway postrouting")
-        wait(lambda: "net.ipv4.ip_forward" in problems(r1).get("OwnerUnhealthy", ""), "the owner's report", 15)
-        wait(lambda: OUTSIDE in problems(r2).get("OwnerUnhealthy", ""), "the standby's report", 15)
-        r1.ask("force", to="Standby")
-        wait(lambda: r2.state() == "Owner", "the move")
+        wait(lambda: r2.state() == "Owner", "the move", 30)
+        wait(lambda: problems(r1).keys() == {"NotForwarding", "NoNAT"}, "both reasons", 15)
 
 
 def test_sync_changes_to_another_link_and_another_key(tmp_path: Path) -> None:

@@ -128,7 +128,7 @@ INTERVALS = [
     Edit("ttl", put(ttl=2)),
     Edit("announcements", put(announcements={"count": 2, "interval": "100ms", "refresh": "1s"}), late="r1"),
     Edit("onCordon", put(onCordon="Standby")),
-    Edit("conflictPolicy", put(conflictPolicy="Report")),
+    Edit("conflictPolicy and ignoredChains", put(conflictPolicy="Report", ignoredChains=["f2b-*"])),
     Edit("quorum", put(quorum="Majority", keepaliveInterval="500ms", deadInterval="4s", initDeadInterval="4s")),
 ]
 RARE = {"interval": "1h", "timeout": "2s", "fall": 9, "rise": 9}

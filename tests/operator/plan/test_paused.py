@@ -41,6 +41,7 @@ def test_only_the_status_is_written_while_paused(found: World) -> None:
         "Programmed": ("False", "Paused"),
         "Available": ("True", "Available"),
         "Verified": ("True", "Verified"),
+        "FailoverReady": ("True", "Ready"),
         "Degraded": ("False", "Healthy"),
     }
     assert message(done, "Programmed") == KEPT

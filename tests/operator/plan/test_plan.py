@@ -234,6 +234,7 @@ def test_invalid_edit_keeps_the_previous_configuration_and_its_conditions() -> N
         "Programmed": ("False", "NotAccepted"),
         "Available": ("True", "Available"),
         "Verified": ("True", "Verified"),
+        "FailoverReady": ("True", "Ready"),
         "Degraded": ("False", "Healthy"),
         "Stalled": ("True", "InvalidSpec"),
     }
@@ -336,5 +337,6 @@ def test_transition_time_changes_only_with_the_condition_status() -> None:
         "Programmed": "2026-11-24T13:00:00Z",
         "Available": "2026-11-24T13:00:00Z",
         "Verified": "2026-11-24T13:00:00Z",
+        "FailoverReady": "2026-11-24T13:00:00Z",
         "Degraded": "2026-11-24T13:00:00Z",
     }, "nothing is reconciling any more"

@@ -30,9 +30,18 @@ def planned(
     return {c["type"]: c for c in done.status["conditions"]}, {event["reason"]: event for event in done.events}
 
 
-def test_condition_exists_only_with_connection_sync() -> None:
-    assert planned()[0]["FailoverReady"]["status"] == "True"
-    assert "FailoverReady" not in planned(fields={})[0]
+def test_only_connection_sync_needs_a_copy() -> None:
+    assert planned(fields={}, in_sync=False)[0]["FailoverReady"]["status"] == "True"
+    assert planned(("Interface", "eth0", "Down"), fields={})[0]["FailoverReady"]["reason"] == "StandbyUnhealthy"
+
+
+def test_owner_without_a_verdict_is_not_green_and_a_failed_standby_has_one_reason() -> None:
+    fields = GATEWAY | {"checks": [{"name": "internet", "forwarding": {"addresses": ["198.51.100.1"]}}]}
+    assert planned(fields=fields)[0]["FailoverReady"]["status"] == "Unknown"
+    failed = ("Check", "internet", "Failed", "cluster"), ("Gateway", "internet", "ForwardingFailed", "cluster", "cause")
+    conditions, events = planned(*failed, fields=fields)
+    assert conditions["FailoverReady"]["reason"] == "ForwardingFailed"
+    assert "cause" in events["ForwardingFailed"]["note"]
 
 
 def test_condition_gives_the_cause_before_its_effect_and_names_the_waiting_failback() -> None:

@@ -369,7 +369,7 @@ ADDRESS = "192.168.0.123"
             ],
             [owned("node1")],
             ("False", "NoAnswer"),
-            f"{ADDRESS} does not answer node2: check the owner's firewall and the network between them.",
+            f"{ADDRESS} does not answer node2",
             id="no answer",
         ),
         pytest.param(

@@ -58,6 +58,12 @@ def reached(host: Host, group: Group) -> tuple[int, int]:
     return passed, sum(host.monitors.get(m, True) for m in group.monitors)
 
 
+def handicap(host: Host, group: Group) -> tuple[int, ...]:
+    """Return the host's own `Handicap`, because only the daemon knows which failure it still remembers."""
+    reports = host.node.report().groups if host.node is not None and group.is_gateway else ()
+    return next((c.handicap for g in reports if g.name == group.name for c in g.candidates if c.name == host.name), ())
+
+
 def expected_owners(world: World, group: Group) -> set[str] | None:
     """Return the hosts of which one must own the group in the end. None: unknown, or no host can own it."""
     fit = {h.name: fitness(world, h, group) for h in world.hosts.values()}
@@ -69,6 +75,8 @@ def expected_owners(world: World, group: Group) -> set[str] | None:
     willing = [h for h in able if not h.config.standby] or able
     if not willing:
         return None
+    least = min(handicap(h, group) for h in willing)
+    willing = [h for h in willing if handicap(h, group) == least]
     most = max(reached(h, group) for h in willing)
     best = {h.name for h in willing if reached(h, group) == most}
     if group.auto_failback:

@@ -149,7 +149,7 @@ class Driver:
             claiming_hosts = self.world.history.claiming_hosts(group.name)
             returns = (
                 group.auto_failback
-                or bool(group.monitors or group.objects)
+                or bool(group.monitors or group.objects or group.forwarding_checks)
                 or name in claiming_hosts
                 or len(claiming_hosts) != 1
             )

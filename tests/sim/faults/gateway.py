@@ -1,10 +1,10 @@
-"""Faults of routes, rules and connection sync."""
+"""Faults of routes, rules, connection sync and forwarding."""
 
 from __future__ import annotations
 
 import typing
 
-from sim.faults.kinds import for_host, host, kind
+from sim.faults.kinds import for_host, host, kind, some
 
 if typing.TYPE_CHECKING:
     from sim.faults.driver import Driver
@@ -50,4 +50,29 @@ def routes_refused(driver: Driver, name: str, for_ms: str) -> bool:
     refuse(refuses=True)
     machine.kernel.flush_objects()
     driver.end_later(3 * int(for_ms), lambda: refuse(refuses=False))
+    return True
+
+
+@kind(
+    "traffic-dropped",
+    lambda rng, shape: (some(rng, shape.members), str(shape.span(rng))),
+    weight=0,
+    feature="forwarding",
+)
+def traffic_dropped(driver: Driver, names: str, for_ms: str) -> bool:
+    """Let members drop the clients' traffic. If all do, the provider is down."""
+    return _list_for_a_while(driver, driver.world.dropping, set(names.split(",")), int(for_ms))
+
+
+@kind("forwarding-off", for_host, weight=0, feature="forwarding")
+def forwarding_off(driver: Driver, name: str, for_ms: str) -> bool:
+    """Turn forwarding off on a member."""
+    return _list_for_a_while(driver, driver.world.not_forwarding, {name}, int(for_ms))
+
+
+def _list_for_a_while(driver: Driver, hosts: set[str], names: set[str], for_ms: int) -> bool:
+    if hosts & names:
+        return False
+    hosts |= names
+    driver.end_later(5_000 + 3 * for_ms, lambda: hosts.difference_update(names))  # a check needs 5 s to fail
     return True

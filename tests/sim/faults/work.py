@@ -185,6 +185,8 @@ def check_fails(driver: Driver, name: str, group: str, for_ms: str) -> bool:
     found, machine = driver.world.groups.get(group), driver.host(name)
     if found is None or not found.checks or (group, found.checks[0].name) in machine.failing:
         return False
+    if found.checks[0].of_forwarding:
+        return False
     check = found.checks[0].name
 
     def set_result(*, passes: bool) -> None:

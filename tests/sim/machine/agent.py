@@ -93,6 +93,7 @@ class Agent:
             Monitors=lambda: self.monitors,
             Checks=lambda *arguments: self.checks,
             SyncProcess=lambda addresses: surroundings.SyncProcess(host),
+            Inspector=lambda links, addresses: surroundings.Inspector(host),
             Announcer=lambda links: self._lan,
             Prober=lambda links: self._lan,
         ):

@@ -45,16 +45,30 @@ class _WatchedNode:
     def __init__(self, host: Host, node: Node, first: tuple[effects.Effect, ...]) -> None:
         self._host, self._node, self._first = host, node, first
         self._refused: frozenset[str] = frozenset()
+        self._handicaps: dict[str, tuple[int, ...]] = {}
 
     def __getattr__(self, name: str) -> object:
         return getattr(self._node, name)
+
+    def _watch_handicaps(self) -> None:
+        """A handicap outlasts its fault, and may move the group when it changes ([GATEWAY-4])."""
+        host = self._host
+        for group in self._node.report().groups:
+            assert not group.failed_forwarding or host.name in host.world.have_dropped, "a healthy owner is blamed"
+            handicap = next((c.handicap for c in group.candidates if c.name == host.name), ())
+            if handicap != self._handicaps.get(group.name, ()):
+                self._handicaps[group.name] = handicap
+                host.world.quiet.may_move([group.name])
 
     def step(self, event: events.Event, now: int) -> Iterator[effects.Effect]:
         host, first, self._first = self._host, self._first, ()
         if isinstance(event, events.Refused):
             host.world.quiet.may_move(self._refused - event.groups)  # a remembered refusal expires ([CHECK-8])
             self._refused = event.groups
+        revision = self._node.revision
         out = self._node.step(event, now)
+        if self._node.revision != revision and any(group.is_gateway for group in host.config.groups):
+            self._watch_handicaps()
         host.world.stepped(host, event, now)
         for effect in (*first, *out):
             if host.trap == type(effect).__name__:

@@ -9,9 +9,11 @@ from collections.abc import Callable, Collection, Iterable, Mapping
 
 from vyos_agent.core.events import Results
 from vyos_agent.edge.followers.fence import NFT
+from vyos_agent.edge.gateway import profile
+from vyos_agent.edge.gateway.client import Inconclusive
 from vyos_agent.edge.state_store import StateStore
 from vyos_agent.edge.transport.endpoints import Endpoints
-from vyos_api.node_config import Address, NodeConfig
+from vyos_api.node_config import Address, Group, NodeConfig
 from vyos_api.states_and_reasons import HookEvent
 from vyos_api.sync_protocol import ClusterOrder, GroupKey, GroupOrder, GroupState, MergeResult
 
@@ -184,6 +186,38 @@ class SyncProcess:
         if owner is None or owner is me or not owner.runs or {me.name, owner.name} & world.stalled_copies:
             return False
         return world.network.hears(me.name, owner.name) and world.network.hears(owner.name, me.name)
+
+
+class Inspector:
+    """The host's settings, and the echo requests of forwarding checks. A host's name stands for its MAC address."""
+
+    def __init__(self, host: Host) -> None:
+        self._host = host
+
+    async def inspect(self, group: Group, ignored: object, *, owns: bool) -> profile.Inspection:
+        name = self._host.name
+        interface = profile.Interface(name not in self._host.world.not_forwarding, 1500, name.encode())
+        return profile.Inspection(profile.Profile(dict.fromkeys(profile.interfaces(group), interface)))
+
+    def client(self) -> Inspector:
+        return self
+
+    async def run(self, probe: object, macs: Mapping[Address, bytes], timeout_s: float) -> bool:
+        world, me = self._host.world, self._host.name
+        gateway, owner = next(((address, mac.decode()) for address, mac in macs.items()), (None, ""))
+        replies = (
+            gateway in world.held.get(owner, ()) and world.network.hears(me, owner) and world.network.hears(owner, me)
+        )
+        if replies and owner not in world.dropping | world.not_forwarding:
+            return True
+        await asyncio.sleep(timeout_s)
+        if not replies:
+            raise Inconclusive("the owner does not reply")
+        world.have_dropped.add(owner)
+        return False
+
+    def close(self) -> None:
+        pass
 
 
 class Lan:

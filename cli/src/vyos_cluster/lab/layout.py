@@ -102,7 +102,7 @@ def plan(text: str, *, fast: bool = False) -> Layout:
     taken = {ipaddress.ip_address(a.ip) for _, a in held} | {
         ipaddress.ip_address(m) for g in spec.groups for m in g.monitors
     }
-    lans, routes, notes = [], [], [*_units(spec)]
+    lans, routes, notes = [], [], [*_omissions(spec)]
     for number, name in enumerate(names):
         here = [a for _, a in held if (a.interface or names[0]) == name]
         networks = [ipaddress.ip_interface(f"{a.ip}/{a.prefix}").network for a in here]
@@ -157,11 +157,13 @@ def _addresses(group: Group) -> tuple[Address, ...]:
     return group.addresses
 
 
-def _units(spec: Spec) -> Iterator[str]:
+def _omissions(spec: Spec) -> Iterator[str]:
     for group in spec.groups:
         for text in group.services:
             if not isinstance(services.parse(text), Address):
                 yield f"service {text} of group {group.name} is left out: a lab must not touch this machine's systemd"
+        for check in (check for check in group.checks if check.forwarding):
+            yield f"check {check.name} of group {group.name} is left out: a lab has no internet"
 
 
 def _lan(
@@ -193,6 +195,7 @@ def _manifest(found: manifest_file.Manifest, *, fast: bool) -> str:
     )
     for group in spec["groups"]:
         group["services"] = [s for s in group["services"] if isinstance(services.parse(s), Address)]
+        group["checks"] = [check for check in group.get("checks", ()) if "forwarding" not in check]
     spec |= FAST if fast else {}
     spec["preSharedSecret"] = {"secretKeyRef": {"name": OBJECT, "key": "secret"}}
     data = {"secret": base64.b64encode(found.secret).decode()}

@@ -45,6 +45,7 @@ class AdviceRule(enum.StrEnum):
     NEEDED_UNIT = "needed-unit"
     NEXT_HOP = "next-hop"
     NULL_FIELD = "null-field"
+    NO_FORWARDING_CHECK = "no-forwarding-check"
     ONE_INTERFACE = "one-interface"
     ONE_MEMBER = "one-member"
     OPEN_SECRET = "open-secret"  # noqa: S105 - a rule's name
@@ -160,6 +161,14 @@ def _group(at: str, group: Group) -> Iterator[Advice]:
     for interface in sorted({each.interface for each in macvlans if not each.name.startswith(each.interface)}):
         text = f"the macvlan's name loses the beginning of {interface}, so firewall rules for {interface}* miss it"
         yield Advice(f"{at}.virtualMAC", AdviceRule.MACVLAN_NAME, f"{text}; match the link group, or shorten the name")
+    has_default_route = any(route.rendered().to.endswith("/0") for route in group.routes)
+    if (group.connection_sync or has_default_route) and not any(check.forwarding for check in group.checks):
+        hint = (
+            "add a check such as {name: internet, forwarding: {addresses: [ADDRESS]}}, with a host beyond the gateway"
+        )
+        yield Advice(
+            at, AdviceRule.NO_FORWARDING_CHECK, f"an owner that drops the clients' traffic keeps the group; {hint}"
+        )
     if len(group.monitors) == 1:
         text = f"{group.monitors[0]} alone decides whose uplink works; name a second monitor, best of another path"
         yield Advice(f"{at}.monitors", AdviceRule.SINGLE_MONITOR, text)
@@ -181,7 +190,7 @@ def _owner_only(at: str, group: Group) -> Iterator[Advice]:
     for j, text in enumerate(group.monitors):
         if any(subnet.num_addresses <= 4 and ipaddress.ip_address(text) in subnet for subnet in networks):
             why = f"the subnet of {text} has no room for the members' own addresses, so only the owner can test it"
-            yield Advice(f"{at}.monitors[{j}]", AdviceRule.OWNER_ONLY, f"{why}; use a check of the kind link")
+            yield Advice(f"{at}.monitors[{j}]", AdviceRule.OWNER_ONLY, f"{why}; use a check of the kind forwarding")
     for j, check in enumerate(group.checks):
         if check.unit is not None and check.when == "Always" and host_units.full_name(check.unit.name) in group.units:
             why = f"{check.unit.name} runs only on the owner, so this check fails on every standby"

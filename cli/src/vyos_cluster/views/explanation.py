@@ -73,6 +73,7 @@ def row(group: GroupView) -> dict[str, Any]:
                 "candidate": m.eligible,
                 "monitors": m.monitors,
                 "checks": m.checks,
+                "unableToForward": bool(m.handicap),
                 "preference": _preference(group, m),
                 "ready": m.ready,
                 "peer": m.peer,
@@ -203,6 +204,8 @@ def _stays(group: GroupView, owner: str) -> Iterator[str]:
         return
     if found is None or not found.eligible:
         yield f"{best.name} would be the next owner."
+    elif best.handicap < found.handicap:
+        yield f"{owner} is known not to forward: a move to {best.name} follows."
     elif _is_more(best.own_checks, found.own_checks):
         yield f"{best.name} passes more health checks than {owner}: a move follows when that lasts."
     elif _is_more(best.monitors, found.monitors):
@@ -232,6 +235,8 @@ def _order(group: GroupView) -> Iterator[str]:
 
 
 def _disadvantage(group: GroupView, before: Member, after: Member) -> str:
+    if before.handicap < after.handicap:
+        return "it is known not to forward"
     if _is_more(before.own_checks, after.own_checks):
         return f"it passes fewer health checks ({after.checks} of {len(group.checks)}, not {before.checks})"
     if _is_more(before.monitors, after.monitors):

@@ -95,6 +95,7 @@ def _member(node: str, cluster: ClusterStatus, group: GroupStatus, found: Candid
         unserved=found.unserved,
         favored=found.favored,
         problems=reported,
+        handicap=found.handicap,
     )
 
 

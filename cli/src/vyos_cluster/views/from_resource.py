@@ -17,7 +17,16 @@ from vyos_api.models.status import Condition, Deviation, GroupStatus, NodeStatus
 from vyos_api.models.v1alpha1 import Group as GroupSpec
 from vyos_api.models.v1alpha1 import VyosCluster
 from vyos_api.node_config import OBJECTS_CHECK, object_texts
-from vyos_api.states_and_reasons import OWNING, AddressProblem, ConditionType, DeviationKind, Liveness, Serving, State
+from vyos_api.states_and_reasons import (
+    OWNING,
+    UNABLE_TO_FORWARD,
+    AddressProblem,
+    ConditionType,
+    DeviationKind,
+    Liveness,
+    Serving,
+    State,
+)
 from vyos_cluster.views.from_daemon import UNIT
 from vyos_cluster.views.group_view import FLUX, IN_MAINTENANCE, LISTENS, SILENT, GroupView, Member, Presence, problems
 
@@ -255,6 +264,7 @@ class ReportedGroup:
             maintenance=name in self.spec.maintenance,
             candidate=not hindrances,
             unserved=sum(check.startswith(service_checks.PREFIX) for check in failed),
+            handicap=(1,) * any(d.state in UNABLE_TO_FORWARD for d in self._reported(name, DeviationKind.GATEWAY)),
             hindrances=(*inactive, *hindrances, *(f"it has only {text}" for text in votes)),
             favored=bool(state) and any(g.favored for g in self.entries[name].groups or () if g.name == self.spec.name),
             problems=problems(self.spec.name, _places(self.spec)[1], _deviations(self.entries[name])) if state else (),
@@ -303,6 +313,7 @@ def _ranking(members: Sequence[Member]) -> tuple[Member, ...]:
         candidates.sort(key=lambda m: -(m.monitors or 0))
     if all(m.checks is not None for m in candidates):
         candidates.sort(key=lambda m: -(m.own_checks or 0))
+    candidates.sort(key=lambda m: m.handicap)
     return (*candidates, *(m for m in members if not m.eligible))
 
 

@@ -66,6 +66,8 @@ class Member:
     """Whether the member is preferred for the group's Services, because its Node is Ready and another one is not."""
     problems: tuple[str, ...] = ()
     """What it reports about this group or the whole cluster, as far as that is known."""
+    handicap: tuple[int, ...] = ()
+    """Empty unless it is known not to forward. It counts before the checks, and the lower one is better."""
 
     @property
     def own_checks(self) -> int | None:

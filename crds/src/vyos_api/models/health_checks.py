@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
+import ipaddress
+from collections.abc import Iterator, Sequence
 from typing import Annotated, ClassVar, Literal
 
 from pydantic import Field
 
-from vyos_api import limits
+from vyos_api import limits, node_config
 from vyos_api.models import services
-from vyos_api.node_config import COMMAND, HTTP_HOST, HTTP_PATH
+from vyos_api.node_config import COMMAND, HTTP_HOST, HTTP_PATH, INTERFACE
 from vyos_api.schema.cel_rules import Rule
 from vyos_api.schema.durations import Duration
 from vyos_api.schema.field_types import (
@@ -109,8 +111,52 @@ class UnitCheck(ApiModel):
     """The name of the unit. As in systemctl, haproxy means haproxy.service."""
 
 
+_Target = Annotated[
+    str,
+    Field(max_length=limits.ADDRESS_TEXT),
+    Satisfies(
+        Rule(
+            cel="",
+            message="write the IPv4 or IPv6 address of a host beyond the gateway (not a name, a network, or a "
+            "link-local, loopback or multicast address)",
+            holds=lambda text: services.is_unicast(text) and not ipaddress.ip_address(text).is_link_local,
+        )
+    ),
+]
+
+
+class ForwardingCheck(ApiModel):
+    """Passes on the owner if a standby, acting as a client, gets a reply to an echo request through it."""
+
+    addresses: Annotated[Many[_Target], Field(min_length=1, max_length=limits.FORWARDING_ADDRESSES), Ordered]
+    """IP addresses beyond the gateway. One reply is enough, so use separate checks for IPv4 and IPv6."""
+    interface: Annotated[str, Field(min_length=1, max_length=limits.INTERFACE_NAME, pattern=INTERFACE)] | None = None
+    """The LAN of the clients, on which each member needs an address of its own. Default: the interface of the group's
+    first address."""
+    size: Annotated[int, Field(ge=limits.PACKET_LEAST, le=limits.PACKET_MOST)] | None = None
+    """The size of each IP packet in bytes, which is not fragmented. 1500 tests the MTU of Ethernet. Default: 64."""
+
+    def rendered(self) -> node_config.ForwardingProbe:
+        """Return the check as members get it."""
+        return node_config.ForwardingProbe(self.addresses, self.interface, self.size or limits.PACKET_LEAST)
+
+    def problems(self, shared: Sequence[node_config.Address]) -> Iterator[tuple[tuple[str | int, ...], str]]:
+        """Yield the path and the message of each field that does not fit a group with these addresses."""
+        if self.interface and all(address.interface not in (self.interface, None) for address in shared):
+            yield ("interface",), f"the group has no address on {self.interface}: name the interface of its clients"
+        for i, target in enumerate(map(ipaddress.ip_address, self.addresses)):
+            gateways = self.rendered().gateways(shared, target.version)
+            on_lan = any(target in ipaddress.ip_network(subnet) for subnet in node_config.subnets(gateways[:1]))
+            if not gateways:
+                hint = "add one to services, or select another LAN with interface"
+                yield ("addresses", i), f"the group has no IPv{target.version} address on the LAN of this check: {hint}"
+            elif on_lan or any(address.ip == str(target) for address in shared):
+                hint = "name a host beyond the gateway, or select the clients' LAN with interface"
+                yield ("addresses", i), f"{target} would reply although the owner does not forward: {hint}"
+
+
 class Check(ApiModel):
-    """A health check of a group. Set one of tcp, http, exec, link and unit."""
+    """A health check of a group. Set one of tcp, http, exec, link, unit and forwarding."""
 
     name: CheckName
     """The name of the check, unique in the group."""
@@ -124,6 +170,8 @@ class Check(ApiModel):
     """Watch the carrier of an interface."""
     unit: UnitCheck | None = None
     """Ask systemd whether a unit is active."""
+    forwarding: ForwardingCheck | None = None
+    """Ping through the owner from each standby. The result always counts for the owner."""
     members: Annotated[Many[_Member], Field(min_length=1, max_length=1 + limits.SECONDARIES), Ordered] | None = None
     """The members that run the check. It counts as passed on the others. Default: all members of the group."""
     interval: Annotated[
@@ -148,8 +196,15 @@ class Check(ApiModel):
 
     rules: ClassVar[tuple[Rule, ...]] = (
         Rule(
-            cel="[has(self.tcp), has(self.http), has(self.exec), has(self.link), has(self.unit)].exists_one(x, x)",
-            message="exactly one of tcp, http, exec, link and unit must be set",
-            holds=lambda c: [c.tcp, c.http, c.exec, c.link, c.unit].count(None) == 4,
+            cel="[has(self.tcp), has(self.http), has(self.exec), has(self.link), has(self.unit), has(self.forwarding)]"
+            ".exists_one(x, x)",
+            message="exactly one of tcp, http, exec, link, unit and forwarding must be set",
+            holds=lambda c: [c.tcp, c.http, c.exec, c.link, c.unit, c.forwarding].count(None) == 5,
+        ),
+        Rule(
+            cel="",
+            message="a forwarding check needs an owner to test, so onFailure cannot be Release: remove onFailure",
+            at=".onFailure",
+            holds=lambda c: c.forwarding is None or c.on_failure == "Demote",
         ),
     )

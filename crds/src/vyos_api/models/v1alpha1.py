@@ -51,6 +51,7 @@ from vyos_api.schema.field_types import (
 from vyos_api.schema.validation_errors import InvalidObject
 
 _NAME = f"^{names.DNS_LABEL}$"
+_ChainPattern = Annotated[str, Field(min_length=1, max_length=limits.CHAIN_PATTERN)]
 _UNIT = "; a number without a unit means milliseconds"
 """For users who meant seconds. To print numbers with their unit would exceed the cost limit of Kubernetes 1.31."""
 
@@ -213,10 +214,12 @@ class Group(ApiModel):
     )
 
     @model_validator(mode="after")
-    def _checks_name_members(self) -> Self:
+    def _checks_fit(self) -> Self:
         for i, check in enumerate(self.checks):
             for stranger in (name for name in check.members or () if name not in self.members):
                 raise blame((("checks", i, "members"), f"members must name members of the group only, not {stranger}"))
+            for loc, message in check.forwarding.problems(self.addresses) if check.forwarding else ():
+                raise blame((("checks", i, "forwarding", *loc), message))
         return self
 
     @property
@@ -302,6 +305,9 @@ class Spec(ApiModel):
     """What happens if another host on the LAN has a shared address that no member has had before. Refuse: the host
     keeps it, and the owner of the group adds it when it is free. Report: the owner adds it anyway, and reports the
     conflict."""
+    ignored_chains: Annotated[Many[_ChainPattern], Field(max_length=limits.IGNORED_CHAINS), Ordered] | None = None
+    """Tables, chains, sets and maps of nftables that may differ between the members of a gateway, as NAME or
+    TABLE/NAME, with * for any text. Those of Kubernetes and of the common network plugins are always ignored."""
     pre_shared_secret: PreSharedSecret
     """The secret that authenticates heartbeats."""
     groups: Annotated[Many[Group], Field(min_length=1, max_length=limits.GROUPS), ListMap("name")]

@@ -7,7 +7,7 @@ from collections.abc import Mapping
 
 import msgspec
 
-from vyos_agent.core.model import Config, LinkName
+from vyos_agent.core.model import NOBODY, Config, LinkName, MemberId
 from vyos_api.node_config import Address, KernelObject, Macvlan
 from vyos_api.states_and_reasons import Force, Serving, WitnessAnswer
 
@@ -133,6 +133,30 @@ class InSync:
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
+class Examination:
+    """What this node has found out about itself and about the owner, for one gateway."""
+
+    profile: bytes = b""
+    """What the other members compare themselves with. The core only passes it on. Empty: not examined yet."""
+    unfit: bool = False
+    repairs: int = 0
+    """Increases with each change of this node that may have cured a failed forwarding check."""
+    owner: MemberId = NOBODY
+    epoch: int = 0
+    results: Mapping[str, bool | None] = dataclasses.field(default_factory=dict)
+    """Whether each forwarding check passes through `owner`, since its claim of `epoch`."""
+    passed_late: bool = False
+    """Whether the first run through that owner has failed."""
+
+
+@dataclasses.dataclass(frozen=True, slots=True)
+class Examined:
+    """The examinations of all gateways, by group. Initially there are none."""
+
+    gateways: Mapping[str, Examination]
+
+
+@dataclasses.dataclass(frozen=True, slots=True)
 class Served:
     """The later answer to `Serve`: the state of one group's host services, reported again whenever it changes.
 
@@ -207,6 +231,7 @@ Notification = (
     | Unprepared
     | Refused
     | InSync
+    | Examined
     | Served
     | Forced
     | Configured

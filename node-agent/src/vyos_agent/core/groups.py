@@ -5,12 +5,14 @@ from __future__ import annotations
 import dataclasses
 from collections.abc import Container, Mapping, ValuesView
 
+import msgspec
+
 from vyos_agent.core import frame_builder, wire
 from vyos_agent.core.effects import Acquired, Decided, Offer
 from vyos_agent.core.election.local_health import LocalHealth
-from vyos_agent.core.election.ranking import strongest
-from vyos_agent.core.election.snapshot import GroupSnapshot, NodeSnapshot, view
-from vyos_agent.core.events import Hint
+from vyos_agent.core.election.ranking import Candidate, Claim, strongest
+from vyos_agent.core.election.snapshot import GroupSnapshot, GroupView, NodeSnapshot, view
+from vyos_agent.core.events import Examination, Hint
 from vyos_agent.core.membership.peers import Peers
 from vyos_agent.core.model import NEVER_MS, Config, LinkName, MemberId, wire_id
 from vyos_agent.core.ownership import guards
@@ -166,7 +168,7 @@ class Groups:
         acquired: list[Acquired] = []
         news = soon = moved = False
         for name, machine in list(self._machines.items()):
-            before, copies, doubted = _shown(machine), self._copies(name), machine.copy.in_doubt
+            before, of_peers, doubted = _shown(machine), self._of_peers(name), machine.copy.in_doubt
             reported = view(peers, machine.group, reachable, node.config.generation, node.now)
             if machine.state in OWNING and (last := self._snapshots.get(name)) is not None:
                 soon |= bool(last.view.candidates) != bool(reported.candidates)  # [GUARD-4]
@@ -176,7 +178,7 @@ class Groups:
             snap = self._snapshots[name] = GroupSnapshot(
                 node=node,
                 view=reported,
-                mine=self._health.standing(node.me, max(0, machine.rank), machine.group, in_sync=machine.copy.in_sync),
+                mine=self._standing(machine, reported, node),
                 judged=self._health.judged(machine.group),
                 healthy=self._health.checks.healthy(machine.group),
                 prepared=name not in self._health.unprepared,
@@ -186,15 +188,17 @@ class Groups:
                 address_links=node.config.address_links(machine.group),
             )
             self._await_former_owners(machine, node, peers)
-            preparing = machine.preparing
+            preparing, state = machine.preparing, machine.state
             guards.decide(machine, snap)
+            if machine.state is not state and machine.group.is_gateway:  # the handicap depends on the role
+                snap = self._snapshots[name] = dataclasses.replace(snap, mine=self._standing(machine, reported, node))
             news |= preparing and not machine.preparing  # addresses are added only after a frame
             old, new = self.entries.get(name), frame_builder.entry(machine, snap)
             self.entries[name] = new
             news |= frame_builder.is_news(old, new)
             soon |= frame_builder.is_relayed_news(old, new)
             changes = machine.take_decided()
-            moved |= bool(changes) or _shown(machine) != before or copies != self._copies(name)
+            moved |= bool(changes) or _shown(machine) != before or of_peers != self._of_peers(name)
             decided += changes
             acquired += [Acquired(name)] if machine.take_acquired(snap) else []
             gone = machine.rank < 0 and not machine.busy and machine.group not in node.config.groups
@@ -208,10 +212,18 @@ class Groups:
         self.summarize()
         return Outcome(tuple(decided), tuple(acquired), news, soon, moved)
 
-    def _copies(self, name: str) -> set[MemberId]:
-        """Return the other members that are in sync, by the last snapshot."""
-        snap = self._snapshots.get(name)
-        return set() if snap is None else {m for m, s in snap.view.standings.items() if s.entry.in_sync}
+    def _standing(self, machine: GroupMachine, reported: GroupView, node: NodeSnapshot) -> Candidate:
+        """Return this node as a candidate, after the latest verdicts on its forwarding."""
+        group, rank = machine.group, max(0, machine.rank)
+        mine = self._health.standing(node.me, rank, group, in_sync=machine.copy.in_sync)
+        claim, examination = Claim(node.me, machine.epoch, rank), self._health.gateways.get(group.name, Examination())
+        machine.forwarding.update(group, machine.state, claim, mine.list_hash, reported, node.now, examination)
+        return msgspec.structs.replace(mine, handicap=machine.forwarding.handicap)
+
+    def _of_peers(self, name: str) -> set[tuple[MemberId, bool, bytes]]:
+        """Return which other members are in sync, and their profiles, by the last snapshot."""
+        standings = self._snapshots[name].view.standings.items() if name in self._snapshots else ()
+        return {(m, s.entry.in_sync, s.entry.profile) for m, s in standings if s.entry.in_sync or s.entry.profile}
 
     def summarize(self) -> None:
         """Replace `summary`. Call it after each change of a group that no decision follows."""
@@ -274,4 +286,5 @@ class Groups:
 
 def _shown(machine: GroupMachine) -> object:
     """Return the parts of a group's report that can change without a decision."""
-    return machine.owner_tracker.owner, machine.services.shown, machine.copy.in_sync
+    forwarding = machine.forwarding.results, machine.forwarding.handicap
+    return machine.owner_tracker.owner, machine.services.shown, machine.copy.in_sync, forwarding

@@ -10,7 +10,7 @@ import dataclasses
 import enum
 import functools
 import hashlib
-from typing import NewType
+from typing import NamedTuple, NewType
 
 from vyos_api.lease_timing import is_quiet
 from vyos_api.node_config import Address, Group, KernelObject, Macvlan
@@ -161,6 +161,28 @@ class Config:
     def members(self) -> tuple[str, ...]:
         """All members of the cluster, sorted."""
         return tuple(sorted({m for g in self.groups for m in g.members}))
+
+
+class Handicap(NamedTuple):
+    """What speaks against a member of a gateway. The lower tuple is better, so observations count before settings."""
+
+    failures: int = 0
+    """How many forwarding checks it has failed in the present outage."""
+    not_last: bool = False
+    """It has such failures, and is not the member that passed last."""
+    suspect: bool = False
+    """It has failed a forwarding check at any time, and has not passed it since."""
+    unfit: bool = False
+    """It lacks what another member has: NAT, forwarding, or a next hop that replies."""
+
+
+class Verdict(NamedTuple):
+    """A standby's results for one claim. `passed` and `failed` have a bit for each of `Group.forwarding_checks`."""
+
+    owner: MemberId
+    epoch: int
+    passed: int
+    failed: int
 
 
 class Cause(enum.IntEnum):

@@ -25,6 +25,7 @@ from vyos_agent.core.events import (
     Configured,
     Datagram,
     Event,
+    Examined,
     Forced,
     Held,
     Hinted,
@@ -54,7 +55,7 @@ from vyos_agent.core.model import NEVER_MS, Config, Drop, Ending, LinkName, Memb
 from vyos_agent.core.ownership.handover import RESEND_MS
 from vyos_agent.core.quorum_rule import QuorumRule
 from vyos_agent.core.report import NodeReport
-from vyos_api.node_config import Address
+from vyos_api.node_config import Address, Group
 from vyos_api.states_and_reasons import Reason, State
 
 SEQUENCE_MAX = wire.LOW_32 - 256
@@ -205,9 +206,13 @@ class Node:
             links=self._health.links(self.config),
             mute=self._contact.mute,
             monitors={address: self._health.monitors.get(address) for address in self.config.monitors},
-            checks={g.name: self._health.checks.of(g) for g in self.config.my_groups if g.checks or g.has_objects},
+            checks={g.name: self._checks(g) for g in self.config.my_groups if g.checks or g.has_objects},
             quorum=self._quorum.shown,
         )
+
+    def _checks(self, group: Group) -> dict[str, bool | None]:
+        machine = self._groups.get(group.name)
+        return self._health.checks.of(group) | (machine.forwarding.results if machine else {})
 
     # -- events
 
@@ -246,6 +251,8 @@ class Node:
                 self._health.checks.refused = groups
             case InSync(groups):
                 self._health.in_sync = groups
+            case Examined(gateways):
+                self._health.gateways = gateways
             case Served(group, state, message):
                 machine = self._groups.get(group)
                 if machine is not None:

@@ -15,7 +15,7 @@ from vyos_agent.core.ownership import handover
 from vyos_agent.core.ownership.group import GroupMachine
 from vyos_agent.core.quorum_rule import QuorumReport
 from vyos_api.control_protocol import CandidateReport, HandoverReport
-from vyos_api.node_config import Address
+from vyos_api.node_config import Address, Group
 from vyos_api.states_and_reasons import OWNING, Liveness, Reason, Serving, State
 
 
@@ -49,6 +49,10 @@ class GroupReport:
     """Whether this standby has the owner's connections; None: it is no standby, or there is no connection sync."""
     connections_lost: bool = False
     favored: bool = False
+    failed_forwarding: frozenset[str] = frozenset()
+    """The forwarding checks whose last verdict on this member was a failure."""
+    profiles: Mapping[str, bytes] = dataclasses.field(default_factory=dict)
+    """The `Examination.profile` of each other living member that has one."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -113,6 +117,10 @@ def _group(machine: GroupMachine, snap: GroupSnapshot, held: frozenset[Address])
         in_sync=machine.copy.in_sync if syncs and machine.state not in OWNING else None,
         connections_lost=syncs and machine.state in OWNING and machine.copy.missed,
         favored=snap.mine.favored,
+        failed_forwarding=machine.forwarding.failed,
+        profiles={
+            _name(m, snap.node.names): s.entry.profile for m, s in snap.view.standings.items() if s.entry.profile
+        },
     )
 
 
@@ -152,8 +160,7 @@ def _candidates(machine: GroupMachine, snap: GroupSnapshot) -> tuple[CandidateRe
     order = sorted(ranked, key=lambda c: (not rows[c][1], ranking.position(ranked, c), c.rank))
     names = {member: name for name, member, _ in members}
     syncs = machine.group.connection_sync is not None
-    services = sum(check.of_service for check in machine.group.checks)
-    found = [_row(names[c.member], c, rows[c], mine, c.in_sync if syncs else None, services) for c in order]
+    found = [_row(names[c.member], c, rows[c], mine, c.in_sync if syncs else None, machine.group) for c in order]
     unknown = [CandidateReport(n, None, rank, False, False, None) for n, m, rank in members if m not in known]
     return (*found, *unknown)
 
@@ -164,13 +171,16 @@ def _row(
     reported: tuple[State, bool, bool],
     mine: Candidate,
     in_sync: bool | None,
-    services: int,
+    group: Group,
 ) -> CandidateReport:
     state, able, ready = reported
     if candidate.list_hash != mine.list_hash:
         return CandidateReport(name, state, candidate.rank, able, ready, None, None, in_sync)
+    services, handicap = sum(check.of_service for check in group.checks), candidate.handicap
     unserved = min(candidate.unserved, services)
-    checks = candidate.checks + services - unserved
+    forwarding = len(group.forwarding_checks) - (handicap.failures or handicap.suspect)
+    checks = candidate.checks + services - unserved + forwarding
+    shown = tuple(map(int, handicap)) if any(handicap) else ()
     return CandidateReport(
         name,
         state,
@@ -181,7 +191,8 @@ def _row(
         checks,
         in_sync,
         unserved,
-        favored=candidate.favored,
+        candidate.favored,
+        shown,
     )
 
 

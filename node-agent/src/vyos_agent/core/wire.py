@@ -23,7 +23,7 @@ import struct
 
 import msgspec
 
-from vyos_agent.core.model import NOBODY, Cause, Drop, GroupId, Keyring, MemberId
+from vyos_agent.core.model import NOBODY, Cause, Drop, GroupId, Handicap, Keyring, MemberId, Verdict
 from vyos_api.limits import DEAD_MS_MAX, EPOCH_MAX
 from vyos_api.states_and_reasons import State
 
@@ -61,10 +61,13 @@ _LEAVING, _ANSWER = 1, 2
 _ALIVE = 1
 _CANDIDATE, _READY, _STOPPED, _OCCUPIED, _HARD, _EMPTY_HANDED, _CLAIM_EMPTY_HANDED = 1, 2, 4, 8, 16, 32, 64
 _IN_SYNC = 128
-_WITHHELD = 1
-"""The type of the option for `GroupEntry.withheld`. Its value is the group's identity, followed by the bits."""
-_FAVORED = 6
-"""The type of the option for `GroupEntry.favored`. Its value is the group's identity."""
+_WITHHELD, _VERDICT, _RECORD, _PROFILE, _FAVORED = 1, 2, 3, 4, 5
+"""The types of options. Each value begins with the identity of a group."""
+_VERDICT_VALUE = struct.Struct("!IQHH")
+_RECORD_VALUE = struct.Struct("!?B???")
+"""`GroupEntry.forwards`, and the fields of `GroupEntry.handicap`."""
+_VALUE_MAX = 251
+"""What an option has room for after the identity. A longer profile continues in the next option."""
 
 
 class PeerState(enum.IntEnum):
@@ -150,6 +153,12 @@ class GroupEntry(msgspec.Struct, frozen=True, cache_hash=True):
     withheld: int = 0
     """Of an owner: one bit for each address of the group that it must not add yet ([ELECT-19]). It is rare, so it is
     sent as an option."""
+    verdict: Verdict | None = None
+    """Of a standby: whether the owner forwards ([GATEWAY-1]). This and the next fields are options of gateways."""
+    forwards: bool = False
+    """Of an owner: it passes all forwarding checks."""
+    handicap: Handicap = Handicap()
+    profile: bytes = b""
 
 
 class Frame(msgspec.Struct, frozen=True):
@@ -366,22 +375,38 @@ def _unpack_groups(data: bytes, group_count: int, group_bytes: int, option_count
     if options is None:
         return None
     for kind, value in options:
-        if (entry := groups.get(int.from_bytes(value[:4], "big"))) is None:
-            continue
-        if kind == _WITHHELD:
-            groups[entry.group] = msgspec.structs.replace(entry, withheld=int.from_bytes(value[4:], "big"))
-        elif kind == _FAVORED:
-            groups[entry.group] = msgspec.structs.replace(entry, favored=True)
+        if (entry := groups.get(int.from_bytes(value[:4], "big"))) is not None:
+            groups[entry.group] = _with_option(entry, kind, value[4:])
     return tuple(groups.values())
 
 
-def _pack_options(g: GroupEntry) -> tuple[bytes, ...]:
-    values: dict[int, bytes] = {}
+def _with_option(entry: GroupEntry, kind: int, value: bytes) -> GroupEntry:
+    """Apply an option, unless it is unknown or too short."""
+    if kind == _VERDICT and len(value) >= _VERDICT_VALUE.size:
+        return msgspec.structs.replace(entry, verdict=Verdict(*_VERDICT_VALUE.unpack_from(value)))
+    if kind == _RECORD and len(value) >= _RECORD_VALUE.size:
+        forwards, *handicap = _RECORD_VALUE.unpack_from(value)
+        return msgspec.structs.replace(entry, forwards=forwards, handicap=Handicap(*handicap))
+    if kind == _PROFILE:
+        return msgspec.structs.replace(entry, profile=entry.profile + value)
+    if kind == _FAVORED:
+        return msgspec.structs.replace(entry, favored=True)
+    if kind == _WITHHELD:
+        return msgspec.structs.replace(entry, withheld=int.from_bytes(value, "big"))
+    return entry
+
+
+def _pack_options(g: GroupEntry) -> list[bytes]:
+    options = [(_PROFILE, g.profile[at : at + _VALUE_MAX]) for at in range(0, len(g.profile), _VALUE_MAX)]
     if g.withheld:
-        values[_WITHHELD] = g.withheld.to_bytes((g.withheld.bit_length() + 7) // 8, "big")
+        options.append((_WITHHELD, g.withheld.to_bytes((g.withheld.bit_length() + 7) // 8, "big")))
     if g.favored:
-        values[_FAVORED] = b""
-    return tuple(_OPTION.pack(kind, 4 + len(rest)) + g.group.to_bytes(4, "big") + rest for kind, rest in values.items())
+        options.append((_FAVORED, b""))
+    if g.verdict is not None:
+        options.append((_VERDICT, _VERDICT_VALUE.pack(*g.verdict)))
+    if g.forwards or any(g.handicap):
+        options.append((_RECORD, _RECORD_VALUE.pack(g.forwards, *g.handicap)))
+    return [_OPTION.pack(kind, 4 + len(value)) + g.group.to_bytes(4, "big") + value for kind, value in options]
 
 
 def _unpack_options(data: bytes, count: int) -> list[tuple[int, bytes]] | None:

@@ -34,12 +34,14 @@ from vyos_agent.edge.followers.addresses import AddressFollower
 from vyos_agent.edge.followers.connections import ConnectionFollower
 from vyos_agent.edge.followers.fence import FenceFollower
 from vyos_agent.edge.followers.follower import Change, Follower, Notice, PeerAddress
+from vyos_agent.edge.followers.gateway import GatewayFollower
 from vyos_agent.edge.followers.health import HealthFollower
 from vyos_agent.edge.followers.hooks import HookFollower
 from vyos_agent.edge.followers.journal import Journal
 from vyos_agent.edge.followers.lan import LanFollower
 from vyos_agent.edge.followers.routing import RoutingFollower
 from vyos_agent.edge.followers.services import ServiceFollower
+from vyos_agent.edge.gateway.inspector import Inspector
 from vyos_agent.edge.health.checks import Checks
 from vyos_agent.edge.health.monitors import Monitors
 from vyos_agent.edge.host.hooks import Executor, Hooks
@@ -100,6 +102,7 @@ class SharedResources:
     """Runs programs on the host."""
     witness: WitnessQueue
     sync: SyncProcess
+    inspector: Inspector
 
 
 class Cluster:
@@ -137,6 +140,7 @@ class Cluster:
             RoutingFollower(self, shared.links, shared.addresses, shared.worker.check_objects),
             LanFollower(self, shared.prober, shared.announcer),
             HealthFollower(self, shared.monitors, shared.checks, shared.links, self._link_states.scope),
+            GatewayFollower(self, shared.inspector),
             HookFollower(self, shared.hooks),
             self._services,
             self._connections,

@@ -21,6 +21,7 @@ from vyos_agent.core.ownership.handover import PREPARE_LIMIT_MS
 from vyos_agent.edge.cluster import Cluster, SharedResources
 from vyos_agent.edge.config import configure_request
 from vyos_agent.edge.config.configure_request import DesiredCluster, DesiredClusters, Refusal
+from vyos_agent.edge.gateway.inspector import Inspector
 from vyos_agent.edge.health.checks import Checks
 from vyos_agent.edge.health.monitors import Monitors
 from vyos_agent.edge.host.child_process import ChildProcesses
@@ -135,6 +136,7 @@ class Daemon:
             executor=executor,
             witness=self.witness,
             sync=SyncProcess(addresses),
+            inspector=Inspector(self._links, addresses),
         )
         self._finder = Finder()
         self._shared.addresses.listeners.add(self._addresses_changed)
@@ -215,6 +217,7 @@ class Daemon:
         await self._shared.checks.close()
         self._shared.unicast.close()
         self._shared.prober.close()
+        self._shared.inspector.close()
         await self._shared.sync.close()
         await self._shared.hooks.close()
         await self._shared.services.close()

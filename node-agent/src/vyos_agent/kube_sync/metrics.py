@@ -97,6 +97,11 @@ REFUSED_OBJECTS = Series(
     "vyos_cluster_routing_refused", "Routes and rules of the group that this member cannot add.", _GROUP
 )
 IN_SYNC = Series("vyos_cluster_connection_sync_in_sync", "Whether this standby has the owner's connections.", _GROUP)
+GATEWAY_PROBLEM = Series(
+    "vyos_cluster_gateway_problem",
+    "1 for each reason for which this member may not forward the traffic of a group.",
+    (*_GROUP, "reason"),
+)
 SYNC_PROBLEM = Series(
     "vyos_cluster_connection_sync_problem",
     "1 for each reason for which connections would not survive a failover.",
@@ -225,6 +230,14 @@ def _families(found: protocol.Metrics) -> list[Metric]:
             for c in clusters
             for g in c.groups
             if OBJECTS_CHECK in g.checks
+        ),
+        GATEWAY_PROBLEM.of(
+            {
+                (c.cluster, d.group, d.state): 1
+                for c in clusters
+                for d in c.deviations
+                if d.kind == DeviationKind.GATEWAY
+            }.items()
         ),
         *_connection_sync(found),
     ]

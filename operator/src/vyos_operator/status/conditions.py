@@ -72,9 +72,8 @@ def fields(
         available(running, health, spec),
         verified(running, health, spec),
         degraded(health, spec, foreign_external_ips),
+        failover_ready(running, health, status, spec),
     ]
-    if running is not None and health is not None and any(group.connection_sync for group in running.groups):
-        results.append(failover_ready(running, health, status, spec))
     results += progress(*results[:3])
     before = {c.type: c for c in status.conditions}
     found: dict[str, Any] = {
@@ -250,14 +249,22 @@ def verified(running: NodeConfig | None, health: Health | None, spec: Spec | Non
     )
 
 
-def failover_ready(running: NodeConfig, health: Health, status: Status, spec: Spec | None) -> Result:
-    """Return the condition FailoverReady: whether each standby could carry the connections of its groups."""
-    kind, found = ConditionType.FAILOVER_READY, failover.problems(running, health, status, spec)
+def failover_ready(running: NodeConfig | None, health: Health | None, status: Status, spec: Spec | None) -> Result:
+    """Return the condition FailoverReady: whether each owner forwards, and each standby could replace it."""
+    kind = ConditionType.FAILOVER_READY
+    if running is None or health is None:
+        return Result(kind, "Unknown", FailoverReason.CHECKING, NOTHING_RUNS)
     if health.mute or health.no_agents:
         return Result(kind, "Unknown", FailoverReason.NOT_REPORTING, wording.sentences(health.gone.values()))
-    if found:
-        return Result(kind, "False", found[0][0], wording.sentences(sentence for _, sentence in found))
-    return Result(kind, "True", FailoverReason.READY, "Every standby has the connections, and could carry them.")
+    if problems := failover.problems(running, health, status, spec):
+        return Result(kind, "False", problems[0][0], wording.sentences(sentence for _, sentence in problems))
+    if untested := failover.untested(running, health, status):
+        message = f"The checks of group {wording.names(untested)} have no result for its owner yet."
+        return Result(kind, "Unknown", FailoverReason.CHECKING, message)
+    message = "Every group has a standby that could take over."
+    if unchecked := [group.name for group in running.groups if group.is_gateway and not group.forwarding_checks]:
+        message += f" No traffic is tested in group {wording.names(unchecked)}: add a forwarding check."
+    return Result(kind, "True", FailoverReason.READY, message)
 
 
 def degraded(health: Health | None, spec: Spec | None, foreign_external_ips: Mapping[str, str]) -> Result:
@@ -272,7 +279,12 @@ def degraded(health: Health | None, spec: Spec | None, foreign_external_ips: Map
         found[DegradedReason.MEMBER_DOWN] = down
     reported: dict[DegradedReason, list[Reported]] = {}
     for deviation in health.deviations:
-        if deviation.kind not in (DeviationKind.CONFIGURATION, DeviationKind.ANSWER, DeviationKind.CONNECTIONS):
+        if deviation.kind not in (
+            DeviationKind.CONFIGURATION,
+            DeviationKind.ANSWER,
+            DeviationKind.CONNECTIONS,
+            DeviationKind.GATEWAY,
+        ):
             reported.setdefault(deviations.reason(deviation.kind, deviation.state), []).append(deviation)
     found |= {reason: deviations.explain(each, spec) for reason, each in reported.items()}
     if foreign_external_ips:

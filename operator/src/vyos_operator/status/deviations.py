@@ -82,6 +82,8 @@ def event_reason(kind: str, state: str) -> str | None:
         return SYNC_NOT_RUNNING
     if (kind, state) == (DeviationKind.CONNECTIONS, CONNECTIONS_LOST):
         return CONNECTIONS_LOST
+    if kind == DeviationKind.GATEWAY:
+        return state
     return reason(kind, state) if keeps_unserved(kind, state) or kind == DeviationKind.ROUTING else None
 
 
@@ -138,6 +140,8 @@ def _sentence(found: Reported, members: str, spec: Spec | None) -> str:
     if kind == DeviationKind.CONNECTIONS:
         of_group = f" of group {found.group}" if found.group else ""
         return f"Connections{of_group} {connections_outcome(state)}, as {members} reports: {message}."
+    if kind == DeviationKind.GATEWAY:  # the message names the members
+        return f"Group {found.group}: {message}."
     if kind == DeviationKind.AGENT:
         return f"On {members}, {message}."
     if kind == DeviationKind.QUORUM:
@@ -219,7 +223,8 @@ def _service(found: Reported, members: str, spec: Spec | None) -> str:
 def _answer(address: str, state: str, mac: str, members: str) -> str:
     if state == VerifiedReason.NO_ANSWER:
         also = f", which must permit the virtual MAC {mac}" if mac else ""
-        return f"{address} does not answer {members}: check the owner's firewall and the network between them{also}."
+        hint = f"check the switch port and VLAN of {members}, those of the owner, and the network between them"
+        return f"{address} does not answer {members}: {hint}{also}."
     if state == VerifiedReason.VIRTUAL_MAC_DROPPED:
         return (
             f"The owner of {address} answers {members}, but not at the virtual MAC {mac}: let the switch or the "

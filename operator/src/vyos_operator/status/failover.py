@@ -1,4 +1,4 @@
-"""Whether each standby could carry the connections of its groups, for the condition FailoverReady. Pure."""
+"""Whether each owner forwards, and each standby could replace it, for the condition FailoverReady. Pure."""
 
 from __future__ import annotations
 
@@ -20,19 +20,38 @@ Problem = tuple[FailoverReason, str]
 
 
 def problems(running: NodeConfig, health: Health, status: Status, spec: Spec | None) -> list[Problem]:
-    """Return why connections would be lost in a failover. Causes come before their effects."""
+    """Return why clients are cut off, or would be after a failover. Causes come before their effects."""
     reported = [d for d in health.deviations if d.kind == DeviationKind.CONNECTIONS and d.state != CONNECTIONS_LOST]
-    found = [(_reason(d.state), deviations.explain([d], None)[0]) for d in reported]
+    of_gateways = [d for d in health.deviations if d.kind == DeviationKind.GATEWAY]
+    # The sync process also compares NAT and forwarding, for peers of 0.1. Two members word a difference alike.
+    repeated = {(d.member, d.group, d.state) for d in of_gateways}
+    distinct = [*of_gateways, *(d for d in reported if (d.member, d.group, d.state) not in repeated)]
+    found = list(dict.fromkeys((_reason(d.state), deviations.explain([d], None)[0]) for d in distinct))
     explained = {(d.member, d.group) for d in reported if d.state in (*UNFIT, FailoverReason.NOT_RUNNING)}
     living = {entry.name: entry for entry in status.nodes if entry.name in health.living}
     unhealthy: set[Reported] = set()
-    for group in (group for group in running.groups if group.connection_sync is not None):
+    for group in running.groups:
         members = [living[name] for name in group.members if name in living]
         found += _of_group(group, members, explained)
+        owners = {entry.name for entry in members if entry.state(group.name) in OWNING}
+        unrouted = (d for d in health.deviations if (d.kind, d.group) == (DeviationKind.ROUTING, group.name))
+        sentences = deviations.explain((d for d in unrouted if d.member in owners), spec)
+        found += [(FailoverReason.OWNER_UNHEALTHY, sentence) for sentence in sentences]
         standbys, interfaces = {entry.name for entry in _standbys(group, members)}, _interfaces(group, status)
         unhealthy.update(d for d in health.deviations if d.member in standbys and _impairs(d, group, interfaces))
     found += [(FailoverReason.STANDBY_UNHEALTHY, text) for text in deviations.explain(sorted(unhealthy), spec)]
     return sorted(found, key=lambda problem: list(FailoverReason).index(problem[0]))
+
+
+def untested(running: NodeConfig, health: Health, status: Status) -> list[str]:
+    """Return the groups with a forwarding check that have no owner, or one that still lacks the result of a check."""
+    tested: set[str] = set()
+    for entry in (entry for entry in status.nodes if entry.name in health.living and entry.checks):
+        passed, configured = map(int, (entry.checks or "").split("/"))
+        failed = sum(d.kind in (DeviationKind.CHECK, DeviationKind.ROUTING) for d in entry.deviations or ())
+        if passed + failed >= configured:
+            tested.update(group.name for group in running.groups if entry.state(group.name) in OWNING)
+    return [group.name for group in running.groups if group.forwarding_checks and group.name not in tested]
 
 
 def _of_group(group: Group, living: list[NodeStatus], explained: set[tuple[str, str]]) -> Iterator[Problem]:
@@ -43,7 +62,7 @@ def _of_group(group: Group, living: list[NodeStatus], explained: set[tuple[str, 
         resting = [entry.name for entry in living if entry.name in group.maintenance]
         cure = f"end the maintenance of {wording.names(resting)}" if resting else "see the Degraded condition"
         yield FailoverReason.NO_STANDBY, f"Group {group.name} has no standby that could take over: {cure}."
-    for entry in (entry for entry in standbys if not entry.in_sync(group.name)):
+    for entry in (entry for entry in standbys if group.connection_sync and not entry.in_sync(group.name)):
         if explained.isdisjoint({(entry.name, group.name), (entry.name, "")}):
             yield FailoverReason.NOT_IN_SYNC, f"{entry.name} does not have the connections of group {group.name} yet."
         preferred = owner is not None and living.index(entry) < living.index(owner)
@@ -72,7 +91,8 @@ def _impairs(found: Reported, group: Group, interfaces: set[str | None]) -> bool
         case DeviationKind.MONITOR:
             return found.name in group.monitors
         case DeviationKind.CHECK:  # that of a Kubernetes Service says nothing about the router
-            return found.group == group.name and not found.name.startswith(service_checks.PREFIX)
+            has_own_reason = any(check.name == found.name for check in group.forwarding_checks)
+            return found.group == group.name and not (has_own_reason or found.name.startswith(service_checks.PREFIX))
         case DeviationKind.ROUTING | DeviationKind.SERVICE:
             return found.group == group.name and found.state != NOT_ALLOWED
     return found.kind == DeviationKind.QUORUM

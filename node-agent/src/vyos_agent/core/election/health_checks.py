@@ -23,10 +23,10 @@ class CheckResults:
         self._results = results
 
     def of(self, group: Group) -> dict[str, bool | None]:
-        """Return whether each check of the group passes; None: it has no result yet."""
+        """Return whether each check passes that this node runs on itself; None: it has no result yet."""
         found = self._results.get(group.name, {})
         built_in = {OBJECTS_CHECK: group.name not in self.refused} if group.has_objects else {}
-        return {check.name: found.get(check.name) for check in group.checks} | built_in
+        return {check.name: found.get(check.name) for check in group.checks if not check.of_forwarding} | built_in
 
     def own(self, group: Group) -> dict[str, bool | None]:
         """Return the results without those of Kubernetes Services, which tenants control ([CHECK-9])."""
@@ -53,7 +53,7 @@ class CheckResults:
         which need no run.
         """
         found = self.of(group)
-        failed = [c for c in group.checks if found[c.name] is False and not c.of_service]
+        failed = [c for c in group.checks if found.get(c.name) is False and not c.of_service]
         if failed and all(c.immediate for c in failed):
             return None
         return max((c.interval_ms + c.timeout_ms for c in failed if not c.immediate), default=0)
@@ -61,5 +61,5 @@ class CheckResults:
     def healthy(self, group: Group) -> bool | None:
         """Return whether this member passes every check that an owner must pass; None: a result is missing."""
         found = self.of(group)
-        required = [found[check.name] for check in group.checks if check.on_failure == "Release"]
+        required = [found.get(check.name) for check in group.checks if check.on_failure == "Release"]
         return False if False in required else None if None in required else True

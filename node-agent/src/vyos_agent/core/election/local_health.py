@@ -6,6 +6,7 @@ from collections.abc import Iterable, Mapping
 
 from vyos_agent.core.election.health_checks import CheckResults
 from vyos_agent.core.election.ranking import Candidate, list_hash
+from vyos_agent.core.events import Examination
 from vyos_agent.core.model import Config, LinkName, MemberId, wire_id
 from vyos_api.node_config import Group
 
@@ -26,6 +27,7 @@ class LocalHealth:
         """Groups whose connections this node has."""
         self.monitors: Mapping[str, bool] = {}
         self.checks = CheckResults()
+        self.gateways: Mapping[str, Examination] = {}
 
     def record_link(self, interface: LinkName, *, up: bool, carries: bool | None = None) -> None:
         """Record an interface's carrier. `carries`: whether it can send a heartbeat; None: it can if it is up."""
@@ -63,14 +65,16 @@ class LocalHealth:
     def standing(self, me: MemberId, rank: int, group: Group, *, in_sync: bool) -> Candidate:
         """Return this node as a candidate. A monitor without a verdict counts as reachable ([ELECT-8])."""
         reachable = sum(self.monitors.get(address) is not False for address in group.monitors)
-        lists = list_hash(group.monitors, tuple(self.checks.own(group)))
+        lists = list_hash(group.monitors, (*self.checks.own(group), *(check.name for check in group.forwarding_checks)))
         favored = me in map(wire_id, group.favored)
         return Candidate(
-            me, rank, reachable, lists, self.checks.passed(group), in_sync, self.checks.unserved(group), favored=favored
+            me, rank, reachable, lists, self.checks.passed(group), in_sync, self.checks.unserved(group), favored
         )
 
     def judged(self, group: Group) -> bool:
-        """Whether every monitor and every check of the group has a verdict."""
+        """Whether every monitor and every check of the group has a verdict, and a gateway has been examined."""
+        if group.is_gateway and group.name not in self.gateways:
+            return False
         return all(address in self.monitors for address in group.monitors) and self.checks.judged(group)
 
     def links(self, config: Config) -> dict[LinkName, bool]:

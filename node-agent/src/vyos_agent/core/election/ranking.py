@@ -1,9 +1,9 @@
 """The ranking of claims and of candidates. The same input gives the same result on every node.
 
-*Claims* are settled by epoch, rank and identity, as the two frames state them. *Candidates* are ranked by the checks
-that they pass, then by the monitors that they reach, then by the Services that they serve, then by their copy of the
-connections, then by rank. That ranking is used for takeover, monitors and failback alike (docs/protocol.md, sections 9
-and 10).
+*Claims* are settled by epoch, rank and identity, as the two frames state them. *Candidates* are ranked by whether they
+forward, then by the checks that they pass, then by the monitors that they reach, then by the Services that they serve,
+then by their copy of the connections, then by rank. That ranking is used for takeover, monitors and failback alike
+(docs/protocol.md, sections 9 and 10).
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from collections.abc import Iterable, Sequence
 
 import msgspec
 
-from vyos_agent.core.model import NAMES_MAX, MemberId
+from vyos_agent.core.model import NAMES_MAX, Handicap, MemberId
 
 STAGGER_MS = 50
 """Candidate i waits i x (keepalive + this), so that a better candidate's frame can arrive ([ELECT-6])."""
@@ -55,13 +55,16 @@ class Candidate(msgspec.Struct, frozen=True):
     """The number of Kubernetes Services that need a pod on it, and have none."""
     favored: bool = False
     """Whether its Node is Ready, and that of another member is not ([FAVOR-1])."""
+    handicap: Handicap = Handicap()
 
     def passes_more(self, other: Candidate) -> bool:
         """Whether, with the same lists, this member passes more checks."""
         return self.list_hash == other.list_hash and self.checks > other.checks
 
     def reaches_more(self, other: Candidate) -> bool:
-        """Whether, with the same lists, this member is healthier: by checks, then by monitors, then by Services."""
+        """Whether, with the same lists, this member is healthier: by handicap, checks, monitors, then Services."""
+        if self.handicap != other.handicap:
+            return self.list_hash == other.list_hash and self.handicap < other.handicap
         mine, theirs = ((each.checks, each.monitors, -each.unserved, each.favored) for each in (self, other))
         return self.list_hash == other.list_hash and mine > theirs
 

@@ -217,6 +217,7 @@ def _standing(peer: Peer, entry: wire.GroupEntry, rank: int, reachable: frozense
         entry.in_sync,
         entry.unserved,
         favored=entry.favored,
+        handicap=entry.handicap,
     )
     return Standing(peer, entry, candidate, peer.id in reachable)
 

@@ -32,6 +32,7 @@ from vyos_agent.core.model import NEVER_MS, MemberId, group_id
 from vyos_agent.core.ownership import handover
 from vyos_agent.core.ownership.backoff import FailureBackoff
 from vyos_agent.core.ownership.connection_copy import ConnectionCopy
+from vyos_agent.core.ownership.forwarding import Forwarding
 from vyos_agent.core.ownership.host_services import Services
 from vyos_agent.core.ownership.move_policy import MovePolicy
 from vyos_agent.core.ownership.pending_config import PendingConfig
@@ -136,6 +137,7 @@ class GroupMachine:
         self.announcements = AnnouncementTimer()
         self.services = Services()
         self.copy = ConnectionCopy()
+        self.forwarding = Forwarding()
         self.backoff = FailureBackoff()
         """After a failure on this node. While it runs, this member takes over only from an owner that died."""
         self.declined: MemberId | None = None
@@ -295,6 +297,7 @@ class GroupMachine:
             place = self.owner_tracker.place(snap, since=self.candidate_since)
             due.append(self.unowned_ms + wait_ms(place, snap.node.config.keepalive_ms))
         due += self.ballot.due_ms()
+        due += self.forwarding.due_ms()
         if self.state in OWNING:
             due.append(self.authority.due_ms())
         if self.state is State.OWNER:

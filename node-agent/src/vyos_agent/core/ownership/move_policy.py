@@ -190,7 +190,10 @@ class MovePolicy:
             if passes_more:
                 wait_ms = min(wait_ms, CARRIER_MS) if snap.check_lag_ms is None else wait_ms + snap.check_lag_ms
             in_sync = candidate.in_sync or group.connection_sync is None
-            for_service = not passes_more and candidate.monitors == snap.mine.monitors
+            forwards_better = candidate.handicap < snap.mine.handicap
+            if forwards_better:  # clients are cut off, and no other member can be about to notice the same
+                lost, wait_ms = Reason.CHECK_FAILED, min(wait_ms, CARRIER_MS)
+            for_service = not (passes_more or forwards_better) and candidate.monitors == snap.mine.monitors
             if for_service:  # [CHECK-9]
                 lags_ms = (check.interval_ms + check.timeout_ms for check in group.checks if check.of_service)
                 lost, wait_ms = Reason.CHECK_FAILED, wait_ms + max(lags_ms, default=0)

@@ -43,7 +43,7 @@ class HealthFollower(Follower):
     def configure(self) -> list[Checked]:
         config, targets = self._member.desired.config, self._member.desired.core.monitors
         self._monitors.set(targets, interval_ms=config.keepalive_ms, dead_ms=config.monitor_dead_ms, scope=self._scope)
-        if self._checks is None and any(not check.immediate for group in config.groups for check in group.checks):
+        if self._checks is None and any(check.periodic for group in config.groups for check in group.checks):
             self._checks = self._all_checks.open(config.cluster, self._checked)
         if self._checks is not None:
             self._checks.set(config, frozenset(self._owned))

@@ -93,7 +93,7 @@ class ClusterChecks:
         `owned`: the groups that this member owns, for checks that run only on the owner.
         """
         mine = [group for group in config.groups if config.node in group.members]
-        wanted = {(g.name, c.name): c for g in mine for c in g.checks if c.runs_on(config.node) and not c.immediate}
+        wanted = {(g.name, c.name): c for g in mine for c in g.checks if c.runs_on(config.node) and c.periodic}
         self._checks.post(self._set, wanted, config.node, owned)
 
     def own(self, group: str, *, owns: bool) -> None:
@@ -145,6 +145,8 @@ class ClusterChecks:
                 return functools.partial(_limited, ask, limit_s)
             case LinkProbe():
                 return functools.partial(self._in_heartbeat_thread, self._link, spec.probe)
+            case _:
+                raise AssertionError(f"check {spec.name} is not periodic")
 
     async def _in_heartbeat_thread(
         self, run: Callable[..., Coroutine[Any, Any, str | None]], *arguments: Any

@@ -13,6 +13,7 @@ from vyos_agent.edge.kernel.netlink_socket import HEADER
 NFTABLES = 10
 NEW_TABLE, GET_TABLE, DELETE_TABLE, NEW_CHAIN, GET_CHAIN = (NFTABLES << 8 | kind for kind in range(5))
 NEW_RULE, GET_RULE = NFTABLES << 8 | 6, NFTABLES << 8 | 7
+GET_SET, GET_ELEMENTS, GET_GENERATION = (NFTABLES << 8 | kind for kind in (10, 13, 16))
 EVENT_GROUP = 1 << 6
 """The bit of NFNLGRP_NFTABLES."""
 _INET = 1
@@ -35,15 +36,24 @@ def pack(value: Any) -> bytes:
         return value.encode() + b"\0" if isinstance(value, str) else value
     packed = b""
     for kind, each in value.items() if isinstance(value, dict) else ((1, each) for each in value):
-        data, nested = pack(each), NLA_F_NESTED * isinstance(each, dict | list)
-        packed += _ATTRIBUTE.pack(_ATTRIBUTE.size + len(data), kind | nested) + data + bytes(-len(data) % 4)
+        data, flag = pack(each), NLA_F_NESTED * isinstance(each, dict | list)
+        packed += _ATTRIBUTE.pack(_ATTRIBUTE.size + len(data), kind | flag) + data + bytes(-len(data) % 4)
     return packed
 
 
 def unpack(answer: bytes, head_bytes: int = _FAMILY.size) -> Iterator[tuple[int, bytes]]:
     """Yield the type and the value of each attribute of a message. `head_bytes`: between its header and them."""
-    at = HEADER.size + head_bytes
-    while at < len(answer):
-        length, kind = _ATTRIBUTE.unpack_from(answer, at)
-        yield kind, answer[at + _ATTRIBUTE.size : at + length]
+    return nested(answer, HEADER.size + head_bytes)
+
+
+def nested(data: bytes, at: int = 0) -> Iterator[tuple[int, bytes]]:
+    """Yield the type and the value of each attribute in the value of another one, from the offset `at`."""
+    while at < len(data):
+        length, kind = _ATTRIBUTE.unpack_from(data, at)
+        yield kind & ~NLA_F_NESTED, data[at + _ATTRIBUTE.size : at + length]
         at += length + -length % 4
+
+
+def text(value: bytes) -> str:
+    """Decode a string attribute."""
+    return value.partition(b"\0")[0].decode(errors="replace")

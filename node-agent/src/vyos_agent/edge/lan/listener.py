@@ -26,7 +26,7 @@ SOURCE_LINK_LAYER_ADDRESS = 1
 SOLICITED_NODE = ipaddress.IPv6Address("ff02::1:ff00:0")
 """Base of solicited-node addresses (RFC 4291 section 2.7.1); the target's low 24 bits are added."""
 ETHERNET = 14
-ARP_SENDER_MAC, ARP_SENDER_IP = ETHERNET + 8, ETHERNET + 14
+ARP_SENDER_IP = ETHERNET + 14
 IPV6_NEXT, IPV6_BODY = ETHERNET + 6, ETHERNET + 40
 NA_TARGET, NA_OPTIONS = IPV6_BODY + 8, IPV6_BODY + 24
 KINDS = {4: announcer.ETH_P_ARP, 6: announcer.ETH_P_IPV6}
@@ -56,6 +56,8 @@ class NeighborReply(NamedTuple):
     mac: bytes
     receiver: bytes
     """The frame's destination."""
+    to_probe: bool = True
+    """False for ARP that is not a reply to a request without a sender address."""
 
 
 class NeighborListener:
@@ -98,8 +100,13 @@ class NeighborListener:
         return bool(self._sockets[announcer.ETH_P_ARP].getsockname()[0])
 
     def close(self) -> None:
-        """Close the sockets in a thread, because the kernel takes 8 to 15 ms for each (synchronize_net)."""
-        _closer.submit(_close, tuple(self._sockets.values()))
+        """Close the sockets."""
+        close_later(*self._sockets.values())
+
+
+def close_later(*sockets: socket.socket) -> None:
+    """Close packet sockets in a thread, because the kernel takes 8 to 15 ms for each (synchronize_net)."""
+    _closer.submit(_close, sockets)
 
 
 def _close(sockets: Iterable[socket.socket]) -> None:
@@ -130,7 +137,8 @@ def _arp(data: bytes) -> NeighborReply | None:
     if len(data) < ETHERNET + announcer.ARP.size:
         return None
     ip = ipaddress.IPv4Address(data[ARP_SENDER_IP : ARP_SENDER_IP + 4])
-    return NeighborReply(ip, data[ARP_SENDER_MAC : ARP_SENDER_MAC + 6], data[:6])
+    *_, operation, mac, _, _, target = announcer.ARP.unpack_from(data, ETHERNET)
+    return NeighborReply(ip, mac, data[:6], operation == announcer.ARP_REPLY and target in (bytes(4), ip.packed))
 
 
 def _na(data: bytes) -> NeighborReply | None:

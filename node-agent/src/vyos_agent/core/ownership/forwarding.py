@@ -1,0 +1,124 @@
+"""Whether this member forwards the traffic of one group, as its standbys observe it (docs/protocol.md, section 30).
+
+Only an owner can be tested, and a failure does not show whether the owner or the provider is at fault. So each member
+remembers how its last ownership went, and states that as its `Handicap`. The ordinary ranking does the rest: a failing
+owner hands over to a member that has not been tried, and if there is none, to the one that passed last.
+"""
+
+from __future__ import annotations
+
+from vyos_agent.core.election.ranking import Claim, strongest
+from vyos_agent.core.election.snapshot import GroupView
+from vyos_agent.core.events import Examination
+from vyos_agent.core.model import NEVER_MS, Handicap, MemberId, Verdict
+from vyos_api.node_config import Group
+from vyos_api.states_and_reasons import OWNING, State
+
+RETRY_MS = 600_000
+"""How long a failing owner keeps a group for which all members have failed ([GATEWAY-4])."""
+RECOVERY_MS = 30_000
+"""How long an owner must pass until an outage is over. A provider that flaps faster causes no further moves."""
+
+
+class Forwarding:
+    """This member's record in the forwarding checks of one group."""
+
+    def __init__(self) -> None:
+        self.results: dict[str, bool | None] = {}
+        """By check. Of an owner: the standbys' verdict, or None. Of other members: False for those in `failed`."""
+        self.failed: frozenset[str] = frozenset()
+        """The checks whose last verdict on this member was a failure."""
+        self.handicap = Handicap()
+        self.passes = False
+        """Whether this member is the owner, and passes all forwarding checks."""
+        self.verdict: Verdict | None = None
+        """What this standby has observed of the owner."""
+        self.examination = Examination()
+        self._circumstances: object = None
+        self._tried = False
+        """Whether this member has failed in the present outage, and must not be tried again yet."""
+        self._passed_last = False
+        self._at_fault = False
+        """Whether another member has passed where this one failed."""
+        self._also_failed: set[MemberId] = set()
+        """The other owners that have failed in the present outage."""
+        self._unfit_peers: frozenset[MemberId] = frozenset()
+        self._owner: MemberId | None = None
+        self._retry_ms = self._recovered_ms = NEVER_MS
+
+    def update(
+        self, group: Group, state: State, claim: Claim, list_hash: int, view: GroupView, now: int, latest: Examination
+    ) -> None:
+        """Bring all attributes up to date. `claim` and `list_hash` are this member's own."""
+        names = [check.name for check in group.forwarding_checks]
+        circumstances = group.addresses, group.objects, group.forwarding_checks, latest.repairs
+        if circumstances != self._circumstances:
+            self._circumstances = circumstances
+            self._forget()
+        self.examination = latest
+        self.verdict = _verdict(latest, names) if state is State.STANDBY else None
+        if state in (State.OWNER, State.ASKING):
+            self._as_owner(names, claim, list_hash, view)
+        elif state not in OWNING:  # an owner that is giving the group away keeps its last results
+            self._as_standby(view, now)
+            self.results, self.passes = {name: name not in self.failed for name in names}, False
+        failures = sum(result is False for result in self.results.values())
+        counted = failures if state in OWNING or self._tried else 0
+        # A member of 0.1 ignores handicaps, and would give the group back to an unfit one ([GATEWAY-6]).
+        peers = [s.entry for s in view.standings.values() if s.entry.state is not State.NONE and not s.peer.leaving]
+        unfit = latest.unfit and all(entry.profile for entry in peers)
+        self.handicap = Handicap(counted, counted > 0 and not self._passed_last, failures > 0, unfit)
+
+    def due_ms(self) -> tuple[int, ...]:
+        """When to call `update` again if no event comes before."""
+        return (self._retry_ms, self._recovered_ms) if self.failed or self._also_failed else ()
+
+    def _as_owner(self, names: list[str], claim: Claim, list_hash: int, view: GroupView) -> None:
+        passed = failed = 0
+        for standing in view.standings.values():
+            verdict = standing.entry.verdict if standing.entry.list_hash == list_hash else None
+            if verdict is not None and (verdict.owner, verdict.epoch) == (claim.owner, claim.epoch):
+                passed, failed = passed | verdict.passed, failed | verdict.failed
+        self.results = {
+            name: bool(passed >> bit & 1) if (passed | failed) >> bit & 1 else None for bit, name in enumerate(names)
+        }
+        self.failed = frozenset(
+            name for name, result in self.results.items() if result is False or (result is None and name in self.failed)
+        )
+        self.passes = bool(names) and all(self.results.values())
+        self._tried, self._owner, self._recovered_ms = bool(self.failed), claim.owner, NEVER_MS
+        if self.passes:
+            self._passed_last, self._at_fault = True, False
+            self._also_failed.clear()
+
+    def _as_standby(self, view: GroupView, now: int) -> None:
+        claim = strongest(view.claims)
+        if claim is None or claim.owner not in view.standings:
+            return
+        owner = view.standings[claim.owner].entry
+        if claim.owner != self._owner:
+            self._owner, self._retry_ms, self._recovered_ms = claim.owner, now + RETRY_MS, NEVER_MS
+        if owner.handicap.failures or (self.examination.passed_late and self.examination.owner == claim.owner):
+            self._also_failed.add(claim.owner)
+        self._passed_last &= not owner.forwards
+        self._recovered_ms = min(self._recovered_ms, now + RECOVERY_MS) if owner.forwards else NEVER_MS
+        known_unfit = self._unfit_peers
+        self._unfit_peers = frozenset(member for member, s in view.standings.items() if s.entry.handicap.unfit)
+        if now >= min(self._retry_ms, self._recovered_ms) or claim.owner in self._unfit_peers - known_unfit:
+            self._tried = False
+        if now >= self._recovered_ms:
+            if claim.owner in self._also_failed and not self._at_fault:  # it was the provider ([GATEWAY-5])
+                self._forget()
+            self._at_fault = bool(self.failed)
+            self._also_failed.clear()
+
+    def _forget(self) -> None:
+        self.failed, self._tried, self._at_fault = frozenset(), False, False
+
+
+def _verdict(examination: Examination, names: list[str]) -> Verdict | None:
+    passed, failed = (
+        sum(1 << bit for bit, name in enumerate(names) if examination.results.get(name) is result)
+        for result in (True, False)
+    )
+    return Verdict(examination.owner, examination.epoch, passed, failed) if passed | failed else None

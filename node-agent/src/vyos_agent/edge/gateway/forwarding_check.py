@@ -1,0 +1,53 @@
+"""Run one forwarding check through one owner, and keep its verdict (docs/protocol.md [GATEWAY-1])."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import Callable, Mapping
+
+from vyos_agent.edge.gateway.client import Client, Inconclusive
+from vyos_api.node_config import Address, Check, ForwardingProbe
+
+
+class ForwardingCheck:
+    """One check on a standby. Each new claim of the group gets a new one."""
+
+    def __init__(self, spec: Check) -> None:
+        self.spec = spec
+        self.passes: bool | None = None
+        self.passed_late = False
+        """Whether a run has failed before there was a verdict."""
+        self.obstacle = ""
+        """Why there is no verdict although there were enough runs, and the fix."""
+        self._passes_in_row = self._failures_in_row = self._runs_since_pass = 0
+
+    async def repeat(self, client: Client, macs: Mapping[Address, bytes], on_change: Callable[[], None]) -> None:
+        """Run the check until the task is cancelled, and then close the client. `macs`: as for `Client.run`."""
+        loop, spec = asyncio.get_running_loop(), self.spec
+        assert isinstance(spec.probe, ForwardingProbe)
+        with contextlib.closing(client):
+            while True:
+                next_s, before = loop.time() + spec.interval_ms / 1000, (self.passes, self.obstacle)
+                try:
+                    self._record(passed=await client.run(spec.probe, macs, spec.timeout_ms / 1000))
+                except Inconclusive as error:
+                    self._record_obstacle(str(error))
+                if (self.passes, self.obstacle) != before:
+                    on_change()
+                await asyncio.sleep(next_s - loop.time())
+
+    def _record(self, *, passed: bool) -> None:
+        self.passed_late |= self.passes is None and not passed
+        self._passes_in_row = self._passes_in_row + 1 if passed else 0
+        self._failures_in_row = 0 if passed else self._failures_in_row + 1
+        self._runs_since_pass = 0 if passed else self._runs_since_pass + 1
+        rise = 1 if self.passes is None else self.spec.rise
+        if self._passes_in_row >= rise or self._failures_in_row >= self.spec.fall:
+            self.passes, self.obstacle = passed, ""
+
+    def _record_obstacle(self, obstacle: str) -> None:
+        self._passes_in_row = self._failures_in_row = 0
+        self._runs_since_pass += 1
+        if self.passes is False or self._runs_since_pass >= self.spec.fall:
+            self.passes, self.obstacle = None, obstacle

@@ -1,0 +1,100 @@
+"""How forwarding checks and profiles move a gateway (docs/protocol.md, section 30)."""
+
+from __future__ import annotations
+
+import itertools
+from typing import Any
+
+import pytest
+
+from sim import episode
+from sim.build import INTERNET
+from sim.cluster import D, cluster, hand_over, moves, transcript
+from sim.scenario import FORWARDING, Scenario
+from sim.world import World
+
+MINUTE_MS = 60_000
+
+
+def gateway(members: str = "ab", **settings: Any) -> World:
+    return cluster(members, checks=[INTERNET], keepalive_ms=2_000, dead_ms=8_000, init_dead_ms=8_000, **settings)
+
+
+def drop(world: World, names: str, for_ms: int) -> str:
+    """Let exactly these members drop traffic. Returns the members that have got the group in this time."""
+    since, world.dropping = world.now, set(names)
+    world.run(for_ms)
+    return "".join(name for _, name, _ in moves(world, since))
+
+
+def blamed(world: World) -> str:
+    return "".join(name for name, h in world.hosts.items() if h.node and h.node.report().groups[0].failed_forwarding)
+
+
+@pytest.mark.rule("GATEWAY-1", "GATEWAY-3")
+def test_failing_owner_hands_over_and_gets_the_group_back_only_from_a_worse_one() -> None:
+    world = gateway(auto_failback=True)
+    assert drop(world, "a", 8_000) == "b", transcript(world)
+    assert (drop(world, "a", 11 * MINUTE_MS), blamed(world)) == ("", "a")
+    assert (drop(world, "b", 10_000), blamed(world)) == ("a", "b")
+    world.hosts["a"].power_off()
+    assert drop(world, "b", MINUTE_MS) == "b"
+
+
+@pytest.mark.rule("GATEWAY-4", "GATEWAY-5")
+@pytest.mark.parametrize(("members", "round_trip"), [("ab", "ba"), ("abc", "bca")])
+def test_outage_of_the_provider_causes_one_round_in_ten_minutes(members: str, round_trip: str) -> None:
+    world = gateway(members)
+    assert drop(world, members, 10 * MINUTE_MS) == round_trip
+    assert drop(world, members, 2 * MINUTE_MS) == round_trip
+    assert [drop(world, names, 20_000) for names in ("", members) * 2] == [""] * 4, "it flaps"
+    assert (drop(world, "", 40_000), blamed(world)) == ("", "")
+    assert drop(world, "a", 8_000) == "b"
+
+
+@pytest.mark.rule("GATEWAY-5")
+@pytest.mark.parametrize("outage_ms", [8_000, 10_000, 12_000, 14_000])
+def test_short_outage_of_the_provider_is_blamed_on_no_member(outage_ms: int) -> None:
+    world = gateway()
+    assert drop(world, "ab", outage_ms)
+    drop(world, "", MINUTE_MS)
+    assert not blamed(world)
+
+
+@pytest.mark.rule("GATEWAY-5")
+def test_broken_standby_returns_the_group_and_is_blamed_until_it_passes() -> None:
+    world = gateway()
+    hand_over(world, "force active")
+    assert drop(world, "b", MINUTE_MS) == "ba"
+    assert drop(world, "ab", MINUTE_MS) == "ba"
+    assert (drop(world, "b", MINUTE_MS), blamed(world)) == ("", "b")
+    hand_over(world, "force active")
+    assert (drop(world, "", MINUTE_MS), blamed(world)) == ("b", "")
+
+
+@pytest.mark.rule("GATEWAY-2")
+def test_verdict_on_an_earlier_owner_does_not_count() -> None:
+    """When b takes the group, the newest frame of c still says that the check fails."""
+    world = gateway("abc")
+    assert (drop(world, "a", MINUTE_MS), blamed(world)) == ("b", "a")
+
+
+@pytest.mark.rule("GATEWAY-6")
+def test_member_that_cannot_forward_owns_the_group_only_while_it_is_alone() -> None:
+    world = cluster(syncs=True, auto_failback=True)
+    world.not_forwarding = {"a"}
+    assert drop(world, "", 30_000) == "b"
+    world.hosts["b"].power_off()
+    assert drop(world, "", 2 * D) == "a"
+    world.hosts["b"].start()
+    assert drop(world, "", 3 * D) == "b"
+    world.not_forwarding = set()
+    assert drop(world, "", 10_000) == "a"
+
+
+@pytest.mark.slow
+def test_random_faults_with_forwarding_checks() -> None:
+    scenario = Scenario.drawn(f"1{FORWARDING}any")
+    outcome = episode.play(scenario, itertools.islice(scenario.bursts(), 8))
+    assert outcome.broken is None, "\n".join(outcome.log[-60:])
+    assert outcome.done["traffic-dropped"]
