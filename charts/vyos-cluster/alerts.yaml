@@ -42,11 +42,11 @@ groups:
           summary: '{{ $labels.instance }} cannot add a route or a rule of group {{ $labels.group }} of {{ $labels.cluster }}; the Degraded condition shows why.'
       - alert: VyosClusterNotFailoverReady
         # The reason may change while the problem lasts.
-        expr: max by (cluster, instance) (vyos_cluster_connection_sync_problem) > 0
+        expr: max by (cluster, instance) (vyos_cluster_connection_sync_problem or vyos_cluster_gateway_problem) > 0
         for: 2m
         labels: {severity: warning}
         annotations:
-          summary: '{{ $labels.instance }} reports that connections of {{ $labels.cluster }} would not survive a failover; the FailoverReady condition shows why.'
+          summary: '{{ $labels.instance }} reports that clients of {{ $labels.cluster }} are cut off, or would be by a failover; the FailoverReady condition shows why.'
       - alert: VyosClusterBadTag
         expr: sum by (cluster, instance) (increase(vyos_cluster_frames_dropped_total{reason="BadTag"}[10m])) > 10
         labels: {severity: warning}

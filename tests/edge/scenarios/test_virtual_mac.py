@@ -358,3 +358,18 @@ def test_many_macvlans_move_together(tmp_path: Path) -> None:
         routers.start(r2)
         wait(lambda: r2.macvlans() == {}, "the sweep")
         wait(lambda: r2.exec(*ARP_SETTINGS).split() == ["0", "0"], "the former settings of the real interface")
+
+
+@pytest.mark.e2e_long
+def test_probe_does_not_send_clients_to_a_killed_owner(tmp_path: Path) -> None:
+    """Without a fence, its kernel replies from the virtual MAC address, and the switch learns its port."""
+    with network(tmp_path) as routers:
+        r1, r2 = routers.routers
+        pin(routers)
+        routers.start_all()
+        r1.end(signal.SIGKILL)
+        r2.logged("TwoMACs")
+        r1.exec("nft", "table ip t { chain c { type filter hook forward priority 0; drop; }; }")
+        since_s = time.monotonic()
+        time.sleep(15)
+        assert routers.traffic.outage_s(since_s) < 0.5, "each of the eight probes could cost a second"

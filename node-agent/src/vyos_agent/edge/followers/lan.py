@@ -46,6 +46,7 @@ class LanFollower(Follower):
             on_change=member.deviations_changed,
             on_conflict=lambda address, mac: member.notify(Conflict(address, mac)),
             on_verified=lambda address, owner: member.notify(Verified(address, owner)),
+            on_stolen=self._teach_now,
         )
 
     def perform(self, effect: Effect, at_ms: int) -> None:
@@ -88,6 +89,12 @@ class LanFollower(Follower):
     def _announce(self, address: Address) -> bool:
         real = address.macvlan in self._without_macvlan
         return self._announcer.announce(dataclasses.replace(address, mac=None) if real else address)
+
+    def _teach_now(self) -> None:
+        """Repair the switches, which have just learned the port of another holder from its reply to a probe."""
+        if self._timer is not None:
+            self._timer.cancel()
+            self._timer = asyncio.get_running_loop().call_later(0, self._teach)  # once for all replies that are read
 
     def _teach(self) -> None:
         held = [(g.state, a.macvlan) for g in self._member.node.report().groups for a in g.addresses if a.macvlan]

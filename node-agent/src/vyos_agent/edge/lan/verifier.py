@@ -33,12 +33,14 @@ class Verifier:
         on_change: Callable[[], None],
         on_conflict: Callable[[Address, bytes], None],
         on_verified: Callable[[Address, str], None],
+        on_stolen: Callable[[], None] = lambda: None,
         clock: Callable[[], int] = now,
     ) -> None:
         """`on_conflict(address, mac)` is called when another node claims one of the addresses, at most once per GAP_MS.
+        `on_stolen()` is called each time that another node sends from a virtual MAC address of this one.
         The other functions are those of `ClusterProbes`."""
         self._prober = prober
-        self._on_conflict = on_conflict
+        self._on_conflict, self._on_stolen = on_conflict, on_stolen
         self._asking: set[asyncio.Task[None]] = set()
         """The checks of the LAN that are in progress."""
         self._announce = announce
@@ -90,6 +92,8 @@ class Verifier:
 
     def _rival(self, address: Address, mac: bytes) -> None:
         """Announce the address again if this node owns it. During a handover, answers from both nodes are normal."""
+        if mac.hex(":") == address.mac:
+            self._on_stolen()
         at_ms = self._clock()
         last_ms = self._announced_ms.get(address)
         if self._node is None or (last_ms is not None and at_ms - last_ms < GAP_MS):
