@@ -60,6 +60,7 @@ def test_metrics_pages_have_all_documented_and_used_metrics(running: Stack) -> N
     # no monitors, no checks, no quorum rule, no failures
     unused = {s.name for s in (metrics.MONITOR, metrics.CHECK, metrics.QUORUM, metrics.UNSENT, metrics.API_ERRORS)}
     unused |= {metrics.VOTES.name, metrics.NEEDED.name, metrics.SYNC_PROBLEM.name, metrics.WEAK.name}
+    unused.add(metrics.GATEWAY_PROBLEM.name)
     for name, labels in documented.items():
         sample = next((s for s in (name, f"{name}_count") if s in exported), None)
         assert name in unused or sample is not None, name
@@ -114,7 +115,7 @@ def test_alert_rules_load_and_none_fires_for_a_healthy_cluster(running: Stack, p
 
     wait(lambda: all(rule["health"] != "unknown" for rule in rules()), "every rule to be judged once")
     assert {rule["name"]: rule.get("lastError", "") for rule in rules() if rule["health"] != "ok"} == {}
-    assert len(rules()) == 15
+    assert len(rules()) == (CHART / "alerts.yaml").read_text().count("- alert:")
     assert {rule["name"] for rule in rules() if rule["state"] == "firing"} <= {"VyosClusterBadTag"}
     _forge(running)
     wait(lambda: "VyosClusterBadTag" in _firing(prometheus), "the alert about forged frames", 30.0)
