@@ -64,7 +64,8 @@ class Context:
 
     def review(self) -> None:
         """Read the node's settings and routes again."""
-        self.settings, self.topology = host.Settings(), Topology(self._rtnetlink, self.orders, self.classifier)
+        self.settings = host.Settings(self.settings.nat)
+        self.topology = Topology(self._rtnetlink, self.orders, self.classifier)
 
     def owns(self, key: GroupKey) -> bool:
         """Return whether this node owns a group."""

@@ -39,10 +39,10 @@ class Host(msgspec.Struct, frozen=True):
 class Settings:
     """The settings of this node at one moment."""
 
-    def __init__(self) -> None:
+    def __init__(self, known_nat: nat.Nat | None = None) -> None:
         self._table_max = _sysctl(TABLE_MAX) or 0
         self._forwards = tuple(v for v, name in FORWARDING.items() if _sysctl(name))
-        self.nat = nat.read()
+        self.nat = nat.read(known_nat)
         self.timeouts_s = {
             kind: max(_sysctl(f"net.netfilter.nf_conntrack_{name}") or 0 for name in names)
             for kind, names in TIMEOUTS.items()

@@ -15,7 +15,7 @@ from typing import NamedTuple, TypeVar
 from vyos_agent.edge.gateway import profile
 from vyos_agent.edge.gateway.client import Client
 from vyos_agent.edge.gateway.profile import Inspection, Interface, NextHop, Profile
-from vyos_agent.edge.kernel import firewall, neighbors
+from vyos_agent.edge.kernel import firewall, neighbors, nft_messages
 from vyos_agent.edge.kernel.firewall import Firewall
 from vyos_agent.edge.kernel.link_monitor import Links
 from vyos_agent.edge.kernel.netlink_socket import NetlinkSocket
@@ -121,7 +121,7 @@ class Inspector:
         now_s, reading = time.monotonic(), self._readings.get(ignored, _Reading())
         with contextlib.suppress(OSError):
             self._netlink = self._netlink or firewall.open_socket()
-            generation, began_s = firewall.generation(self._netlink), time.thread_time()
+            generation, began_s = nft_messages.generation(self._netlink), time.thread_time()
             if generation != reading.generation and now_s >= reading.pause_until_s:
                 ruleset = firewall.read(self._netlink, ignored)
                 reading = _Reading(ruleset, generation, now_s + READ_PAUSE * (time.thread_time() - began_s))

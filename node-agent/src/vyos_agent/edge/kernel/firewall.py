@@ -19,7 +19,6 @@ from vyos_agent.edge.kernel.netlink_socket import HEADER, NetlinkSocket
 from vyos_agent.edge.kernel.nft_messages import (
     GET_CHAIN,
     GET_ELEMENTS,
-    GET_GENERATION,
     GET_RULE,
     GET_SET,
     GET_TABLE,
@@ -61,13 +60,8 @@ class Firewall:
 
 
 def open_socket() -> NetlinkSocket:
-    """Return a socket for the functions of this module. Raises OSError."""
+    """Return a socket for `read`. Raises OSError."""
     return NetlinkSocket(NETLINK_NETFILTER)
-
-
-def generation(netlink: NetlinkSocket) -> bytes:
-    """Return a value that changes with each transaction of nftables. Raises OSError."""
-    return dict(unpack(netlink.get(message(GET_GENERATION, 0, family=0))))[1]
 
 
 def read(netlink: NetlinkSocket, ignored: Iterable[str] = ()) -> Firewall:

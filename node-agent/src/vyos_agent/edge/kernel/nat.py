@@ -17,7 +17,16 @@ from pathlib import Path
 from pyroute2.netlink import NETLINK_NETFILTER, NLM_F_DUMP
 
 from vyos_agent.edge.kernel.netlink_socket import HEADER, NetlinkSocket, split
-from vyos_agent.edge.kernel.nft_messages import EVENT_GROUP, GET_CHAIN, GET_RULE, NEW_RULE, message, pack, unpack
+from vyos_agent.edge.kernel.nft_messages import (
+    EVENT_GROUP,
+    GET_CHAIN,
+    GET_RULE,
+    NEW_RULE,
+    generation,
+    message,
+    pack,
+    unpack,
+)
 
 _TABLE, _RULE_CHAIN, _CHAIN_NAME, _CHAIN_HOOK, _CHAIN_TYPE = 1, 2, 3, 4, 7
 _POSTROUTING = pack({1: 4})
@@ -36,19 +45,24 @@ class Nat:
     """Whether it has a chain for NAT. Without one, the kernel ignores the translation in an entry."""
     rules: bytes = b""
     """Its rules for source NAT, encoded. Those of iptables-legacy and those behind a map are missing."""
+    generation: bytes = b""
+    """Of the ruleset that `rules` are from."""
 
     def translates_to(self, address: str) -> bool:
         """Return whether a rule for source NAT names this address."""
         return ipaddress.ip_address(address).packed in self.rules
 
 
-def read() -> Nat:
-    """Return the NAT of this node. A kernel that does not answer has none."""
+def read(known: Nat | None = None) -> Nat:
+    """Return the NAT of this node, which is `known` if nothing has changed. A kernel that does not answer has none."""
     with contextlib.suppress(OSError), contextlib.closing(NetlinkSocket(NETLINK_NETFILTER)) as netlink:
+        current = generation(netlink)
+        if known is not None and known.generation == current:  # listing the chains of kube-proxy takes 10 ms or more
+            return known
         of_nat = pack({_CHAIN_TYPE: "nat"})
         if chains := [chain for chain in netlink.dump(message(GET_CHAIN, NLM_F_DUMP, family=0)) if of_nat in chain]:
             rules = (rule for chain in chains for rule in _rules_after_routing(netlink, chain))
-            return Nat(True, b"".join(rule for rule in rules if any(name in rule for name in _SNAT)))
+            return Nat(True, b"".join(rule for rule in rules if any(name in rule for name in _SNAT)), current)
     return Nat(_has_legacy_table())
 
 

@@ -8,7 +8,7 @@ from typing import Any
 
 from pyroute2.netlink import NLA_F_NESTED, NLM_F_REQUEST
 
-from vyos_agent.edge.kernel.netlink_socket import HEADER
+from vyos_agent.edge.kernel.netlink_socket import HEADER, NetlinkSocket
 
 NFTABLES = 10
 NEW_TABLE, GET_TABLE, DELETE_TABLE, NEW_CHAIN, GET_CHAIN = (NFTABLES << 8 | kind for kind in range(5))
@@ -26,6 +26,11 @@ def message(kind: int, flags: int, attributes: object = b"", *, family: int = _I
     """Encode a request. `attributes`: as for `pack`. `family`: 0 stands for all."""
     body = _FAMILY.pack(family, subsystem) + pack(attributes)
     return HEADER.pack(HEADER.size + len(body), kind, flags | NLM_F_REQUEST, 0, 0) + body
+
+
+def generation(netlink: NetlinkSocket) -> bytes:
+    """Return a value that changes with each transaction of nftables. Raises OSError."""
+    return dict(unpack(netlink.get(message(GET_GENERATION, 0, family=0))))[1]
 
 
 def pack(value: Any) -> bytes:
