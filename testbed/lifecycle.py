@@ -200,9 +200,10 @@ def start_api_server() -> None:
 
 def _start_controllers() -> None:
     pki = Pki(STATE / "pki")
-    admin = pki.conf("admin")
-    _start("kube-controller-manager", controlplane.kube_controller_manager(pki, admin, grace_s=NODE_GRACE_S))
-    _start("kube-scheduler", controlplane.kube_scheduler(admin))
+    # The chart's policy for rollouts recognizes the controller by its user name
+    manager = api_server().kubeconfig_as("system:kube-controller-manager", "system:masters")
+    _start("kube-controller-manager", controlplane.kube_controller_manager(pki, manager, grace_s=NODE_GRACE_S))
+    _start("kube-scheduler", controlplane.kube_scheduler(pki.conf("admin")))
 
 
 def restart_controller_manager() -> None:

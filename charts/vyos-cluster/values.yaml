@@ -147,6 +147,9 @@ agents:
     value: 1000000000
   # Number or percentage of nodes that are upgraded at the same time, such as 1 or 10%.
   maxUnavailable: 1
+  # Install a ValidatingAdmissionPolicy that makes a rollout wait before the last working member of a group. If false, a
+  # rollout continues even if that interrupts clients (docs/operations.md).
+  protectLastMember: true
   # Seconds that an agent has to hand over its groups before its pod is killed.
   terminationGracePeriodSeconds: 30
   # Annotations of the agents' pods.

@@ -170,6 +170,8 @@ def test_permissions(objects: list[dict[str, Any]]) -> None:
         ("operator", AGENT_NAMESPACE, "configmaps"): read | write,
         ("operator", AGENT_NAMESPACE, "secrets"): read | write,
         ("operator", AGENT_NAMESPACE, "pods"): read,
+        ("operator", AGENT_NAMESPACE, "pods/status"): {"patch"},
+        ("operator", AGENT_NAMESPACE, "controllerrevisions"): {"list", "watch"},
         ("operator", AGENT_NAMESPACE, "leases"): read | {"create", "patch"},
         ("operator", RELEASE_NAMESPACE, "secrets"): read,
         ("operator", RELEASE_NAMESPACE, "leases"): {"get", "create", "update"},
@@ -449,7 +451,7 @@ def test_policy_and_agent_have_the_same_maximum_epoch_step(objects: list[dict[st
 def test_policy_can_be_disabled() -> None:
     assert not [
         o
-        for o in render("--set=policy.enabled=false,policy.externalIPs=false")
+        for o in render("--set=policy.enabled=false,policy.externalIPs=false,agents.protectLastMember=false")
         if o["kind"].startswith("ValidatingAdmission")
     ]
 

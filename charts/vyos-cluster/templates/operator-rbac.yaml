@@ -61,6 +61,14 @@ rules:
   - apiGroups: [""]
     resources: [pods]
     verbs: [get, list, watch]
+  # To protect a working member from a rollout, until another one runs the newest template. Without
+  # agents.protectLastMember, the operator only removes that protection.
+  - apiGroups: [""]
+    resources: [pods/status]
+    verbs: [patch]
+  - apiGroups: [apps]
+    resources: [controllerrevisions]
+    verbs: [list, watch]
   # The vote of the Kubernetes API, for clusters with `quorum: Witness`, and the Leases that the agents renew.
   - apiGroups: [coordination.k8s.io]
     resources: [leases]

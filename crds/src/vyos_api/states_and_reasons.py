@@ -179,6 +179,7 @@ class DegradedReason(enum.StrEnum):
     THROTTLED = "Throttled"
     NOT_REAL_TIME = "NotRealTime"
     DAEMON_OUTDATED = "DaemonOutdated"
+    ROLLOUT_WAITING = "RolloutWaiting"
     SPLIT_BRAIN = "SplitBrain"
     PEER_UNHEARD = "PeerUnheard"
     FOREIGN_EXTERNAL_IP = "ForeignExternalIP"

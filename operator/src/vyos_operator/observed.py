@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import dataclasses
 import datetime
+import enum
 import math
 from collections.abc import Collection, Mapping
 from typing import Any
@@ -37,6 +38,32 @@ class Absence:
     def sentence(self, member: str) -> str:
         """Return the cause and the fix as a sentence about the member."""
         return f"{member} {self.why}: {self.fix}."
+
+
+class Protection(enum.StrEnum):
+    """The reason of the pod condition that keeps a rollout from replacing an agent."""
+
+    WORKING = "Working"
+    PEER_FAULTY = "PeerFaulty"
+    """Another member has reported a fault. The pod records this, because an upgrade also restarts the operator."""
+    PEER_UNTESTED = "PeerUntested"
+    """Another member has failed a forwarding check, which its new agent cannot repeat as a standby."""
+
+    def stricter(self, other: Protection | None) -> Protection:
+        """Return the one of the two that is later in this list."""
+        return max(self, other or self, key=list(Protection).index)
+
+
+@dataclasses.dataclass(frozen=True, slots=True)
+class AgentPod:
+    """The agent on a Node, as far as it matters for a rollout."""
+
+    name: str | None
+    """None if the daemon is in a static pod, which no rollout replaces."""
+    ready_since: datetime.datetime | None
+    outdated: bool = False
+    """Whether the DaemonSet controller wants to delete the pod."""
+    protection: Protection | None = None
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -78,6 +105,8 @@ class World:
     node_uids: Mapping[str, str] = dataclasses.field(default_factory=dict)
     contradicted_s: float = math.inf
     """For how long each plan has been `Plan.contradicted`."""
+    pods: Mapping[str, AgentPod] = dataclasses.field(default_factory=dict)
+    """By member, without terminating pods. Empty if rollouts are not restricted."""
     witness: Body | None = None
     """The Lease with the vote of the Kubernetes API, without its spec."""
     witness_changes: tuple[WitnessChange, ...] = ()
@@ -129,6 +158,8 @@ class Plan:
     """Addresses that agents may hold after these changes; None if the configuration stays unchanged."""
     contradicted: bool = False
     """Whether the status says Available, and the members' reports show no owner, or several."""
+    protected: Mapping[str, Protection] = dataclasses.field(default_factory=dict)
+    """The pods that a rollout must not replace now, by name."""
     again_s: float | None = None
     """When to plan again, even if nothing changes; None if this is not necessary."""
 

@@ -12,7 +12,7 @@ from vyos_api.member_liveness import milliseconds
 from vyos_api.models.status import Status
 from vyos_api.node_config import NodeConfig
 from vyos_api.states_and_reasons import AvailableReason, ConditionType
-from vyos_operator import events, key_rotation, manifests
+from vyos_operator import events, key_rotation, manifests, rollout
 from vyos_operator.key_rotation import Rotation, rotate
 from vyos_operator.key_sealing import Sealing
 from vyos_operator.kube import resources
@@ -41,12 +41,15 @@ def plan_for(world: World) -> Plan:
     sealing = Sealing(world, known or Status())
     if known is None:
         # Apply only configurations: an empty status would mean that no member has a key, and that every owner is new
-        return Plan(apply=_to_apply(_children(world, verdict, None, sealing)), holds=holds, unreadable_status=True)
+        apply = _to_apply(_children(world, verdict, None, sealing))
+        protected = {pod.name: pod.protection for pod in world.pods.values() if pod.name and pod.protection}
+        return Plan(apply=apply, holds=holds, protected=protected, unreadable_status=True)
     running = verdict.configs[0] if verdict.configs else _running(world)
     moved = _just_moved(world, known)
     state = _health(world, running, known, moved) if running else None
     rotation = _rotation(world, verdict, known, state)
     children = _children(world, verdict, rotation, sealing)
+    decision = rollout.decide(world, running, state, known) if running and state else rollout.Decision()
     now = conditions.timestamp(world.now)
     fields = conditions.fields(
         generation=meta.get("generation", 0),
@@ -58,6 +61,7 @@ def plan_for(world: World) -> Plan:
         status=known,
         spec=world.rendered().spec,
         foreign_external_ips=world.foreign_external_ips,
+        rollout_waiting=decision.waiting,
         now=now,
     )
     lost = bool(known.observed_generation) and any(there is None for _, there in children)
@@ -72,7 +76,8 @@ def plan_for(world: World) -> Plan:
         status=None if wait_s or conditions.same(fields, raw) else fields,
         holds=holds,
         contradicted=contradicted,
-        again_s=wait_s or (REPORTED_S if moved else None),
+        protected=decision.pods,
+        again_s=wait_s or (REPORTED_S if moved else decision.again_s),
     )
 
 

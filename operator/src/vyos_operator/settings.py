@@ -36,6 +36,8 @@ class Settings:
     """Whether gateways report Services with external IPs that are neither shared nor allowed."""
     allowed_external_ips: frozenset[str] = frozenset()
     """In canonical spelling."""
+    protect_last_member: bool = False
+    """Whether to protect the pod of a working member of each group from rollouts."""
 
 
 def from_environment(environ: Mapping[str, str]) -> Settings:
@@ -54,6 +56,7 @@ def from_environment(environ: Mapping[str, str]) -> Settings:
         services=env_settings.choice(environ, "SERVICES_ENABLED", "false", ("false", "true")) == "true",
         report_external_ips=env_settings.choice(environ, "REPORT_EXTERNAL_IPS", "false", ("false", "true")) == "true",
         allowed_external_ips=_addresses(environ, "ALLOWED_EXTERNAL_IPS"),
+        protect_last_member=env_settings.choice(environ, "PROTECT_LAST_MEMBER", "false", ("false", "true")) == "true",
     )
 
 

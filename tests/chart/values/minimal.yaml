@@ -7,6 +7,7 @@ operator:
   tolerations: []
 agents:
   createNamespace: false
+  protectLastMember: false
   nodeSelector: null
   tolerations: []
   hostServices: {enabled: false}

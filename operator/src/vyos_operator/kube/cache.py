@@ -14,11 +14,11 @@ from typing import Any, NamedTuple
 
 from vyos_api import names
 from vyos_api.runtime.resource_version import is_newer
-from vyos_operator import external_ips, load_balancer, manifests
+from vyos_operator import external_ips, load_balancer, manifests, pod_protection
 from vyos_operator.kube import resources
 from vyos_operator.kube.resources import ResourceKind, ResourceWatch
 from vyos_operator.load_balancer import ServicesPlan
-from vyos_operator.observed import Absence, Body, Plan, World
+from vyos_operator.observed import Absence, AgentPod, Body, Plan, Protection, World
 from vyos_operator.settings import Settings
 from vyos_operator.spec import address_conflicts, node_addresses
 from vyos_operator.spec.address_conflicts import AddressOnNode, AddressRequest, Claims
@@ -32,6 +32,8 @@ SERVICES = "Services"
 """The name under which all Services are marked together. No cluster can have it, because of the upper-case letter."""
 POLICY = "Policy"
 """The same for the parameters of the admission policy for externalIPs."""
+ROLLOUT = "Rollout"
+"""The same for the protection of the agents' pods."""
 Version = tuple[str, str]
 """An object's uid and resourceVersion."""
 
@@ -62,6 +64,8 @@ class _Known:
     requested: frozenset[AddressOnNode]
     rendering: Rendering
     planned: frozenset[AddressOnNode] = frozenset()
+    protected: Mapping[str, Protection] | None = None
+    """None until the cluster has been planned."""
     owners: dict[str, _Ownership] = dataclasses.field(default_factory=dict)
     witness: WitnessChanges = dataclasses.field(default_factory=WitnessChanges)
     contradicted_since_s: float | None = None
@@ -93,6 +97,8 @@ class Store:
         """The ConfigMaps and Services of each cluster, and the pods on each Node."""
         self._known: dict[str, _Known] = {}
         self._agents: dict[str, Absence | None] = {}
+        self._pods: dict[str, AgentPod] = {}
+        """By Node."""
         self._external_ips: dict[str, tuple[str, ...]] = {}
         """Of each Service (NAMESPACE/NAME) that has any."""
         self._claims = Claims()
@@ -149,10 +155,22 @@ class Store:
             known.planned = places
             self._claim(name)
 
+    def plan_to_protect(self, name: str, pods: Mapping[str, Protection]) -> None:
+        """Record which pods a cluster needs. They are protected for all clusters together, which may share them."""
+        if self._known[name].protected != pods:
+            self._known[name].protected = pods
+            self._mark(ROLLOUT)
+
+    def protection_plan(self, now: datetime.datetime) -> pod_protection.ProtectionPlan:
+        """Plan the conditions of the agents' pods."""
+        pods = {name: pod for (_, name), pod in self._objects[resources.PODS].items()}
+        return pod_protection.plan([known.protected for known in self._known.values()], pods, self._pods.values(), now)
+
     def forget_plans(self) -> None:
-        """Undo all reservations of `plan_to_hold`, because another operator may have changed the plans since."""
+        """Undo `plan_to_hold` and `plan_to_protect`, because another operator may have changed the plans since."""
         for name in list(self._known):
             self.plan_to_hold(name, frozenset())
+            self._known[name].protected = None
             self.record_contradiction(name, contradicted=False)
 
     def record_contradiction(self, name: str, *, contradicted: bool) -> None:
@@ -207,6 +225,7 @@ class Store:
             leases={node: state for node in _reporters(body) if (state := self._leases.state(node))},
             node_uids=shared.node_uids,
             contradicted_s=0.0 if since_s is None else time.monotonic() - since_s,
+            pods=self._pods_of(name) if settings.protect_last_member else {},
             witness=self._objects[resources.LEASES].get((settings.agent_namespace, names.witness_lease(name))),
             witness_changes=tuple(self._known[name].witness.latest.values()),
             former={group: found.former for group, found in self._known[name].owners.items() if found.former},
@@ -216,6 +235,13 @@ class Store:
             foreign_external_ips=self._foreign_external_ips(name),
             rendering=self._known[name].rendering,
         )
+
+    def _pods_of(self, name: str) -> dict[str, AgentPod]:
+        """Return the pods of the members in the spec, and of those that still run after a refused edit."""
+        configured = (body["node"] for body in self._belonging(resources.CONFIG_MAPS, name))
+        return {
+            node: self._pods[node] for node in sorted({*self._known[name].members, *configured}) if node in self._pods
+        }
 
     def policy_plan(self) -> Plan:
         """Plan the parameters of the admission policy for externalIPs."""
@@ -291,6 +317,22 @@ class Store:
         if new is not None and after is not None:
             self._of.setdefault((kind, new), {})[key] = after
         self._changed(kind, key, before, after)
+        if kind is resources.PODS:
+            self._update_pods(filter(None, {old, new}))
+        elif kind is resources.NODES:
+            self._update_pods([key[1]])
+
+    def _update_pods(self, nodes: Iterable[str]) -> None:
+        revisions = self._objects[resources.REVISIONS].values()
+        for name in nodes:
+            before, node = self._pods.pop(name, None), self._objects[resources.NODES].get(("", name))
+            if node and (pod := pod_protection.of_node(node, self._belonging(resources.PODS, name), revisions)):
+                self._pods[name] = pod
+            if self._settings.protect_last_member and self._pods.get(name) != before:
+                self._mark_all(
+                    body["of"] for body in self._objects[resources.CONFIG_MAPS].values() if body["node"] == name
+                )
+                self._mark(ROLLOUT)
 
     def _belonging(self, kind: ResourceKind, name: str) -> Iterable[Body]:
         """Return the ConfigMaps or Services of a cluster, or the pods on a Node."""
@@ -316,6 +358,8 @@ class Store:
         elif kind is resources.PODS:
             for node in related:
                 self._agent_changed(node)
+        elif kind is resources.REVISIONS:
+            self._update_pods(list(self._pods))
         elif kind is resources.SERVICES:
             self._service_changed(f"{namespace}/{name}", before or {}, after or {}, related)
         elif kind is resources.NAMESPACES:
@@ -360,6 +404,8 @@ class Store:
     def _cluster_changed(self, name: str, body: Body | None) -> None:
         if body is None:
             self._known.pop(name, None)
+            if self._settings.protect_last_member:
+                self._mark(ROLLOUT)
         else:
             meta = body["metadata"]
             revision = _Revision(meta.get("uid", ""), meta.get("generation", 0), "deletionTimestamp" in meta)
@@ -474,7 +520,13 @@ def _trimmed(kind: ResourceKind, body: Body, settings: Settings) -> Body:
         }
     if kind is resources.PODS:
         node = (body.get("spec") or {}).get("nodeName") or ""
-        return {"metadata": meta, "of": node or None, "absence": agent_pods.of_pod(body), "half": agent_pods.half(body)}
+        return {
+            "metadata": meta,
+            "of": node or None,
+            "absence": agent_pods.of_pod(body),
+            "half": agent_pods.half(body),
+            "conditions": pod_protection.conditions(body),
+        }
     if kind is resources.CONFIG_MAPS:
         config = manifests.config_of(body)
         groups = (config.uid, config.generation, load_balancer.groups(config)) if config and settings.services else None
@@ -483,6 +535,7 @@ def _trimmed(kind: ResourceKind, body: Body, settings: Settings) -> Body:
             **body,
             "metadata": meta,
             "of": cluster,
+            "node": config.node if config else "",
             "held": address_conflicts.held(config),
             "groups": groups,
             "shared_ips": {address.ip for group in config.groups for address in group.addresses} if config else set(),

@@ -30,6 +30,7 @@ logger = logging.getLogger(__name__)
 
 APPLY = "application/apply-patch+yaml"
 MERGE = "application/merge-patch+json"
+STRATEGIC_MERGE = "application/strategic-merge-patch+json"
 METADATA_ONLY = "application/json;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1"
 METADATA_ONE = "application/json;as=PartialObjectMetadata;g=meta.k8s.io;v=v1"
 REQUEST_S = 15
@@ -163,6 +164,15 @@ class KubeClient:
                 break
         if refusals:
             raise refusals[0]
+
+    async def patch_pod_status(self, patch: Body, store: Store) -> None:
+        """Send a strategic merge patch to the pod that it names. Raises ApiError, Unreachable or NotLeading."""
+        meta = patch["metadata"]
+        path = resources.PODS.path(meta["namespace"], meta["name"], sub="status")
+        what = f"patch of the status of Pod {meta['namespace']}/{meta['name']}"
+        store.put(
+            resources.PODS, await self.request("PATCH", path, body=patch, content_type=STRATEGIC_MERGE, what=what)
+        )
 
     async def _assign(self, assignment: Assignment, store: Store) -> None:
         """Write the addresses to the status of a Service. They replace those of any other writer."""

@@ -49,11 +49,14 @@ SECRETS = ResourceKind("v1", "Secret", "secrets", namespaced=True, field_selecto
 """Secrets, except Helm's releases, which can have a megabyte each."""
 LEASES = ResourceKind("coordination.k8s.io/v1", "Lease", "leases", namespaced=True, label_selector=names.LABEL_CLUSTER)
 PODS = ResourceKind("v1", "Pod", "pods", namespaced=True, label_selector=names.AGENT_SELECTOR)
+REVISIONS = ResourceKind(
+    "apps/v1", "ControllerRevision", "controllerrevisions", namespaced=True, label_selector=names.AGENT_SELECTOR
+)
 SERVICES = ResourceKind("v1", "Service", "services", namespaced=True)
 NAMESPACES = ResourceKind("v1", "Namespace", "namespaces", namespaced=False)
 EVENTS = ResourceKind("events.k8s.io/v1", "Event", "events", namespaced=True)
 
-WATCHED = (CLUSTERS, NODES, CONFIG_MAPS, SECRETS, LEASES, PODS, SERVICES, NAMESPACES)
+WATCHED = (CLUSTERS, NODES, CONFIG_MAPS, SECRETS, LEASES, PODS, REVISIONS, SERVICES, NAMESPACES)
 WRITTEN = {kind.name: kind for kind in (CONFIG_MAPS, SECRETS, LEASES)}
 """The kinds of the objects in `Plan.apply`, by their `kind` field."""
 
@@ -80,10 +83,12 @@ def watches(settings: Settings) -> dict[str | None, tuple[ResourceWatch, ...]]:
     the agents' namespace also watches cluster-scoped resources.
     """
     agents, own = settings.agent_namespace, settings.operator_namespace
-    kinds = (kind for kind in WATCHED if kind not in (SERVICES, NAMESPACES))
+    kinds = (kind for kind in WATCHED if kind not in (REVISIONS, SERVICES, NAMESPACES))
     found: dict[str | None, tuple[ResourceWatch, ...]] = {
         agents: tuple(ResourceWatch(kind, agents if kind.namespaced else None) for kind in kinds)
     }
+    if settings.protect_last_member:
+        found[agents] += (ResourceWatch(REVISIONS, agents),)
     if own != agents:
         found[own] = (ResourceWatch(SECRETS, own),)
     if settings.services:

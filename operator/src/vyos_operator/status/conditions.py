@@ -59,19 +59,20 @@ def fields(
     status: Status,
     spec: Spec | None,
     foreign_external_ips: Mapping[str, str],
+    rollout_waiting: str,
     now: str,
 ) -> dict[str, Any]:
     """Return the operator's whole part of the status.
 
     `running`: the configuration that the agents run. `health`: its state. `spec`: the newest spec; None if it is
-    invalid. `unusable_keys`: the members whose public key is invalid.
+    invalid. `unusable_keys`: the members whose public key is invalid. `rollout_waiting`: why one waits, or "".
     """
     results = [
         accepted(generation, verdict),
         programmed(generation, verdict, rotation, unusable_keys, running, health, status),
         available(running, health, spec),
         verified(running, health, spec),
-        degraded(health, spec, foreign_external_ips),
+        with_rollout(degraded(health, spec, foreign_external_ips), rollout_waiting),
         failover_ready(running, health, status, spec),
     ]
     results += progress(*results[:3])
@@ -294,6 +295,14 @@ def degraded(health: Health | None, spec: Spec | None, foreign_external_ips: Map
     split = DegradedReason.SPLIT_BRAIN in found
     reason = next(iter(found)) if split or len(found) == 1 else DegradedReason.SEVERAL
     return Result(kind, "True", reason, wording.sentences(text for texts in found.values() for text in texts))
+
+
+def with_rollout(degraded: Result, waiting: str) -> Result:
+    """Add to the condition Degraded why a rollout waits, if one does."""
+    if not waiting or degraded.reason == DegradedReason.SPLIT_BRAIN:
+        return degraded
+    others = degraded.message if degraded.status == "True" and degraded.message not in waiting else ""
+    return Result(degraded.type, "True", DegradedReason.ROLLOUT_WAITING, f"{waiting} {others}".rstrip())
 
 
 def progress(accepted: Result, programmed: Result, available: Result) -> list[Result]:

@@ -37,8 +37,8 @@ def problems(running: NodeConfig, health: Health, status: Status, spec: Spec | N
         unrouted = (d for d in health.deviations if (d.kind, d.group) == (DeviationKind.ROUTING, group.name))
         sentences = deviations.explain((d for d in unrouted if d.member in owners), spec)
         found += [(FailoverReason.OWNER_UNHEALTHY, sentence) for sentence in sentences]
-        standbys, interfaces = {entry.name for entry in _standbys(group, members)}, _interfaces(group, status)
-        unhealthy.update(d for d in health.deviations if d.member in standbys and _impairs(d, group, interfaces))
+        standbys, interfaces = {entry.name for entry in _standbys(group, members)}, needed_interfaces(group, status)
+        unhealthy.update(d for d in health.deviations if d.member in standbys and impairs(d, group, interfaces))
     found += [(FailoverReason.STANDBY_UNHEALTHY, text) for text in deviations.explain(sorted(unhealthy), spec)]
     return sorted(found, key=lambda problem: list(FailoverReason).index(problem[0]))
 
@@ -74,14 +74,14 @@ def _standbys(group: Group, living: list[NodeStatus]) -> list[NodeStatus]:
     return [entry for entry in living if entry.state(group.name) not in OWNING and entry.name not in group.maintenance]
 
 
-def _interfaces(group: Group, status: Status) -> set[str | None]:
+def needed_interfaces(group: Group, status: Status) -> set[str | None]:
     """Return the interfaces that a group needs. Where the spec names none, assume the one that the owner has found."""
     added = (text for record in status.groups if record.name == group.name for text in record.addresses or ())
     named = {each.interface for each in (*group.addresses, *group.objects)}
     return named.union(*(text.split("/")[2:3] for text in added))
 
 
-def _impairs(found: Reported, group: Group, interfaces: set[str | None]) -> bool:
+def impairs(found: Reported, group: Group, interfaces: set[str | None]) -> bool:
     """Return whether a member with this deviation could not take the group, or could not serve its clients."""
     match found.kind:
         case DeviationKind.INTERFACE:

@@ -1,0 +1,128 @@
+"""Reads the agents' pods for `rollout`, and plans the pod condition that the admission policy enforces. Pure."""
+
+from __future__ import annotations
+
+import dataclasses
+import datetime
+from collections.abc import Collection, Iterable, Mapping
+
+from vyos_api import names
+from vyos_api.member_liveness import milliseconds
+from vyos_api.node_config import Requirement
+from vyos_operator.observed import AgentPod, Body, Protection
+from vyos_operator.status.conditions import timestamp
+
+CONDITION = f"{names.GROUP}/Protected"
+REVISION = "controller-revision-hash"
+"""The label that a pod shares with the ControllerRevision of its template."""
+WAKE_S = 1
+WAKE_BUSY_S = 15
+"""Intervals at which the DaemonSet controller is woken: while all pods are ready, and while it probably waits for one.
+
+It picks a pod at random, and backs off for up to 16 minutes if that one is protected. A change of a pod wakes it.
+"""
+
+
+@dataclasses.dataclass(frozen=True, slots=True)
+class ProtectionPlan:
+    """Changes of the pods' conditions."""
+
+    patches: tuple[Body, ...] = ()
+    """Strategic merge patches of pods/status. Each may be sent only after the previous one has succeeded."""
+    again_s: float | None = None
+
+
+def conditions(pod: Body) -> dict[str, Body]:
+    """Return Ready and CONDITION by type, if they are True. The cache keeps them under the key `conditions`."""
+    listed = (pod.get("status") or {}).get("conditions") or ()
+    return {c["type"]: c for c in listed if c["type"] in ("Ready", CONDITION) and c["status"] == "True"}
+
+
+def of_node(node: Body, pods: Iterable[Body], revisions: Collection[Body]) -> AgentPod | None:
+    """Return the agent on a Node, from cached objects; None if it has no pod that is not terminating."""
+    remaining = [pod for pod in pods if "deletionTimestamp" not in pod["metadata"]]
+    if not remaining:
+        return None
+    times = [pod["conditions"].get("Ready", {}).get("lastTransitionTime") for pod in remaining]
+    ready_since = max(map(datetime.datetime.fromisoformat, times)) if all(times) else None
+    pod = next((pod for pod in remaining if pod["half"] is None), None)
+    if pod is None:
+        return AgentPod(name=None, ready_since=ready_since)
+    return AgentPod(pod["metadata"]["name"], ready_since, _outdated(pod, node, revisions), _protection(pod))
+
+
+def plan(
+    decisions: Collection[Mapping[str, Protection] | None],
+    pods: Mapping[str, Body],
+    agents: Collection[AgentPod],
+    now: datetime.datetime,
+) -> ProtectionPlan:
+    """Protect pods first, and then release the others.
+
+    `decisions`: the protected pods of each cluster; None if they are not known yet. `pods`: cached pods by name.
+    """
+    wanted: dict[str, Protection] = {}
+    for decision in filter(None, decisions):
+        wanted |= {name: protection.stricter(wanted.get(name)) for name, protection in decision.items()}
+    present = {agent.name: agent for agent in agents if agent.name}
+    if None in decisions or not wanted.keys() <= present.keys():
+        # Release nothing before each cluster has a current decision
+        unprotected = (name for name in wanted if name in present and not present[name].protection)
+        return ProtectionPlan(tuple(_patch(pods[name], wanted[name], now) for name in unprotected))
+    changed = [name for name, agent in present.items() if agent.protection != wanted.get(name)]
+    changed.sort(key=lambda name: name not in wanted)
+    outdated = {name for name, agent in present.items() if agent.outdated}
+    again_s = None
+    if outdated & wanted.keys() and outdated - wanted.keys():
+        idle = all("Ready" in pod["conditions"] and "deletionTimestamp" not in pod["metadata"] for pod in pods.values())
+        again_s = WAKE_S if idle else WAKE_BUSY_S
+        name = min(outdated & wanted.keys())
+        woken_ms = milliseconds(pods[name]["conditions"].get(CONDITION, {}).get("lastProbeTime"))
+        if not changed and abs(now.timestamp() - woken_ms / 1000) >= again_s:
+            changed = [name]
+    return ProtectionPlan(tuple(_patch(pods[name], wanted.get(name), now) for name in changed), again_s)
+
+
+def _protection(pod: Body) -> Protection | None:
+    if CONDITION not in pod["conditions"]:
+        return None
+    reason = pod["conditions"][CONDITION].get("reason")
+    return next((known for known in Protection if known == reason), Protection.WORKING)
+
+
+def _patch(pod: Body, protection: Protection | None, now: datetime.datetime) -> Body:
+    fields = {"status": "True", "reason": str(protection), "lastProbeTime": timestamp(now)}
+    return {
+        # With the resourceVersion, the patch fails if the pod has begun to terminate meanwhile
+        "metadata": {key: pod["metadata"][key] for key in ("namespace", "name", "resourceVersion")},
+        "status": {"conditions": [{"type": CONDITION, **(fields if protection else {"$patch": "delete"})}]},
+    }
+
+
+def _outdated(pod: Body, node: Body, revisions: Collection[Body]) -> bool:
+    own = (revision for revision in revisions if _owners(revision) == _owners(pod))
+    newest = max(own, key=lambda revision: revision["revision"], default=None)
+    if newest is None:
+        return False
+    if newest["metadata"]["labels"].get(REVISION) != pod["metadata"]["labels"].get(REVISION):
+        return True
+    return not _selects(newest["data"]["spec"]["template"]["spec"], node["metadata"].get("labels") or {})
+
+
+def _owners(body: Body) -> set[str]:
+    return {owner["uid"] for owner in body["metadata"].get("ownerReferences") or ()}
+
+
+def _selects(pod_spec: Body, labels: Mapping[str, str]) -> bool:
+    """Return whether a Node with these labels should still have the pod. The operators Gt and Lt count as met."""
+    required = (
+        pod_spec.get("affinity", {}).get("nodeAffinity", {}).get("requiredDuringSchedulingIgnoredDuringExecution")
+    )
+    return pod_spec.get("nodeSelector", {}).items() <= labels.items() and any(
+        all(
+            Requirement(rule["key"], rule["operator"], tuple(rule.get("values", ()))).is_met(labels)
+            for rule in term.get("matchExpressions", ())
+            if rule["operator"] not in ("Gt", "Lt")
+        )
+        for term in (required["nodeSelectorTerms"] if required else [{}])
+    )

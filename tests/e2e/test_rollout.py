@@ -1,0 +1,143 @@
+"""A rollout never replaces the last working router of examples/gateway.yaml, and can always be ended."""
+
+from __future__ import annotations
+
+import contextlib
+import time
+from collections.abc import Iterator
+
+import pytest
+
+from e2e.test_gateway import example
+from e2e.test_upgrade import PODS
+from e2e.watch import Holders, stays_available
+from testbed import gateway
+from testbed.gateway import NAME, PUBLIC, ROUTERS
+from testbed.product import AGENTS_NAMESPACE, CHART, NAMESPACE, OPERATOR, OPERATORS, Manifest, Product, secret_for
+from testbed.product import NAME as RELEASE
+from vyos_cluster.lab.traffic import Connections
+from vyos_operator import pod_protection
+
+pytestmark = [pytest.mark.e2e_long, pytest.mark.timeout(400, func_only=True)]
+
+CONNECTIONS = 100
+REACTION_S = 5
+"""Longer than the DaemonSet controller needs to delete a pod that is not protected."""
+
+
+@pytest.fixture
+def traffic(product: Product) -> Iterator[Connections]:
+    """Run the gateway with open connections. node1 is its owner, and is protected."""
+    cluster = example()
+    product.apply(secret_for(cluster))
+    with gateway.prepared() as connections, product.cluster(cluster):
+        product.wait_condition(NAME, "FailoverReady")
+        product.wait_rollout()
+        product.testbed.wait(lambda: has(pod(product, "node1"), pod_protection.CONDITION), 30, "the protection")
+        connections.open(CONNECTIONS)
+        assert connections.wait() == CONNECTIONS
+        yield connections
+    if product.installed():
+        product.upgrade("--set=agents.protectLastMember=true,agents.maxUnavailable=1")
+
+
+def pod(product: Product, node: str) -> Manifest:
+    """Return the agent's pod on a node; empty if there is none, or if it is terminating."""
+    pods = product.testbed.read(PODS, fieldSelector=f"spec.nodeName={node}")["items"]
+    return next((body for body in pods if "deletionTimestamp" not in body["metadata"]), {})
+
+
+def has(body: Manifest, condition: str) -> bool:
+    return condition in pod_protection.conditions(body)
+
+
+def upgrade(product: Product, *options: str) -> None:
+    """Start a rollout of all agents."""
+    restart = f"--set-string=agents.podAnnotations.rollout={time.time_ns()}"
+    product.testbed.helm("upgrade", RELEASE, str(CHART), f"-n{NAMESPACE}", "--reuse-values", restart, *options)
+
+
+@contextlib.contextmanager
+def replaced(product: Product, *nodes: str) -> Iterator[None]:
+    """Wait at the end of the `with` block until these nodes have new pods that are ready."""
+    former = {product.agent(node) for node in nodes}
+    yield
+
+    def done() -> bool:
+        pods = (pod(product, node) for node in nodes)
+        return all(has(body, "Ready") and body["metadata"]["name"] not in former for body in pods)
+
+    with product.timeline_on_failure():
+        product.testbed.wait(done, 180, f"new pods on {nodes}")
+
+
+@contextlib.contextmanager
+def operator_down(product: Product) -> Iterator[None]:
+    """Keep the operator from running, in a way that `helm rollback` does not undo."""
+    testbed = product.testbed
+    testbed.kubectl("cordon", testbed.nodes[-1])
+    try:
+        testbed.kubectl("delete", "pods", f"-n{NAMESPACE}", OPERATORS)
+        yield
+    finally:
+        testbed.kubectl("uncordon", testbed.nodes[-1])
+
+
+def test_helm_waits_for_the_upgrade_of_a_healthy_pair(product: Product, traffic: Connections) -> None:
+    with stays_available(product, NAME), replaced(product, *ROUTERS):
+        upgrade(product, "--wait")
+    assert traffic.check().survived == CONNECTIONS
+    product.wait_condition(NAME, "Degraded", "False")
+
+
+@pytest.mark.parametrize("mistake", ["image.tag=typo,agents.maxUnavailable=100%", "nodeSelector.typo=yes"])
+def test_mistake_spares_the_last_router_and_is_rolled_back_without_the_operator(
+    product: Product, traffic: Connections, holders: Holders, mistake: str
+) -> None:
+    testbed, owner = product.testbed, product.agent("node1")
+    holders.watch(PUBLIC)
+    with replaced(product, "node2"):
+        upgrade(product, f"--set=agents.{mistake}")
+        product.wait_condition(NAME, "Degraded", reason="RolloutWaiting", says="node2")
+        testbed.fault.kill("node1", "kube-sync")
+        testbed.wait(lambda: not has(pod(product, "node1"), "Ready"), 30, "the kubelet to notice")
+        time.sleep(REACTION_S)
+        with operator_down(product):
+            testbed.helm("rollback", RELEASE, f"-n{NAMESPACE}")
+            testbed.wait(lambda: has(pod(product, "node2"), "Ready"), 120, "the rollback")
+    assert product.agent("node1") == owner
+    assert holders.history(PUBLIC) == ["0 ms: node1"]
+    assert traffic.check().survived == CONNECTIONS
+
+
+@pytest.mark.parametrize("end", ["repair", "override", "common fault"])
+def test_rollout_waits_while_the_standby_has_no_uplink(product: Product, traffic: Connections, end: str) -> None:
+    testbed, owner = product.testbed, product.agent("node1")
+    testbed.fault.pull("node2", "eth1")
+    product.wait_condition(NAME, "FailoverReady", "False")
+    with stays_available(product, NAME), replaced(product, "node2", "node3"):
+        upgrade(product)
+    time.sleep(REACTION_S)
+    product.wait_condition(NAME, "Degraded", reason="RolloutWaiting", says="eth1")
+    assert product.agent("node1") == owner
+    with replaced(product, "node1"):
+        if end == "repair":
+            testbed.fault.plug("node2", "eth1")
+        elif end == "override":
+            product.upgrade("--set=agents.protectLastMember=false")
+        else:
+            testbed.fault.pull("node1", "eth1")
+    if end == "repair":
+        assert traffic.check().survived == CONNECTIONS
+
+
+@pytest.mark.usefixtures("traffic")
+def test_administrator_deletes_and_uninstalls_without_the_operator(product: Product) -> None:
+    testbed = product.testbed
+    testbed.kubectl("scale", f"-n{NAMESPACE}", OPERATOR, "--replicas=0")
+    testbed.kubectl("wait", "pods", f"-n{NAMESPACE}", OPERATORS, "--for=delete")
+    assert has(pod(product, "node1"), pod_protection.CONDITION)
+    # A dry run passes admission, too, and leaves the protected pod for the uninstallation
+    testbed.kubectl("delete", "pod", f"-n{AGENTS_NAMESPACE}", product.agent("node1"), "--dry-run=server")
+    product.uninstall()
+    assert not testbed.holders(PUBLIC)

@@ -1,0 +1,153 @@
+"""Which pods the operator protects from a rollout. Each pod is named like its Node."""
+
+from __future__ import annotations
+
+import dataclasses
+import datetime
+
+import pytest
+
+from vyos_operator import plan, pod_protection
+from vyos_operator.observed import AgentPod, Plan, Protection
+
+from ..worlds import NOW, Json, at, carried_out, cluster, conditions, group, node_entry, owned, reported, world
+
+Faults = tuple[tuple[str, ...], ...]
+OLD = AgentPod("pod", NOW - datetime.timedelta(hours=1), outdated=True)
+KEPT = dataclasses.replace(OLD, protection=Protection.WORKING)
+NEW = AgentPod("pod", NOW)
+UNPLUGGED = ("Check", "uplink", "Failed", "cluster")
+NOT_FORWARDED = ("Gateway", "internet", "ForwardingFailed", "cluster")
+NO_NAT = ("Gateway", "", "NoNAT", "cluster")
+THREE = group("cluster", "node1", "node2", "node3")
+
+
+def unready(pod: AgentPod) -> AgentPod:
+    return dataclasses.replace(pod, ready_since=None)
+
+
+def planned(*pods: AgentPod | None, body: Json | None = None, owner: str = "node1", **faults: Faults) -> Plan:
+    """Plan a cluster with these pods on node1, node2, and so on."""
+    nodes = {f"node{number}": pod for number, pod in enumerate(pods, 1)}
+    groups = [entry["name"] for entry in (body or cluster())["spec"]["groups"]]
+    entries = []
+    for node in nodes:
+        states = dict.fromkeys(groups, ("Owner" if node == owner else "Standby", owner))
+        entries.append(node_entry(node, 3, None, faults.get(node, ()), **states))
+    named = {node: dataclasses.replace(pod, name=pod.name and node) for node, pod in nodes.items() if pod}
+    return plan.plan_for(reported(carried_out(world(body)), *entries, groups=(owned(owner),), pods=named))
+
+
+def outcome(result: Plan) -> str:
+    """Return the protected pods, followed by `waits` if the status says so."""
+    return " ".join([*sorted(result.protected), *["waits"] * (conditions(result)["Degraded"][1] == "RolloutWaiting")])
+
+
+@pytest.mark.parametrize(
+    ("first", "second", "expected"),
+    [
+        pytest.param(NEW, NEW, "node1", id="at rest"),
+        pytest.param(None, NEW, "node2", id="a member is down at rest"),
+        pytest.param(KEPT, OLD, "node1", id="the rollout begins"),
+        pytest.param(KEPT, None, "node1 waits", id="the standby is replaced"),
+        pytest.param(unready(KEPT), unready(NEW), "node1 waits", id="bad image, and kube-sync restarts"),
+        pytest.param(KEPT, NEW, "node2", id="the new standby works"),
+        pytest.param(unready(KEPT), unready(KEPT), "node1 waits", id="both need a repair"),
+        pytest.param(unready(KEPT), OLD, "node2 waits", id="the protected pod needs a repair"),
+        pytest.param(KEPT, AgentPod(None, NOW), "", id="static pod"),
+    ],
+)
+def test_one_member_is_protected(first: AgentPod | None, second: AgentPod | None, expected: str) -> None:
+    assert outcome(planned(first, second)) == expected
+
+
+@pytest.mark.parametrize("fault", [UNPLUGGED, NO_NAT, ("Interface", "eth0", "Down")], ids=str)
+def test_fault_blocks_unless_all_members_have_it(fault: tuple[str, ...]) -> None:
+    assert outcome(planned(KEPT, NEW, node2=(fault,))) == "node1 waits"
+    assert outcome(planned(NEW, KEPT, node1=(fault,))) == "node2 waits"
+    assert outcome(planned(KEPT, NEW, node1=(fault,), node2=(fault,))) == "node2"
+
+
+@pytest.mark.parametrize(
+    "deviation", [("Gateway", "", "RulesetDiffers", "cluster"), ("Check", "Service a/b", "Failed", "cluster")]
+)
+def test_harmless_deviation_does_not_block(deviation: tuple[str, ...]) -> None:
+    assert outcome(planned(KEPT, NEW, node2=(deviation,))) == "node2"
+
+
+def test_fault_that_only_an_owner_can_find_does_not_block() -> None:
+    body = cluster(group() | {"checks": [{"name": "web", "when": "Owner", "tcp": {"port": 80}}]})
+    assert outcome(planned(NEW, KEPT, body=body, node1=(("Check", "web", "Failed", "cluster"),))) == "node1"
+
+
+def test_last_working_member_stays_protected_while_its_daemon_restarts() -> None:
+    result = planned(unready(KEPT), NEW, owner="node2", node2=(UNPLUGGED, ("Peer", "node1", "Dead")))
+    assert outcome(result) == "node1 node2 waits"
+
+
+def test_new_agent_has_time_to_find_the_fault_of_its_predecessor() -> None:
+    kept = dataclasses.replace(OLD, protection=planned(KEPT, OLD, node2=(NO_NAT,)).protected["node1"])
+    for successor in (None, unready(NEW), NEW):
+        assert planned(kept, successor).protected == {"node1": kept.protection}
+    assert planned(kept, NEW).again_s
+    assert planned(kept, dataclasses.replace(OLD, outdated=False)).protected == {"node2": Protection.WORKING}
+
+
+def test_outage_of_the_provider_does_not_block() -> None:
+    silent = ("Gateway", "203.0.113.1", "NextHopUnreachable", "cluster")
+    assert outcome(planned(NEW, KEPT, node1=(NOT_FORWARDED, silent))) == "node1"
+    assert outcome(planned(KEPT, NEW, node2=(silent,))) == "node1 waits"
+
+
+def test_restart_does_not_make_up_for_a_failed_forwarding_check() -> None:
+    body = cluster(group() | {"checks": [{"name": "internet", "forwarding": {"addresses": ["198.51.100.1"]}}]})
+    kept = dataclasses.replace(OLD, protection=planned(KEPT, OLD, body=body, node2=(NOT_FORWARDED,)).protected["node1"])
+    after_move, before_move = (AgentPod("pod", NOW - datetime.timedelta(seconds=age_s)) for age_s in (50, 70))
+    for successor in (None, after_move):
+        assert planned(kept, successor, body=body).protected == {"node1": kept.protection}
+    assert outcome(planned(kept, before_move, body=body)) == "node2"
+    assert outcome(planned(kept, after_move, body=body, node1=(NOT_FORWARDED,))) == "node2"
+
+
+def test_member_in_maintenance_is_no_replacement() -> None:
+    assert outcome(planned(KEPT, NEW, body=cluster(group() | {"maintenance": ["node2"]}))) == "node1 waits"
+
+
+def test_groups_with_different_primaries_protect_the_same_member() -> None:
+    body = cluster(group(), group("other", "node2", "node1", services=("192.168.0.124/24/eth0",)))
+    assert outcome(planned(OLD, OLD, body=body)) == "node1"
+
+
+def test_quorum_is_protected() -> None:
+    body = cluster(THREE, quorum="Majority")
+    assert outcome(planned(OLD, OLD, OLD, body=body)) == "node1 node2"
+    assert outcome(planned(KEPT, KEPT, unready(NEW), body=body)) == "node1 node2 waits"
+    assert outcome(planned(KEPT, unready(KEPT), unready(NEW), body=body)) == "node1 node2 waits"
+    assert outcome(planned(KEPT, KEPT, NEW, body=body)) == "node1 node3"
+    assert outcome(planned(KEPT, NEW, body=cluster(quorum="Witness"))) == "node2"
+
+
+def test_pod_is_released_only_after_its_replacement_is_protected() -> None:
+    pods = {name: {"metadata": {"namespace": "", "name": name, "resourceVersion": "1"}} for name in ("old", "new")}
+    agents = [dataclasses.replace(KEPT, name="old"), dataclasses.replace(NEW, name="new")]
+
+    def patched(*decisions: dict[str, Protection] | None) -> list[str]:
+        return [patch["metadata"]["name"] for patch in pod_protection.plan(decisions, pods, agents, NOW).patches]
+
+    assert patched({"new": Protection.WORKING}) == ["new", "old"]
+    assert patched({"new": Protection.WORKING}, None) == ["new"]
+    assert patched({"deleted": Protection.WORKING}) == []
+    assert patched({"old": Protection.WORKING}) == []
+
+
+@pytest.mark.parametrize(
+    ("labels", "outdated"), [({"router": "yes"}, False), ({}, True), ({"router": "yes", "static": ""}, True)]
+)
+def test_pod_is_outdated_if_its_node_is_no_longer_selected(labels: dict[str, str], outdated: bool) -> None:
+    meta = {"name": "pod", "labels": {pod_protection.REVISION: "1"}}
+    terms = {"nodeSelectorTerms": [{"matchExpressions": [{"key": "static", "operator": "DoesNotExist"}]}]}
+    affinity = {"nodeAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": terms}}
+    template = {"spec": {"nodeSelector": {"router": "yes"}, "affinity": affinity}}
+    revision = {"metadata": meta, "revision": 1, "data": {"spec": {"template": template}}}
+    pod = {"metadata": meta, "half": None, "conditions": {"Ready": {"lastTransitionTime": at(0)}}}
+    assert pod_protection.of_node({"metadata": {"labels": labels}}, [pod], [revision]) == AgentPod("pod", NOW, outdated)
