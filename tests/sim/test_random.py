@@ -108,6 +108,20 @@ scenario 90211/5/fast
 quiet placed
 """
 """a hears no member after its link recovers, so it waits until a blocked port would have opened ([LINK-4])."""
+RENAMED_DURING_A_BLACKOUT = """\
+scenario 549901254/0/any
++414 edit-group g1 units 30343 88552
+quiet none
++3698 edit init-dead-interval 1621 7236
+quiet placed
++0 blackout 1983 332
++95 no-config c 69928
++73 rename-group g2 11212
+quiet placed
+"""
+"""c starts without the new name, and a is the first to get the old one back (docs/protocol.md, section 24)."""
+SLOW_REQUIRED_CHECK = "scenario 545879022/2/fast"
+"""The first result of a check takes longer than the dead interval ([CHECK-3])."""
 
 
 @pytest.mark.parametrize(
@@ -119,6 +133,8 @@ quiet placed
         pytest.param(OWNER_KNOWN_ONLY_BY_RELAY, id="owner known only by relay"),
         pytest.param(OWNER_HEARD_ONLY_AFTER_ITS_RESTART, id="owner heard only after its restart"),
         pytest.param(OWNER_LEAVES_WHILE_THE_SWITCH_IS_DOWN, id="owner leaves while the switch is down"),
+        pytest.param(RENAMED_DURING_A_BLACKOUT, id="renamed during a blackout"),
+        pytest.param(SLOW_REQUIRED_CHECK, id="slow required check"),
     ],
 )
 def test_invariants_hold_in_schedules_that_failed_before(transcript: str) -> None:

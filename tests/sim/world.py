@@ -62,6 +62,8 @@ class World:
         """When a member last found out that another host has an address."""
         self.edited_ms: dict[Address, int] = {}
         """When a configuration last added an address to a group."""
+        self.added_ms: dict[tuple[str | None, Address], int] = {}
+        """The same for each group."""
         self.unit_edited_ms: dict[str, int] = {}
         """When a configuration last added a unit to a group, or removed it."""
         self.former_configs: collections.deque[tuple[int, Config]] = collections.deque(maxlen=64)
@@ -149,6 +151,8 @@ class World:
         for name in self.groups:
             # The others wait for it while it may hold the addresses of its previous run ([ELECT-3]).
             self.waits("listening", host, limits.init_dead_ms, name)
+            if any(check.on_failure == "Release" for check in self.groups[name].checks):  # [CHECK-3]
+                self.waits("first result of a check", host, host.monitored_after_ms, name)
         if self.may_vote:  # [QUORUM-6]
             self.waits("votes after a start", host, max(limits.init_dead_ms, limits.dead_ms), blocks=True)
         self.recalculate()
@@ -343,7 +347,8 @@ class World:
         if newest is not self._newest:
             if self._newest is not None:
                 before = {(g.name, address) for g in self._newest.groups for address in g.addresses}
-                self.edited_ms |= {v: self.now for g in newest.groups for v in g.addresses if (g.name, v) not in before}
+                for name, address in {(g.name, v) for g in newest.groups for v in g.addresses} - before:
+                    self.edited_ms[address] = self.added_ms[name, address] = self.now
             self._newest, self._groups = newest, {g.name: g for g in newest.groups}
             self._brought |= {address: g.name for g in newest.groups for address in g.addresses}
         return self._groups

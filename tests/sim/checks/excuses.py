@@ -302,7 +302,8 @@ def missed_move(world: World, address: Address, x: Host, y: Host) -> bool:
     """
     old, new = sorted((x, y), key=lambda host: host.config.generation)
     groups = old.group_of(address), new.group_of(address)
-    apart = max(old.up_ms, new.up_ms, world.network.lost_ms(x.name, y.name)) > world.edited_ms.get(address, NEVER)
+    moved_ms = world.added_ms.get((groups[1], address), NEVER)  # a later move may have reached neither of them
+    apart = max(old.up_ms, new.up_ms, world.network.lost_ms(x.name, y.name)) > moved_ms
     states = [world.history.states.get(host.group_of(address) or "", {}).get(host.name) for host in (old, new)]
     return None not in groups and groups[0] != groups[1] and apart and State.STANDBY not in states
 

@@ -16,7 +16,9 @@ from vyos_agent.core.node import Node
 EVERY_STEPS = 4_096
 """Number of steps between two checks. A check takes as long as some tens of steps."""
 SIZE_MAX = 8_192
-"""Maximum size of a container. The log of sent frames with 100 answers a second and a dead interval of 30 s fits."""
+"""Maximum size of a container."""
+SENT_MAX = 3 * 100 * 70 + 256
+"""The same for the log of sent frames: 70 s of heartbeats, answers and proofs ([SKEW-8]), each 100 times a second."""
 
 
 class TableBounds:
@@ -31,7 +33,7 @@ class TableBounds:
         self._steps += 1
         if self._steps % EVERY_STEPS == 0:
             for path, size in sizes(node):
-                if size > SIZE_MAX:
+                if size > (SENT_MAX if ".sent." in path else SIZE_MAX):
                     self._fail("tables are bounded", "every container has a limited size", f"{path} has {size} entries")
 
 
