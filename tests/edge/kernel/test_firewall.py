@@ -88,6 +88,8 @@ def test_difference_names_only_its_chain(script: str, name: str) -> None:
         (rule("oif eth1 snat ip to 203.0.113.2"), True, True),
         (rule('oifname "eth1*" masquerade'), True, False),
         (rule("ip saddr 10.244.0.0/16 masquerade; oifname { eth0, eth1 } drop"), False, True),
+        (rule("ip saddr 203.0.113.0/30 masquerade"), True, False),
+        (rule("oifname eth7 snat ip to 203.0.113.2; ct status dnat snat ip to 203.0.113.2"), False, False),
         (rule("oifname { eth1, eth1v7v4 } drop"), False, False),
         (rule('oifname { "eth1*", lo } drop'), False, False),
         (rule("oifname eth1 udp dport 694 accept"), False, False),

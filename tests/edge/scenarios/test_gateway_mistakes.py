@@ -19,6 +19,7 @@ from edge.support.mistakes import (
     client_works,
     example,
     internet,
+    reports,
     shell,
 )
 from edge.support.waiting import wait
@@ -106,6 +107,30 @@ def test_group_follows_the_first_repair_if_no_router_has_nat(tmp_path: Path) -> 
         )
         r2.exec("nft", RULES)
         wait(lambda: client_works(routers), "the traffic", REPORT_S)
+
+
+@long
+def test_group_returns_from_a_new_owner_that_drops_everything(tmp_path: Path) -> None:
+    with example(tmp_path) as routers:
+        r1, r2 = routers.routers
+        r2.exec("nft", "insert rule inet gateway before_dnat iifname eth0 drop")
+        routers.server.exec("sysctl", "-qw", "net.ipv4.icmp_echo_ignore_all=1")
+        wait(lambda: routers.claims(r2), "the move", REPORT_S)
+        routers.settle(r1, REPORT_S)
+
+
+@long
+@pytest.mark.parametrize("dropped", ["limit rate over 1/second burst 1 packets", "arp saddr ether {owner}"])
+def test_lost_probes_do_not_evict_an_owner(tmp_path: Path, dropped: str) -> None:
+    with example(tmp_path, checks=[]) as routers:
+        r1, r2 = routers.routers
+        rule = f"arp saddr ip 0.0.0.0 {dropped} drop".format(
+            owner=r1.exec("cat", "/sys/class/net/eth1/address").strip()
+        )
+        routers.server.exec("nft", f"table arp t {{ chain c {{ type filter hook input priority 0; {rule}; }}; }}")
+        since_s = time.monotonic()
+        time.sleep(REPORT_S)
+        assert (routers.claims(r2), reports(routers), routers.traffic.outage_s(since_s)) == ([], [], 0)
 
 
 @long

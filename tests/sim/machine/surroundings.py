@@ -10,7 +10,7 @@ from collections.abc import Callable, Collection, Iterable, Mapping
 from vyos_agent.core.events import Results
 from vyos_agent.edge.followers.fence import NFT
 from vyos_agent.edge.gateway import profile
-from vyos_agent.edge.gateway.client import Inconclusive
+from vyos_agent.edge.gateway.client import OwnerSilent
 from vyos_agent.edge.state_store import StateStore
 from vyos_agent.edge.transport.endpoints import Endpoints
 from vyos_api.node_config import Address, Group, NodeConfig
@@ -212,7 +212,9 @@ class Inspector:
             return True
         await asyncio.sleep(timeout_s)
         if not replies:
-            raise Inconclusive("the owner does not reply")
+            if me in world.have_dropped:  # it may have handed over to this owner ([GATEWAY-1])
+                world.have_dropped.add(owner)
+            raise OwnerSilent("the owner does not reply")
         world.have_dropped.add(owner)
         return False
 

@@ -55,6 +55,10 @@ class Inconclusive(Exception):
     """A run says nothing about the owner. The message has the cause and the fix."""
 
 
+class OwnerSilent(Inconclusive):
+    """Not even the owner has replied, so the fault may be in this node's own connection to the LAN."""
+
+
 class Client:
     """Runs one forwarding check, in the event loop's thread."""
 
@@ -82,7 +86,7 @@ class Client:
                     return await forwarded.wait()
         for path in (path for path, replied in of_owner if not replied.is_set()):
             hint = "check the switch ports and VLANs of both, and that the owner accepts echo requests"
-            raise Inconclusive(f"the owner does not reply at {path.gateway} on {path.link.name}: {hint}")
+            raise OwnerSilent(f"the owner does not reply at {path.gateway} on {path.link.name}: {hint}")
         return forwarded.is_set()
 
     def close(self) -> None:

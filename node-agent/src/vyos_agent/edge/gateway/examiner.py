@@ -27,11 +27,14 @@ logger = logging.getLogger(__name__)
 REST_S, ALERT_S = 5.0, 1.0
 """The time between two inspections: at rest, and for ALERT_MS after a change of any member's profile."""
 ALERT_MS = 20_000
-GRACE_MS = 5_000
+GRACE_MS = {
+    FailoverReason.NOT_FORWARDING: 5_000,
+    FailoverReason.VIRTUAL_MAC_UNMATCHED: 5_000,
+    FailoverReason.NEXT_HOP_UNREACHABLE: 12_000,  # each member probes twice meanwhile
+    # An administrator has 15 s to change all routers.
+    **dict.fromkeys((FailoverReason.NO_NAT, FailoverReason.MTU_DIFFERS, FailoverReason.RULESET_DIFFERS), 17_000),
+}
 """How long a problem must last until it is reported, and until it counts against an owner."""
-ROLLOUT_MS = 17_000
-"""The same for settings that an administrator changes on one router after the other: 15 s, and an inspection."""
-_ROLLED_OUT = frozenset({FailoverReason.NO_NAT, FailoverReason.MTU_DIFFERS, FailoverReason.RULESET_DIFFERS})
 _LACKS = frozenset({FailoverReason.NO_NAT, FailoverReason.NOT_FORWARDING})
 """What remains true of this member while the other one is down."""
 
@@ -51,11 +54,15 @@ class Examiner:
         """Since when each has lasted."""
         self._at_failure: tuple[object, bool] | None = None
         """This member's settings when it failed a forwarding check, and whether those of the others differed."""
+        self._others_failed = False
+        """Whether another owner has failed since then."""
         self._repairs = 0
         self._claim = "", 0
         """The owner and the epoch that `_checks` test."""
         self._checks: dict[ForwardingCheck, asyncio.Task[None]] = {}
         self._checked: object = None
+        self._handed_over_for: set[str] = set()
+        """During a handover: the checks that fail on this owner. It must have replied to a standby for that."""
         self._alert_until_ms = 0
         self._wake = asyncio.Event()
         self._task = asyncio.get_running_loop().create_task(self._repeat(), name="inspection")
@@ -120,7 +127,10 @@ class Examiner:
             cause = f"no reply from {' or '.join(check.probe.addresses[:2])} through {me}"
             hint = "check the provider, and the firewall, NAT and routes of this owner"
             if not (self._owns and fails):
-                cause, hint = f"{cause} when it was last tested", "repair it, and test it with vyos-cluster drill"
+                cause, hint = (
+                    f"{cause} when it was last tested",
+                    "repair it unless the provider was down, and run vyos-cluster drill",
+                )
             yield Deviation(kind, check.name, FailoverReason.FORWARDING_FAILED, group, f"{cause}: {hint}", cause)
             if fails:
                 yield Deviation(DeviationKind.CHECK, check.name, "Failed", group, cause)
@@ -139,7 +149,7 @@ class Examiner:
         forwards = self._owns and bool(checks) and all(self._results.get(check.name) for check in checks)
         for problem, since_ms in self._problems.items():
             needless = forwards and problem.reason is FailoverReason.NO_NAT  # then the standby's rule is the mistake
-            if now() - since_ms >= (ROLLOUT_MS if problem.reason in _ROLLED_OUT else GRACE_MS) and not needless:
+            if now() - since_ms >= GRACE_MS[problem.reason] and not needless:
                 yield problem
 
     async def _repeat(self) -> None:
@@ -165,7 +175,7 @@ class Examiner:
         if failed:
             self._notice_repair(mine.profile, cured=lacked and not any(problem.unfit for problem in self._problems))
         else:
-            self._at_failure = None
+            self._at_failure, self._others_failed = None, False
 
     def _notice_repair(self, mine: Profile, *, cured: bool) -> None:
         """Count a change that may have cured a failed check ([GATEWAY-5]). `cured`: this member is no longer unfit."""
@@ -173,8 +183,9 @@ class Examiner:
             self._at_failure = mine.settings, any(peer.settings != mine.settings for peer in self._peers.values())
         settings, differed = self._at_failure
         owner_fails = any(check.passes is False for check in self._checks)
+        self._others_failed |= owner_fails
         # The next hop also returns at the end of an outage. And settings with which another member passes are no cause.
-        if (cured and not owner_fails) or (mine.settings != settings and (differed or owner_fails)):
+        if (cured and not self._others_failed) or (mine.settings != settings and (differed or owner_fails)):
             self._repairs, self._at_failure = self._repairs + 1, None
 
     def _compare(self) -> None:
@@ -198,9 +209,14 @@ class Examiner:
             for task in self._checks.values():
                 task.cancel()
             self._checked, self._claim, self._checks = checked, (owner, report.epoch), {}
-            for check in map(ForwardingCheck, specs):
+            for spec in specs:
+                check = ForwardingCheck(spec, lan_works=spec.name in self._handed_over_for)
                 runs = check.repeat(self._inspector.client(), macs, self._on_change)
                 self._checks[check] = asyncio.get_running_loop().create_task(runs, name=f"check {check.spec.name}")
+        if report.state is State.GIVING:
+            self._handed_over_for = {name for name, passes in self._results.items() if passes is False}
+        elif report.state is not State.YIELDING:
+            self._handed_over_for = set()
 
 
 def _relevant(report: GroupReport) -> object:

@@ -6,14 +6,16 @@ import asyncio
 import contextlib
 from collections.abc import Callable, Mapping
 
-from vyos_agent.edge.gateway.client import Client, Inconclusive
+from vyos_agent.edge.gateway.client import Client, Inconclusive, OwnerSilent
 from vyos_api.node_config import Address, Check, ForwardingProbe
 
 
 class ForwardingCheck:
     """One check on a standby. Each new claim of the group gets a new one."""
 
-    def __init__(self, spec: Check) -> None:
+    def __init__(self, spec: Check, *, lan_works: bool) -> None:
+        """`lan_works`: this node has just replied on the LAN, so an owner that is silent from the start is at fault."""
+        self._lan_works = lan_works
         self.spec = spec
         self.passes: bool | None = None
         self.passed_late = False
@@ -31,8 +33,13 @@ class ForwardingCheck:
                 next_s, before = loop.time() + spec.interval_ms / 1000, (self.passes, self.obstacle)
                 try:
                     self._record(passed=await client.run(spec.probe, macs, spec.timeout_ms / 1000))
+                    self._lan_works = False
                 except Inconclusive as error:
-                    self._record_obstacle(str(error))
+                    self._lan_works &= isinstance(error, OwnerSilent)
+                    if self._lan_works:
+                        self._record(passed=False)
+                    else:
+                        self._record_obstacle(str(error))
                 if (self.passes, self.obstacle) != before:
                     on_change()
                 await asyncio.sleep(next_s - loop.time())

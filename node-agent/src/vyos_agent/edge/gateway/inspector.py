@@ -27,6 +27,10 @@ from vyos_api.node_config import Group, Route, subnets
 
 PROBE_WAITS_S = (0.05, 0.25, 0.5)
 """How long to wait after each probe of a next hop. The first goes to its known MAC address, the others to all hosts."""
+PATIENT_WAITS_S = (*PROBE_WAITS_S, 0.5, 0.25)
+"""The same for a next hop that has replied before. It may limit the rate, and have just replied to another member."""
+PROBE_GAP_S = 4.0
+"""For how long the result of the probes is used, however often the node is inspected."""
 READ_PAUSE = 20
 """The ruleset is not read again for this multiple of the CPU time that it took. A large blocklist takes long."""
 UNUSED_S = 60.0
@@ -50,23 +54,29 @@ class _NextHopProbe:
         self.listener.want([address])
         self.mac: bytes | None = None
         """Of the last reply."""
-        self.used_s = time.monotonic()
+        self.used_s = time.monotonic() - PROBE_GAP_S
+        self._state = NextHop.UNKNOWN
         self._address = address
         self._lock = asyncio.Lock()
 
     async def ask(self, query: NeighborQuery, link: Link) -> NextHop:
         async with self._lock:
-            self.used_s = time.monotonic()
-            list(self.listener.hear())  # old frames
-            for attempt, wait_s in enumerate(PROBE_WAITS_S):
-                if not query.ask(self._address, link, to=None if attempt else self.mac):
-                    return NextHop.UNKNOWN
-                await asyncio.sleep(wait_s)
-                # The next hop's own requests, and its replies to the owner's kernel, would look like replies to probes.
-                for reply in (reply for reply in self.listener.hear() if reply.to_probe):
-                    self.mac = reply.mac
-                    return NextHop.REPLIES
-            return NextHop.SILENT
+            if time.monotonic() >= self.used_s + PROBE_GAP_S:
+                self.used_s = time.monotonic()
+                self._state = await self._probe(query, link)
+            return self._state
+
+    async def _probe(self, query: NeighborQuery, link: Link) -> NextHop:
+        list(self.listener.hear())  # old frames
+        for attempt, wait_s in enumerate(PATIENT_WAITS_S if self.mac else PROBE_WAITS_S):
+            if not query.ask(self._address, link, to=None if attempt else self.mac):
+                return NextHop.UNKNOWN
+            await asyncio.sleep(wait_s)
+            # The next hop's own requests, and its replies to the owner's kernel, would look like replies to probes.
+            for reply in (reply for reply in self.listener.hear() if reply.to_probe):
+                self.mac = reply.mac
+                return NextHop.REPLIES
+        return NextHop.SILENT
 
 
 class Inspector:
@@ -150,10 +160,11 @@ class Inspector:
                 state = await probe.ask(self._query, link)
                 if owns and state is not NextHop.REPLIES:
                     index = link.index if route.interface and not route.mac else None
-                    if await self._in_worker(lambda: neighbors.is_unresolved(address, index)):
-                        state = NextHop.UNRESOLVED
-                    elif probe.mac is None:  # some routers ignore probes
-                        state = NextHop.UNKNOWN
+                    # Some routers ignore probes, so only the kernel's own failure counts against an owner.
+                    unresolved = await self._in_worker(
+                        lambda: neighbors.is_unresolved(address, index, in_doubt=probe.mac is not None)
+                    )
+                    state = NextHop.UNRESOLVED if unresolved else NextHop.UNKNOWN
                 return state, f"{address} on {link.name}"
         return NextHop.UNKNOWN, ""
 

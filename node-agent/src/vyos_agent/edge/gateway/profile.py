@@ -116,11 +116,18 @@ def interfaces(group: Group) -> dict[int, Use]:
 
 
 def has_nat(firewall: Firewall, group: Group) -> bool:
-    """Return whether a rule for source NAT names an address or an interface of the group."""
-    addresses = {ipaddress.ip_address(address.ip).packed for address in group.addresses}
+    """Return whether a rule for source NAT names an interface of the group, or else one of its addresses or subnets."""
     names = [name for use in interfaces(group).values() for name in (use.interface, use.device)]
-    rules = (rule for rules in firewall.rules.values() for rule in rules if rule.source_nat)
-    return any(rule.constants & addresses or any(fnmatch.filter(names, p) for p in rule.interfaces) for rule in rules)
+    shared = [ipaddress.ip_interface((address.ip, address.prefix)) for address in group.addresses]
+    # nft compares only the bytes of a prefix.
+    addresses = {ip.packed.rstrip(b"\0") for address in shared for ip in (address.ip, address.network.network_address)}
+    for rule in (rule for rules in firewall.rules.values() for rule in rules if rule.source_nat):
+        is_hairpin = any(name == "ct" for name, _ in rule.expressions)
+        if any(fnmatch.filter(names, pattern) for pattern in rule.interfaces):
+            return True
+        if not (rule.interfaces or is_hairpin) and any(value.rstrip(b"\0") in addresses for value in rule.constants):
+            return True
+    return False
 
 
 def sketch(firewall: Firewall) -> bytes:

@@ -4,9 +4,18 @@ from __future__ import annotations
 
 import contextlib
 
-from pyroute2.netlink import NLM_F_CREATE
+from pyroute2.netlink import NLM_F_CREATE, NLM_F_REPLACE
 from pyroute2.netlink.rtnl import RTM_GETNEIGH, RTM_NEWNEIGH
-from pyroute2.netlink.rtnl.ndmsg import NTF_USE, NUD_FAILED, NUD_INCOMPLETE, NUD_NOARP, NUD_PERMANENT, ndmsg
+from pyroute2.netlink.rtnl.ndmsg import (
+    NTF_USE,
+    NUD_FAILED,
+    NUD_INCOMPLETE,
+    NUD_NOARP,
+    NUD_PERMANENT,
+    NUD_PROBE,
+    NUD_REACHABLE,
+    ndmsg,
+)
 
 from vyos_agent.edge.kernel import routes
 from vyos_agent.edge.kernel.netlink_socket import NetlinkSocket, decoded, encode
@@ -14,10 +23,11 @@ from vyos_agent.edge.kernel.object_kind import FAMILIES
 from vyos_agent.edge.kernel.rtnetlink import IpAddress
 
 
-def is_unresolved(address: IpAddress, index: int | None) -> bool:
+def is_unresolved(address: IpAddress, index: int | None, *, in_doubt: bool) -> bool:
     """Return whether the kernel's last attempt got no reply, and let it try again, as a packet to the address would.
 
-    `index`: the interface; None: that of the route to the address. Waits for the RTNL lock. Raises OSError.
+    `index`: the interface; None: that of the route to the address. `in_doubt`: do not trust a reachable entry, as the
+    kernel does for up to 45 s. Waits for the RTNL lock. Raises OSError.
     """
     with contextlib.closing(NetlinkSocket()) as netlink:
         if index is None and (route := routes.lookup(netlink, str(address))):
@@ -30,6 +40,8 @@ def is_unresolved(address: IpAddress, index: int | None) -> bool:
                 state = entry["state"]
         except FileNotFoundError:
             state = 0
-        if not state & (NUD_PERMANENT | NUD_NOARP):  # NTF_USE would make such an entry dynamic
+        if in_doubt and state & NUD_REACHABLE:  # traffic still passes while the kernel probes
+            netlink.change([encode(ndmsg(), RTM_NEWNEIGH, NLM_F_REPLACE, fields | {"state": NUD_PROBE}, attributes)])
+        elif not state & (NUD_PERMANENT | NUD_NOARP):  # NTF_USE would make such an entry dynamic
             netlink.change([encode(ndmsg(), RTM_NEWNEIGH, NLM_F_CREATE, fields | {"flags": NTF_USE}, attributes)])
         return bool(state & (NUD_FAILED | NUD_INCOMPLETE))
