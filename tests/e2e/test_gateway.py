@@ -11,6 +11,7 @@ import pytest
 import yaml
 
 from documents import reading
+from e2e import test_remote_control as plugin
 from e2e.test_documents import SERVICES
 from e2e.test_release_upgrade import later
 from e2e.test_services import ask, pod
@@ -95,6 +96,35 @@ def test_connections_survive_a_loss_of_power(product: Product, connections: Conn
     assert connections.check().survived == 1_000
     product.wait_condition(NAME, "FailoverReady", "False", reason="NoStandby")
     assert "ConnectionsLost" not in {event["reason"] for event in product.events(NAME)}
+
+
+@pytest.mark.e2e_long
+def test_drill_finds_a_broken_standby_and_loses_no_connection(product: Product, connections: Connections) -> None:
+    policy = network.inside(layout.netns("node2"), "iptables-legacy", "-P", "FORWARD")
+    run(*policy, "DROP")
+    try:
+        broken = plugin.run(product, "drill", NAME)
+    finally:
+        run(*policy, "ACCEPT")
+    product.wait_owner(NAME, NAME, "node1")
+    repaired = plugin.run(product, "drill", NAME)
+    print(broken.stdout, broken.stderr, repaired.stdout, repaired.stderr)
+    assert (broken.returncode, "ForwardingFailed" in broken.stdout, repaired.returncode) == (3, True, 0)
+    assert product.testbed.wait_holder(PUBLIC) == "node1"
+    assert connections.check().survived == 1_000
+    product.wait_condition(NAME, "FailoverReady")
+
+
+@pytest.mark.e2e_long
+def test_typo_is_reported_and_loses_no_connection(product: Product, connections: Connections) -> None:
+    product.apply(yaml.safe_load(yaml.safe_dump(example()).replace("eth1", "eht1").replace(".113.1", ".131.1")))
+    product.wait_condition(NAME, "Programmed", "False", reason="Deferred")
+    (message,) = (entry["message"] for entry in product.status(NAME)["conditions"] if entry["type"] == "Programmed")
+    assert all(f"spec.groups[0].{field}" in message for field in ("services[1]", "routes[0]")), message
+    assert connections.check().survived == 1_000
+    product.apply(example())
+    product.wait_condition(NAME, "Programmed")
+    assert product.testbed.wait_holder(PUBLIC) == "node1"
 
 
 def fill_table(testbed: Testbed, count: int) -> None:

@@ -8,6 +8,7 @@ from collections.abc import Iterator
 
 import pytest
 
+from e2e import test_remote_control as plugin
 from e2e.watch import Holders, stays_available
 from testbed.layout import netns
 from testbed.machines import network, seed
@@ -154,3 +155,12 @@ def test_member_without_the_unit_is_not_a_candidate(product: Product) -> None:
             product.wait_condition(name, "Degraded", says=unit)
     finally:
         testbed.exec("node2", "sh", "-c", f"rm -f {path}; systemctl daemon-reload")
+
+
+@pytest.mark.e2e_long
+def test_drill_moves_the_service_and_brings_it_back(product: Product) -> None:
+    with product.cluster(example("drill")) as name:
+        product.wait_owner(name, "cluster", "node1")
+        done = plugin.run(product, "drill", name)
+        assert done.returncode == 0, done.stdout + done.stderr
+        product.testbed.wait(lambda: serving(product) == {"node1"}, 20, "ssh to run at the owner only")

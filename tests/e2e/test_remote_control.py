@@ -97,6 +97,19 @@ def test_kubectl_plugin_moves_groups(product: Product) -> None:
         assert json.loads(run(product, "explain", "remote", "-o", "json").stdout)[0]["owner"] == "node1"
 
 
+@pytest.mark.e2e_long
+def test_drill_tests_each_standby(product: Product) -> None:
+    with product.cluster(manifest("remote", group("g", ("node1", "node2", "node3"), f"{SHARED}/24/eth0"))):
+        product.wait_owner("remote", "g", "node1")
+        done = run(product, "drill", "-o", "json")
+        assert done.returncode == 0, done.stdout + done.stderr
+        assert [(t["member"], t["result"]) for t in json.loads(done.stdout)] == [
+            ("node2", "Passed"),
+            ("node3", "Passed"),
+        ]
+        assert product.testbed.wait_holder(SHARED) == "node1"
+
+
 def test_kubectl_plugin_restarts_a_daemon(product: Product) -> None:
     with (
         product.cluster(manifest("remote", group("g", ("node1", "node2"), f"{SHARED}/24/eth0"))),

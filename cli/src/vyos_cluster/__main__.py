@@ -10,6 +10,7 @@ import typer
 from vyos_api import __version__
 from vyos_cluster.commands import (
     convert,
+    drill,
     explain,
     force,
     history,
@@ -35,6 +36,7 @@ app.add_typer(show.app, name="show")
 app.add_typer(force.app, name="force")
 app.add_typer(manifest.app, name="manifest")
 app.command("convert")(convert.command)
+app.command("drill")(drill.command)
 app.command("explain")(explain.command)
 app.command("history")(history.command)
 app.command("lint")(lint.command)

@@ -369,6 +369,10 @@ class GroupStatus(GroupReport, frozen=True, kw_only=True):
     """All members, best first."""
     connections: ConnectionCounts | None = None
     """None without connection sync."""
+    owner_forwarding: dict[str, bool | None] = {}
+    """Whether the present owner passes each forwarding check, as this standby observes it; None without a result."""
+    settle_ms: int = 0
+    """How long a check with `when: Owner` may need to fail on a new owner. Until then, it counts as passed."""
     peer_problems: dict[str, str] = {}
     """Why other members could not carry the connections, for people. A standby knows this only of the owner."""
 

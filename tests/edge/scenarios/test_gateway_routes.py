@@ -179,7 +179,8 @@ def test_routes_follow_an_address_to_another_interface(tmp_path: Path, mac: obje
         assert (refused(r1), routers.claims(r2)) == ([], [])
 
 
-@pytest.mark.parametrize("mac", [None, pytest.param({"vrid": 51}, marks=pytest.mark.e2e_long)])
+@pytest.mark.parametrize("mac", [None, {"vrid": 51}])
+@pytest.mark.e2e_long
 def test_subnet_routes_are_restored_for_a_group_without_routes(tmp_path: Path, mac: object) -> None:
     with started(tmp_path, services=[*SERVICES, "fd00::1/64/eth0"], virtualMAC=mac) as routers:
         r1, r2 = routers.routers

@@ -11,6 +11,7 @@ import pytest
 from edge.scenarios.test_gateway_routes import DEFAULT, FAR, served_by, started
 from edge.support.gateway import INSIDE, OUTSIDE, SERVER
 from edge.support.lan import Router
+from edge.support.mistakes import await_green, client_works, example, internet
 from edge.support.waiting import wait
 from vyos_agent.edge.followers.routing import GRACE_MS
 
@@ -128,3 +129,17 @@ def test_address_and_next_hop_can_change_together(tmp_path: Path) -> None:
         routers.edit(services=[LAN, "203.0.113.2/30/eth1"], routes=[{**DEFAULT, "via": "203.0.113.1"}])
         assert deferred(r1) == deferred(r2) == []
         wait(lambda: "default via 203.0.113.1" in r1.ip("route"), "the new next hop")
+
+
+@pytest.mark.e2e_long
+def test_lan_that_is_mistyped_everywhere_keeps_its_gateway(tmp_path: Path) -> None:
+    with example(tmp_path, checks=internet(interface="eth0")) as routers:
+        r1, r2 = routers.routers
+        since_s = time.monotonic()
+        for name, count in (("eht0", 2), ("eth0", 0)):
+            routers.spec["interfaces"][0] = name
+            routers.edit(services=[f"{INSIDE}/24/{name}", f"{OUTSIDE}/24/eth1"], checks=internet(interface=name))
+            time.sleep(2 * routers.spec["deadInterval"] / 1000)
+            assert (client_works(routers), len(deferred(r1)), routers.claims(r2)) == (True, count, [])
+        assert routers.traffic.outage_s(since_s) == 0
+        await_green(routers)

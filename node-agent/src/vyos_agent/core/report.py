@@ -51,6 +51,8 @@ class GroupReport:
     favored: bool = False
     failed_forwarding: frozenset[str] = frozenset()
     """The forwarding checks whose last verdict on this member was a failure."""
+    owner_forwarding: Mapping[str, bool | None] = dataclasses.field(default_factory=dict)
+    """What this standby has observed of the present owner, by forwarding check."""
     profiles: Mapping[str, bytes] = dataclasses.field(default_factory=dict)
     """The `Examination.profile` of each other living member that has one."""
 
@@ -118,6 +120,7 @@ def _group(machine: GroupMachine, snap: GroupSnapshot, held: frozenset[Address])
         connections_lost=syncs and machine.state in OWNING and machine.copy.missed,
         favored=snap.mine.favored,
         failed_forwarding=machine.forwarding.failed,
+        owner_forwarding=_owner_forwarding(machine, snap),
         profiles={
             _name(m, snap.node.names): s.entry.profile for m, s in snap.view.standings.items() if s.entry.profile
         },
@@ -145,6 +148,12 @@ def _handover(machine: GroupMachine, snap: GroupSnapshot) -> HandoverReport | No
     if asker is None or machine.state in OWNING:
         return None
     return HandoverReport(machine.me, handover.taker_reason(asker), given=False)
+
+
+def _owner_forwarding(machine: GroupMachine, snap: GroupSnapshot) -> Mapping[str, bool | None]:
+    latest = machine.forwarding.examination
+    current = any((claim.owner, claim.epoch) == (latest.owner, latest.epoch) for claim in snap.view.claims)
+    return latest.results if current else {}
 
 
 def _candidates(machine: GroupMachine, snap: GroupSnapshot) -> tuple[CandidateReport, ...]:

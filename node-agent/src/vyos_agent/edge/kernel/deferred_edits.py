@@ -16,7 +16,7 @@ import msgspec
 from vyos_agent.edge.config.configure_request import AppliedGroups, DesiredCluster
 from vyos_agent.edge.kernel.rtnetlink import Kernel
 from vyos_api.control_protocol import Deviation
-from vyos_api.node_config import Address, Check, Group, LinkProbe, Route, is_link_local
+from vyos_api.node_config import Address, Check, ForwardingProbe, Group, LinkProbe, Route, is_link_local
 from vyos_api.states_and_reasons import DeviationKind, ProgrammedReason
 
 
@@ -105,14 +105,14 @@ class _Edit:
     def _check(self, group: Group, check: Check) -> Check:
         checks = self._previous[group.name].checks if group.name in self._previous else ()
         old = next((other.probe for other in checks if other.name == check.name), None)
-        if not (isinstance(check.probe, LinkProbe) and isinstance(old, LinkProbe)):
+        if not (isinstance(check.probe, LinkProbe | ForwardingProbe) and isinstance(old, LinkProbe | ForwardingProbe)):
             return check
         # It follows a deferred address. For any other check, a missing interface is a result like others.
         if (old.interface, check.probe.interface) not in self._moves:
             return check
         problem = self._interface_problem(check.probe.interface)
         self._report(group, f"check {check.name}", f"{problem}, so the check stays on {old.interface}")
-        return msgspec.structs.replace(check, probe=old)
+        return msgspec.structs.replace(check, probe=msgspec.structs.replace(check.probe, interface=old.interface))
 
     def _report(self, group: Group, name: str, message: str) -> None:
         self.deferred.append(

@@ -56,6 +56,7 @@ def _group(
     problems = {d.name: d.message for d in deviations if (d.kind, d.group) == (DeviationKind.CHECK, group.name)}
     refused = (d for d in deviations if (d.kind, d.group) == (DeviationKind.ROUTING, group.name))
     problems[OBJECTS_CHECK] = "; ".join(f"{d.name}: {d.message}" for d in refused)
+    of_owner = (check for check in written.checks if check.periodic and check.when == "Owner")
     return protocol.GroupStatus(
         **msgspec.structs.asdict(reported),
         members=written.members,
@@ -73,6 +74,8 @@ def _group(
         candidates=group.candidates,
         objects=object_texts(written.addresses, written.objects),
         connections=connections.counts if connections else None,
+        owner_forwarding={check.name: group.owner_forwarding.get(check.name) for check in written.forwarding_checks},
+        settle_ms=max((c.fall * max(c.interval_ms, c.timeout_ms) + c.timeout_ms for c in of_owner), default=0),
         peer_problems={name: text for name, text in connections.peer_problems.items() if text} if connections else {},
     )
 

@@ -1,0 +1,278 @@
+"""The drill of one group, built from the requests `force`, `status` and `history`.
+
+Over Kubernetes, each standby is asked to take the group, and reports its own checks. A socket reaches only one daemon.
+That can give the group only to the best other member, and knows of it only what the heartbeats say.
+"""
+
+from __future__ import annotations
+
+import enum
+import time
+from collections.abc import Callable, Iterator
+from pathlib import Path
+
+import msgspec
+
+from vyos_agent.control_client import ControlError
+from vyos_api.control_protocol import (
+    CandidateReport,
+    ForceAnswer,
+    ForceRequest,
+    GroupStatus,
+    HistoryAnswer,
+    HistoryRequest,
+    StatusAnswer,
+    StatusRequest,
+)
+from vyos_api.states_and_reasons import OWNING, FailoverReason, Force, Reason, Serving, State
+from vyos_cluster.connect.agent_pod import AgentPod, ask, of_node
+from vyos_cluster.output.diagnostics import CommandError
+from vyos_cluster.views.group_view import problems
+
+POLL_S = 0.1
+REPEAT_S = 1.0
+"""A daemon forgets a `force` that finds no ready member."""
+READY_S = 10.0
+"""How long a standby may take to become ready, and to get the connections after the previous move."""
+MOVE_S = 30.0
+HOLD_S = 3.0
+"""The least time on a standby. A daemon reports a route that the kernel rejects only after 2 s."""
+ERRORS = (ControlError, CommandError)
+
+
+class Outcome(enum.StrEnum):
+    """The result for one standby."""
+
+    PASSED = "Passed"
+    FAILED = "Failed"
+    SKIPPED = "Skipped"
+    INTERRUPTED = "Interrupted"
+
+
+class Trial(msgspec.Struct, rename="camel"):
+    """The test of one standby. docs/cli.md describes the fields."""
+
+    cluster: str
+    group: str
+    owner: str
+    member: str
+    result: Outcome = Outcome.FAILED
+    checks: dict[str, bool | None] = {}
+    messages: list[str] = []
+    move_ms: int | None = None
+    checks_ms: int | None = None
+    return_ms: int | None = None
+    returned: bool = True
+
+
+class GroupDrill:
+    """Moves one group to each standby and back."""
+
+    def __init__(
+        self, daemon: Path | AgentPod, cluster: str, group: str, wait_s: float, interrupted: Callable[[], bool]
+    ) -> None:
+        """`daemon`: that of any member. Raises one of ERRORS if it cannot be queried, or the group has no owner."""
+        self._daemon, self._names, self._wait_s, self._interrupted = daemon, (cluster, group), wait_s, interrupted
+        self._node = ask(daemon, StatusRequest(), StatusAnswer).node
+        self._daemons = {self._node: daemon}
+        self._initial = self._status(self._node)
+        if self._initial.owner is None:
+            raise CommandError(f"{cluster}/{group} has no owner; vyos-cluster explain shows why")
+        self._owner = self._initial.owner
+
+    def run(self) -> Iterator[Trial]:
+        """Yield the result for each standby. Ends early after an interruption, or if the group has not moved back."""
+        for member in (name for name in self._initial.members if name != self._owner):
+            if self._interrupted():
+                return
+            trial = Trial(*self._names, self._owner, member)
+            if reason := self._reason_to_skip(member):
+                trial.result, trial.messages = Outcome.SKIPPED, [reason]
+            else:
+                self._test(trial)
+            yield trial
+            if not trial.returned:
+                return
+
+    def _reason_to_skip(self, member: str) -> str:
+        if member in self._initial.maintenance:
+            return f"{member} is in maintenance"
+        best = next(c.name for c in self._initial.candidates if c.name != self._node)
+        if isinstance(self._daemon, Path) and {self._node, best} != {self._owner, member}:
+            return f"{self._node} can exchange the group only with {best}; use Kubernetes, or another router's socket"
+        return ""
+
+    def _test(self, trial: Trial) -> None:
+        epoch = None
+        try:
+            epoch = self._await_ready(trial.member)
+            began_s = time.monotonic()
+            self._move_out(trial.member, epoch)
+            trial.move_ms, began_s = _since_ms(began_s), time.monotonic()
+            try:
+                self._await_checks(trial)
+            finally:
+                trial.checks_ms = _since_ms(began_s)
+            trial.result = Outcome.PASSED
+        except ERRORS as error:
+            trial.result = Outcome.INTERRUPTED if self._interrupted() else Outcome.FAILED
+            trial.messages.append(str(error))
+        finally:
+            if epoch is not None:
+                self._move_back(trial)
+        if trial.result is Outcome.FAILED:
+            trial.messages += self._problems(trial.member, moved=trial.move_ms is not None)
+
+    # -- the steps
+
+    def _await_ready(self, member: str) -> int:
+        """Wait until a move to a member would lose nothing, and return the group's epoch. Raises one of ERRORS."""
+        for _ in _polls(READY_S):
+            group = self._status(self._node)
+            self._end_if_interrupted()
+            if group.owner != self._owner:
+                raise CommandError(f"the group has left {self._owner} for another reason; repeat the drill")
+            candidate = _candidate(group, member)
+            if candidate.ready and candidate.in_sync is not False:
+                return group.epoch or 0
+        raise CommandError(f"{member} is not {'in sync' if candidate.ready else 'ready'}, so the group has not moved")
+
+    def _move_out(self, member: str, epoch: int) -> None:
+        """Raises one of ERRORS. A request cannot be withdrawn, so an interruption must wait for its result."""
+        requested, problem = False, ""
+        for _ in _polls(MOVE_S):
+            try:
+                group = self._status(member)
+                # The epoch also shows a move that was undone between two polls.
+                if (group.epoch or 0) > epoch and group.state in (State.OWNER, State.STANDBY):
+                    return
+                if not requested:
+                    requested = True  # it may arrive although kubectl fails
+                    requested = self._request(member, group, insist=False)
+            except ERRORS as error:
+                if not requested:
+                    raise
+                problem = f": {error}"
+        raise CommandError(f"{member} has not taken the group within {MOVE_S:g} s{problem}")
+
+    def _await_checks(self, trial: Trial) -> None:
+        """Return when the member has passed as the owner. Raises one of ERRORS."""
+        member, passed = trial.member, False
+        settle_s = self._initial.settle_ms / 1000
+        limit_s = max(self._wait_s, settle_s + HOLD_S)
+        for elapsed_s in _polls(limit_s):
+            self._end_if_interrupted()
+            group = self._status(member)
+            candidate, direct = _candidate(group, member), member in self._daemons
+            owns = group.owner == member and candidate.state in OWNING
+            results = {name: check.passes for name, check in group.checks.items()} if direct else _remote(group, member)
+            # A previous owner counts the checks that it does not run as passed.
+            trial.checks |= {name: passes for name, passes in results.items() if owns or passes is False}
+            if candidate.checks is not None and candidate.checks < len(group.checks):
+                cut_off = any(trial.checks.get(name) is False for name in group.owner_forwarding)
+                raise CommandError(f"{member} {'does not forward the traffic' if cut_off else 'fails a check'}")
+            if not owns:
+                if (reason := self._last_reason(member)) != Reason.FAILBACK:
+                    raise CommandError(f"{member} has not kept the group ({reason})")
+                if not passed:
+                    raise CommandError("autoFailback came before the results of the checks; raise failbackDelay")
+                return
+            passed |= all(results.values()) and elapsed_s >= settle_s and (not direct or _serves(group))
+            if passed and elapsed_s >= HOLD_S:
+                return
+        awaited = "its addresses and host services" if all(trial.checks.values()) else "the results of its checks"
+        raise CommandError(f"{member} lacks {awaited} after {limit_s:g} s")
+
+    def _move_back(self, trial: Trial) -> None:
+        began_s, repeat_s, problem = time.monotonic(), 0.0, f"{self._owner} is not ready"
+        for elapsed_s in _polls(MOVE_S):
+            try:
+                group = self._status(self._owner)
+                if group.owner == self._owner and group.state in (State.OWNER, State.STANDBY):
+                    trial.return_ms = None if trial.move_ms is None else _since_ms(began_s)
+                    return
+                # Clients of a broken member must not wait for a copy. The owner still has its previous connections.
+                if elapsed_s >= repeat_s and self._request(self._owner, group, insist=trial.result is Outcome.FAILED):
+                    repeat_s = elapsed_s + REPEAT_S
+            except ERRORS as error:  # the path to the API server may lead through this very group
+                problem = str(error)
+        trial.result, trial.returned = Outcome.FAILED, False
+        trial.messages.append(f"the group has not moved back ({problem}); use force active on {self._owner}")
+
+    def _end_if_interrupted(self) -> None:
+        if self._interrupted():
+            raise CommandError("the drill was interrupted")
+
+    # -- the daemons
+
+    def _nearest(self, member: str) -> Path | AgentPod:
+        """Return the daemon of a member, or else the one of this router."""
+        if isinstance(self._daemon, AgentPod) and member not in self._daemons:
+            self._daemons[member] = of_node(self._daemon.kubectl, member)
+        return self._daemons.get(member, self._daemon)
+
+    def _status(self, member: str) -> GroupStatus:
+        status = ask(self._nearest(member), StatusRequest(), StatusAnswer)
+        groups = {(cluster.cluster, group.name): group for cluster in status.clusters for group in cluster.groups}
+        if self._names not in groups:
+            raise CommandError(f"{status.node} is not a member of {'/'.join(self._names)}")
+        return groups[self._names]
+
+    def _request(self, member: str, group: GroupStatus, *, insist: bool) -> bool:
+        """Request a move to a member. Returns False if the group would now go to another one."""
+        daemon, to = self._nearest(member), Force.ACTIVE if member in self._daemons else Force.STANDBY
+        best = next((c.name for c in group.candidates if c.ready and c.name != self._node), None)
+        if to is Force.STANDBY and best != member:
+            return False
+        ask(daemon, ForceRequest(to, *self._names, insist), ForceAnswer)
+        return True
+
+    def _last_reason(self, member: str) -> str:
+        history = ask(self._nearest(member), HistoryRequest(*self._names), HistoryAnswer)
+        return next((move.reason for cluster in history.clusters for move in cluster.moves), "its daemon has restarted")
+
+    def _problems(self, member: str, *, moved: bool) -> list[str]:
+        """Return what a member reports about the group, or where to find that."""
+        try:
+            status = ask(self._nearest(member), StatusRequest(), StatusAnswer)
+        except ERRORS as error:
+            return [str(error)]
+        if status.node != member:
+            return [f"vyos-cluster status on {member} has the details"]
+        cluster, group = self._names
+        deviations = (d for c in status.clusters if c.cluster == cluster for d in c.deviations)
+        # A member that has just given the group back is not in sync yet.
+        lasting = (d for d in deviations if not (moved and d.state == FailoverReason.NOT_IN_SYNC))
+        return list(problems(group, self._initial.resources, lasting))
+
+
+def _candidate(group: GroupStatus, member: str) -> CandidateReport:
+    unknown = CandidateReport(member, None, 0, candidate=False, ready=False, monitors=None)
+    return next((candidate for candidate in group.candidates if candidate.name == member), unknown)
+
+
+def _remote(group: GroupStatus, member: str) -> dict[str, bool | None]:
+    """Return the checks of another member that owns the group. Its heartbeats say only how many have not failed."""
+    failures = sum(passes is False for passes in group.owner_forwarding.values())
+    others_pass = _candidate(group, member).checks == len(group.checks) - failures
+    return dict.fromkeys(group.checks, others_pass or None) | group.owner_forwarding
+
+
+def _serves(group: GroupStatus) -> bool:
+    """Return whether this member has all addresses of a group, and runs its host services."""
+    addresses = sum("/" in resource for resource in group.resources)
+    running = addresses == len(group.resources) or group.service_state == Serving.RUNNING
+    return running and len(group.addresses) >= addresses
+
+
+def _polls(limit_s: float) -> Iterator[float]:
+    """Yield the elapsed seconds at once, and then after each pause until the limit."""
+    began_s = time.monotonic()
+    yield 0.0
+    while time.monotonic() - began_s < limit_s:
+        time.sleep(POLL_S)
+        yield time.monotonic() - began_s
+
+
+def _since_ms(began_s: float) -> int:
+    return round(1000 * (time.monotonic() - began_s))
