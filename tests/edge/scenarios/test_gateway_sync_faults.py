@@ -117,6 +117,7 @@ def test_standby_says_what_it_lacks(tmp_path: Path) -> None:
         wait(lambda: "net.ipv4.ip_forward" in str(r1.ask("status")), "the owner to know the cause")
 
 
+@pytest.mark.e2e_long
 def test_nat_of_kubernetes_does_not_replace_that_of_the_gateway(tmp_path: Path) -> None:
     kube_proxy = (
         "add table ip kube-proxy",
@@ -131,6 +132,7 @@ def test_nat_of_kubernetes_does_not_replace_that_of_the_gateway(tmp_path: Path) 
         wait(lambda: not problems(r2), "the recovery", 15)
 
 
+@pytest.mark.e2e_long
 def test_owner_that_does_not_translate_or_forward_is_replaced_without_a_check(tmp_path: Path) -> None:
     with started(tmp_path) as routers:
         r1, r2 = routers.routers
