@@ -120,8 +120,8 @@ class GroupDrill:
         finally:
             if epoch is not None:
                 self._move_back(trial)
-        if trial.result is Outcome.FAILED:
-            trial.messages += self._problems(trial.member, moved=trial.move_ms is not None)
+        if trial.result is not Outcome.INTERRUPTED:  # the checks may pass although a ruleset differs
+            trial.messages += self._problems(trial)
 
     # -- the steps
 
@@ -231,15 +231,18 @@ class GroupDrill:
         history = ask(self._nearest(member), HistoryRequest(*self._names), HistoryAnswer)
         return next((move.reason for cluster in history.clusters for move in cluster.moves), "its daemon has restarted")
 
-    def _problems(self, member: str, *, moved: bool) -> list[str]:
-        """Return what a member reports about the group, or where to find that."""
+    def _problems(self, trial: Trial) -> list[str]:
+        """Return what the tested member reports about the group, or else what this router does."""
+        member, moved = trial.member, trial.move_ms is not None
         try:
             status = ask(self._nearest(member), StatusRequest(), StatusAnswer)
         except ERRORS as error:
             return [str(error)]
-        if status.node != member:
-            return [f"vyos-cluster status on {member} has the details"]
         cluster, group = self._names
+        if status.node != member and trial.result is Outcome.FAILED:
+            groups = (g for c in status.clusters if c.cluster == cluster for g in c.groups if g.name == group)
+            known = [g.peer_problems[member] for g in groups if member in g.peer_problems and not moved]
+            return known or [f"vyos-cluster status on {member} has the details"]
         deviations = (d for c in status.clusters if c.cluster == cluster for d in c.deviations)
         # A member that has just given the group back is not in sync yet.
         lasting = (d for d in deviations if not (moved and d.state == FailoverReason.NOT_IN_SYNC))

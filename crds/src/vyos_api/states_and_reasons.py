@@ -97,6 +97,7 @@ class FailoverReason(enum.StrEnum):
     STANDBY_UNHEALTHY = "StandbyUnhealthy"
     NOT_RUNNING = "NotRunning"
     KERNEL_UNSUPPORTED = "KernelUnsupported"
+    CONFIGURATION_DIFFERS = "ConfigurationDiffers"
     NOT_FORWARDING = "NotForwarding"
     NO_NAT = "NoNAT"
     NEXT_HOP_UNREACHABLE = "NextHopUnreachable"

@@ -14,7 +14,7 @@ import pytest
 
 from edge.support.gateway import gateway
 from edge.support.lan import Router
-from edge.support.mistakes import MISTAKES, await_green, example, shell
+from edge.support.mistakes import MISTAKES, await_green, await_report, example, shell
 from edge.support.waiting import wait
 
 pytestmark = pytest.mark.netns
@@ -113,3 +113,13 @@ def test_group_moves_back_after_ctrl_c(tmp_path: Path) -> None:
         drill.send_signal(signal.SIGINT)
         results(drill, 130, r2="Interrupted")
         assert r1.state() == "Owner"
+
+
+@long
+def test_difference_that_spares_pings_is_named(tmp_path: Path) -> None:
+    with example(tmp_path) as routers:
+        r1, r2 = routers.routers
+        shell(routers, r2, MISTAKES["no port forward"].make)
+        await_report(routers, "RulesetDiffers")
+        (trial,) = results(begin(r1), 0, r2="Passed")
+        assert any("port_forwards" in message for message in trial["messages"])

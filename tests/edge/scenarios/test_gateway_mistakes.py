@@ -134,6 +134,26 @@ def test_lost_probes_do_not_evict_an_owner(tmp_path: Path, dropped: str) -> None
 
 
 @long
+def test_standby_with_another_manifest_is_reported(tmp_path: Path) -> None:
+    with example(tmp_path) as routers:
+        routers.spec["groups"][0]["routes"] = []
+        routers.reload(routers.routers[1])
+        await_report(routers, "ConfigurationDiffers", "r2")
+
+
+@long
+def test_mistake_during_an_outage_of_another_check_is_not_taken_for_a_repair(tmp_path: Path) -> None:
+    with example(tmp_path) as routers:
+        r1, r2 = routers.routers
+        routers.edit(checks=[*internet(), {"name": "dead", "forwarding": {"addresses": ["198.51.100.9"]}}])
+        wait(lambda: len(routers.claims(r1)) == 2, "a round", 40)
+        time.sleep(8)
+        shell(routers, r1, MISTAKES["forward chain drops"].make)
+        time.sleep(REPORT_S)
+        assert (r2.state(), len(routers.claims(r1))) == ("Owner", 2)
+
+
+@long
 def test_standby_in_the_wrong_lan_moves_nothing(tmp_path: Path) -> None:
     with example(tmp_path) as routers:
         r2 = routers.routers[1]

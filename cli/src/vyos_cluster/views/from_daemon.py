@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from vyos_api.control_protocol import CandidateReport, ClusterStatus, Deviation, GroupStatus, StatusAnswer
+from vyos_api.control_protocol import CandidateReport, CheckStatus, ClusterStatus, Deviation, GroupStatus, StatusAnswer
 from vyos_api.states_and_reasons import AddressProblem, DeviationKind, Liveness, State
 from vyos_cluster.views import member_votes
 from vyos_cluster.views.group_view import IN_MAINTENANCE, LISTENS, SILENT, GroupView, Member, Presence, problems
@@ -56,7 +56,7 @@ def _group(node: str, cluster: ClusterStatus, group: GroupStatus) -> GroupView:
         ranking=tuple(ranking.values()),
         resources=tuple(text.removesuffix(UNIT) for text in group.resources),
         monitors=group.monitors,
-        checks=group.checks,
+        checks={name: _check(group, name) for name in group.checks},
         in_use=tuple(d.text for d in in_use if d.name.partition("/")[0] in ips),
         failback_ms=group.failback_ms,
         waits=group.waits,
@@ -68,6 +68,12 @@ def _group(node: str, cluster: ClusterStatus, group: GroupStatus) -> GroupView:
         refused=tuple(d.name for d in cluster.deviations if (d.kind, d.group) == (DeviationKind.ROUTING, group.name)),
         connections=group.connections,
     )
+
+
+def _check(group: GroupStatus, name: str) -> CheckStatus:
+    """A forwarding check counts as passed on a standby. Do not show that while it does not pass on the owner."""
+    unproved = group.checks[name].passes and not group.owner_forwarding.get(name, True)
+    return CheckStatus(None, "") if unproved else group.checks[name]
 
 
 def _member(node: str, cluster: ClusterStatus, group: GroupStatus, found: CandidateReport) -> Member:

@@ -99,8 +99,10 @@ class Client:
     def _path(self, probe: ForwardingProbe, macs: Mapping[Address, bytes], version: int) -> _Path:
         gateways = [gateway for gateway in probe.gateways(list(macs), version) if gateway.interface]
         link = self._links.get(gateways[0].interface) if gateways else None
-        if link is None or not link.on_ethernet or not macs[gateways[0]]:
+        if link is None or not link.on_ethernet:
             raise Inconclusive("its LAN is down, missing or no Ethernet: connect it, or set forwarding.interface")
+        if not macs[gateways[0]]:
+            raise Inconclusive(f"the owner has no interface for {gateways[0].ip}: compare the manifests of both")
         for gateway in gateways:
             if (source := self._source(link, gateway, gateways)) is not None:
                 return _Path(link, source, ipaddress.ip_address(gateway.ip), macs[gateway])

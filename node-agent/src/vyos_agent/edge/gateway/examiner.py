@@ -32,7 +32,10 @@ GRACE_MS = {
     FailoverReason.VIRTUAL_MAC_UNMATCHED: 5_000,
     FailoverReason.NEXT_HOP_UNREACHABLE: 12_000,  # each member probes twice meanwhile
     # An administrator has 15 s to change all routers.
-    **dict.fromkeys((FailoverReason.NO_NAT, FailoverReason.MTU_DIFFERS, FailoverReason.RULESET_DIFFERS), 17_000),
+    FailoverReason.CONFIGURATION_DIFFERS: 17_000,
+    FailoverReason.NO_NAT: 17_000,
+    FailoverReason.MTU_DIFFERS: 17_000,
+    FailoverReason.RULESET_DIFFERS: 17_000,
 }
 """How long a problem must last until it is reported, and until it counts against an owner."""
 _LACKS = frozenset({FailoverReason.NO_NAT, FailoverReason.NOT_FORWARDING})
@@ -52,8 +55,8 @@ class Examiner:
         """The last profile of each. It outlasts a restart of that member."""
         self._problems: dict[Problem, int] = {}
         """Since when each has lasted."""
-        self._at_failure: tuple[object, bool] | None = None
-        """This member's settings when it failed a forwarding check, and whether those of the others differed."""
+        self._differed: bool | None = None
+        """Whether this standby's settings differed from another member's after it had failed a forwarding check."""
         self._others_failed = False
         """Whether another owner has failed since then."""
         self._repairs = 0
@@ -166,27 +169,26 @@ class Examiner:
                     await self._wake.wait()
 
     async def _inspect(self) -> None:
-        failed, before = self._failed, self._mine
+        failed, before = bool(self._failed) and not self._owns, self._mine
         mine = self._mine = await self._inspector.inspect(self._group, self._config.ignored_chains, owns=self._owns)
         if before is None or before.profile != mine.profile:
             self._alert_until_ms = now() + ALERT_MS
         lacked = any(problem.unfit for problem in self._problems)
         self._compare()
-        if failed:
-            self._notice_repair(mine.profile, cured=lacked and not any(problem.unfit for problem in self._problems))
+        if not failed or before is None:
+            self._differed, self._others_failed = None, False
+        elif self._differed is None:  # what has changed until now is the fault itself
+            self._differed = any(peer.settings != mine.profile.settings for peer in self._peers.values())
         else:
-            self._at_failure, self._others_failed = None, False
+            cured = lacked and not any(problem.unfit for problem in self._problems)
+            self._notice_repair(changed=before.profile.settings != mine.profile.settings, cured=cured)
 
-    def _notice_repair(self, mine: Profile, *, cured: bool) -> None:
-        """Count a change that may have cured a failed check ([GATEWAY-5]). `cured`: this member is no longer unfit."""
-        if self._at_failure is None:
-            self._at_failure = mine.settings, any(peer.settings != mine.settings for peer in self._peers.values())
-        settings, differed = self._at_failure
+    def _notice_repair(self, *, changed: bool, cured: bool) -> None:
+        """Count a repair ([GATEWAY-5]). `changed`: the settings have. `cured`: this member is no longer unfit."""
         owner_fails = any(check.passes is False for check in self._checks)
         self._others_failed |= owner_fails
         # The next hop also returns at the end of an outage. And settings with which another member passes are no cause.
-        if (cured and not self._others_failed) or (mine.settings != settings and (differed or owner_fails)):
-            self._repairs, self._at_failure = self._repairs + 1, None
+        self._repairs += (cured and not self._others_failed) or (changed and (self._differed or owner_fails))
 
     def _compare(self) -> None:
         """Compare a standby with the owner, and any other member with all."""
@@ -220,4 +222,4 @@ class Examiner:
 
 
 def _relevant(report: GroupReport) -> object:
-    return report.owner, report.profiles, report.failed_forwarding
+    return report.owner, report.state in OWNING, report.profiles, report.failed_forwarding

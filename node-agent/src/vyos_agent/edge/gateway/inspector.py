@@ -107,6 +107,7 @@ class Inspector:
                 key: state for key, use in profile.interfaces(group).items() if (state := self._interface(use))
             },
             next_hops={key: state for key, (state, _) in zip(routes, results, strict=True)},
+            configuration=profile.configuration(group),
             nat=None if ruleset is None else profile.has_nat(ruleset, group),
             ruleset=None if ruleset is None else firewall.digest(sorted(ruleset.digests.values())),
         )

@@ -56,6 +56,8 @@ class Profile(msgspec.Struct, frozen=True, array_like=True):
     """The digest of the whole."""
     sketch: bytes = b""
     """The result of `sketch`, while another member has another ruleset."""
+    configuration: int = 0
+    """The result of `configuration`; 0: unknown."""
 
     @property
     def settings(self) -> object:
@@ -101,6 +103,14 @@ class Problem(NamedTuple):
 def key(*names: object) -> int:
     """Return the 32 bits that stand for something in a profile."""
     return zlib.crc32(" ".join(str(name) for name in names if name).encode())
+
+
+def configuration(group: Group) -> int:
+    """Return the key of what all members of a group must agree on. Without Kubernetes, each reads its own file."""
+    parts = [key(address.ip, address.prefix, address.mac) for address in group.addresses]
+    parts += (key(o.to, o.table, o.via if isinstance(o, Route) else o.source) for o in group.objects)
+    parts += (key(check.name) for check in group.checks if not check.of_service)
+    return key(*sorted(parts), *sorted(group.monitors), group.connection_sync is not None)
 
 
 def interfaces(group: Group) -> dict[int, Use]:
@@ -149,6 +159,10 @@ def _cells(name: str) -> list[int]:
 
 def compare(group: Group, me: str, mine: Inspection, peer: str, theirs: Profile) -> Iterator[Problem]:
     """Yield what this member lacks of another one, and how the two differ. Both word a difference alike."""
+    both = " and ".join(sorted((me, peer)))
+    if theirs.configuration not in (0, configuration(group)):
+        message = f"{both} run different addresses, routes, checks or connectionSync: apply the same manifest on both"
+        yield Problem(FailoverReason.CONFIGURATION_DIFFERS, peer, message)
     for number, use in interfaces(group).items():
         own, other = mine.profile.interfaces.get(number), theirs.interfaces.get(number)
         if own and other and other.forwards and not own.forwards:
@@ -172,7 +186,7 @@ def compare(group: Group, me: str, mine: Inspection, peer: str, theirs: Profile)
         # A chain that only the other member has is in that one's report.
         if chains := [name for name in mine.firewall.digests if unequal.issuperset(_cells(name))]:
             hint = "load the same, or see spec.ignoredChains"
-            message = f"the rulesets of {' and '.join(sorted((me, peer)))} differ in {_listed(chains)}: {hint}"
+            message = f"the rulesets of {both} differ in {_listed(chains)}: {hint}"
             yield Problem(FailoverReason.RULESET_DIFFERS, peer, message)
 
 
