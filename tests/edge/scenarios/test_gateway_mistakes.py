@@ -39,7 +39,8 @@ def test_broken_owner_hands_over(tmp_path: Path, name: str) -> None:
         began_s = time.monotonic()
         shell(routers, r1, mistake.make)
         assert not client_works(routers)
-        wait(lambda: {state for *_, state in r1.deviations()} & {"ForwardingFailed", "Refused"}, "a report of r1", 15)
+        reasons = {"ForwardingFailed", "Refused", "NotForwarding"}  # an inspection can be faster than the check
+        wait(lambda: {state for *_, state in r1.deviations()} & reasons, "a report of r1", 15)
         wait(lambda: client_works(routers), "the traffic", 15)
         print(f"\n{name}: traffic is back after {time.monotonic() - began_s:.1f} s")
         routers.settle(r2)
