@@ -120,6 +120,40 @@ quiet placed
 quiet placed
 """
 """c starts without the new name, and a is the first to get the old one back (docs/protocol.md, section 24)."""
+OWNER_SKIPS_A_RENAME = """\
+scenario 141645687/2/forwarding/gateway/fast
++438 traffic-dropped a,b,c,d 418
+quiet none
++164 move-interfaces eth1 c 68
++319 rotate-key 4325125659734922055
+quiet settled
++21 rotate-key 2583656478478103949
++227 forwarding-off c 106
++63 rename-group g0 272
+quiet none
++88 edit init-dead-interval 14600 228
++89 traffic-dropped b 1255
++154 routes-flushed c
++82 replay c,a,d,b 44 10
+quiet none
+"""
+"""c gets the old name back before it has had the new one, so it never gives the addresses up ([SKEW-2])."""
+HEIR_SKIPS_A_RENAME = """\
+scenario 519811869/3/any
++916 edit intervals 51258 6180
++366 edit-group g0 checks 48115 8020
+quiet placed
++8327 add-address g0 3612 eth0
+quiet placed
++3355 suspend b 3687
++2048 rename-group g0 2484
+quiet settled
++0 toggle-failback g0
++0 no-config b 53736
++0 rename-group g0 468
+quiet placed
+"""
+"""b knows of no edit, and must still announce when a gives the addresses up ([SKEW-12])."""
 SLOW_REQUIRED_CHECK = "scenario 545879022/2/fast"
 """The first result of a check takes longer than the dead interval ([CHECK-3])."""
 
@@ -134,6 +168,8 @@ SLOW_REQUIRED_CHECK = "scenario 545879022/2/fast"
         pytest.param(OWNER_HEARD_ONLY_AFTER_ITS_RESTART, id="owner heard only after its restart"),
         pytest.param(OWNER_LEAVES_WHILE_THE_SWITCH_IS_DOWN, id="owner leaves while the switch is down"),
         pytest.param(RENAMED_DURING_A_BLACKOUT, id="renamed during a blackout"),
+        pytest.param(OWNER_SKIPS_A_RENAME, id="owner skips a rename"),
+        pytest.param(HEIR_SKIPS_A_RENAME, id="heir skips a rename"),
         pytest.param(SLOW_REQUIRED_CHECK, id="slow required check"),
     ],
 )

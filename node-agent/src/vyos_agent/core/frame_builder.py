@@ -87,6 +87,7 @@ def entry(machine: GroupMachine, snap: GroupSnapshot) -> wire.GroupEntry:
         claim_empty_handed=heard is not None and heard.empty_handed,
         empty_handed=machine.empty_handed(snap),
         withheld=_withheld(machine),
+        keeping=any(moved.group == machine.group.name for moved in machine.relocated.values()),
         verdict=machine.forwarding.verdict,
         forwards=machine.forwarding.passes,
         handicap=snap.mine.handicap,

@@ -206,7 +206,8 @@ class Groups:
                 del self._machines[name], self._snapshots[name], self.entries[name]
         for machine in self.all:
             self._give_up_relocated(machine, node, reachable)
-        if node.same_generation and peers.all_members_believed():
+        contested = any(machine.pending_config.contested for machine in self.all)
+        if node.same_generation and peers.all_members_believed() and not contested:
             self._former.clear()
         self.awaits_ack = any(m.awaits_ack for m in self.all)
         self.summarize()
@@ -231,6 +232,7 @@ class Groups:
 
     def _await_former_owners(self, machine: GroupMachine, node: NodeSnapshot, peers: Peers) -> None:
         """Restart the wait for addresses whose former group has an owner without this configuration."""
+        machine.pending_config.contested.clear()
         for address in machine.pending_config.addresses:
             former = self._former.get(address.scoped, machine.group)
             if former.name == machine.group.name:
@@ -240,6 +242,9 @@ class Groups:
             owner = reported.standings.get(claim.owner) if claim is not None else None
             if owner is not None and owner.peer.generation < node.config.generation:
                 machine.pending_config.addresses[address] = node.now
+            removed = all(group.name != former.name for group in node.config.groups)
+            if owner is not None and owner.peer.generation > node.config.generation and removed:
+                machine.pending_config.contested.add(address)
 
     def _is_awaited(self, name: str) -> bool:
         """Whether another group waits for an address that was in this one."""

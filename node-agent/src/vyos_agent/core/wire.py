@@ -61,7 +61,7 @@ _LEAVING, _ANSWER = 1, 2
 _ALIVE = 1
 _CANDIDATE, _READY, _STOPPED, _OCCUPIED, _HARD, _EMPTY_HANDED, _CLAIM_EMPTY_HANDED = 1, 2, 4, 8, 16, 32, 64
 _IN_SYNC = 128
-_WITHHELD, _VERDICT, _RECORD, _PROFILE, _FAVORED = 1, 2, 3, 4, 5
+_WITHHELD, _VERDICT, _RECORD, _PROFILE, _FAVORED, _KEEPING = 1, 2, 3, 4, 5, 6
 """The types of options. Each value begins with the identity of a group."""
 _VERDICT_VALUE = struct.Struct("!IQHH")
 _RECORD_VALUE = struct.Struct("!?B???")
@@ -159,6 +159,8 @@ class GroupEntry(msgspec.Struct, frozen=True, cache_hash=True):
     """Of an owner: it passes all forwarding checks."""
     handicap: Handicap = Handicap()
     profile: bytes = b""
+    keeping: bool = False
+    """Of a standby: it still has addresses of the group, which an edit had removed ([SKEW-12]). An option, too."""
 
 
 class Frame(msgspec.Struct, frozen=True):
@@ -391,6 +393,8 @@ def _with_option(entry: GroupEntry, kind: int, value: bytes) -> GroupEntry:
         return msgspec.structs.replace(entry, profile=entry.profile + value)
     if kind == _FAVORED:
         return msgspec.structs.replace(entry, favored=True)
+    if kind == _KEEPING:
+        return msgspec.structs.replace(entry, keeping=True)
     if kind == _WITHHELD:
         return msgspec.structs.replace(entry, withheld=int.from_bytes(value, "big"))
     return entry
@@ -402,6 +406,8 @@ def _pack_options(g: GroupEntry) -> list[bytes]:
         options.append((_WITHHELD, g.withheld.to_bytes((g.withheld.bit_length() + 7) // 8, "big")))
     if g.favored:
         options.append((_FAVORED, b""))
+    if g.keeping:
+        options.append((_KEEPING, b""))
     if g.verdict is not None:
         options.append((_VERDICT, _VERDICT_VALUE.pack(*g.verdict)))
     if g.forwards or any(g.handicap):

@@ -51,7 +51,8 @@ class AddressDefence:
         """
         count = snap.node.config.announce_count
         lives = frozenset((member, s.peer.incarnation, s.peer.reconnects) for member, s in snap.view.standings.items())
-        if snap.view.claims or snap.view.releasing_until_ms is not None:
+        kept = any(standing.entry.keeping for standing in snap.view.standings.values())
+        if snap.view.claims or snap.view.releasing_until_ms is not None or kept:
             if self._rival is None:
                 self._rival = CompetingClaim(snap.now + OUTLAST_KEEPALIVES * snap.node.config.keepalive_ms)
                 announcements.burst(snap.now, 1)

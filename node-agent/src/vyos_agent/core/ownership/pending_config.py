@@ -19,6 +19,8 @@ class PendingConfig:
         self.since_ms = since_ms
         self.addresses: dict[Address, int] = {}
         """The new addresses, and since when each one waits."""
+        self.contested: set[Address] = set()
+        """Those that wait in any case, because a newer configuration has brought their former group back."""
 
     def learn(self, known: Iterable[Address], now_named: Iterable[Address], now: int | None) -> None:
         """Apply a change of the group's addresses. Added ones are new if `now` is given.
@@ -35,7 +37,9 @@ class PendingConfig:
     def ripen(self, now: int, init_dead_ms: int, *, same_generation: bool) -> None:
         """Accept everything when all members have the configuration, or after the initial dead interval."""
         limit_ms = now if same_generation else now - init_dead_ms
-        self.addresses = {v: since_ms for v, since_ms in self.addresses.items() if since_ms > limit_ms}
+        self.addresses = {
+            v: since_ms for v, since_ms in self.addresses.items() if since_ms > limit_ms or v in self.contested
+        }
         if self.since_ms is not None and self.since_ms <= limit_ms:
             self.since_ms = None
 
