@@ -107,7 +107,8 @@ def test_drill_finds_a_broken_standby_and_loses_no_connection(product: Product, 
     finally:
         run(*policy, "ACCEPT")
     product.wait_owner(NAME, NAME, "node1")
-    repaired = plugin.run(product, "drill", NAME)
+    with stays_available(product, NAME):
+        repaired = plugin.run(product, "drill", NAME)
     print(broken.stdout, broken.stderr, repaired.stdout, repaired.stderr)
     assert (broken.returncode, "ForwardingFailed" in broken.stdout, repaired.returncode) == (3, True, 0)
     assert product.testbed.wait_holder(PUBLIC) == "node1"

@@ -159,7 +159,7 @@ def test_member_without_the_unit_is_not_a_candidate(product: Product) -> None:
 
 @pytest.mark.e2e_long
 def test_drill_moves_the_service_and_brings_it_back(product: Product) -> None:
-    with product.cluster(example("drill")) as name:
+    with product.cluster(example("drill")) as name, stays_available(product, name):
         product.wait_owner(name, "cluster", "node1")
         done = plugin.run(product, "drill", name)
         assert done.returncode == 0, done.stdout + done.stderr

@@ -101,7 +101,8 @@ def test_kubectl_plugin_moves_groups(product: Product) -> None:
 def test_drill_tests_each_standby(product: Product) -> None:
     with product.cluster(manifest("remote", group("g", ("node1", "node2", "node3"), f"{SHARED}/24/eth0"))):
         product.wait_owner("remote", "g", "node1")
-        done = run(product, "drill", "-o", "json")
+        with stays_available(product, "remote"):
+            done = run(product, "drill", "-o", "json")
         assert done.returncode == 0, done.stdout + done.stderr
         assert [(t["member"], t["result"]) for t in json.loads(done.stdout)] == [
             ("node2", "Passed"),
