@@ -40,6 +40,8 @@ GRACE_MS = {
 """How long a problem must last until it is reported, and until it counts against an owner."""
 _LACKS = frozenset({FailoverReason.NO_NAT, FailoverReason.NOT_FORWARDING})
 """What remains true of this member while the other one is down."""
+_UNKNOWN = Inspection(Profile())
+"""The result after an internal error."""
 
 
 class Examiner:
@@ -84,8 +86,9 @@ class Examiner:
     def update(self, report: GroupReport, results: Mapping[str, bool | None]) -> None:
         """Follow the core. `results`: of this member's checks in the group."""
         before, self._report, self._results = self._report, report, results
-        if before is None or _relevant(before) != _relevant(report):
-            for name in report.profiles.keys() & self._group.members:
+        peers = report.profiles.keys() & self._group.members
+        if before is None or _relevant(before) != _relevant(report) or not peers <= self._peers.keys():
+            for name in peers:
                 with contextlib.suppress(msgspec.DecodeError):
                     self._peers[name] = msgspec.msgpack.decode(report.profiles[name], type=Profile)
             self._compare()
@@ -119,6 +122,8 @@ class Examiner:
     def deviations(self) -> Iterator[Deviation]:
         """Yield the problems that have lasted, and the forwarding checks that have failed or cannot be run."""
         kind, group, me = DeviationKind.GATEWAY, self._group.name, self._config.node
+        if self._mine is _UNKNOWN:
+            yield Deviation(kind, "", FailoverReason.OTHER, group, f"{me} cannot examine itself: see its agent's log")
         for problem in {(problem.reason, problem.name): problem for problem in self._lasting()}.values():
             yield Deviation(kind, problem.name, problem.reason, group, problem.message)
         for running in (check for check in self._checks if check.obstacle):
@@ -130,10 +135,8 @@ class Examiner:
             cause = f"no reply from {' or '.join(check.probe.addresses[:2])} through {me}"
             hint = "check the provider, and the firewall, NAT and routes of this owner"
             if not (self._owns and fails):
-                cause, hint = (
-                    f"{cause} when it was last tested",
-                    "repair it unless the provider was down, and run vyos-cluster drill",
-                )
+                cause += " when it was last tested"
+                hint = "repair it unless the provider was down, and run vyos-cluster drill"
             yield Deviation(kind, check.name, FailoverReason.FORWARDING_FAILED, group, f"{cause}: {hint}", cause)
             if fails:
                 yield Deviation(DeviationKind.CHECK, check.name, "Failed", group, cause)
@@ -162,7 +165,7 @@ class Examiner:
                 await self._inspect()
             except Exception:  # an unforeseen rule of the firewall must not keep this member from being ready
                 About(logger, f"{self._config.cluster}/{self._group.name}").exception("cannot examine the gateway")
-                self._mine = Inspection(Profile())
+                self._mine = _UNKNOWN
             self._on_change()
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(ALERT_S if now() < self._alert_until_ms else REST_S):
