@@ -212,6 +212,8 @@ def test_operator_reports_missing_agents(product: Product) -> None:
         no_node = {"op": "replace", "path": path, "value": {**before, "vyos.io/no-node": "true"}}
         testbed.kubectl(*agents, f"-p={json.dumps([no_node])}")
         try:
+            # The DaemonSet controller may not delete the last working member, but an administrator may.
+            testbed.kubectl(f"-n{AGENTS_NAMESPACE}", "delete", "pods", "--all", "--wait=false")
             found = product.wait_condition(name, "Available", "Unknown")
             assert found["reason"] == "NoAgents"
             assert all(node in found["message"] for node in PAIR)
