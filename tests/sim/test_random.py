@@ -179,6 +179,12 @@ def test_invariants_hold_in_schedules_that_failed_before(transcript: str) -> Non
         raise outcome.broken
 
 
+@pytest.mark.slow
+def test_claims_that_cross_in_two_renames_end_with_one_holder() -> None:
+    """Two members get different edits in the same millisecond (docs/protocol.md, section 24)."""
+    assert episode.play(Scenario.drawn("821538756/19/fast"), until_ms=765_000).broken is None
+
+
 def test_transcript_reproduces_its_run() -> None:
     scenario = Scenario.drawn(SMALL[0])
     first = episode.play(scenario, until_ms=3 * bounds.of(scenario.driver().world).placed_ms)
