@@ -103,7 +103,7 @@ E2E_ipvs = $(RUN) testbed.vm.stock ipvs "modprobe -a ip_vs_rr dummy; $(PYTEST) -
 ALONE := full_conntrack or clock_step or upgrade or test_release or test_tutorial or test_scale
 
 .PHONY: e2e-long
-e2e-long: setup ## run the end-to-end tests that take minutes each, about an hour
+e2e-long: setup ## run the end-to-end tests that take minutes each, about two hours
 	@$(TESTBED) deps
 	@$(TESTBED) build
 	$(PHASE) $(ON_TESTBEDS) -m e2e_long -k "not ($(ALONE))"
