@@ -40,6 +40,7 @@ nav:
           - A NAT gateway: gateway.md
           - Know that a gateway works: failover-ready.md
           - Intervals, fence and quorum: tuning.md
+          - Fast takeover: fast-takeover.md
           - Health checks: health-checks.md
           - Host services: host-services.md
           - Hooks: hooks.md

@@ -29,7 +29,7 @@ from sim import episode
 from sim.episode import Outcome
 from sim.faults.kinds import KINDS
 from sim.memo import shared_decoding
-from sim.scenario import ALIGNED, FORWARDING, GATEWAY, HOUR_MS, LAN, QUORUM, Scenario
+from sim.scenario import ALIGNED, FORWARDING, GATEWAY, HOUR_MS, LAN, PINGS, QUORUM, Scenario
 from sim.witness import COUNTED
 from vyos_api.runtime import env_settings
 
@@ -113,13 +113,15 @@ def seeds(seed: str) -> Iterator[str]:
     """Yield seeds. Two of three scenarios, and about half of the time, have keepalive intervals of 1 s or less.
 
     After every second scenario, there is an additional one whose members vote, and after every sixth, one with
-    strangers on the LAN, one with aligned frames, two of gateways, and two with forwarding checks. The seeds of the
-    other scenarios do not depend on these.
+    strangers on the LAN, one with aligned frames, two of gateways, two with forwarding checks, and three with a fast
+    takeover. The seeds of the other scenarios do not depend on these.
     """
     for index in itertools.count():
         yield f"{seed}/{index}/{'any' if index % 3 == 0 else 'fast'}"
         if index % 2:
             yield f"{seed}/{index}{QUORUM}{'any' if index % 3 == 0 else 'fast'}"
+        if index % 6 == 0:
+            yield from (f"{seed}/{index}{PINGS}{rest}" for rest in ("any", "fast", f"{GATEWAY[1:]}fast"))
         if index % 6 == 2:
             yield f"{seed}/{index}{FORWARDING}{QUORUM[1:] * (index % 12 == 8)}any"
             yield f"{seed}/{index}{FORWARDING}{GATEWAY[1:]}fast"

@@ -51,6 +51,8 @@ ROWS = (
     _row("Standby -> Owner: no living owner, candidate i has waited (it is dead)", S, OWN, R.PEER_DEAD),
     _row("Standby -> Owner: no living owner, candidate i has waited (the first claim)", S, OWN, R.FIRST_CLAIM),
     _row("Standby -> Owner: no living owner, candidate i has waited (it released)", S, OWN, R.PEER_RELEASED),
+    _row("Standby -> Owner: the owner's kernel is silent", S, OWN, R.FAST_TAKEOVER),
+    _row("Owner -> Standby: the former owner cannot learn of the fast takeover", OWN, Y, R.FALSE_TAKEOVER),
     _row("Standby -> Listening: late", S, L, R.SLEPT),
     _row("Owner -> Standby: believed claim that wins", OWN, Y, R.SETTLED),
     _row("Owner -> Owner: claim that loses, or hint >= mine: the epoch rises with no move", OWN, OWN, R.EPOCH_RAISED),

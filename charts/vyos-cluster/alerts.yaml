@@ -112,6 +112,17 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: '{{ $value }} VyosClusters may not survive a failover. The FailoverReady condition shows why.'
+      - alert: VyosClusterFastTakeoverDisarmed
+        expr: max(vyos_cluster_operator_clusters{condition="FastTakeoverArmed",status="False"}) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $value }} VyosClusters would wait for the dead interval. The FastTakeoverArmed condition shows why.'
+      - alert: VyosClusterFalseTakeover
+        expr: increase(vyos_cluster_false_takeovers_total[15m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $labels.instance }} took over from a living owner of {{ $labels.cluster }}; raise fastTakeover.timeout.'
       - alert: VyosClusterDegraded
         expr: max(vyos_cluster_operator_clusters{condition="Degraded",status="True"}) > 0
         for: 10m

@@ -22,6 +22,7 @@ from collections.abc import Sequence
 
 from hack.mutants.belief import BELIEF
 from hack.mutants.connections import CONNECTIONS
+from hack.mutants.fast_takeover import FAST_TAKEOVER
 from hack.mutants.first_use import FIRST_USE
 from hack.mutants.frame import FRAME
 from hack.mutants.guardian import GUARDIAN
@@ -33,17 +34,31 @@ from hack.mutants.skew import SKEW
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 PACKAGES = (ROOT / "node-agent/src/vyos_agent", ROOT / "crds/src/vyos_api")
-PATTERNS = (("core/**/*.py", "connections/*.py", "guardian/*.py", "kube_sync/witness.py"), ("lease_timing.py",))
+PATTERNS = (
+    ("core/**/*.py", "connections/*.py", "guardian/*.py", "edge/health/owner_pings.py", "kube_sync/witness.py"),
+    ("lease_timing.py",),
+)
 CORE = {
     str(path.relative_to(package.parent)): path.read_text()
     for package, patterns in zip(PACKAGES, PATTERNS, strict=True)
     for pattern in patterns
     for path in sorted(package.glob(pattern))
 }
-"""Source texts of the core, the sync process, the guardian, the witness and the lease arithmetic, by path."""
+"""Sources of the core, the sync process, the guardian, the pings, the witness and the lease arithmetic, by path."""
 KEPT_MIN, SIMULATED_MIN = 30, 20
 LIMIT_S = 300
-MUTANTS: tuple[Mutant, ...] = (*FRAME, *LEASE, *BELIEF, *MOVES, *SKEW, *QUORUM, *FIRST_USE, *GUARDIAN, *CONNECTIONS)
+MUTANTS: tuple[Mutant, ...] = (
+    *FRAME,
+    *LEASE,
+    *BELIEF,
+    *MOVES,
+    *SKEW,
+    *QUORUM,
+    *FIRST_USE,
+    *GUARDIAN,
+    *CONNECTIONS,
+    *FAST_TAKEOVER,
+)
 
 
 def main(argv: Sequence[str]) -> int:

@@ -145,6 +145,14 @@ CASES: dict[str, tuple[dict[str, str], dict[str, str]]] = {
         {'vyos_cluster_operator_clusters{condition="FailoverReady",status="Unknown"}': "1x40"},
         {'vyos_cluster_operator_clusters{condition="FailoverReady",status="True"}': "1x40"},
     ),
+    "VyosClusterFastTakeoverDisarmed": (
+        {'vyos_cluster_operator_clusters{condition="FastTakeoverArmed",status="False"}': "1x40"},
+        {'vyos_cluster_operator_clusters{condition="FastTakeoverArmed",status="False"}': "1 0x39"},
+    ),
+    "VyosClusterFalseTakeover": (
+        {'vyos_cluster_false_takeovers_total{cluster="c",instance="a"}': "0+1x40"},
+        {'vyos_cluster_false_takeovers_total{cluster="c",instance="a"}': "1x40"},
+    ),
     "VyosClusterDegraded": (
         {'vyos_cluster_operator_clusters{condition="Degraded",status="True"}': "1x40"},
         {'vyos_cluster_operator_clusters{condition="Degraded",status="False"}': "1x40"},

@@ -82,6 +82,7 @@ def config(
     asks_first: bool = False,
     fence: Fence = Fence.LIFETIME,
     announcements: tuple[int, int, int] = (5, 200, 60_000),
+    fast_takeover_ms: int = 0,
 ) -> Config:
     return Config(
         cluster_id=CLUSTER_ID,
@@ -100,6 +101,7 @@ def config(
         quorum=quorum,
         asks_first=asks_first,
         fence=fence,
+        fast_takeover_ms=fast_takeover_ms,
     )
 
 
@@ -125,6 +127,7 @@ def desired(core: Config, port: int, claims: Mapping[str, Hint]) -> DesiredClust
         quorum=core.quorum.value,
         conflict_policy="Refuse" if core.asks_first else "Report",
         standby=core.standby,
+        fast_takeover_ms=core.fast_takeover_ms,
     )
     ring = core.keyring
     keys = tuple(Key(number, "send" if number == ring.send_id else "accept", key) for number, key in ring.keys.items())

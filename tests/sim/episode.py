@@ -12,12 +12,12 @@ from collections.abc import Iterable
 
 from sim.checks import bounds
 from sim.checks.frame_checks import Broken
-from sim.faults import api, gateway, life, net, spec, work
+from sim.faults import api, fast_takeover, gateway, life, net, spec, work
 from sim.faults.driver import Driver
 from sim.faults.kinds import Fault
 from sim.scenario import Burst, Scenario
 
-CATALOGUE = (life, net, spec, work, api, gateway)
+CATALOGUE = (life, net, spec, work, api, gateway, fast_takeover)
 """The modules that register kinds of faults when they are imported."""
 
 

@@ -10,7 +10,7 @@ import collections
 import dataclasses
 import random
 import typing
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 
 from sim.machine.sockets import PORT
 
@@ -79,6 +79,9 @@ class Network:
         """(host, interface) without a carrier."""
         self.mute: set[tuple[str, str]] = set()
         """(host, interface) that accepts frames but cannot send them, without an address of the multicast family."""
+        self.dropping_icmp: set[str] = set()
+        self.refusing_icmp: set[str] = set()
+        """The hosts whose firewall drops incoming ICMP, and those on which sending it fails."""
         self.tape: collections.deque[Recorded] = collections.deque(maxlen=TAPE_MAX)
         self.ways: list[tuple[str, ...]] = []
         """The interfaces that frames go over: of the configuration, and of former ones that somebody has still."""
@@ -132,6 +135,13 @@ class Network:
             pair.lost_ms = pair.was_cut_ms = self._world.now
             return
         pair.delivered = max(pair.delivered, number)
+
+    def carry_echo(self, source: str, target: str, interface: str, arrive: Callable[[], None]) -> None:
+        """Call `arrive` when an echo request or a reply reaches its target, unless it is lost."""
+        if self.blocked(source, target, interface) or self._rng.random() < self.weather.loss:
+            self.pairs[source, target].lost_ms = self._world.now
+        elif target not in self.dropping_icmp:
+            self._world.at(self._world.now + self._rng.randint(*self.delay_ms), arrive)
 
     def deliver(self, target: str, interface: str, data: bytes, delay_ms: int = 0, port: int = PORT) -> None:
         """Deliver a frame that no host sends now: a duplicate, a recording or a forgery."""

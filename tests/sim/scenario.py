@@ -38,6 +38,8 @@ GATEWAY = "/gateway/"
 """Most groups have routes, rules and connection sync if the seed contains this."""
 FORWARDING = "/forwarding/"
 """All groups have a forwarding check if the seed contains this."""
+PINGS = "/pings/"
+"""The cluster is a pair with two links and a fast takeover if the seed contains this."""
 FENCES = (Fence.NFTABLES, Fence.NONE, Fence.LIFETIME)
 """With a quorum rule, the API refuses None, and the daemon treats it like Lifetime."""
 MONITORS = ("192.0.2.1", "192.0.2.2", "192.0.2.3")
@@ -91,11 +93,11 @@ class Scenario:
         members = {2: 3, 3: 3, 4: 1} if busy else MEMBERS
         if quorum is Quorum.WITNESS:
             members = WITNESS_MEMBERS_BUSY if busy else WITNESS_MEMBERS
-        names = tuple("abcdefgh"[: _weighted(rng, members)])
+        names = tuple("abcdefgh"[: 2 if PINGS in seed else _weighted(rng, members)])
         if quorum is Quorum.MAJORITY and len(names) == 2:
             quorum = Quorum.WITNESS  # the API refuses Majority for two members
         count = _weighted(rng, {1: 2, 2: 1} if busy else GROUPS)
-        interfaces = ("eth0",) if rng.random() < 0.6 else ("eth0", "eth1")
+        interfaces = ("eth0",) if rng.random() < 0.6 and PINGS not in seed else ("eth0", "eth1")
         groups = tuple(_group(rng, i, names, interfaces, dead_ms) for i in range(count))
         if GATEWAY in seed:
             groups = tuple(_as_gateway(rng, i, group) for i, group in enumerate(groups))
@@ -111,6 +113,7 @@ class Scenario:
             fence=FENCES[int(rng.random() * len(FENCES))],
             interfaces=interfaces,
             keyring=KEYRING,
+            fast_takeover_ms=rng.choice((20, 100, 100, 300)) if PINGS in seed else 0,
         )
         # A name that is in no group is not a member: that host only listens.
         shape = Shape(
@@ -133,6 +136,7 @@ class Scenario:
         """
         members, groups = len(self.shape.members), len(self.shape.groups)
         steps = members * members * HOUR_MS / self.shape.keepalive_ms
+        steps += HOUR_MS / self.spec.fast_takeover_ms if self.spec.fast_takeover_ms else 0
         hours = RUN_S / (steps * (STEP_S + groups * STEP_GROUP_S))
         return int(min(1.0, max(hours, 0.02)) * HOUR_MS)
 
@@ -149,6 +153,8 @@ class Scenario:
                 drawn = self._with("gateway", drawn, api)
             if FORWARDING in self.seed:
                 drawn = self._with("forwarding", drawn, api)
+            if PINGS in self.seed:
+                drawn = self._with("pings", drawn, api)
             yield Burst(drawn, rng.choice(("none", "settled", "placed", "placed")))
 
     def _with(self, feature: str, drawn: tuple[Fault, ...], rng: random.Random) -> tuple[Fault, ...]:

@@ -132,6 +132,21 @@ spec:
                   messageExpression: '''deadInterval must be '' + ''less than 30s'' + '', not '' + string(self)'
                   reason: FieldValueInvalid
                   rule: 'type(self) == int ? self < 0 || self > 86400000 || self < 30000 : self.size() <= 20 && self.matches(''^(\\d{1,6}(\\.\\d+)?[smh]|\\d{1,8}ms)+$'') ? duration(self) < duration(''30s'') : !self.matches(''\\d{7}\\D'')'
+              fastTakeover:
+                description: Lets the standby take over before deadInterval if the owner's kernel stops replying to pings, as after a power failure. {} turns it on. It needs two members, two independent interfaces, and no quorum (docs/fast-takeover.md).
+                properties:
+                  timeout:
+                    anyOf:
+                    - type: integer
+                    - type: string
+                    default: '100ms'
+                    description: How long the owner's kernel may be silent, from 20ms to half of deadInterval. Virtual machines need 300ms or more.
+                    maxLength: 20
+                    maximum: 86400000
+                    minimum: 0
+                    pattern: '^([0-9]+ms|[0-9]+(\.[0-9]{1,3})?[smh])+$'
+                    x-kubernetes-int-or-string: true
+                type: object
               monitorDeadInterval:
                 anyOf:
                 - type: integer
@@ -1066,12 +1081,12 @@ spec:
                 type: array
                 x-kubernetes-list-type: atomic
               conditions:
-                description: The conditions Accepted, Programmed, Available, Verified and Degraded, and with connectionSync FailoverReady. Reconciling and Stalled exist only while they are True.
+                description: The conditions Accepted, Programmed, Available, Verified, FailoverReady and Degraded, and with fastTakeover FastTakeoverArmed. Reconciling and Stalled exist only while they are True.
                 items:
                   description: A condition, in the format of metav1.Condition.
                   properties:
                     type:
-                      description: Accepted, Programmed, Available, Verified, FailoverReady, Degraded, Reconciling or Stalled.
+                      description: Accepted, Programmed, Available, Verified, FailoverReady, FastTakeoverArmed, Degraded, Reconciling or Stalled.
                       maxLength: 316
                       type: string
                     status:
@@ -1283,6 +1298,31 @@ spec:
                       required:
                       - votes
                       - needed
+                      type: object
+                    fastTakeover:
+                      description: Whether the member would take over before the dead interval. Absent without spec.fastTakeover.
+                      properties:
+                        state:
+                          description: 'Armed, or why the member would wait for the dead interval: NotStandby, TooFewLinks, NoEchoReply, ...'
+                          maxLength: 32
+                          type: string
+                        falseTakeovers:
+                          description: How often the member has declared an owner dead that was alive, since its agent started. Absent if never.
+                          format: int64
+                          minimum: 0
+                          type: integer
+                        lastFalseTakeover:
+                          description: When it last did so.
+                          format: date-time
+                          maxLength: 35
+                          type: string
+                        silenceMilliseconds:
+                          description: How long the owner was silent then.
+                          format: int64
+                          minimum: 0
+                          type: integer
+                      required:
+                      - state
                       type: object
                     interfaces:
                       description: How many of the member's heartbeat interfaces are up, such as 1/2.

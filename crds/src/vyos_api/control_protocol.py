@@ -126,6 +126,19 @@ class Votes(Message, frozen=True):
     """A WitnessState; None: the Kubernetes API has no vote."""
 
 
+class FastTakeover(Message, frozen=True):
+    """The fast takeover of one member."""
+
+    state: str
+    """An Arming."""
+    false_takeovers: int = 0
+    """How often this daemon has declared an owner dead that was alive."""
+    last_false_takeover_ms: int | None = None
+    """The wall-clock time at which it noticed the last of them."""
+    silence_ms: int | None = None
+    """How long the owner was silent then."""
+
+
 class ClusterReport(Message, frozen=True):
     """One cluster that the daemon serves."""
 
@@ -146,6 +159,8 @@ class ClusterReport(Message, frozen=True):
     """None if the members do not vote."""
     catching_up: bool = False
     """Whether this member has just started, and still waits for its first copy of a group's connections."""
+    fast_takeover: FastTakeover | None = None
+    """None without `spec.fastTakeover`."""
 
     @classmethod
     def unserved(cls, cluster: str, uid: str) -> ClusterReport:
@@ -398,6 +413,8 @@ class ClusterStatus(Message, frozen=True):
     deviations: tuple[Deviation, ...]
     votes: Votes | None = None
     """None if the members do not vote."""
+    fast_takeover: FastTakeover | None = None
+    """None without `spec.fastTakeover`."""
 
 
 class StatusRequest(Request, frozen=True, tag="status"):
@@ -484,6 +501,15 @@ class Gaps(Message, frozen=True):
     peers: dict[str, PeerGaps]
 
 
+class Silences(Message, frozen=True):
+    """The times from an echo request to the owner's next reply: how many there are between each bound and the previous
+    one, then above the last bound, and their sum."""
+
+    bounds_ms: tuple[int, ...]
+    counts: tuple[int, ...]
+    sum_ms: float
+
+
 class ClusterMetrics(ClusterStatus, frozen=True, kw_only=True):
     """The status of one cluster, and its counters.
 
@@ -495,6 +521,7 @@ class ClusterMetrics(ClusterStatus, frozen=True, kw_only=True):
     drops: dict[str, int]
     send_errors: dict[str, dict[str, int]]
     gaps: Gaps
+    silences: Silences | None = None
 
 
 class Metrics(Message, frozen=True):

@@ -46,6 +46,7 @@ def render(
         interfaces=spec.interfaces,
         keepalive_ms=spec.keepalive_interval.ms,
         dead_ms=spec.dead_interval.ms,
+        fast_takeover_ms=spec.fast_takeover.timeout.ms if spec.fast_takeover else 0,
         monitor_dead_ms=spec.monitor_dead_interval.ms,
         init_dead_ms=spec.init_dead_interval.ms,
         mcast_group=spec.mcast_group,

@@ -9,6 +9,18 @@ import enum
 from typing import Self
 
 
+class _Explained(enum.StrEnum):
+    text: str
+    """An explanation for users."""
+
+    def __new__(cls, value: str, text: str) -> Self:
+        """Create an enum member with its explanation."""
+        member = str.__new__(cls, value)
+        member._value_ = value
+        member.text = text
+        return member
+
+
 class ConditionType(enum.StrEnum):
     """The conditions of a VyosCluster."""
 
@@ -21,7 +33,9 @@ class ConditionType(enum.StrEnum):
     VERIFIED = "Verified"
     """The addresses answer on the LAN, and only from their owners."""
     FAILOVER_READY = "FailoverReady"
-    """Each standby could carry the connections. This condition exists only if a group has connection sync."""
+    """Each owner serves its clients, and each standby could replace it."""
+    FAST_TAKEOVER_ARMED = "FastTakeoverArmed"
+    """The standby would take over after `fastTakeover.timeout`. This condition exists only with that field."""
     DEGRADED = "Degraded"
     """Something is wrong, although the addresses may be served."""
     RECONCILING = "Reconciling"
@@ -139,6 +153,45 @@ def connections_outcome(reason: str) -> str:
     return "may be failing now" if failing else "would not survive a failover"
 
 
+class Arming(_Explained):
+    """Whether a member's fast takeover is armed, or why not. These are also the reasons of FastTakeoverArmed."""
+
+    ARMED = "Armed", "The owner's kernel replies to echo requests on two independent links."
+    NOT_STANDBY = "NotStandby", "This member stands by for no owner."
+    NOT_ENABLED = "NotEnabled", "A member does not use fastTakeover: give both the same version and configuration."
+    BACKING_OFF = (
+        "BackingOff",
+        "There was a false takeover, so it is off for 30 s to an hour: consider a longer fastTakeover.timeout.",
+    )
+    LISTING_CONNTRACK = "ListingConntrack", "A member is listing its conntrack table, which delays echo replies."
+    STARTING = "Starting", "It is waiting for the first 20 echo replies."
+    NO_ECHO_REPLY = (
+        "NoEchoReply",
+        "The owner does not reply to echo requests: allow them and their replies between the members on the heartbeat "
+        "interfaces, without a rate limit.",
+    )
+    TOO_FEW_LINKS = (
+        "TooFewLinks",
+        "The owner replies on fewer than two of spec.interfaces: each needs a carrier and an address on both members, "
+        "and must pass heartbeats and ICMP.",
+    )
+    SHARED_DEVICE = (
+        "SharedDevice",
+        "The heartbeat links that work share a physical device: add one with its own cable to spec.interfaces.",
+    )
+    STANDBY_UNHEALTHY = (
+        "StandbyUnhealthy",
+        "The standby is in maintenance, or could not serve the clients: see `vyos-cluster explain`.",
+    )
+    NOT_IN_SYNC = "NotInSync", "The standby lacks the owner's conntrack entries, so a false takeover would lose them."
+    OTHER = "Other", "A newer agent reports a state that this release does not know."
+
+    @classmethod
+    def named(cls, name: str) -> Arming:
+        """Return the state with this name, which may be from a newer release."""
+        return next((state for state in cls if state == name), cls.OTHER)
+
+
 class SyncError(enum.StrEnum):
     """What can go wrong in connection sync. It recovers from each by itself, and counts them under these names."""
 
@@ -203,7 +256,9 @@ class ServiceReason(enum.StrEnum):
     """Another Service has the same address, port and protocol."""
 
 
-ConditionReason = AcceptedReason | ProgrammedReason | AvailableReason | VerifiedReason | FailoverReason | DegradedReason
+ConditionReason = (
+    AcceptedReason | ProgrammedReason | AvailableReason | VerifiedReason | FailoverReason | Arming | DegradedReason
+)
 """Every reason that a condition may have."""
 
 
@@ -385,21 +440,16 @@ class AddressProblem(enum.StrEnum):
     """Another host on the LAN has the address, so the group's owner does not add it."""
 
 
-class Reason(enum.StrEnum):
+class Reason(_Explained):
     """Why a group moved or did not. Logs, metrics, history, Events and status.groups[].reason use the same names."""
-
-    text: str
-    """An explanation for users."""
-
-    def __new__(cls, value: str, text: str) -> Self:
-        """Create an enum member with its explanation."""
-        member = str.__new__(cls, value)
-        member._value_ = value
-        member.text = text
-        return member
 
     FIRST_CLAIM = "FirstClaim", "No member has owned the group since this member started."
     PEER_DEAD = "PeerDead", "The owner was not heard for its dead interval."
+    FAST_TAKEOVER = "FastTakeover", "The owner's kernel replied to no echo request for fastTakeover.timeout."
+    FALSE_TAKEOVER = (
+        "FalseTakeover",
+        "This member undid its fast takeover: the former owner is alive but does not hear it, or its own link is down.",
+    )
     PEER_LEFT = "PeerLeft", "The owner announced that it leaves."
     PEER_RELEASED = (
         "PeerReleased",

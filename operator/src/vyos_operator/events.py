@@ -10,7 +10,7 @@ from collections.abc import Iterator
 
 from vyos_api.keys import secret_strength
 from vyos_api.member_liveness import milliseconds
-from vyos_api.models.status import Deviation, GroupStatus, Status
+from vyos_api.models.status import GroupStatus, Status
 from vyos_api.node_config import NodeConfig
 from vyos_api.states_and_reasons import (
     CONNECTIONS_LOST,
@@ -31,6 +31,7 @@ EVENT_AGE_MAX_S = 600
 ACTIONS: dict[str, str] = {
     Reason.FIRST_CLAIM: EventAction.FIRST_CLAIM,
     Reason.PEER_DEAD: EventAction.TAKEOVER,
+    Reason.FAST_TAKEOVER: EventAction.TAKEOVER,
     Reason.PEER_LEFT: EventAction.TAKEOVER,
     Reason.PEER_RELEASED: EventAction.TAKEOVER,
     Reason.HANDOVER_REQUESTED: EventAction.HANDOVER,
@@ -43,7 +44,6 @@ ACTIONS: dict[str, str] = {
     Reason.SETTLED: EventAction.SETTLEMENT,
 }
 """The `action` of an Event. Its `reason` is the same as in the status and in the agents' logs."""
-"""The reason of a second Event about a new owner that was not in sync."""
 WEAK_SECRET = "WeakSecret"  # noqa: S105 (a reason, no password)
 STAYS = (Reason.ADOPTED, Reason.EPOCH_RAISED)
 """Reasons for a new epoch without a new owner, for which there is no Event."""
@@ -62,6 +62,7 @@ def of_cluster(
         *_secret_events(world, verdict),
         *_pause_events(world, fields, known),
         *_witness_events(world),
+        *_false_takeover_events(world, known),
         *(_ownership_events(world, running, known) if running else ()),
         *(_deviation_events(world, running, known) if running else ()),
     )
@@ -110,18 +111,31 @@ def _witness_events(world: World) -> Iterator[Body]:
             yield manifests.event(world, *identity, action=reason, reason=reason, note=note, warning=warning)
 
 
+def _false_takeover_events(world: World, known: Status) -> Iterator[Body]:
+    """Yield an Event for the last false takeover of each member, identified by its time."""
+    for entry in known.nodes:
+        fast, reason = entry.fast_takeover, Reason.FALSE_TAKEOVER
+        if fast is not None and fast.last_false_takeover and _is_recent(world, fast.last_false_takeover):
+            identity = ("false takeover", entry.name, fast.last_false_takeover)
+            note = (
+                f"{entry.name} declared the owner dead, but it was only silent for {fast.silence_milliseconds} ms. "
+                "The fast takeover backs off. If this recurs, raise spec.fastTakeover.timeout."
+            )
+            yield manifests.event(world, *identity, action=reason, reason=reason, note=note, warning=True)
+
+
 def _ownership_events(world: World, running: NodeConfig, known: Status) -> Iterator[Body]:
     """Yield an Event for each new owner, identified by its epoch."""
     groups = {group.name for group in running.groups}
     for group in known.groups:
-        if group.name in groups and group.reason and group.reason not in STAYS and _is_recent(world, group):
+        if group.name in groups and group.reason and group.reason not in STAYS and _is_recent(world, group.since):
             yield manifests.event(
                 world,
                 *("owner", group.name, group.owner, str(group.epoch)),
                 action=ACTIONS.get(group.reason, group.reason),
                 reason=group.reason,
                 note=f"{_move(world, group, known)} (epoch {group.epoch}).",
-                warning=group.reason == Reason.PEER_DEAD,
+                warning=group.reason in (Reason.PEER_DEAD, Reason.FAST_TAKEOVER),
             )
             if group.connections_lost:
                 identity = ("connections", group.name, group.owner, str(group.epoch))
@@ -138,7 +152,7 @@ def _deviation_events(world: World, running: NodeConfig, known: Status) -> Itera
     for entry in known.nodes:
         for found in entry.deviations or ():
             reason = deviations.event_reason(found.kind, found.state)
-            if reason and entry.name in running.members and _is_recent(world, found):
+            if reason and entry.name in running.members and _is_recent(world, found.since):
                 reported = deviations.of_entry(entry, found)
                 identity = ("deviation", entry.name, found.text, found.since or "")
                 (note,) = deviations.explain([reported], world.rendered().spec)
@@ -163,6 +177,7 @@ def _move(world: World, group: GroupStatus, known: Status) -> str:
         if other
         else f"{name} had no owner, so {owner} claimed it",
         Reason.PEER_DEAD: f"{who} sent no heartbeats for the dead interval, so {took}",
+        Reason.FAST_TAKEOVER: f"{who} replied to no echo request for fastTakeover.timeout, so {took}",
         Reason.PEER_LEFT: f"{who} left the cluster, so {took}",
         Reason.PEER_RELEASED: f"{who} released {name}, so {owner} took it over",
         Reason.HANDOVER_REQUESTED: f"a user requested the handover, so {took} from {who}",
@@ -178,6 +193,6 @@ def _move(world: World, group: GroupStatus, known: Status) -> str:
     return text if text.startswith((owner, *([other] if other else []))) else text[0].upper() + text[1:]
 
 
-def _is_recent(world: World, entry: GroupStatus | Deviation) -> bool:
-    since_ms = milliseconds(entry.since)
+def _is_recent(world: World, since: str | None) -> bool:
+    since_ms = milliseconds(since)
     return since_ms / 1000 > (world.now - datetime.timedelta(seconds=EVENT_AGE_MAX_S)).timestamp()

@@ -234,7 +234,7 @@ class Invariants:
         if d.after in OWNING and d.before not in OWNING:
             self._ends_in_time(host, d)
             self._count_armed(host, d)
-        if d.after is State.OWNER and d.reason is Reason.PEER_DEAD and d.peer is not None:
+        if d.after is State.OWNER and d.reason in (Reason.PEER_DEAD, Reason.FAST_TAKEOVER) and d.peer is not None:
             self._is_really_silent(host, d)
 
     def _count_armed(self, host: Host, d: Decided) -> None:

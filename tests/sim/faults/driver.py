@@ -49,6 +49,7 @@ class Spec:
     quorum: Quorum = Quorum.NONE
     asks_first: bool = False
     fence: Fence = Fence.LIFETIME
+    fast_takeover_ms: int = 0
     announcements: tuple[int, int, int] = (5, 200, 60_000)
     """Count, interval and refresh interval."""
     renamed: frozenset[str] = frozenset()
@@ -74,6 +75,7 @@ class Spec:
             quorum=self.quorum,
             asks_first=self.asks_first,
             fence=self.fence,
+            fast_takeover_ms=min(self.fast_takeover_ms, self.dead_ms // 2),
             announcements=self.announcements,
         )
 

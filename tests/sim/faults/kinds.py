@@ -100,7 +100,7 @@ def draw(rng: random.Random, shape: Shape, wait_ms: int) -> Fault:
 
 
 def draw_of(feature: str, rng: random.Random, shape: Shape, wait_ms: int) -> Fault:
-    """Return a random fault of the Kubernetes API ("api"), a "gateway" or "forwarding". `draw` returns none."""
+    """Return a random fault of a feature: "api", "gateway", "forwarding" or "pings". `draw` returns none."""
     name = rng.choice([n for n, kind in KINDS.items() if not kind.weight and kind.feature == feature])
     return Fault(wait_ms, name, KINDS[name].draw(rng, shape))
 

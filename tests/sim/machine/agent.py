@@ -19,14 +19,14 @@ from types import SimpleNamespace
 from unittest import mock
 
 from sim.build import desired
-from sim.machine import surroundings, systemd
+from sim.machine import echoes, surroundings, systemd
 from sim.machine.kernel import INTERFACES, FenceSocket, LinkMonitor, Netlink, Ruleset
 from sim.machine.process import Process, Replacement
 from sim.machine.sockets import Poll, Socket
 from vyos_agent.core.events import Event
 from vyos_agent.edge import cluster, daemon
 from vyos_agent.edge.config.configure_request import DesiredClusters
-from vyos_agent.edge.followers import fence
+from vyos_agent.edge.followers import fast_takeover, fence
 from vyos_agent.edge.host import hooks, services
 from vyos_agent.edge.kernel import deferred_edits, node_addresses, objects
 from vyos_agent.edge.kernel.address_worker import AddressWorker
@@ -117,6 +117,7 @@ class Agent:
         yield deferred_edits, "Kernel", lambda: self.netlink
         yield objects, "Kernel", lambda: self.netlink
         yield node_addresses, "socket", SimpleNamespace(if_indextoname=INTERFACES.__getitem__)
+        yield fast_takeover, "PingThread", functools.partial(echoes.PingThread, host)
         yield fence, "open_socket", lambda: FenceSocket(host.kernel)
         yield services, "Systemd", functools.partial(systemd.Connection, self.process)
         yield hooks, "_unsafe", self._programs.find

@@ -100,6 +100,9 @@ class Host:
         """The core of the daemon, while it serves the cluster."""
 
         # Settings and faults
+        self.powered = False
+        self.lower_devices: dict[str, str] = {}
+        """The physical device of each interface that is a VLAN."""
         self.phase_ms: int | None = None
         """The phase of its frames, as on a node with several clusters."""
         self.guarded = False
@@ -186,7 +189,7 @@ class Host:
     def start(self, incarnation: int | None = None) -> None:
         """Power on the machine, or start the agent again."""
         self.shut_down()
-        self._incarnation = incarnation
+        self._incarnation, self.powered = incarnation, True
         self.agent = Agent(self)
         self.agent.configure()
 
@@ -209,6 +212,7 @@ class Host:
     def power_off(self) -> None:
         """Power off the machine. Only the disk keeps its content."""
         self.shut_down()
+        self.powered = False
         self.kernel.restore(Tables())
         self.systemd.restore(())
 

@@ -76,6 +76,9 @@ def of_spec(spec: Spec, gap_ms: int | None = None) -> Iterator[Advice]:
         )
         rest = " (unicast helps only where the node addresses are on another)" if spec.unicast else ""
         yield Advice("spec.interfaces", AdviceRule.ONE_INTERFACE, f"{text} interface{rest}")
+    if spec.fast_takeover and len({name.partition(".")[0] for name in spec.interfaces}) == 1:
+        text = "these look like VLANs of one device, with which fastTakeover does not arm; add another cable"
+        yield Advice("spec.interfaces", AdviceRule.ONE_INTERFACE, text)
     yield from _family(spec)
     if spec.pre_shared_secret.value is not None:
         text = "users who can read this resource see the secret; put it into a Secret and name that in secretKeyRef"

@@ -16,7 +16,7 @@ import msgspec
 
 from vyos_api import service_checks
 from vyos_api.node_config import OBJECTS_CHECK
-from vyos_api.states_and_reasons import State, reason_text
+from vyos_api.states_and_reasons import Arming, State, reason_text
 from vyos_cluster.output.diagnostics import printable
 from vyos_cluster.output.formats import columns
 from vyos_cluster.views import connection_sync, member_votes
@@ -86,6 +86,7 @@ def row(group: GroupView) -> dict[str, Any]:
         ],
         **connection_sync.fields(group),
         **member_votes.fields(group.votes),
+        **({"fastTakeover": dict(group.fast_takeover)} if group.fast_takeover else {}),
         "why": list(_why(group)),
         "order": list(_order(group)),
     }
@@ -147,6 +148,8 @@ def _why(group: GroupView) -> Iterator[str]:
     elif group.owner is not None and not group.paused:  # paused members may use another order or autoFailback
         yield from _stays(group, group.owner)
     yield from (f"{line}." for line in member_votes.lines(group.votes))
+    for member, state in group.fast_takeover.items():
+        yield f"Fast takeover of {member}: {Arming.named(state)}. {Arming.named(state).text}"
     if group.placement == "Spread":
         yield SPREAD
     if group.paused:

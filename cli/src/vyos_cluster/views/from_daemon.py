@@ -61,6 +61,7 @@ def _group(node: str, cluster: ClusterStatus, group: GroupStatus) -> GroupView:
         failback_ms=group.failback_ms,
         waits=group.waits,
         votes=member_votes.of_daemon(node, cluster),
+        fast_takeover={node: cluster.fast_takeover.state} if cluster.fast_takeover else {},
         state=group.state,
         service_state=group.service_state,
         handover=group.handover,

@@ -236,6 +236,7 @@ class ReportedGroup:
             failback_ms=self.cluster.spec.failback_delay_ms(self.spec) if self.spec.auto_failback else None,
             waits=self.waits,
             votes=self.votes,
+            fast_takeover={m: fast.state for m in self.living if (fast := self.entries[m].fast_takeover)},
             recorded=record.owner if record else None,
             since=claim.since if claim else None,
             paused=self.cluster.spec.paused,

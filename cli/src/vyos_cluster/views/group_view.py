@@ -109,6 +109,8 @@ class GroupView:
     """Why no member makes the first claim of the group, if the reasons are known."""
     votes: Mapping[str, Votes]
     """By member; empty if the members do not vote."""
+    fast_takeover: Mapping[str, str] = dataclasses.field(default_factory=dict)
+    """The Arming of each member that reports one."""
     state: str | None = None
     """The state of `node`."""
     service_state: str | None = None

@@ -12,7 +12,7 @@ from collections.abc import Sequence
 from typing import Any
 
 from vyos_api.control_protocol import CheckStatus
-from vyos_api.states_and_reasons import OWNING, State
+from vyos_api.states_and_reasons import OWNING, Arming, State
 from vyos_cluster.views import connection_sync, member_votes
 from vyos_cluster.views.group_view import FLUX, GroupView, Member, Presence, check_title
 
@@ -56,6 +56,7 @@ def _block(group: GroupView, *, named: bool) -> str:
     lines += [f"  Check {check_title(name)}: {_check(phase, check)}" for name, check in group.checks.items()]
     lines += [f"  Connections: {line}"] if (line := connection_sync.line(group)) else []
     lines += [f"  {line}" for line in member_votes.lines(group.votes)]
+    lines += [f"  Fast takeover of {member}: {Arming.named(state)}" for member, state in group.fast_takeover.items()]
     lines += ["", f"  Resources [{' '.join(group.resources)}]:", f"    {_resources(group, phase)}"]
     lines += [f"    {'wants' if group.lacks(found) else 'with'} {found}" for found in group.objects]
     return "\n".join([*lines, "", ""])
@@ -90,6 +91,7 @@ def _row(group: GroupView) -> dict[str, Any]:
         **({"routing": list(group.objects)} if group.objects else {}),
         **connection_sync.fields(group),
         **member_votes.fields(group.votes),
+        **({"fastTakeover": dict(group.fast_takeover)} if group.fast_takeover else {}),
     }
 
 

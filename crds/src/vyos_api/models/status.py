@@ -47,7 +47,7 @@ class Condition(LenientModel):
     """A condition, in the format of metav1.Condition."""
 
     type: Annotated[str, Field(max_length=limits.CONDITION_TYPE)]
-    """Accepted, Programmed, Available, Verified, FailoverReady, Degraded, Reconciling or Stalled."""
+    """Accepted, Programmed, Available, Verified, FailoverReady, FastTakeoverArmed, Degraded, Reconciling or Stalled."""
     status: Literal["True", "False", "Unknown"]
     """Whether the condition holds."""
     observed_generation: Int64 = 0
@@ -151,6 +151,19 @@ class QuorumStatus(LenientModel):
     """The vote of the Kubernetes API: Unused, Asked, Granted, Refused or Unreachable. Absent if it has no vote."""
 
 
+class FastTakeoverStatus(LenientModel):
+    """The fast takeover of a member."""
+
+    state: _State
+    """Armed, or why the member would wait for the dead interval: NotStandby, TooFewLinks, NoEchoReply, ..."""
+    false_takeovers: Int64 | None = None
+    """How often the member has declared an owner dead that was alive, since its agent started. Absent if never."""
+    last_false_takeover: Timestamp | None = None
+    """When it last did so."""
+    silence_milliseconds: Int64 | None = None
+    """How long the owner was silent then."""
+
+
 class NodeStatus(LenientModel):
     """The report of a member. Its agent updates it when something changes."""
 
@@ -181,6 +194,8 @@ class NodeStatus(LenientModel):
     """How many health checks pass on the member, such as 1/2. Absent if its groups have none."""
     quorum: QuorumStatus | None = None
     """The member's votes. Absent if spec.quorum is None."""
+    fast_takeover: FastTakeoverStatus | None = None
+    """Whether the member would take over before the dead interval. Absent without spec.fastTakeover."""
     interfaces: Count | None = None
     """How many of the member's heartbeat interfaces are up, such as 1/2."""
     deviations: Annotated[Many[Deviation], Field(max_length=limits.DEVIATIONS), Ordered] | None = None
@@ -212,8 +227,8 @@ class Status(LenientModel):
     unknown_members: Annotated[Many[_NodeName], Field(max_length=limits.MEMBERS), Ordered] | None = None
     """The members whose agent does not run or cannot report. Ignore what they have written to nodes and groups."""
     conditions: Annotated[Many[Condition], Field(max_length=limits.CONDITIONS), ListMap("type")] = ()
-    """The conditions Accepted, Programmed, Available, Verified and Degraded, and with connectionSync FailoverReady.
-    Reconciling and Stalled exist only while they are True."""
+    """The conditions Accepted, Programmed, Available, Verified, FailoverReady and Degraded, and with fastTakeover
+    FastTakeoverArmed. Reconciling and Stalled exist only while they are True."""
     groups: Annotated[Many[GroupStatus], Field(max_length=limits.GROUPS), ListMap("name")] = ()
     """The owner of each group."""
     nodes: Annotated[Many[NodeStatus], Field(max_length=limits.MEMBERS), ListMap("name")] = ()

@@ -20,6 +20,7 @@ from vyos_api.lease_timing import QUORUM_REST_MS, min_quorum_dead_ms
 from vyos_api.models import services, unicast
 from vyos_api.models.announcements import Announcements
 from vyos_api.models.connection_sync import ConnectionSync
+from vyos_api.models.fast_takeover import FastTakeover
 from vyos_api.models.health_checks import Check
 from vyos_api.models.routing import Route, RoutingRule
 from vyos_api.models.selector import LabelSelector
@@ -261,6 +262,9 @@ class Spec(ApiModel):
         20_000, "20s"
     )
     """A member that sends no heartbeats for this long is considered dead. Must be more than twice keepaliveInterval."""
+    fast_takeover: FastTakeover | None = None
+    """Lets the standby take over before deadInterval if the owner's kernel stops replying to pings, as after a power
+    failure. {} turns it on. It needs two members, two independent interfaces, and no quorum (docs/fast-takeover.md)."""
     monitor_dead_interval: Annotated[Duration, DurationField("monitorDeadInterval", under=limits.INTERVAL_UNDER)] = (
         Duration(20_000, "20s")
     )
@@ -386,6 +390,9 @@ class Spec(ApiModel):
             seen[what] = validation_errors.path(("spec", *loc))
         for loc, message in unicast.problems(self.unicast_addresses, self.interfaces, members, self.shared_ips):
             raise blame((("unicastAddresses", *loc), message))
+        if self.fast_takeover is not None:
+            for loc, message in self.fast_takeover.problems(members, self.interfaces, self.quorum, self.dead_interval):
+                raise blame((("fastTakeover", *loc), message))
         return self
 
     @model_validator(mode="after")

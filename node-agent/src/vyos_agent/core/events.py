@@ -9,7 +9,7 @@ import msgspec
 
 from vyos_agent.core.model import NOBODY, Config, LinkName, MemberId
 from vyos_api.node_config import Address, KernelObject, Macvlan
-from vyos_api.states_and_reasons import Force, Serving, WitnessAnswer
+from vyos_api.states_and_reasons import Arming, Force, Serving, WitnessAnswer
 
 Results = Mapping[str, Mapping[str, bool]]
 """Whether each check passes, by group and name. A check without a result is missing."""
@@ -220,6 +220,36 @@ class Aligned:
     """Frames are due at this time plus multiples of the keepalive interval; None: one interval after the last frame."""
 
 
+@dataclasses.dataclass(frozen=True, slots=True)
+class EchoesChanged:
+    """Whether the owner's echo replies allow a fast takeover (Armed), or why not."""
+
+    state: Arming
+
+
+@dataclasses.dataclass(frozen=True, slots=True)
+class EchoesMissed:
+    """The owner's kernel replies on no link, and the timeout is not over yet."""
+
+    first: bool
+    """Whether this is the first report of that silence."""
+
+
+@dataclasses.dataclass(frozen=True, slots=True)
+class EchoesStopped:
+    """The owner's kernel has replied on no link for the whole timeout."""
+
+
+@dataclasses.dataclass(frozen=True, slots=True)
+class Listing:
+    """This node is about to list its conntrack table, or has finished. Both members disarm meanwhile ([FAST-4]).
+
+    A standby must report it too, because a listing also delays the echo replies that its own kernel receives.
+    """
+
+    active: bool
+
+
 Notification = (
     Woke
     | Held
@@ -239,5 +269,9 @@ Notification = (
     | Stopping
     | WitnessAnswered
     | Aligned
+    | EchoesChanged
+    | EchoesMissed
+    | EchoesStopped
+    | Listing
 )
 Event = Notification | Sent

@@ -25,6 +25,7 @@ def frame(
     answer_please: bool,
     former: bool = True,
     votes: int = 0,
+    consent: wire.Consent = wire.Consent.NONE,
 ) -> tuple[Send, int]:
     """Return the datagrams for each heartbeat interface, and their newest sequence.
 
@@ -42,6 +43,7 @@ def frame(
         link=0,
         peers=peers.entries(now, config.dead_ms, votes),
         groups=tuple(entries),
+        consent=consent,
     )
     parts = wire.split(whole)
     sealed = tuple([wire.seal(part, config.cluster_id, config.keyring) for part in parts])

@@ -118,6 +118,8 @@ class Config:
     asks_first: bool = False
     """Whether an owner asks the LAN before it adds an address that no member has held (conflictPolicy: Refuse)."""
     fence: Fence = Fence.LIFETIME
+    fast_takeover_ms: int = 0
+    """How long the owner's kernel may be silent; 0: only the dead interval counts."""
 
     @property
     def quiet(self) -> bool:

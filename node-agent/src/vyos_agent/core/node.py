@@ -24,6 +24,9 @@ from vyos_agent.core.events import (
     Checked,
     Configured,
     Datagram,
+    EchoesChanged,
+    EchoesMissed,
+    EchoesStopped,
     Event,
     Examined,
     Forced,
@@ -32,6 +35,7 @@ from vyos_agent.core.events import (
     InSync,
     LanAnswered,
     LinkChanged,
+    Listing,
     Monitored,
     Notification,
     Occupied,
@@ -43,6 +47,7 @@ from vyos_agent.core.events import (
     WitnessAnswered,
     Woke,
 )
+from vyos_agent.core.fast_takeover import CLAIM_GAP_MS, FastTakeover
 from vyos_agent.core.groups import Groups
 from vyos_agent.core.guardian_plan import Leave
 from vyos_agent.core.lifecycle import GracefulLeave, StallGuard
@@ -51,10 +56,21 @@ from vyos_agent.core.membership.gaps import Gaps
 from vyos_agent.core.membership.path_change import Staging
 from vyos_agent.core.membership.peer import FOREVER_AGO
 from vyos_agent.core.membership.peers import Peers
-from vyos_agent.core.model import NEVER_MS, Config, Drop, Ending, LinkName, MemberId, group_id, interface_of, wire_id
+from vyos_agent.core.model import (
+    NEVER_MS,
+    NOBODY,
+    Config,
+    Drop,
+    Ending,
+    LinkName,
+    MemberId,
+    group_id,
+    interface_of,
+    wire_id,
+)
 from vyos_agent.core.ownership.handover import RESEND_MS
 from vyos_agent.core.quorum_rule import QuorumRule
-from vyos_agent.core.report import NodeReport
+from vyos_agent.core.report import FastTakeoverReport, NodeReport
 from vyos_api.node_config import Address, Group
 from vyos_api.states_and_reasons import Reason, State
 
@@ -104,6 +120,7 @@ class Node:
         """Until then, this node only repeats its frame and its renewal, unless an event or a frame changes anything."""
         self._may_defer = False
         self._groups = Groups(self._health)
+        self._fast_takeover = FastTakeover(self._peers, self._groups, self._health)
         self._first = True
         self._configure(config, now)
 
@@ -132,7 +149,9 @@ class Node:
         self._first = False
         decided = changed or confirmed or self._groups.awaits_ack or now >= self._decide_ms
         news = self._decide(now, out) if decided else False
-        self._send_if_due(now, out, news=news or confirmed)
+        news |= self._update_fast_takeover(now)
+        asks = isinstance(event, EchoesMissed) and self._fast_takeover.doubt(now, first=event.first)
+        self._send_if_due(now, out, news=news or confirmed or asks, asks=asks)
         self._act(now, out, decided=decided)
         if self._quorum.votes and (question := self._quorum.ask(self._groups.all, self._peers, self.config, now)):
             out.append(question)
@@ -208,7 +227,13 @@ class Node:
             monitors={address: self._health.monitors.get(address) for address in self.config.monitors},
             checks={g.name: self._checks(g) for g in self.config.my_groups if g.checks or g.has_objects},
             quorum=self._quorum.shown,
+            fast_takeover=self.fast_takeover() if self.config.fast_takeover_ms else None,
         )
+
+    def fast_takeover(self) -> FastTakeoverReport:
+        """Return whether the fast takeover is armed, and which member must be pinged."""
+        fast = self._fast_takeover
+        return FastTakeoverReport(fast.state, self._names.get(fast.pinged or NOBODY), fast.false_takeover)
 
     def _checks(self, group: Group) -> dict[str, bool | None]:
         machine = self._groups.get(group.name)
@@ -228,6 +253,16 @@ class Node:
             case Aligned(phase_ms):
                 self._phase_ms = phase_ms
                 return False
+            case EchoesMissed():
+                self._rest_until_ms = now
+                return False
+            case EchoesStopped():
+                if self._stall_guard.awake and self._contact.accepted:
+                    self._fast_takeover.judge_silence(now)
+            case EchoesChanged(state):
+                self._fast_takeover.echoes = state
+            case Listing(active):
+                self._fast_takeover.listing = active
             case Held():
                 self._record_held(event, now)
             case LinkChanged(interface, up, carries, mac):
@@ -395,10 +430,19 @@ class Node:
         self.revision += contact_changed
         if self._stall_guard.isolated(now, self.config.dead_ms):
             changed |= self._groups.suspend_isolated(now, withdraw=self.config.quiet)
+        changed |= self._fast_takeover.review(self.config, now)
         if self._graceful_leave.is_over_time(now):
             self._groups.stop(now, at_once=True)
             changed = True
         return changed or contact_changed
+
+    def _update_fast_takeover(self, now: int) -> bool:
+        """Arm or disarm. Returns whether the other member must learn of a change at once."""
+        fast = self._fast_takeover
+        consent, shown = fast.consent, (fast.state, fast.pinged)
+        fast.update(self.config, now)
+        self.revision += (fast.state, fast.pinged) != shown
+        return fast.consent is not consent
 
     def _count_votes(self, event: Notification, now: int) -> bool:
         """Count the votes for this node's claims. Returns whether one of them has just reached a quorum."""
@@ -418,6 +462,7 @@ class Node:
     def _plan_rest(self, now: int) -> None:
         """Begin to rest, unless even a frame that repeats an earlier one could change a decision."""
         waits = self._groups.awaits_ack or self._quorum.votes or self.config.former or not self._stall_guard.awake
+        waits = waits or self._fast_takeover.unsettled
         self._rest_until_ms = now if waits or self._graceful_leave.begun else min(self._timeouts_ms())
         fast = self.config.keepalive_ms <= READ_DELAY_MS
         self._may_defer = fast and self._groups.summary.owns_all and self._peers.all_members_believed()
@@ -465,6 +510,7 @@ class Node:
             held=self._address_plan.held or frozenset(),
             maybe_held=self._address_plan.maybe_held,
             relocated=self.relocated,
+            presumed_dead=self._fast_takeover.presumed_dead,
             voting=self._quorum.votes,
             quorum_needed=self._quorum.in_force,
             quorum_possible=self._quorum.possible(self._peers, now),
@@ -497,7 +543,8 @@ class Node:
 
     # -- effects
 
-    def _send_if_due(self, now: int, out: list[Effect], *, news: bool) -> None:
+    def _send_if_due(self, now: int, out: list[Effect], *, news: bool, asks: bool = False) -> None:
+        """Send a frame if there is `news`, or if one is due. `asks`: it must request an answer."""
         answer = self._answers.take(now)
         self._staging.proving = False
         if not (news or answer or now >= self._next_frame_ms):
@@ -507,12 +554,13 @@ class Node:
         # An answer does not request another one. Otherwise, two nodes would answer each other endlessly. A frame that
         # only the new links carry requests one, because it would not be acknowledged after the next frame.
         waits = self._staging.proving or not self._stall_guard.awake or self._groups.summary.wants_answer
+        waits |= self._fast_takeover.unsettled
         wants_answer = (waits and not answer) or self._quorum.wants_answer(
             self._groups.all, self._peers, self.config, now
         )
         leaving, votes = self._graceful_leave.begun, self._quorum.promise(now)
         first = self._peers.sent.newest + 1
-        out.append(self._frame(now, leaving=leaving, answer_please=wants_answer, votes=votes))
+        out.append(self._frame(now, leaving=leaving, answer_please=wants_answer or asks, votes=votes))
         self._staging.sent(first, self._peers.sent.newest, now, proof=self._staging.proving)
 
     def _frame(self, now: int, *, leaving: bool = False, answer_please: bool = False, votes: int = 0) -> Send:
@@ -526,6 +574,7 @@ class Node:
             answer_please=answer_please,
             former=self._staging.speaks and not self._staging.proving,
             votes=votes,
+            consent=self._fast_takeover.consent,
         )
         if newest > SEQUENCE_MAX:
             self._ending = Ending.ROLLED_BACK
@@ -534,7 +583,9 @@ class Node:
             return Send(send.datagrams, proof=True)
         self._last_frame_ms = now
         gap_ms = self.config.keepalive_ms
-        if self._groups.summary.fast_frames:
+        if self._fast_takeover.unsettled:
+            gap_ms = min(CLAIM_GAP_MS, gap_ms)
+        elif self._groups.summary.fast_frames:
             gap_ms = min(RESEND_MS, gap_ms)
         elif self._phase_ms is not None and not self._quorum.votes:  # voters follow the owner's frames instead
             gap_ms -= (now - self._phase_ms) % gap_ms
@@ -637,6 +688,7 @@ class Node:
         due = [self._decide_ms, self._staging.due_ms, *self._groups.summary.announce_ms]
         due += self._stall_guard.due_ms(self.config.dead_ms)
         due += self._graceful_leave.due_ms()
+        due += self._fast_takeover.due_ms()
         due += self._quorum.due_ms(self.config)
         return due if self._listened else [*due, self._started_ms + self.config.init_dead_ms]
 

@@ -8,6 +8,7 @@ from collections.abc import Iterable, Mapping
 from vyos_agent.core.election import ranking
 from vyos_agent.core.election.ranking import Candidate
 from vyos_agent.core.election.snapshot import GroupSnapshot
+from vyos_agent.core.fast_takeover import FalseTakeover
 from vyos_agent.core.membership.peer import Peer
 from vyos_agent.core.membership.peers import Peers
 from vyos_agent.core.model import Config, LinkName, MemberId, member_ids, wire_id
@@ -16,7 +17,7 @@ from vyos_agent.core.ownership.group import GroupMachine
 from vyos_agent.core.quorum_rule import QuorumReport
 from vyos_api.control_protocol import CandidateReport, HandoverReport
 from vyos_api.node_config import Address, Group
-from vyos_api.states_and_reasons import OWNING, Liveness, Reason, Serving, State
+from vyos_api.states_and_reasons import OWNING, Arming, Liveness, Reason, Serving, State
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -69,6 +70,16 @@ class PeerReport:
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
+class FastTakeoverReport:
+    """The fast takeover of this member."""
+
+    state: Arming
+    pinged: str | None
+    """The member that the daemon must ping."""
+    false_takeover: FalseTakeover | None
+
+
+@dataclasses.dataclass(frozen=True, slots=True)
 class NodeReport:
     """The state of one cluster on one node."""
 
@@ -84,6 +95,8 @@ class NodeReport:
     """Whether no heartbeat link can carry a frame. If so, this member makes no first claim."""
     quorum: QuorumReport | None = None
     """None: the members do not vote, or not yet."""
+    fast_takeover: FastTakeoverReport | None = None
+    """None: it is not configured."""
 
 
 def groups(entries: Iterable[tuple[GroupMachine, GroupSnapshot]], held: frozenset[Address]) -> tuple[GroupReport, ...]:

@@ -58,6 +58,7 @@ LEAVE_AHEAD = 128
 running, its next frames are older than the leave frame, and have no effect ([GUARD-3])."""
 
 _LEAVING, _ANSWER = 1, 2
+_CONSENT_SHIFT = 2
 _ALIVE = 1
 _CANDIDATE, _READY, _STOPPED, _OCCUPIED, _HARD, _EMPTY_HANDED, _CLAIM_EMPTY_HANDED = 1, 2, 4, 8, 16, 32, 64
 _IN_SYNC = 128
@@ -77,6 +78,15 @@ class PeerState(enum.IntEnum):
     ALIVE = _ALIVE
 
 
+class Consent(enum.IntEnum):
+    """Whether the sender may be declared dead by echo requests ([FAST-4]). Two bits of the header's flags."""
+
+    NONE = 0
+    GIVEN = 1
+    LISTING = 2
+    BACKING_OFF = 3
+
+
 class Handover(enum.IntEnum):
     """The step of a planned move, repeated in every frame (docs/protocol.md, section 12)."""
 
@@ -93,6 +103,7 @@ class Handover(enum.IntEnum):
 
 _PEER_STATES = tuple(PeerState)
 """By number. An enum's own lookup takes five times as long, and peer entries are not cached."""
+_CONSENTS = tuple(Consent)
 _STATES = dict(enumerate(State))
 _STATE_NUMBERS = {state: number for number, state in _STATES.items()}
 _HANDOVERS = {signal.value: signal for signal in Handover}
@@ -179,6 +190,7 @@ class Frame(msgspec.Struct, frozen=True):
     groups: tuple[GroupEntry, ...]
     part: int = 0
     parts: int = 1
+    consent: Consent = Consent.NONE
 
 
 def split(frame: Frame) -> tuple[Frame, ...]:
@@ -221,7 +233,7 @@ def seal(frame: Frame, cluster_id: bytes, keyring: Keyring) -> bytes:
         MAGIC,
         VERSION,
         keyring.send_id,
-        frame.leaving * _LEAVING | frame.answer_please * _ANSWER,
+        frame.leaving * _LEAVING | frame.answer_please * _ANSWER | frame.consent << _CONSENT_SHIFT,
         frame.link,
         frame.part,
         frame.parts,
@@ -353,6 +365,7 @@ def _decode(body: bytes) -> Frame | Drop:
         groups=groups,
         part=part,
         parts=parts,
+        consent=_CONSENTS[flags >> _CONSENT_SHIFT & 3],
     )
 
 

@@ -32,6 +32,7 @@ from vyos_agent.core.node import Node
 from vyos_agent.edge.config.configure_request import DesiredCluster
 from vyos_agent.edge.followers.addresses import AddressFollower
 from vyos_agent.edge.followers.connections import ConnectionFollower
+from vyos_agent.edge.followers.fast_takeover import FastTakeoverFollower
 from vyos_agent.edge.followers.fence import FenceFollower
 from vyos_agent.edge.followers.follower import Change, Follower, Notice, PeerAddress
 from vyos_agent.edge.followers.gateway import GatewayFollower
@@ -133,6 +134,7 @@ class Cluster:
         self._services = ServiceFollower(self, shared.services)
         self._connections = ConnectionFollower(self, shared.sync, shared.links)
         self._journal = Journal(self)
+        self._fast_takeover = FastTakeoverFollower(self, shared.links)
         self._followers: list[Follower] = [
             # The fence is first, so that a new address answers at once.
             FenceFollower(self, shared.executor, shared.ruleset, shared.links.get),
@@ -145,6 +147,7 @@ class Cluster:
             self._services,
             self._connections,
             self._journal,
+            self._fast_takeover,
         ]
         self._runner: Runner | None = None
         self._reporter = ClusterReporter(lambda name: shared.links.get(name) is not None, now)
@@ -263,7 +266,8 @@ class Cluster:
         if snapshot is None:
             return None
         errors, gaps = self._heartbeats.errors, self.node.gaps()
-        return counters.cluster(snapshot, self._journal.transitions, self.drops, errors, gaps)
+        silences = self._fast_takeover.silences()
+        return counters.cluster(snapshot, self._journal.transitions, self.drops, errors, gaps, silences)
 
     def history(self) -> control_protocol.ClusterHistory:
         """Return this member's changes of ownership since the cluster was started here."""

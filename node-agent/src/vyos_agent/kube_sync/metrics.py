@@ -33,6 +33,8 @@ ASK_S = 2.0
 
 Sample = tuple[tuple[str, ...], float]
 """Label values and the sample's value."""
+Histogram = tuple[tuple[str, ...], tuple[int, ...], tuple[int, ...], float]
+"""Label values, the bounds in milliseconds, the counts between them, and the sum in milliseconds."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -51,14 +53,12 @@ class Series:
             family.add_metric(labels, value)
         return family
 
-    def spread(self, clusters: Iterable[protocol.ClusterMetrics]) -> Metric:
-        """Return a histogram of each peer's gaps. Prometheus needs cumulative buckets, and the daemon's are not."""
+    def spread(self, histograms: Iterable[Histogram]) -> Metric:
+        """Return the metric with these histograms. Prometheus needs cumulative buckets, and the daemon's are not."""
         family = HistogramMetricFamily(self.name, self.text, labels=self.labels)
-        for cluster in clusters:
-            bounds = [*(str(ms / 1000) for ms in cluster.gaps.bounds_ms), "+Inf"]
-            for peer, gaps in cluster.gaps.peers.items():
-                buckets = list(zip(bounds, itertools.accumulate(gaps.counts), strict=True))
-                family.add_metric((cluster.cluster, peer), buckets, gaps.sum_ms / 1000)
+        for labels, bounds_ms, counts, sum_ms in histograms:
+            bounds = [*(str(ms / 1000) for ms in bounds_ms), "+Inf"]
+            family.add_metric(labels, list(zip(bounds, itertools.accumulate(counts), strict=True)), sum_ms / 1000)
         return family
 
 
@@ -137,6 +137,17 @@ DROPS = Series(
 UNSENT = Series("vyos_cluster_send_errors_total", "Datagrams that could not be sent.", ("cluster", "path", "error"))
 GAPS = Series(
     "vyos_cluster_heartbeat_gap_seconds", "Histogram of the time between two heartbeats of a peer.", ("cluster", "peer")
+)
+ARMING = Series(
+    "vyos_cluster_fast_takeover_state", "1 for the state of this member's fast takeover.", ("cluster", "state")
+)
+FALSE_TAKEOVERS = Series(
+    "vyos_cluster_false_takeovers_total", "Fast takeovers from an owner that was alive.", ("cluster",)
+)
+SILENCES = Series(
+    "vyos_cluster_owner_silence_seconds",
+    "Histogram of the time from an echo request to the owner's next reply.",
+    ("cluster",),
 )
 CONNECTED = Series("vyos_cluster_sync_connected", "Whether kube-sync receives the daemon's reports.")
 API_ERRORS = Series("vyos_cluster_sync_api_errors_total", "Failed requests to the API server.", ("code",))
@@ -224,7 +235,14 @@ def _families(found: protocol.Metrics) -> list[Metric]:
             for path, errors in c.send_errors.items()
             for error, n in errors.items()
         ),
-        GAPS.spread(clusters),
+        GAPS.spread(
+            ((c.cluster, peer), c.gaps.bounds_ms, gaps.counts, gaps.sum_ms)
+            for c in clusters
+            for peer, gaps in c.gaps.peers.items()
+        ),
+        ARMING.of(((c.cluster, c.fast_takeover.state), 1) for c in clusters if c.fast_takeover),
+        FALSE_TAKEOVERS.of(((c.cluster,), c.fast_takeover.false_takeovers) for c in clusters if c.fast_takeover),
+        SILENCES.spread(((c.cluster,), s.bounds_ms, s.counts, s.sum_ms) for c in clusters if (s := c.silences)),
         REFUSED_OBJECTS.of(
             ((c.cluster, g.name), sum((d.kind, d.group) == (DeviationKind.ROUTING, g.name) for d in c.deviations))
             for c in clusters

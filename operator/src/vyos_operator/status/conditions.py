@@ -30,7 +30,7 @@ from vyos_api.states_and_reasons import (
 from vyos_operator import external_ips
 from vyos_operator.key_rotation import Rotation
 from vyos_operator.spec.validation import ValidationResult
-from vyos_operator.status import deviations, failover, wording
+from vyos_operator.status import deviations, failover, fast_takeover, wording
 from vyos_operator.status.deviations import Reported
 from vyos_operator.status.health import Health
 
@@ -75,6 +75,8 @@ def fields(
         with_rollout(degraded(health, spec, foreign_external_ips), rollout_waiting),
         failover_ready(running, health, status, spec),
     ]
+    if running is not None and health is not None and running.fast_takeover_ms:
+        results.append(Result(ConditionType.FAST_TAKEOVER_ARMED, *fast_takeover.arming(running, health, status)))
     results += progress(*results[:3])
     before = {c.type: c for c in status.conditions}
     found: dict[str, Any] = {

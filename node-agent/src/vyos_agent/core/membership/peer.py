@@ -72,6 +72,9 @@ class Peer:
     keepalive_ms: int = 0
     generation: int = 0
     leaving: bool = False
+    consent: wire.Consent = wire.Consent.NONE
+    presumed_dead_until_ms: int = FOREVER_AGO
+    """After a fast takeover: the end of its dead interval. Until then, any new frame shows that it is alive."""
     ack_floor: int = 0
     """The newest sequence sent when belief ended or the incarnation changed. Only an acknowledgement of a later one
     proves that a frame is fresh."""

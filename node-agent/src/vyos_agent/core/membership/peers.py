@@ -101,13 +101,15 @@ class Peers:
         peer = self.table.get(frame.sender) or self._admit(frame.sender, at_ms)
         if peer is None:
             return Drop.TABLE_FULL
-        if peer.believed and frame.incarnation == peer.incarnation:
+        if (peer.believed or at_ms < peer.presumed_dead_until_ms) and frame.incarnation == peer.incarnation:
             recent = entry is None or self._is_recent(peer, frame, entry.age_ms, acked, at_ms, dead_ms)
             if frame.sequence <= peer.newest:
                 return self._copy(peer, frame, at_ms, link) if recent else Drop.OLD
             if not recent:
                 self._list(peer, frame, at_ms, acked)
                 return Drop.UNPROVED
+            if not peer.believed:  # it needs no new proof, because it may not hear this node ([FAST-7])
+                peer.believed, peer.since_ms, self.changed = True, at_ms, True
         else:
             if frame.incarnation == peer.incarnation and frame.sequence <= peer.newest:
                 return Drop.OLD
@@ -174,6 +176,7 @@ class Peers:
         peer.ack_floor = self.sent.newest
         peer.acked = peer.acking = 0
         peer.since_ms = at_ms
+        peer.presumed_dead_until_ms = FOREVER_AGO
         peer.relayed_alive_ms = FOREVER_AGO
         peer.groups, peer.named_in, peer.newer_frames, peer.links, peer.heard_on = {}, {}, {}, {}, frozenset()
         peer.parts_in_order = peer.whole = peer.fit_since = 0
@@ -188,6 +191,9 @@ class Peers:
         peer.named_in |= dict.fromkeys(part.kept, frame.sequence)
         if (peer.generation, peer.dead_ms, peer.leaving) != (frame.generation, frame.dead_ms, frame.leaving):
             self.changed = True
+        if frame.consent is not peer.consent:
+            peer.consent, self.changed = frame.consent, True
+            peer.reconnects += frame.consent is wire.Consent.BACKING_OFF  # it may have announced this node's addresses
         self.judge_ms = min(self.judge_ms, at_ms + frame.dead_ms if frame.dead_ms == peer.dead_ms else at_ms)
         self._record_part(peer, frame, acked)
         sent_ms = self.sent.at_ms(acked)
@@ -349,14 +355,21 @@ class Peers:
                 first_ms = min(first_ms, peer.links[link][1] + peer.dead_ms)
         return first_ms
 
+    def presume_dead(self, peer: Peer, now: int) -> None:
+        """Stop believing a peer before its dead interval is over."""
+        peer.presumed_dead_until_ms = self.evidence_ms(peer) + peer.dead_ms
+        self._end_belief(peer, now)
+
     def _expire(self, now: int) -> None:
         dead = [p for p in self.table.values() if p.believed and now >= self.evidence_ms(p) + p.dead_ms]
         for peer in dead:
-            self.changed = True
-            peer.believed = False
-            peer.ack_floor = self.sent.newest
-            peer.since_ms = now
-        self.revised |= bool(dead)
+            self._end_belief(peer, now)
+
+    def _end_belief(self, peer: Peer, now: int) -> None:
+        self.changed = self.revised = True
+        peer.believed = False
+        peer.ack_floor = self.sent.newest
+        peer.since_ms = now
 
     def _mute(self, now: int) -> None:
         for peer in self.table.values():

@@ -404,7 +404,7 @@ def _signal(m: GroupMachine, snap: GroupSnapshot) -> handover.HandoverSignal:
 def _serve(m: GroupMachine, snap: GroupSnapshot) -> None:
     """Decide whether the host services must run. They start once the addresses are here and they run nowhere else."""
     others = (s.peer.id for s in snap.view.standings.values() if not s.entry.services_stopped)
-    m.services.await_stop(others if m.state in (State.OWNER, State.ASKING) else ())
+    m.services.await_stop(snap.node.presumed_dead.union(others) if m.state in (State.OWNER, State.ASKING) else ())
     if m.state in (State.OWNER, State.ASKING):
         if m.here(snap) and not m.services.awaited:
             m.services.want(True)

@@ -29,6 +29,8 @@ class OwnerTracker:
         """Return why the group has no owner now."""
         if self.last is None:
             return Reason.FIRST_CLAIM
+        if self.last.owner in snap.node.presumed_dead:
+            return Reason.FAST_TAKEOVER
         if self.last.owner in snap.node.left:
             return Reason.PEER_LEFT
         return Reason.PEER_DEAD if self.last.owner in snap.node.dead else Reason.PEER_RELEASED

@@ -55,6 +55,7 @@ def resolve(config: NodeConfig, keys: KeySet) -> Config:
         quorum=Quorum(config.quorum),
         asks_first=config.conflict_policy == "Refuse",
         fence=Fence(config.fence),
+        fast_takeover_ms=config.fast_takeover_ms,
     )
 
 

@@ -59,20 +59,16 @@ class Pinger:
         """Open the socket for an IP version. Returns its descriptor, or None if it was open already. Raises OSError."""
         if version in self._sockets:
             return None
-        sock = _open(version, self._identifier)
+        sock = open_socket(version, self._identifier)
         self._sockets[version] = sock
         return sock.fileno()
 
     def send(self, ip: IpAddress, text: str, number: int, sequence: int, scope: int) -> None:
         """Send a request without blocking. `scope` is the interface of a link-local address."""
-        v4 = ip.version == 4
-        tail = TAIL.pack(self._secret, number)
-        head = ECHO.pack(ECHO_REQUEST if v4 else ECHO_REQUEST_V6, 0, 0, self._identifier, sequence & 0xFFFF)
-        if v4:  # the kernel computes only ICMPv6's checksum, which covers the addresses
-            head = head[:2] + struct.pack("!H", checksum(head + tail)) + head[4:]
-        to = (text, 0) if v4 else (text, 0, 0, scope if ip.is_link_local else 0)
+        request = echo_request(ip.version, self._identifier, sequence, TAIL.pack(self._secret, number))
+        to = (text, 0) if ip.version == 4 else (text, 0, 0, scope if ip.is_link_local else 0)
         with contextlib.suppress(OSError):  # counts as a request without a reply
-            self._sockets[ip.version].sendto(head + tail, to)
+            self._sockets[ip.version].sendto(request, to)
 
     def drain(self) -> Iterator[Reply]:
         """Return the replies that have arrived, from any sender, at most REPLIES_MAX for each IP version."""
@@ -99,7 +95,16 @@ class Pinger:
         return Reply(number, sequence, socket.inet_pton(family, source.partition("%")[0]))
 
 
-def _open(version: int, identifier: int) -> socket.socket:
+def echo_request(version: int, identifier: int, sequence: int, payload: bytes) -> bytes:
+    """Encode a request for a raw socket. The kernel computes only ICMPv6's checksum, which covers the addresses."""
+    request = (
+        ECHO.pack(ECHO_REQUEST if version == 4 else ECHO_REQUEST_V6, 0, 0, identifier, sequence & 0xFFFF) + payload
+    )
+    return request[:2] + struct.pack("!H", checksum(request)) + request[4:] if version == 4 else request
+
+
+def open_socket(version: int, identifier: int) -> socket.socket:
+    """Return a non-blocking raw socket that receives only echo replies with this identifier. Raises OSError."""
     v4 = version == 4
     family, protocol = (socket.AF_INET, socket.IPPROTO_ICMP) if v4 else (socket.AF_INET6, ICMPV6)
     sock = socket.socket(family, socket.SOCK_RAW | socket.SOCK_NONBLOCK | socket.SOCK_CLOEXEC, protocol)

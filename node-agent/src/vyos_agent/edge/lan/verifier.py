@@ -7,7 +7,7 @@ announces its address again.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Callable, Collection, Coroutine, Mapping
 
 from vyos_agent.core.model import Config
 from vyos_agent.core.node import Node
@@ -18,6 +18,8 @@ from vyos_api.states_and_reasons import AWAY, OWNING, State
 
 GAP_MS = 10_000
 """The shortest interval between such announcements, so that two nodes do not react to each other in a fast loop."""
+RECHECK_MS = 500
+"""The pause between checks whether a rival has left. It keeps ARP below the 15 packets a second that switches allow."""
 
 
 class Verifier:
@@ -46,12 +48,14 @@ class Verifier:
         self._announce = announce
         self._clock = clock
         self._node: Node | None = None
+        self._rechecks = 0
         self._announced_ms: dict[Address, int] = {}
         self._watch = ClusterProbes(prober, name, beacon, on_change, self._rival, on_verified)
 
     def update(self, core: Config, node: Node) -> None:
         """Update this member's role for each address, which determines the expected answers."""
         self._node = node
+        self._rechecks = 1 + core.dead_ms // RECHECK_MS if core.fast_takeover_ms else 0
         groups = {group.name: group for group in core.groups}
         self._watch.set(
             {
@@ -69,7 +73,10 @@ class Verifier:
 
     def ask(self, addresses: Collection[Address], answered: Callable[[Mapping[Address, bytes]], None]) -> None:
         """Ask the LAN which of these addresses other hosts have. `answered` is called once, with their MACs."""
-        task = asyncio.get_running_loop().create_task(self._ask(addresses, answered))
+        self._start(self._ask(addresses, answered))
+
+    def _start(self, check: Coroutine[None, None, None]) -> None:
+        task = asyncio.get_running_loop().create_task(check)
         self._asking.add(task)
         task.add_done_callback(self._asking.discard)
 
@@ -96,10 +103,24 @@ class Verifier:
             self._on_stolen()
         at_ms = self._clock()
         last_ms = self._announced_ms.get(address)
-        if self._node is None or (last_ms is not None and at_ms - last_ms < GAP_MS):
-            return
-        owned = any(address in g.addresses and g.state is State.OWNER for g in self._node.report().groups)
-        if owned and self._node.may_hold(at_ms):
+        if (last_ms is None or at_ms - last_ms >= GAP_MS) and self._owns(address):
             self._announced_ms[address] = at_ms
             self._announce(address)
             self._on_conflict(address, mac)
+            if self._rechecks and not address.mac:  # the switches learn a virtual MAC address every second
+                self._start(self._announce_when_alone(address))
+
+    async def _announce_when_alone(self, address: Address) -> None:
+        """Get the clients back from a standby that undoes its fast takeover. Its frames do not arrive ([FAST-9])."""
+        for _ in range(self._rechecks):
+            await asyncio.sleep(RECHECK_MS / 1000)
+            if not self._owns(address):
+                return
+            if not await self._prober.strangers(self._watch, [address]) and self._owns(address):
+                self._announce(address)
+                return
+
+    def _owns(self, address: Address) -> bool:
+        if self._node is None or not self._node.may_hold(self._clock()):
+            return False
+        return any(address in g.addresses and g.state is State.OWNER for g in self._node.report().groups)

@@ -41,6 +41,7 @@ def cluster(
     drops: Mapping[str, int],
     errors: Mapping[str, Mapping[str, int]],
     gaps: Mapping[str, Gaps],
+    silences: protocol.Silences | None = None,
 ) -> protocol.ClusterMetrics:
     """Add the counters to the status of a cluster.
 
@@ -55,6 +56,7 @@ def cluster(
         # Include zeros, so that the first dropped frame of each kind is visible as an increase.
         drops={drop.value: drops.get(drop.value, 0) for drop in Drop},
         send_errors={path: dict(found) for path, found in errors.items()},
+        silences=silences,
         gaps=protocol.Gaps(
             BOUNDS_MS, {name: protocol.PeerGaps(tuple(g.counts), g.sum_ms) for name, g in sorted(gaps.items())}
         ),

@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterator, Sequence
 import msgspec
 
 from vyos_agent.core.model import UNICAST, Keyring
-from vyos_agent.core.report import GroupReport, NodeReport, PeerReport
+from vyos_agent.core.report import FastTakeoverReport, GroupReport, NodeReport, PeerReport
 from vyos_agent.edge.process.clock import Calendar
 from vyos_api import control_protocol as protocol
 from vyos_api import host_units
@@ -56,10 +56,16 @@ class ClusterReporter:
             interfaces=protocol.Count(sum(links.values()), len(links)),
             checks=_checks(report),
             votes=self._votes(report),
+            fast_takeover=self._fast_takeover(report.fast_takeover) if report.fast_takeover else None,
             deviations=self._deviations(report, deviations),
         )
         self._calendar.keep(self._used)
         return built
+
+    def _fast_takeover(self, report: FastTakeoverReport) -> protocol.FastTakeover:
+        if (last := report.false_takeover) is None:
+            return protocol.FastTakeover(report.state)
+        return protocol.FastTakeover(report.state, last.count, self._wall_ms(last, last.at_ms), last.silence_ms)
 
     def _votes(self, report: NodeReport) -> protocol.Votes | None:
         """Keep the last answer while the witness is asked again. Otherwise each attempt would change the status."""

@@ -42,6 +42,7 @@ def cluster(
         monitors=dict(report.monitors),
         deviations=reported.deviations,
         votes=reported.votes,
+        fast_takeover=reported.fast_takeover,
     )
 
 

@@ -19,7 +19,16 @@ from typing import Any
 import msgspec
 
 from vyos_api import __version__, limits, names
-from vyos_api.control_protocol import ClusterReport, Deviation, GroupReport, Metrics, Refusal, Report, Votes
+from vyos_api.control_protocol import (
+    ClusterReport,
+    Deviation,
+    FastTakeover,
+    GroupReport,
+    Metrics,
+    Refusal,
+    Report,
+    Votes,
+)
 from vyos_api.states_and_reasons import OWNING, DegradedReason, DeviationKind, State
 
 EPOCH_STEP_MAX = 1000
@@ -179,12 +188,23 @@ def _node_entry(node: str, public_key: str, whole: Report, cluster: ClusterRepor
         value["checks"] = cluster.checks.text
     if cluster.votes is not None:
         value["quorum"] = _quorum(cluster.votes)
+    if cluster.fast_takeover is not None:
+        value["fastTakeover"] = _fast_takeover(cluster.fast_takeover)
     if cluster.generation:
         value["configGeneration"] = cluster.generation
     if cluster.keys is not None:
         value["sendKey"] = cluster.keys.send
         value["acceptKeys"] = list(cluster.keys.accept)
     return StatusEntry(names.node_manager(node), "nodes", value)
+
+
+def _fast_takeover(report: FastTakeover) -> dict[str, int | str]:
+    value: dict[str, int | str] = {"state": report.state[: limits.STATE_TEXT]}
+    if report.last_false_takeover_ms is not None:
+        value["falseTakeovers"] = report.false_takeovers
+        value["lastFalseTakeover"] = timestamp(report.last_false_takeover_ms)
+        value["silenceMilliseconds"] = report.silence_ms or 0
+    return value
 
 
 def _quorum(votes: Votes) -> dict[str, int | str]:

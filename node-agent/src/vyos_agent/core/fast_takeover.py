@@ -1,0 +1,171 @@
+"""Declare the owner dead before its dead interval, because its kernel is silent (docs/protocol.md, section 31).
+
+The daemon pings the member in `FastTakeover.pinged`, and reports what it observes. This module decides whether a
+silence counts, and limits the harm if the owner turns out to be alive.
+"""
+
+from __future__ import annotations
+
+import dataclasses
+
+from vyos_agent.core.election.local_health import LocalHealth
+from vyos_agent.core.election.snapshot import GroupSnapshot
+from vyos_agent.core.groups import Groups
+from vyos_agent.core.membership.peer import Peer
+from vyos_agent.core.membership.peers import Peers
+from vyos_agent.core.model import Config, MemberId
+from vyos_agent.core.ownership.backoff import FailureBackoff
+from vyos_agent.core.ownership.group import GroupMachine
+from vyos_agent.core.wire import Consent
+from vyos_api.states_and_reasons import OWNING, Arming, Quorum, Reason, State
+
+CLAIM_GAP_MS = 20
+"""The time between frames after a verdict, so that an owner that is alive learns of the new claim soon ([FAST-6])."""
+ACK_WAIT_MS = 100
+"""How long an owner that is alive may need to acknowledge one of those frames. Five of them are sent in this time."""
+_REFUSALS = {
+    Consent.BACKING_OFF: Arming.BACKING_OFF,
+    Consent.LISTING: Arming.LISTING_CONNTRACK,
+}
+
+
+@dataclasses.dataclass(slots=True)
+class _OpenVerdict:
+    """A verdict that may still prove wrong, or whose error is not repaired yet."""
+
+    peer: Peer
+    incarnation: int
+    at_ms: int
+    until_ms: int
+    """The end of the peer's dead interval; if the verdict was `wrong`, of the wait for its acknowledgement."""
+    wrong: bool = False
+
+
+@dataclasses.dataclass(frozen=True, slots=True)
+class FalseTakeover:
+    """The latest wrong verdict."""
+
+    count: int
+    """How many this incarnation has made."""
+    at_ms: int
+    silence_ms: int
+    """From the first echo request without a reply to the owner's next frame."""
+
+
+class FastTakeover:
+    """The fast takeover of one node."""
+
+    def __init__(self, peers: Peers, groups: Groups, health: LocalHealth) -> None:
+        self._peers, self._groups, self._health = peers, groups, health
+        self.echoes = Arming.STARTING
+        """What the daemon reports about the replies of `pinged`."""
+        self.listing = False
+        self.consent = Consent.NONE
+        """What this node's frames say."""
+        self.state = Arming.NOT_STANDBY
+        self.pinged: MemberId | None = None
+        self.false_takeover: FalseTakeover | None = None
+        self._backoff = FailureBackoff()
+        self._asked_ms: int | None = None
+        """When this node first asked for a frame in the present silence; None unless it has been armed since."""
+        self._verdict: _OpenVerdict | None = None
+
+    @property
+    def unsettled(self) -> bool:
+        """Whether the former owner may be alive without knowing of the verdict."""
+        return self._verdict is not None
+
+    @property
+    def presumed_dead(self) -> frozenset[MemberId]:
+        """The member that is dead by the verdict alone. Its host services may still run ([FAST-8])."""
+        verdict = self._verdict
+        return frozenset(() if verdict is None or verdict.wrong else (verdict.peer.id,))
+
+    def due_ms(self) -> list[int]:
+        """When `review` and `update` must be called if no event comes before."""
+        due = [self._backoff.until_ms] if self.consent is Consent.BACKING_OFF else []
+        return due if self._verdict is None else [*due, self._verdict.until_ms]
+
+    def doubt(self, now: int, *, first: bool) -> bool:
+        """Record that echo replies are missing. Returns whether a frame must ask the owner for an answer."""
+        if first and self.state is Arming.ARMED:
+            self._asked_ms = now
+        return self._asked_ms is not None
+
+    def judge_silence(self, now: int) -> None:
+        """Declare the owner dead, unless its daemon was heard while its kernel seemed silent ([FAST-3])."""
+        peer = None if self.pinged is None else self._peers.table.get(self.pinged)
+        if peer is not None and self._asked_ms is not None and peer.last_ms < self._asked_ms:
+            self._peers.presume_dead(peer, now)
+            self._verdict = _OpenVerdict(peer, peer.incarnation, now, peer.presumed_dead_until_ms)
+        self.echoes = Arming.NO_ECHO_REPLY
+
+    def review(self, config: Config, now: int) -> bool:
+        """Compare an open verdict with what is known now. Returns whether a decision may depend on the result."""
+        verdict = self._verdict
+        if verdict is None:
+            return False
+        peer = verdict.peer
+        if peer.believed and peer.incarnation == verdict.incarnation and not verdict.wrong:
+            count = self.false_takeover.count if self.false_takeover else 0
+            self.false_takeover = FalseTakeover(count + 1, now, now - verdict.at_ms + config.fast_takeover_ms)
+            self._backoff.fail(now)
+            verdict.wrong, verdict.until_ms = True, now + ACK_WAIT_MS
+        if peer.incarnation != verdict.incarnation or peer.acked > peer.ack_floor:
+            self._verdict = None  # the ordinary rules settle the two claims
+            return True
+        over = now >= verdict.until_ms
+        mistaken = [machine for machine in self._groups.all if self._must_return(machine, verdict, over=over)]
+        for machine in mistaken:
+            machine.release(Reason.FALSE_TAKEOVER, now)
+        if mistaken and not self._backoff.active(now):
+            self._backoff.fail(now)
+        if over:
+            self._verdict = None
+        return over or bool(mistaken)
+
+    def _must_return(self, machine: GroupMachine, verdict: _OpenVerdict, *, over: bool) -> bool:
+        """Whether this member has taken the group from an owner that cannot learn of it ([FAST-9])."""
+        if machine.state is not State.OWNER or machine.since_ms < verdict.at_ms:
+            return False
+        entry = verdict.peer.groups.get(machine.id)
+        owner_is_deaf = over and verdict.wrong and entry is not None and entry.state in OWNING
+        return owner_is_deaf or not self._health.linked(machine.group)
+
+    def update(self, config: Config, now: int) -> None:
+        """Set `consent`, `pinged` and `state` after the groups' decisions ([FAST-4], [FAST-5])."""
+        self.consent, self.pinged, self.state = self._consent(config, now), None, Arming.NOT_STANDBY
+        living = self._peers.living() if config.fast_takeover_ms else []
+        for peer in living:
+            if standby := [pair for pair in self._groups.pairs() if _stands_by(pair[0], peer)]:
+                enabled = len(living) == 1 and Consent.NONE not in (self.consent, peer.consent)
+                self.pinged = peer.id if enabled else None
+                self.state = self._arming(peer, standby) if enabled else Arming.NOT_ENABLED
+        if self.state is not Arming.ARMED:
+            self._asked_ms = None
+
+    def _consent(self, config: Config, now: int) -> Consent:
+        if not config.fast_takeover_ms or config.quorum is not Quorum.NONE or len(self._peers.members) != 1:
+            return Consent.NONE
+        if self._backoff.active(now):
+            return Consent.BACKING_OFF
+        return Consent.LISTING if self.listing else Consent.GIVEN
+
+    def _arming(self, peer: Peer, standby: list[tuple[GroupMachine, GroupSnapshot]]) -> Arming:
+        for consent, refusal in _REFUSALS.items():
+            if consent in (self.consent, peer.consent):
+                return refusal
+        if self.echoes is not Arming.ARMED:
+            return self.echoes
+        able = [(machine, snap) for machine, snap in standby if machine.able(snap)]
+        if not able or any(snap.mine.handicap.unfit or snap.mine.handicap.suspect for _, snap in able):
+            return Arming.STANDBY_UNHEALTHY
+        if any(machine.group.connection_sync and not machine.copy.in_sync for machine, _ in able):
+            return Arming.NOT_IN_SYNC
+        return Arming.ARMED
+
+
+def _stands_by(machine: GroupMachine, peer: Peer) -> bool:
+    """Whether this member would take the group from that one. An owner whose links fail one by one yields first."""
+    entry = peer.groups.get(machine.id)
+    return machine.state is State.STANDBY and entry is not None and entry.state in (*OWNING, State.YIELDING)

@@ -1,0 +1,118 @@
+"""When a standby pings the owner's kernel, and what it reports to the core ([FAST-1] to [FAST-4]).
+
+This module has no clock. It counts rounds, so a pause of the standby is never taken for a silence of the owner.
+"""
+
+from __future__ import annotations
+
+import itertools
+from collections.abc import Callable, Generator, Iterable, Mapping, Set
+from typing import Protocol
+
+from vyos_agent.core.events import EchoesChanged, EchoesMissed, EchoesStopped
+from vyos_api.states_and_reasons import Arming
+
+PINGS_PER_TIMEOUT = 3
+ROUNDS = 8
+"""After a missing reply, this many requests go out on each link. With two links and 5 % loss each way, all of them fail
+once in 10^16 times."""
+ASKING_ROUNDS = (2, 6)
+"""The rounds in which a frame asks the owner's daemon, too. A single lost request does not wake it."""
+ARM_AFTER = 20
+"""Replies in a row. That is more than the default burst of a rate limit in nftables, which is 5."""
+RECENT_PINGS = 30
+"""For how many pings a link counts after its last reply. The links of a failing owner may die one after the other."""
+DISARMED_GAP_MS = 1_000
+"""The time between pings while too few links reply. A higher rate could use up the owner's rate limit for ICMP."""
+
+Step = float | EchoesChanged | EchoesMissed | EchoesStopped
+"""Milliseconds to wait, or an event that the core must have processed before the next step."""
+
+
+class EchoLinks(Protocol):
+    """The heartbeat links to the owner, by interface."""
+
+    def reopen(self) -> Mapping[str, Set[object]]:
+        """Use the members' present addresses. Returns the usable links, and the physical devices below each one."""
+
+    def send(self, link: str) -> bool:
+        """Send an echo request. Returns whether the kernel has accepted it."""
+
+    def reply_ms(self, link: str) -> float | None:
+        """Read the queued replies. Returns how long after the last request the first one arrived; None: none did."""
+
+
+class OwnerPings:
+    """The pings to one owner."""
+
+    def __init__(self, links: EchoLinks, timeout_ms: int, record_silence: Callable[[float], None]) -> None:
+        """`record_silence` gets the milliseconds from each ping to the next reply on any link."""
+        self._links, self._timeout_ms, self._record_silence = links, timeout_ms, record_silence
+        self._devices: Mapping[str, Set[object]] = {}
+        self._replied_at: dict[str, int] = {}
+        """The number of the last ping to which each link has replied."""
+
+    def steps(self) -> Generator[Step, None, None]:
+        """Ping without end: slowly until two independent links reply, and at the full rate while they do."""
+        reported = None
+        while True:
+            self._devices, self._replied_at = self._links.reopen(), {}
+            for link in self._devices:
+                self._links.send(link)
+            yield self._timeout_ms / PINGS_PER_TIMEOUT
+            self._read(self._devices, 0)
+            if (problem := self._problem()) is None:
+                problem, reported = (yield from self._at_full_rate()), None
+            if problem is not reported:
+                yield EchoesChanged(reported := problem)
+            yield DISARMED_GAP_MS
+
+    def _at_full_rate(self) -> Generator[Step, None, Arming]:
+        """Ping on the links in turn. Returns why that has ended."""
+        gap_ms = self._timeout_ms / PINGS_PER_TIMEOUT
+        for number, link in enumerate(itertools.cycle(self._devices), 1):
+            self._links.send(link)
+            yield gap_ms
+            if (reply_ms := self._read((link,), number)) is not None:
+                self._record_silence(min(reply_ms, gap_ms))
+            elif not (yield from self._retry(number, gap_ms)):
+                break
+            else:
+                self._replied_at = {name: at for name, at in self._replied_at.items() if number - at < RECENT_PINGS}
+                if (problem := self._problem()) is not None:
+                    return problem
+            if number == ARM_AFTER:
+                yield EchoesChanged(Arming.ARMED)
+        return Arming.NO_ECHO_REPLY
+
+    def _retry(self, number: int, waited_ms: float) -> Generator[Step, None, bool]:
+        """Ping on all links for the rest of the timeout. Returns whether one of them has replied."""
+        gap_ms = (self._timeout_ms - waited_ms) / ROUNDS
+        for round_number in range(1, ROUNDS + 1):
+            if not sum(map(self._links.send, self._devices)):
+                return False  # the fault is this node's
+            if round_number in ASKING_ROUNDS:
+                yield EchoesMissed(first=round_number == ASKING_ROUNDS[0])
+            yield gap_ms
+            if (reply_ms := self._read(self._devices, number)) is not None:
+                self._record_silence(waited_ms + min(reply_ms, gap_ms))
+                return True
+            waited_ms += gap_ms
+        yield EchoesStopped()
+        return False
+
+    def _read(self, links: Iterable[str], number: int) -> float | None:
+        """Record which links have replied. Returns the shortest of their round trips in milliseconds, or None."""
+        shortest_ms = None
+        for link in links:
+            if (reply_ms := self._links.reply_ms(link)) is not None:
+                self._replied_at[link] = number
+                shortest_ms = reply_ms if shortest_ms is None else min(reply_ms, shortest_ms)
+        return shortest_ms
+
+    def _problem(self) -> Arming | None:
+        """Return why the links that reply are not enough, or None."""
+        if len(self._replied_at) < 2:
+            return Arming.NO_ECHO_REPLY if self._devices and not self._replied_at else Arming.TOO_FEW_LINKS
+        pairs = itertools.combinations((self._devices[link] for link in self._replied_at), 2)
+        return None if any(one.isdisjoint(other) for one, other in pairs) else Arming.SHARED_DEVICE

@@ -1,0 +1,131 @@
+"""The sockets and the thread that carry out `owner_pings`. The event loop would need half as much CPU time again."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import logging
+import secrets
+import socket
+import threading
+import time
+from collections.abc import Callable, Iterator, Mapping, Set
+
+from vyos_agent.core.events import EchoesChanged, Event
+from vyos_agent.edge.health import icmp
+from vyos_agent.edge.health.owner_pings import Step
+from vyos_agent.edge.kernel.lower_devices import lower_devices
+from vyos_agent.edge.process import realtime
+from vyos_agent.edge.transport.datagrams import SO_TIMESTAMPNS_NEW, SPACE, STAMP
+from vyos_api.states_and_reasons import Arming
+
+logger = logging.getLogger(__name__)
+
+SO_BINDTOIFINDEX = 62
+NETWORK_CONTROL = 0xC0
+"""DSCP CS6 (RFC 4594), so that the requests and their replies do not wait behind the clients' traffic."""
+REPLIES_MAX = 64
+"""How many replies are read from a socket at a time."""
+
+
+class PingThread:
+    """The `EchoLinks` to one owner. Only the thread uses the sockets."""
+
+    def __init__(self) -> None:
+        self.addresses: Mapping[str, tuple[int, str, str]] = {}
+        """By interface: its index, this node's address and the owner's. The event loop replaces it as a whole."""
+        self._identifier, self._secret = secrets.randbelow(0xFFFF) + 1, secrets.token_bytes(8)
+        self._sockets: dict[str, tuple[socket.socket, bytes]] = {}
+        """The socket and the request of each link."""
+        self._sent_ns = 0
+        self._stopped = False
+        self._processed = threading.Semaphore(0)
+
+    def start(self, steps: Iterator[Step], turn: Callable[[Event], None]) -> None:
+        """Begin to take these steps. `turn` gets their events in the event loop's thread, but none after `stop`."""
+        loop = asyncio.get_running_loop()
+
+        def process(event: Event) -> None:
+            if not self._stopped:
+                turn(event)
+            self._processed.release()
+
+        def report(event: Event) -> None:
+            with contextlib.suppress(RuntimeError):  # the loop is closed
+                loop.call_soon_threadsafe(process, event)
+                self._processed.acquire()
+
+        thread = threading.Thread(target=self._run, args=(steps, report), name="pings", daemon=True)
+        loop.run_in_executor(None, thread.start)  # it blocks until the new thread gets a processor
+
+    def stop(self) -> None:
+        """Let the thread end after its present step."""
+        self._stopped = True
+        self._processed.release()
+
+    def reopen(self) -> dict[str, Set[object]]:
+        """Open a socket for each of `addresses`. Returns the physical devices of the links for which that worked."""
+        self._close()
+        devices: dict[str, Set[object]] = {}
+        for link, (index, source, owner) in self.addresses.items():
+            with contextlib.suppress(OSError):  # the interface or its address is gone
+                self._open(link, index, source, owner)
+                devices[link] = lower_devices(index)
+        return devices
+
+    def send(self, link: str) -> bool:
+        """Send an echo request without blocking. Returns whether the kernel has accepted it."""
+        sock, request = self._sockets[link]
+        self._sent_ns = time.time_ns()
+        try:
+            return bool(sock.send(request))
+        except OSError:
+            return False
+
+    def reply_ms(self, link: str) -> float | None:
+        """Empty the socket. Returns the round trip by the kernel's timestamp; None: no reply had the secret."""
+        first_ms = None
+        for _ in range(REPLIES_MAX):
+            try:
+                reply, control, _, _ = self._sockets[link][0].recvmsg(icmp.PAYLOAD_MAX, SPACE)
+            except BlockingIOError:
+                break
+            except OSError:  # an ICMP error; replies may be queued behind it
+                continue
+            if first_ms is None and reply.endswith(self._secret):
+                seconds, nanoseconds = STAMP.unpack_from(control[0][2])
+                first_ms = max(0, seconds * 10**9 + nanoseconds - self._sent_ns) / 1e6
+        return first_ms
+
+    def _run(self, steps: Iterator[Step], report: Callable[[Event], None]) -> None:
+        realtime.use_worker_priority()
+        try:
+            while not self._stopped:
+                step = next(steps)
+                if isinstance(step, int | float):
+                    time.sleep(step / 1000)
+                else:
+                    report(step)
+        except Exception:
+            logger.exception("internal error in the pings of the fast takeover; the dead interval applies")
+            report(EchoesChanged(Arming.NO_ECHO_REPLY))
+        finally:
+            self._close()
+
+    def _open(self, link: str, index: int, source: str, owner: str) -> None:
+        version = 6 if ":" in owner else 4
+        sock = icmp.open_socket(version, self._identifier)
+        self._sockets[link] = sock, icmp.echo_request(version, self._identifier, 0, self._secret)
+        sock.setsockopt(socket.SOL_SOCKET, SO_BINDTOIFINDEX, index)
+        sock.setsockopt(socket.SOL_SOCKET, SO_TIMESTAMPNS_NEW, 1)
+        if version == 4:
+            sock.setsockopt(socket.IPPROTO_IP, socket.IP_TOS, NETWORK_CONTROL)
+        else:
+            sock.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_TCLASS, NETWORK_CONTROL)
+        sock.bind((source, 0))
+        sock.connect((owner, 0))
+
+    def _close(self) -> None:
+        while self._sockets:
+            _, (sock, _) = self._sockets.popitem()
+            sock.close()
