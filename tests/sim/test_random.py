@@ -185,6 +185,11 @@ def test_claims_that_cross_in_two_renames_end_with_one_holder() -> None:
     assert episode.play(Scenario.drawn("821538756/19/fast"), until_ms=765_000).broken is None
 
 
+@pytest.mark.slow
+def test_renamed_group_is_handed_over_while_its_former_owner_removes_the_address() -> None:
+    assert episode.play(Scenario.drawn("179210770/13/fast"), until_ms=1_260_000).broken is None
+
+
 def test_transcript_reproduces_its_run() -> None:
     scenario = Scenario.drawn(SMALL[0])
     first = episode.play(scenario, until_ms=3 * bounds.of(scenario.driver().world).placed_ms)

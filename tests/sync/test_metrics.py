@@ -60,6 +60,9 @@ async def test_documented_answer_is_converted(tmp_path: Path) -> None:
     assert found["vyos_cluster_peer_state{edge,node2,Alive}"] == 1
     assert found["vyos_cluster_check_passes{web,edge,cluster}"] == 1
     assert found["vyos_cluster_quorum{edge}"] == 1
+    assert found["vyos_cluster_fast_takeover_state{edge,Armed}"] == 1
+    assert found["vyos_cluster_false_takeovers_total{edge}"] == 0
+    assert found["vyos_cluster_owner_silence_seconds_bucket{edge,0.002}"] == 9004
     assert (found["vyos_cluster_votes{edge}"], found["vyos_cluster_votes_needed{edge}"]) == (2, 2)
     assert found["vyos_cluster_transitions_total{edge,cluster,PeerDead,Owner}"] == 1
     assert found["vyos_cluster_frames_dropped_total{edge,BadTag}"] == 12

@@ -406,7 +406,8 @@ def test_every_field_has_an_edit() -> None:
     groups = [pair for spec in specs for pair in zip(spec["groups"], SPEC["groups"], strict=False)]
     for model, pairs in ((v1alpha1.Spec, [(spec, SPEC) for spec in specs]), (v1alpha1.Group, groups)):
         edited = {key for new, old in pairs for key in new if new[key] != old.get(key)}
-        assert edited == {field.alias for field in model.model_fields.values()}
+        # That field needs a pair of members, so test_fast_takeover.py edits it.
+        assert edited == {field.alias for field in model.model_fields.values()} - {"fastTakeover"}
 
 
 @pytest.mark.netns

@@ -79,6 +79,7 @@ def test_no_deviations_in_normal_operation(reporter: ClusterReporter) -> None:
         "interfaces": {"ready": 1, "all": 1},
         "checks": None,
         "votes": None,
+        "fastTakeover": None,
         "deviations": [],
         "drops": {},
     }

@@ -27,6 +27,7 @@ ENUMS: dict[str, type[enum.StrEnum]] = {
     ConditionType.AVAILABLE: states_and_reasons.AvailableReason,
     ConditionType.VERIFIED: states_and_reasons.VerifiedReason,
     ConditionType.FAILOVER_READY: states_and_reasons.FailoverReason,
+    ConditionType.FAST_TAKEOVER_ARMED: states_and_reasons.Arming,
     ConditionType.DEGRADED: states_and_reasons.DegradedReason,
 }
 PROGRESS = {ConditionType.RECONCILING, ConditionType.STALLED}
@@ -67,7 +68,7 @@ def check_documented(found: World) -> dict[str, str]:
         progress = shown.pop(kind)
         assert progress["status"] == "True"
         assert (progress["reason"], progress["message"]) in {(c["reason"], c["message"]) for c in shown.values()}
-    assert set(shown) | {ConditionType.FAILOVER_READY} == set(ENUMS)
+    assert set(shown) | {ConditionType.FAST_TAKEOVER_ARMED} == set(ENUMS)
     for kind, condition in shown.items():
         assert rows[kind].get(condition["reason"]) == condition["status"], condition
     return {kind: c["reason"] for kind, c in shown.items()}

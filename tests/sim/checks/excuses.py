@@ -126,8 +126,9 @@ def _relocated(world: World, address: Address, x: Host, y: Host, since: int, lim
     """An address that moves to another group stays on the old owner until the new one reports that it holds it."""
     history = world.history
     keeper = next((h for h in (x, y) if (history.kept_ms(address, h.name) or 0) >= since), None)
-    if keeper is None:
-        return None
+    if keeper is None:  # the new owner may hand over while the keeper's kernel still removes the address
+        removing = any(gives_up(world, host, address) for host in (x, y))
+        return Excuse(world.now, "address moves to another group") if removing else None
     until = max(since + UNNUMBERED_MS, world.network.lost_ms(x.name, y.name) + limits.keepalive_ms) + limits.handover_ms
     if (down := history.downs.get(keeper.name)) is not None:
         until = max(until, _expiry_ms(keeper, down, bounds.GIVEN_LIFE_MS, limits))

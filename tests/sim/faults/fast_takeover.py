@@ -17,8 +17,13 @@ def _for_host(rng: random.Random, shape: Shape) -> Args:
     return host(rng, shape), _moment(rng)
 
 
+def _for_pair(rng: random.Random, shape: Shape) -> Args:
+    return *two(rng, shape), _moment(rng)
+
+
 kind("kernel-pauses", _for_host, weight=0, feature="pings")(life.pause)
-kind("blip", lambda rng, shape: (*two(rng, shape), _moment(rng)), weight=0, feature="pings")(net.cut)
+kind("blip", _for_pair, weight=0, feature="pings")(net.cut)
+kind("blip-one-way", _for_pair, weight=0, feature="pings")(net.cut_one_way)
 
 
 @kind("icmp-dropped", for_host, weight=0, feature="pings")

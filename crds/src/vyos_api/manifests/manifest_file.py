@@ -56,10 +56,13 @@ def read(text: str, default_secret: bytes | None = None) -> Manifest:
 
 def null_fields(cluster: Mapping[str, Any]) -> Iterator[tuple[str, str]]:
     """Yield the path and a warning for each feature of a valid VyosCluster that is off, because its value is null."""
-    for i, group in enumerate(cluster["spec"]["groups"]):
-        for field in ("connectionSync", "virtualMAC"):
-            if field in group and group[field] is None:
-                yield f"spec.groups[{i}].{field}", f"has no value, so it is off; write `{field}: {{}}`, or remove it"
+    spec = cluster["spec"]
+    features = [("spec", spec, "fastTakeover")]
+    for i, group in enumerate(spec["groups"]):
+        features += [(f"spec.groups[{i}]", group, field) for field in ("connectionSync", "virtualMAC")]
+    for path, parent, field in features:
+        if field in parent and parent[field] is None:
+            yield f"{path}.{field}", f"has no value, so it is off; write `{field}: {{}}`, or remove it"
 
 
 def _secret(cluster: VyosCluster, secrets: dict[str, dict[str, Any]], default: bytes | None) -> bytes:

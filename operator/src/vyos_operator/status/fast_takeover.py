@@ -19,6 +19,6 @@ def arming(running: NodeConfig, health: Health, status: Status) -> tuple[str, Ar
             return "False", reason, f"{name} would wait for the dead interval. {reason.text}"
     if not standbys or len(states) < len(running.members):
         message = "The members do not report both an owner and a standby: see the FailoverReady condition."
-        return "Unknown" if health.unknown else "False", Arming.NOT_STANDBY, message
+        return "False", Arming.NOT_STANDBY, message
     names = " and ".join(sorted(standbys))
     return "True", Arming.ARMED, f"{names} would take over after {running.fast_takeover_ms} ms without an echo reply."
