@@ -82,6 +82,8 @@ class Network:
         self.dropping_icmp: set[str] = set()
         self.refusing_icmp: set[str] = set()
         """The hosts whose firewall drops incoming ICMP, and those on which sending it fails."""
+        self.echo_lost_ms = NEVER_MS
+        """When an echo request last got no reply, for any reason."""
         self.tape: collections.deque[Recorded] = collections.deque(maxlen=TAPE_MAX)
         self.ways: list[tuple[str, ...]] = []
         """The interfaces that frames go over: of the configuration, and of former ones that somebody has still."""
@@ -139,8 +141,10 @@ class Network:
     def carry_echo(self, source: str, target: str, interface: str, arrive: Callable[[], None]) -> None:
         """Call `arrive` when an echo request or a reply reaches its target, unless it is lost."""
         if self.blocked(source, target, interface) or self._rng.random() < self.weather.loss:
-            self.pairs[source, target].lost_ms = self._world.now
-        elif target not in self.dropping_icmp:
+            self.pairs[source, target].lost_ms = self.echo_lost_ms = self._world.now
+        elif target in self.dropping_icmp:
+            self.echo_lost_ms = self._world.now
+        else:
             self._world.at(self._world.now + self._rng.randint(*self.delay_ms), arrive)
 
     def deliver(self, target: str, interface: str, data: bytes, delay_ms: int = 0, port: int = PORT) -> None:

@@ -30,7 +30,7 @@ class PingThread:
 
         def advance() -> None:
             while not self._stopped:
-                if isinstance(step := next(steps), int | float):
+                if isinstance(step := next(steps), float):
                     loop.call_later(step / 1000, advance)
                     return
                 turn(step)
@@ -63,3 +63,5 @@ class PingThread:
 
         if self._owner.powered and not self._owner.clock.paused:
             self._world.network.carry_echo(self._owner.name, self._host.name, link, arrive)
+        else:
+            self._world.network.echo_lost_ms = self._world.now

@@ -254,6 +254,17 @@ def test_fence_still_precedes_the_takeover_from_a_killed_agent(fence: Fence) -> 
     assert (world.holders(), world.overlap_ms(since)) == ({"b"}, 0)
 
 
+@pytest.mark.parametrize("fence", [Fence.LIFETIME, Fence.NFTABLES])
+def test_fence_closes_within_the_dead_interval_if_the_kernel_falls_silent_too(fence: Fence) -> None:
+    world = pair(fence=fence)
+    world.hosts["a"].shut_down()
+    world.network.dropping_icmp.add("a")
+    world.run(2 * T)
+    assert world.holders() == {"a", "b"}
+    world.run(D - 2 * T)
+    assert world.holders() == {"b"}
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize("number", range(3))
 def test_random_faults_break_no_invariant(number: int) -> None:

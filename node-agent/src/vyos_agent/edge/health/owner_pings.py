@@ -19,14 +19,14 @@ once in 10^16 times."""
 ASKING_ROUNDS = (2, 6)
 """The rounds in which a frame asks the owner's daemon, too. A single lost request does not wake it."""
 ARM_AFTER = 20
-"""Replies in a row. That is more than the default burst of a rate limit in nftables, which is 5."""
+"""Pings in a row with a reply within the timeout. That is more than the default burst of a rate limit in nftables."""
 RECENT_PINGS = 30
 """For how many pings a link counts after its last reply. The links of a failing owner may die one after the other."""
-DISARMED_GAP_MS = 1_000
+DISARMED_GAP_MS = 1_000.0
 """The time between pings while too few links reply. A higher rate could use up the owner's rate limit for ICMP."""
 
 Step = float | EchoesChanged | EchoesMissed | EchoesStopped
-"""Milliseconds to wait, or an event that the core must have processed before the next step."""
+"""Milliseconds to wait (never an int), or an event that the core must have processed before the next step."""
 
 
 class EchoLinks(Protocol):

@@ -83,8 +83,8 @@ class PingThread:
             return False
 
     def reply_ms(self, link: str) -> float | None:
-        """Empty the socket. Returns the round trip by the kernel's timestamp; None: no reply had the secret."""
-        first_ms = None
+        """Return the round trip by the kernel's timestamp; 0: only late replies have arrived; None: none has."""
+        late_ms = None
         for _ in range(REPLIES_MAX):
             try:
                 reply, control, _, _ = self._sockets[link][0].recvmsg(icmp.PAYLOAD_MAX, SPACE)
@@ -92,17 +92,20 @@ class PingThread:
                 break
             except OSError:  # an ICMP error; replies may be queued behind it
                 continue
-            if first_ms is None and reply.endswith(self._secret):
+            if reply.endswith(self._secret):
                 seconds, nanoseconds = STAMP.unpack_from(control[0][2])
-                first_ms = max(0, seconds * 10**9 + nanoseconds - self._sent_ns) / 1e6
-        return first_ms
+                round_trip_ns: int = seconds * 10**9 + nanoseconds - self._sent_ns
+                if round_trip_ns >= 0:
+                    return round_trip_ns / 1e6
+                late_ms = 0.0
+        return late_ms
 
     def _run(self, steps: Iterator[Step], report: Callable[[Event], None]) -> None:
         realtime.use_worker_priority()
         try:
             while not self._stopped:
                 step = next(steps)
-                if isinstance(step, int | float):
+                if isinstance(step, float):
                     time.sleep(step / 1000)
                 else:
                     report(step)
