@@ -141,6 +141,7 @@ WHAT = all
 BENCH_all = $(RUN) benchmarks $(WHAT) $(call option,SYSTEMS,systems) $(call option,SETTINGS,settings) \
   $(call option,FAULTS,faults) $(call option,N,n)
 BENCH_failover = $(BENCH_all)
+BENCH_sync = $(BENCH_all)
 BENCH_rest = $(BENCH_all)
 BENCH_gateway = $(BENCH_all)
 BENCH_draw = $(BENCH_all)

@@ -56,6 +56,8 @@ def _measure(options: argparse.Namespace) -> Results:
         rests = plan.rests(costs_n, systems, settings)
     if what == "gateway" or (what == "all" and not limited):
         gateways = gateway_plan.jobs(n or GATEWAY_N, costs_n, systems, faults)
+    elif what == "sync":
+        gateways = gateway_plan.sync_jobs(n or GATEWAY_N, systems)
     if not (failovers or rests or gateways):
         raise TestbedError("no measurement matches SYSTEMS, SETTINGS and FAULTS")
     facts = machine.prepare(sorted({job.system for job in failovers + rests}), gateway_plan.PACKAGES * bool(gateways))
@@ -93,8 +95,8 @@ def _measure(options: argparse.Namespace) -> Results:
 
 def _parse() -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="bench", description=__doc__, allow_abbrev=False)
-    parser.add_argument("what", choices=("all", "failover", "rest", "gateway", "draw"))
-    gateway = sys.argv[1:2] == ["gateway"]
+    parser.add_argument("what", choices=("all", "failover", "rest", "gateway", "sync", "draw"))
+    gateway = sys.argv[1:2] in (["gateway"], ["sync"])
     systems = [*gateway_systems.SYSTEMS, *gateway_systems.WITH_VIRTUAL_MAC] if gateway else [*SYSTEMS]
     faults = [*gateway_trials.FAULTS] if gateway else [fault.value for fault in Fault]
     parser.add_argument("--systems", nargs="+", default=(), choices=systems)

@@ -20,6 +20,7 @@ def jobs(n: int, costs_n: int, systems: Sequence[str], faults: Sequence[str]) ->
         for trial, names, known in (
             (trials.survival, plain, trials.FAULTS),
             (trials.opening, plain, ["power-off"]),
+            (partial(trials.opening, distant=True), plain, ["power-off"]),
             (trials.outage, virtual, trials.VIRTUAL_MAC_FAULTS),
         )
         for fault in known
@@ -27,3 +28,8 @@ def jobs(n: int, costs_n: int, systems: Sequence[str], faults: Sequence[str]) ->
         if not faults or fault in faults
     ]
     return one_round * n + [partial(trials.copying, system) for system in plain if not faults] * costs_n
+
+
+def sync_jobs(n: int, systems: Sequence[str]) -> list[partial[Row]]:
+    """Return only n trials with new connections to a distant server, and one of the costs."""
+    return [job for job in jobs(n, 1, systems, ()) if job.keywords.get("distant") or job.func is trials.copying]

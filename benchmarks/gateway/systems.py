@@ -12,6 +12,7 @@ from edge.support.lan import Router
 from edge.support.waiting import wait
 from testbed import netns
 from vyos_agent.connections.entry import PASS_S
+from vyos_agent.connections.schedule import CHECK_S
 
 CONNTRACKD = """Sync {{
   Mode FTFW {{
@@ -96,6 +97,8 @@ class System(abc.ABC):
 
     idle_s: int
     """For how long its CPU time with idle connections is measured."""
+    copy_period_s: int | None = None
+    """The time between two complete copies at rest; None: it makes none."""
 
     def __init__(self, routers: Gateway) -> None:
         self.routers = routers
@@ -118,7 +121,7 @@ class System(abc.ABC):
 
 
 class Ours(System):
-    idle_s = PASS_S  # contains one complete copy
+    idle_s, copy_period_s = CHECK_S, PASS_S
 
     def start(self) -> None:
         self.routers.spec["groups"][0]["connectionSync"] = {}

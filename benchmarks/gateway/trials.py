@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import os
+import random
 import signal
 import socket
 import statistics
@@ -13,15 +14,18 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 
 from benchmarks import cost
+from benchmarks.gateway.distance import ETH_P_ALL, Distance
 from benchmarks.gateway.systems import SYSTEMS, WITH_VIRTUAL_MAC, System
 from benchmarks.results import Row
 from edge.support.gateway import SERVER, gateway
+from edge.support.waiting import wait
 from testbed import netns
 from testbed.shell import TestbedError
 
 CONNECTIONS = 15_000
 FLOWS, FLOWS_PER_S, FLOWS_PER_SOCKET = 200_000, 20_000, 10
-ETH_P_ALL, VRRP = 3, 112
+ROUND_TRIP_MS = 20
+VRRP = 112
 REST_S = 2
 """The time that each system gets to copy the last connections."""
 
@@ -115,23 +119,26 @@ def _await_heartbeat() -> None:
                 return
 
 
-def opening(name: str, fault: str) -> Row:
+def opening(name: str, fault: str, *, distant: bool = False) -> Row:
     """Open 1,000 connections a second during a fault, and count those that are lost."""
     with _running(name) as system:
+        if distant:
+            system.routers.keep(Distance(system.routers, ROUND_TRIP_MS / 1000))
         opened = system.routers.connect(50)
         opened.open(3_000, per_second=1_000)
-        time.sleep(1.5)
+        time.sleep(1.5 + random.uniform(0, 0.1))  # the client opens them in bursts
         # `power_off` stops only our processes before it unplugs the router, which would forward without copying.
         system.routers.port(system.routers.routers[0], "down")
         FAULTS[fault](system)
         found = opened.check()
-    return {"trial": "opening", "system": name, "fault": fault, "lost": len(found.lost_s)}
+    return {"trial": "distant" if distant else "opening", "system": name, "fault": fault, "lost": len(found.lost_s)}
 
 
 def copying(name: str) -> Row:
     """Measure the processes that copy connections: while UDP flows are opened, and then while these are idle.
 
-    A list in the row has the values of the owner and of the standby.
+    A list in the row has the values of the owner and of the standby. The idle time includes the share of a complete
+    copy, which is measured separately.
     """
     with _running(name) as system:
         both = system.routers.routers
@@ -145,14 +152,32 @@ def copying(name: str) -> Row:
         idle = {pid: cost.cpu_ns([pid]) for pid in copiers}
         time.sleep(system.idle_s)
         idle_ms = [cost.used_ns(idle[pid], cost.cpu_ns([pid])) / 1e6 for pid in copiers]
+        copy_ms = _complete_copy_ms(system, copiers) if system.copy_period_s else [0, 0]
+        shares = [ms / (system.copy_period_s or 1) for ms in copy_ms]
         return {
             "trial": "cost",
             "system": name,
             "cpu_us": round(cpu_us, 1),
-            "idle_ms_per_s": [round(ms / system.idle_s, 2) for ms in idle_ms],
+            "idle_ms_per_s": [round(ms / system.idle_s + share, 2) for ms, share in zip(idle_ms, shares, strict=True)],
+            "copy_ms": copy_ms,
             "mib": [*map(_peak_mib, copiers)],
             "entries": [int(router.exec("conntrack", "-C")) for router in both],
         }
+
+
+def _complete_copy_ms(system: System, copiers: list[int]) -> list[int]:
+    """Return the CPU time of each process for a complete copy and its sweep. Deleting a copy causes them."""
+
+    def is_quiet() -> bool:
+        earlier = cost.cpu_ns(copiers)
+        time.sleep(1)
+        return cost.used_ns(earlier, cost.cpu_ns(copiers)) < 50e6
+
+    before = {pid: cost.cpu_ns([pid]) for pid in copiers}
+    system.routers.routers[1].exec("conntrack", "-D", "-p", "udp", "--dport", "7")
+    wait(is_quiet, "the end of the copy", 120)
+    system.routers.await_copies()
+    return [round(cost.used_ns(before[pid], cost.cpu_ns([pid])) / 1e6) for pid in copiers]
 
 
 def _send() -> None:

@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 
 from benchmarks.failover.plan import AT_REST, MAIN_SETTING
 from benchmarks.failover.words import SETTINGS, Fault
-from benchmarks.gateway.trials import CONNECTIONS, FLOWS
+from benchmarks.gateway.trials import CONNECTIONS, FLOWS, ROUND_TRIP_MS
 from benchmarks.results import Results, Row
 
 OURS = "VyosCluster"
@@ -140,6 +140,8 @@ def _connections(rows: Sequence[Row]) -> Iterator[Comparison]:
     yield Comparison("Outage with a virtual MAC, ms", by_fault("outage", "outage_ms"))
     yield Comparison("Duplicates with a virtual MAC", by_fault("outage", "duplicates"), plotted=False)
     yield Comparison("New connections lost, at 1,000 per second", by_fault("opening", "lost"), plotted=False)
+    distant = by_fault("distant", "lost")
+    yield Comparison(f"New connections lost, with a server {ROUND_TRIP_MS} ms away", distant, plotted=False)
 
 
 def _rest(rows: Sequence[Row]) -> Iterator[Comparison]:

@@ -62,6 +62,8 @@ class Member:
         self.name, self.place, self._stack = name, place, stack
         self.router = stack.enter_context(contextlib.closing(netns.within(place, Router)))
         self.report = SyncReport((), {})
+        self.constants: dict[str, float] = {}
+        """Replace those of the next sync process, such as "entry.PASS_S", because no test can wait for an hour."""
         self._process: subprocess.Popen[bytes] | None = None
 
     @property
@@ -77,11 +79,29 @@ class Member:
             for address, device in SHARED.items():
                 verb, prefix = "add" if owner == self.name else "del", 128 if ":" in address else 32
                 netns.ip("address", verb, f"{address}/{prefix}", "dev", device, netns=self.place)
+        self.send(orders(self.name, owner, *others, **fields))
+        wait(lambda: self.state.owner == owner, "the sync process")
+
+    def send(self, new: Orders) -> None:
         process = self._process = self._process or self._start()
         assert process.stdin is not None
-        process.stdin.write(msgspec.json.encode(orders(self.name, owner, *others, **fields)) + b"\n")
+        process.stdin.write(msgspec.json.encode(new) + b"\n")
         process.stdin.flush()
-        wait(lambda: self.state.owner == owner, "the sync process")
+
+    def end(self, *, kill: bool) -> None:
+        """End the sync process. The next orders start another."""
+        process, self._process = self._process, None
+        assert process is not None
+        assert process.stdin is not None
+        (process.kill if kill else process.stdin.close)()
+        process.wait()
+
+    def listed(self, flow: Flow) -> list[str]:
+        """Return the words with which conntrack lists a flow."""
+        return self.exec("conntrack", "-L", "-p", str(flow.protocol), "--sport", str(flow.client[1])).split()
+
+    def timeout_s(self, flow: Flow) -> int:
+        return int(self.listed(flow)[2])
 
     def follow(self, owner: str, **fields: Any) -> None:
         """Become a standby, and wait for a complete copy."""
@@ -128,7 +148,11 @@ class Member:
         return outbox.put
 
     def _start(self) -> subprocess.Popen[bytes]:
-        command = ["ip", "netns", "exec", self.place, sys.executable, "-P", "-m", "vyos_agent.connections"]
+        changes = "".join(f"package.{name} = {value}; " for name, value in self.constants.items())
+        code = (
+            f"import vyos_agent.connections.__main__ as sync, vyos_agent.connections as package; {changes}sync.main()"
+        )
+        command = ["ip", "netns", "exec", self.place, sys.executable, "-P", "-c", code]
         process = self._stack.enter_context(subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE))
 
         def read_reports() -> None:

@@ -39,6 +39,10 @@ RULES = f"""table inet gateway {{
 }}"""
 OFFLOAD = """add flowtable inet gateway fast { hook ingress priority 0; devices = { lan, wan }; }
 insert rule inet gateway forward meta l4proto { tcp, udp } th dport 443 flow add @fast"""
+POLICY = f"""table ip timeouts {{
+  ct timeout long {{ protocol udp; policy = {{ unreplied: 5000, replied: 5000 }}; }}
+  chain prerouting {{ type filter hook prerouting priority filter; udp dport {ROUTED_PORT} ct timeout set "long"; }}
+}}"""
 _NETWORK = """link set lan up
 link set wan up
 link set cni0 up
@@ -71,17 +75,22 @@ class Router:
             Path("/proc/sys/net", name).write_text(str(value))
         subprocess.run(["ip", "-batch", "-"], input=_NETWORK, text=True, check=True)
 
-    def forward(self, packet: bytes) -> bytes:
-        """Receive a packet, and return it as it leaves; nothing if it is dropped."""
+    def forward(self, packet: bytes, ttl: int = 99) -> bytes:
+        """Receive a packet, and return it as it leaves; nothing if it is dropped. `ttl`: what it has by then."""
         source = endpoints(packet)[0][0]
         ingress = "cni0" if source == POD else "lan" if source.startswith(("10.", "2001:db8:1:")) else "wan"
         os.write(self._devices[ingress], packet)
         for descriptor in self._devices.values():
             with contextlib.suppress(BlockingIOError):
                 while sent := os.read(descriptor, 2000):
-                    if sent[8 if sent[0] >> 4 == 4 else 7] == 99:  # by its TTL, it is not the router's own
+                    if sent[8 if sent[0] >> 4 == 4 else 7] == ttl:
                         return sent
         return b""
+
+    def answer(self, packet: bytes) -> bytes:
+        """Receive a segment of TCP over IPv4 with a valid checksum, and return a packet of the router itself."""
+        checksum = -(int.from_bytes(packet[12:]) + TCP + len(packet) - 20) % 0xFFFF
+        return self.forward(packet[:36] + checksum.to_bytes(2) + packet[38:], ttl=64)
 
     def close(self) -> None:
         for descriptor in self._devices.values():

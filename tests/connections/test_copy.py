@@ -10,7 +10,7 @@ import pytest
 
 from connections.members import CLUSTER, LINK, PORT, SECRET, Member, dumped, new_flow, record
 from connections.record import load
-from connections.router import KINDS, OPEN, POD, PUBLIC, ROUTED_PORT, SERVER, TCP, UDP, begin, endpoints
+from connections.router import KINDS, OPEN, POD, POLICY, PUBLIC, ROUTED_PORT, SERVER, TCP, UDP, begin, endpoints
 from edge.support.waiting import wait
 from testbed import netns
 from vyos_agent.connections import entry, listener, stream
@@ -47,11 +47,11 @@ def test_recorded_flows_end_with_their_events_or_with_the_sweep(r1: Member, r2: 
     send = r1.play_owner(r2)
     everything = complete_copy(*(flow.events for flow in RECORDED.values()))
     deletions = record(Kind.ENTRIES, b"".join(flow.deletions for flow in RECORDED.values()))
-    for end, expiring in ((deletions, set()), (complete_copy(), {"udp-routed"})):
+    for end in (deletions, complete_copy()):
         send(everything)
         wait(lambda: kinds_on(r2) == KINDS.keys(), "all copies", 10)
         send(end)
-        wait(lambda expiring=expiring: kinds_on(r2) == expiring, "their end", 10)  # type: ignore[misc]
+        wait(lambda: not kinds_on(r2), "their end", 10)
 
 
 def test_sender_passes_on_each_kind_of_flow_from_its_dump_and_its_events(r1: Member, r2: Member) -> None:
@@ -98,6 +98,7 @@ def test_damaged_entries_neither_end_the_stream_nor_delete_other_connections(r1:
 @pytest.mark.rule("SYNC-9")
 def test_sweep_leaves_what_the_standby_carries(r1: Member, r2: Member) -> None:
     r2.exec("nft", f"add rule inet gateway prerouting th dport 88 dnat ip to {POD}")
+    r2.exec("nft", POLICY)
     carried = [
         (new_flow(TCP, server=("10.96.0.9", 88)), OPEN),
         (new_flow(UDP, server=("203.0.113.2", 88)), "> <"),

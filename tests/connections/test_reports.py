@@ -92,6 +92,6 @@ def test_replies_that_arrive_at_the_standby_are_reported(r1: Member, r2: Member)
     assert to_pod.passes(r1.router, ">S")
     r2.catch_up(r1)
     assert reasons(r2, to_pod) | reasons(r2) == set()
-    assert flow.passes(r2.router, "<SA")
-    wait(lambda: "AsymmetricPath" in r2.state.problems, "the report", 10)
+    reply = flow.packet("<SA")  # the server repeats it, because the owner drops the client's ACK
+    wait(lambda: r2.router.forward(reply) and "AsymmetricPath" in r2.state.problems, "the report", 10)
     assert r2.state.in_sync, "a move may be the fix"

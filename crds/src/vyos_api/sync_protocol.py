@@ -69,6 +69,7 @@ class ClusterOrder(msgspec.Struct, frozen=True):
     groups: tuple[GroupOrder, ...]
     interfaces: tuple[str, ...] = ()
     """Those that carry heartbeats."""
+    fast_takeover: bool = False
 
     def __repr__(self) -> str:
         return f"ClusterOrder({self.id})"
@@ -80,6 +81,8 @@ class Orders(msgspec.Struct, frozen=True, dict=True):
     own: tuple[str, ...]
     """The node's own addresses."""
     clusters: tuple[ClusterOrder, ...]
+    listing: int = 0
+    """The last `SyncReport.listing` for which all clusters have disarmed their fast takeover."""
 
     @functools.cached_property
     def groups(self) -> dict[GroupKey, GroupOrder]:
@@ -116,3 +119,7 @@ class SyncReport(msgspec.Struct, frozen=True):
     groups: tuple[GroupState, ...]
     errors: dict[str, int]
     """By SyncError."""
+    listing: int = 0
+    """Identifies a listing of the conntrack table that waits or is in progress; 0: there is none."""
+    has_copies: bool = False
+    """Whether the process has copies to shorten before it ends."""

@@ -206,6 +206,19 @@ def ftp_data(
     return pair(routers, routers.server, routers.client, (OUTSIDE, int(high) << 8 | int(low)), (CLIENT, port))
 
 
+@pytest.mark.e2e_long
+def test_sync_process_shortens_its_copies_and_ends_when_the_field_is_removed(tmp_path: Path) -> None:
+    with started(tmp_path) as routers:
+        r2 = routers.routers[1]
+        process = Path(f"/proc/{r2.sync_process}")
+        del routers.spec["groups"][0]["connectionSync"]
+        routers.edit()
+        wait(lambda: not process.exists(), "the end of the sync process")
+        (copy,) = entries(r2, "-p", "udp", "--dport", "7")
+        assert int(copy.split()[2]) <= 600
+
+
+@pytest.mark.e2e_long
 def test_udp_stream_that_is_older_than_its_timeout_survives(tmp_path: Path) -> None:
     with started(tmp_path) as routers:
         r1, r2 = routers.routers

@@ -14,8 +14,9 @@ from pathlib import Path
 
 import msgspec
 
-from vyos_agent.connections import host
+from vyos_agent.connections import entry, host
 from vyos_agent.connections.context import Context
+from vyos_agent.connections.expiry import Expiry
 from vyos_agent.connections.listener import Listener
 from vyos_agent.connections.merge import Merges
 from vyos_agent.connections.receiver import Receiver
@@ -42,23 +43,25 @@ class Sync:
 
     def __init__(self, context: Context) -> None:
         self._context = context
-        self._writer = Writer(context)
+        self._expiry = Expiry(context)
+        self._writer = Writer(context, self._expiry)
         self._merges = Merges(context, self._writer)
-        self.stale_nat = StaleNat(context, self._merges)
+        self._stale_nat = StaleNat(context, self._merges)
         self._sender, self._sweeper = Sender(context, self._merges, self._copy_again), Sweeper(context)
         self._listener = Listener(context, self._sender)
         self._receivers: dict[GroupKey, Receiver] = {}
         self._unsupported = host.unsupported(context.table)
-        for work in (self._sweeper.run(), self._sender.run(), self.stale_nat.run(), self._report()):
+        for work in (self._sweeper.run(), self._sender.run(), self._stale_nat.run(), self._report()):
             context.spawn(work)
+        context.spawn(self._expiry.run(self._sender.pass_on_shortening))
 
     def follow(self, orders: Orders) -> None:
         """Apply new orders."""
         context = self._context
         context.follow(orders)
-        for part in (self._writer, self._merges, self._listener, self._sender, self.stale_nat):
+        for part in (self._expiry, self._writer, self._merges, self._listener, self._sender, self._stale_nat):
             part.follow()
-        owners = {key: g.owner for key, g in context.groups.items() if g.owner is not None and not context.owns(key)}
+        owners = {key: g.owner for key, g in context.groups.items() if context.receives(key)}
         for key, receiver in list(self._receivers.items()):
             if owners.get(key) == receiver.owner:
                 receiver.follow()
@@ -67,6 +70,23 @@ class Sync:
         for key in owners.keys() - self._receivers.keys():
             self._receivers[key] = Receiver(context, self._writer, self._sweeper, self._merges, key)
         context.changed.set()
+
+    async def finish(self) -> None:
+        """Send the last connections, and clean up the table."""
+        await asyncio.sleep(FAREWELL_S)
+        self._context.listings.daemon_left()
+        await self._stale_nat.delete_lost_snat()
+        await self._expiry.finish()
+
+    def _notice_lost_copies(self) -> None:
+        """A full table evicts copies, and a stray packet gives one the short timeout of its protocol."""
+        context, expired = self._context, self._context.table.read_expired()
+        for ended in entry.usable(expired if self._receivers else ()):
+            key = context.classifier.group(ended.ends)
+            # Broadcasts, and the connections of this node's pods, have entries of their own here.
+            matters = ended.is_lasting and (ended.answered or context.classifier.has_shared_snat(ended.ends))
+            if matters and key in self._receivers and not self._receivers[key].incomplete:
+                self._receivers[key].incomplete = not any(map(context.topology.is_hosted, ended.hosts))
 
     def _copy_again(self, groups: Iterable[GroupKey | None]) -> None:
         for key in self._receivers.keys() & groups:
@@ -84,8 +104,10 @@ class Sync:
                 context.review()
                 self._unsupported = host.unsupported(context.table)
                 self._listener.follow()
-                self.stale_nat.follow()
-            report = SyncReport(tuple(map(self._state, context.groups)), dict(context.errors))
+                self._stale_nat.follow()
+            self._notice_lost_copies()
+            states = tuple(map(self._state, context.groups))
+            report = SyncReport(states, dict(context.errors), context.listings.request, self._expiry.has_copies)
             context.problems = {g.key: "; ".join(g.problems.values())[:PROBLEM_MAX] for g in report.groups}
             # This blocks if the daemon hangs. Its groups move then, so the orders are out of date anyway.
             with contextlib.suppress(BrokenPipeError):
@@ -128,8 +150,7 @@ async def _run() -> None:
         sync = Sync(Context(Table(), tasks))
         while (line := await reader.readline()).endswith(b"\n"):
             sync.follow(msgspec.json.decode(line, type=Orders))
-        await asyncio.sleep(FAREWELL_S)
-        await sync.stale_nat.delete_lost_snat()
+        await sync.finish()
         os._exit(0)
 
 

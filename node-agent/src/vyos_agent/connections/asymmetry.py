@@ -15,6 +15,8 @@ from vyos_agent.connections.entry import Entry
 SAMPLES_MAX = 32
 WATCH_S = 5.0
 """How long a connection is watched. A firewall drops a reply that is faster than the copy; TCP retransmits it."""
+HANDSHAKE_S = 0.8
+"""After this time, the copy of a watched SYN no longer presumes a reply, because that would hide a real one."""
 REPORT_S = 300.0
 """How long the last such connection is reported, unless a group moves. The alert needs 2 minutes."""
 
@@ -27,6 +29,8 @@ class Asymmetry:
         self._samples: dict[bytes, tuple[Entry, float]] = {}
         """By `Entry.key`, each with the time when it was received."""
         self._suspects: set[bytes] = set()
+        self._exact: set[bytes] = set()
+        """The samples whose copy no longer presumes a reply."""
         self._message, self._seen_s = "", 0.0
 
     @property
@@ -37,6 +41,7 @@ class Asymmetry:
     def observe(self, entries: Iterable[Entry]) -> None:
         """Take samples of the owner's entries, and drop those that have got a reply there."""
         for received in entries:
+            self._exact.discard(received.key)
             if received.change < 0 or received.answered:
                 self._samples.pop(received.key, None)
             elif received.change > 0 and len(self._samples) < SAMPLES_MAX:
@@ -46,6 +51,11 @@ class Asymmetry:
         """Compare the samples with the local entries. Call it at each PONG, which follows the owner's events."""
         now_s = time.monotonic()
         self._samples = {key: sample for key, sample in self._samples.items() if now_s < sample[1] + WATCH_S}
+        self._exact &= self._samples.keys()
+        for key, (sample, at_s) in self._samples.items():
+            if now_s >= at_s + HANDSHAKE_S and key not in self._exact and self._hides_reply(sample):
+                self._context.table.replace_exactly(sample)
+                self._exact.add(key)
         # During a move, both members get packets for a moment.
         suspects = {
             key
@@ -65,8 +75,16 @@ class Asymmetry:
         """Drop the samples, because events of the owner were missed."""
         self._samples.clear()
 
+    def _hides_reply(self, sample: Entry) -> bool:
+        if self._context.classifier.has_shared_snat(sample.ends):  # its replies go to the owner
+            return False
+        local = self._context.table.get(sample, by_reply=True)
+        return local is not None and local.presumes_reply and local.key == sample.key
+
     def _has_reply_here(self, sample: Entry) -> bool:
         local, topology = self._context.table.get(sample, by_reply=True), self._context.topology
-        if local is None or not (local.answered or local.is_reverse_of(sample)):
+        if local is None:
+            return False
+        if not (local.answered or (local.presumes_reply and sample.key in self._exact) or local.is_reverse_of(sample)):
             return False
         return not any(topology.is_pod(host) or topology.is_hosted(host) for host in sample.hosts)

@@ -37,6 +37,8 @@ class Classifier:
 
     def __init__(self, orders: Orders) -> None:
         groups = orders.groups.items()
+        self.definitions = [(key, group.addresses, group.networks, bool(group.members)) for key, group in groups]
+        """What the specs contribute."""
         self.shared = {_packed(text): key for key, group in groups for text in group.addresses}
         """The group of each shared address."""
         self.own = frozenset(map(_packed, orders.own)).difference(self.shared)
@@ -52,6 +54,11 @@ class Classifier:
         if not self.members.isdisjoint(ends) or source in shared or reply_source in shared:
             return None
         return shared.get(reply_destination) or shared.get(destination) or of_network(source) or of_network(destination)
+
+    def may_extend(self, earlier: Classifier) -> bool:
+        """Return whether a group may have connections that it did not have by an earlier classifier."""
+        former_members = map(ipaddress.ip_address, earlier.members - self.members)
+        return self.definitions != earlier.definitions or not all(ip.is_link_local for ip in former_members)
 
     def has_shared_snat(self, ends: Ends) -> bool:
         """Return whether a connection has SNAT to a shared address, so that only the owner receives its replies."""

@@ -10,6 +10,7 @@ from typing import Any
 
 from vyos_agent.connections import host
 from vyos_agent.connections.classifier import Classifier
+from vyos_agent.connections.listings import Listings
 from vyos_agent.connections.table import Table
 from vyos_agent.connections.tls import Credentials
 from vyos_agent.connections.topology import Topology
@@ -32,6 +33,8 @@ class Context:
         """Those groups."""
         self.redefined: set[GroupKey] = set()
         """Those to which other connections belong than before the latest orders, so that they need a complete copy."""
+        self.reclassified = False
+        """Whether that may be true of any group, for example because another one was edited."""
         self.credentials: dict[str, Credentials] = {}
         self.orders = Orders((), ())
         self.classifier = Classifier(self.orders)
@@ -39,6 +42,8 @@ class Context:
         self.topology = Topology(self._rtnetlink, self.orders, self.classifier)
         self.moved_s = 0.0
         """When the owner of any group last changed, by `time.monotonic`."""
+        self.released_s = 0.0
+        """When this node last ceased to own a group."""
         self.errors: collections.Counter[str] = collections.Counter()
         self.counters: collections.Counter[tuple[GroupKey, str]] = collections.Counter()
         """By group and field of `ConnectionCounts`."""
@@ -46,19 +51,25 @@ class Context:
         """What this node has last reported about each group, shortened for its peers."""
         self.changed = asyncio.Event()
         """Set when the daemon should get a report at once."""
+        self.listings = Listings(self.changed)
         self._tasks = tasks
 
     def follow(self, orders: Orders) -> None:
         """Replace the orders."""
         before = {key: (group.addresses, group.networks) for key, group in self.groups.items()}
+        owned = list(filter(self.owns, self.groups))
         if _ownership(orders) != _ownership(self.orders):
             self.moved_s = time.monotonic()
         self.orders, self.groups = orders, {key: group for key, group in orders.groups.items() if group.members}
         self.redefined = {key for key, g in self.groups.items() if before.get(key) != (g.addresses, g.networks)}
         self.clusters = {c.id: c for c in orders.clusters if any(g.members for g in c.groups)}
+        if not all(map(self.owns, owned)):
+            self.released_s = time.monotonic()
         known = {each.keys: each for each in self.credentials.values()}
         self.credentials = {i: known.get(c.keys) or Credentials(c.keys) for i, c in self.clusters.items()}
-        self.classifier = Classifier(orders)
+        earlier, self.classifier = self.classifier, Classifier(orders)
+        self.reclassified = self.classifier.may_extend(earlier)
+        self.listings.follow(orders)
         self.topology = Topology(self._rtnetlink, orders, self.classifier)
         self.counters = collections.Counter({key: n for key, n in self.counters.items() if key[0] in self.groups})
 
@@ -70,6 +81,10 @@ class Context:
     def owns(self, key: GroupKey) -> bool:
         """Return whether this node owns a group."""
         return key in self.groups and self.groups[key].owner == self.clusters[key[0]].node
+
+    def receives(self, key: GroupKey | None) -> bool:
+        """Return whether this node is a standby of a group that has an owner."""
+        return key in self.groups and self.groups[key].owner is not None and not self.owns(key)
 
     def was_settled(self, at_s: float) -> bool:
         """Return whether the last move was over at a time of `time.monotonic`."""

@@ -16,13 +16,17 @@ HEADER = struct.Struct("=IHHII")
 NEW, GET, DELETE, GET_STATISTICS = 0x100, 0x101, 0x102, 0x105
 REQUEST, EXCLUSIVE, DUMP, CREATE = 0x1, 0x200, 0x300, 0x400
 
-PASS_S = 100
-"""The time between two complete copies. Traffic extends the timeout of an entry without an event."""
-MARGIN_S = 250
-"""How much longer than its original a copy lives, so that it lasts until the next complete copy, even a late one."""
-ESTABLISHED_MIN_S = 7_440
-"""The least timeout of the copy of an established TCP connection (RFC 5382, REQ-5). That of the original is 300 s for
-as long as data is not acknowledged."""
+PASS_S = 3_600
+"""The time between two complete copies at rest. Traffic extends the timeout of an entry without an event."""
+LIFETIME_S = 7_440
+"""The least timeout of a copy that traffic can extend, so that it lasts until the next complete copy, even a late one.
+It is not added to that of the original, which may be a copy itself."""
+ESTABLISHED_MIN_S = PASS_S + 7_440
+"""The same for a TCP connection, which may be idle for 7,440 s after a takeover (RFC 5382, REQ-5). The
+timeout of the original is 300 s for as long as data is not acknowledged."""
+HELPER_S = 3_600
+"""The timeout that a helper may give to its connection. It is the default for SIP."""
+OTHER_PROTOCOLS = -1
 OFFLOADED_S = 120
 """The timeout of an entry in a flowtable, for which Linux 6.1 reports none. It is the default for a UDP stream."""
 
@@ -37,7 +41,7 @@ _UNCHANGED = (_MARK, _HELPER, _SEQUENCE_ORIGINAL, _SEQUENCE_REPLY, _LABELS, _SYN
 _EXPECTED, _SEEN_REPLY, _ASSURED, _CONFIRMED, _SOURCE_NAT, _DESTINATION_NAT = 1, 2, 4, 8, 16, 32
 _OFFLOADED = 1 << 14
 _TCP, _LIBERAL, _SEEN_ACK = 1, 8, 32
-_ESTABLISHED, _FIN_WAIT, _CLOSE_WAIT, _TIME_WAIT, _CLOSE = 3, 4, 5, 7, 8
+_SYN_SENT, _SYN_RECV, _ESTABLISHED, _FIN_WAIT, _CLOSE_WAIT, _TIME_WAIT, _CLOSE = 1, 2, 3, 4, 5, 7, 8
 _EXTENDED_BY_TRAFFIC = frozenset({None, _ESTABLISHED, _FIN_WAIT, _CLOSE_WAIT})
 """The TCP states in which packets renew the timeout. None stands for other protocols."""
 _TUPLES_AT = HEADER.size + 4
@@ -55,7 +59,8 @@ _WITH_PORTS = (socket.IPPROTO_TCP, socket.IPPROTO_UDP, socket.IPPROTO_GRE, socke
 Ends = tuple[bytes, bytes, bytes, bytes]
 """The source and the destination of a connection, and those of its replies."""
 Timeouts = Mapping[tuple[int, bool], int]
-"""The longest timeout in seconds that a packet gives to an entry, by its protocol and whether it is assured."""
+"""The longest timeout in seconds that a packet gives to an entry, by its protocol or OTHER_PROTOCOLS, and by whether
+it is established (TCP) or assured (other protocols)."""
 
 
 class Malformed(ValueError):
@@ -177,7 +182,17 @@ class Entry:
     @property
     def answered(self) -> bool:
         """Whether the connection has had a reply."""
-        return bool(self._status & _SEEN_REPLY)
+        return bool(self._status & _SEEN_REPLY) and not self.presumes_reply
+
+    @property
+    def presumes_reply(self) -> bool:
+        """Whether this is an unused copy of a handshake, whose original may have had no reply ([SYNC-16])."""
+        return self._tcp_state == _SYN_RECV and self.is_unused_copy({})
+
+    @property
+    def is_lasting(self) -> bool:
+        """Whether traffic can keep the entry in its state. Otherwise, its copy expires together with it."""
+        return self._tcp_state in _EXTENDED_BY_TRAFFIC
 
     @property
     def has_nat(self) -> bool:
@@ -210,8 +225,11 @@ class Entry:
             return False
         if tcp_flags := self._tcp_flags:
             return all(flags & (_LIBERAL | _SEEN_ACK) == _LIBERAL for flags in tcp_flags)
-        longest_s = timeouts_s.get((self.protocol, bool(self._status & _ASSURED)))
-        return longest_s is not None and self._timeout_s > longest_s  # a packet would have removed MARGIN_S
+        return self.has_timeout_of_copy(timeouts_s)
+
+    def has_timeout_of_copy(self, timeouts_s: Timeouts) -> bool:
+        """Return whether the timeout is longer than these, and no longer than the least that a copy gets."""
+        return self._longest_s(timeouts_s) < self._timeout_s <= self._lifetime_s and not self._status & _OFFLOADED
 
     def is_reverse_of(self, other: Entry) -> bool:
         """Return whether this entry was created by a reply of another one."""
@@ -219,8 +237,7 @@ class Entry:
 
     def is_ahead_of(self, other: Entry) -> bool:
         """Return whether this is a later state of the connection than another one."""
-        progress = _SEEN_REPLY | _ASSURED
-        return (self._tcp_state or 0, self._status & progress) > (other._tcp_state or 0, other._status & progress)
+        return self._progress > other._progress
 
     # -- requests
 
@@ -255,6 +272,30 @@ class Entry:
         """Encode the request that creates the entry although the connection that has expected it is missing."""
         return self.creation(number, related=False)
 
+    def exact_replacement(self, number: int) -> bytes:
+        """Encode the requests that replace the copy of a handshake with one that presumes no reply."""
+        body = self.key + self._translation() + self._state(0, exact=True) + self._attributes.get(_MASTER, b"")
+        return self.deletion(0) + self._request(NEW, CREATE | EXCLUSIVE, number, body)
+
+    def shortening(self, number: int, timeouts_s: Timeouts) -> bytes:
+        """Encode the request that gives the local entry its timeout of these, and changes nothing else."""
+        return self._request(NEW, 0, number, self.key + _TIMEOUT_HEAD + _NUMBER.pack(self._longest_s(timeouts_s)))
+
+    def _longest_s(self, timeouts_s: Timeouts) -> int:
+        established = bool(self._status & _ASSURED) if self._tcp_state is None else self._tcp_state == _ESTABLISHED
+        other_s = timeouts_s.get((OTHER_PROTOCOLS, established), ESTABLISHED_MIN_S)
+        return max(timeouts_s.get((self.protocol, established), other_s), HELPER_S * (_HELPER in self._attributes))
+
+    @property
+    def _lifetime_s(self) -> int:
+        return ESTABLISHED_MIN_S if self.protocol == socket.IPPROTO_TCP else LIFETIME_S
+
+    @property
+    def _progress(self) -> tuple[int, int]:
+        if self.presumes_reply:
+            return _SYN_SENT, 0
+        return self._tcp_state or 0, self._status & (_SEEN_REPLY | _ASSURED)
+
     @property
     def _reply_key(self) -> bytes:
         return self.reply + self._attributes.get(_ZONE, b"")
@@ -277,13 +318,16 @@ class Entry:
     def _request(self, kind: int, flags: int, number: int, body: bytes) -> bytes:
         return HEADER.pack(_TUPLES_AT + len(body), kind, REQUEST | flags, number, 0) + self._family + body
 
-    def _state(self, more_status: int) -> bytes:
+    def _state(self, more_status: int, *, exact: bool = False) -> bytes:
         attributes, tcp_state, timeout_s = self._attributes, self._tcp_state, self._timeout_s
-        if tcp_state in _EXTENDED_BY_TRAFFIC and timeout_s < 2**31:
-            timeout_s += MARGIN_S
-        if tcp_state == _ESTABLISHED:
-            timeout_s = max(timeout_s, ESTABLISHED_MIN_S)
+        if tcp_state in _EXTENDED_BY_TRAFFIC:
+            timeout_s = max(timeout_s, self._lifetime_s)
         status = self._status & (_SEEN_REPLY | _ASSURED | more_status) | _CONFIRMED
+        # The handshake may have ended by now ([SYNC-16]). SYNPROXY needs SYN_SENT to complete it with the server.
+        if tcp_state == _SYN_SENT and not exact and _SYNPROXY not in attributes:
+            tcp_state, status = _SYN_RECV, status | _SEEN_REPLY
+        elif tcp_state is None and self.protocol == socket.IPPROTO_TCP:
+            status |= _SEEN_REPLY  # a partial update of such a copy; the kernel refuses to clear the bit
         info = attributes.get(_PROTOINFO, b"") if tcp_state is None else _TCP_STATES[tcp_state]
         rest = [attributes[kind] for kind in _UNCHANGED if kind in attributes]
         return b"".join((_STATUS_HEAD, _NUMBER.pack(status), _TIMEOUT_HEAD, _NUMBER.pack(timeout_s), info, *rest))

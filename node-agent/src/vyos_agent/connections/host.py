@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
-import socket
+import functools
 from collections.abc import Iterable
 from pathlib import Path
 
 import msgspec
 
+from vyos_agent.connections import timeouts
+from vyos_agent.connections.entry import Timeouts
 from vyos_agent.connections.table import Table
 from vyos_agent.edge.kernel import nat
 from vyos_api.states_and_reasons import FailoverReason
@@ -15,13 +17,6 @@ from vyos_api.sync_protocol import GroupOrder
 
 FORWARDING = {4: "net.ipv4.ip_forward", 6: "net.ipv6.conf.all.forwarding"}
 TABLE_MAX, EVENTS = "net.netfilter.nf_conntrack_max", "net.netfilter.nf_conntrack_events"
-TIMEOUTS = {
-    (socket.IPPROTO_UDP, False): ("udp_timeout",),
-    (socket.IPPROTO_UDP, True): ("udp_timeout", "udp_timeout_stream"),
-    (socket.IPPROTO_ICMP, False): ("icmp_timeout",),
-    (socket.IPPROTO_ICMPV6, False): ("icmpv6_timeout",),
-}
-"""The ends of the names of the sysctls for `entry.Timeouts`."""
 
 
 class Host(msgspec.Struct, frozen=True):
@@ -43,10 +38,11 @@ class Settings:
         self._table_max = _sysctl(TABLE_MAX) or 0
         self._forwards = tuple(v for v, name in FORWARDING.items() if _sysctl(name))
         self.nat = nat.read(known_nat)
-        self.timeouts_s = {
-            kind: max(_sysctl(f"net.netfilter.nf_conntrack_{name}") or 0 for name in names)
-            for kind, names in TIMEOUTS.items()
-        }
+
+    @functools.cached_property
+    def timeouts_s(self) -> Timeouts:
+        """The default timeouts. A node at rest never reads them."""
+        return timeouts.of_sysctls()
 
     def of(self, group: GroupOrder) -> Host:
         """Return those that matter for a group."""

@@ -6,7 +6,6 @@ Here, the *loser* is that member, and the *winner* the owner.
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import dataclasses
 import time
 from collections.abc import Iterable
@@ -75,7 +74,7 @@ class Merges:
 
     async def send(self, key: GroupKey, stream: Stream) -> None:
         """Send the loser's entries of a group. Raises what `Stream` raises."""
-        with contextlib.closing(table.dump()) as parts:
+        async with self._context.listings.dump() as parts:
             for part in parts:
                 await _send(stream, [m for m in part if self._context.classifier.group(entry.ends(m)) == key])
         await asyncio.sleep(SETTLE_S)

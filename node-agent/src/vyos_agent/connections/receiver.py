@@ -11,7 +11,7 @@ import socket
 import ssl
 import time
 
-from vyos_agent.connections import host, stream
+from vyos_agent.connections import entry, host, stream
 from vyos_agent.connections.asymmetry import Asymmetry
 from vyos_agent.connections.context import Context
 from vyos_agent.connections.entry import Malformed
@@ -48,6 +48,8 @@ class Receiver:
         self.owner = context.groups[key].owner or ""
         self.pong: Pong | None = None
         """The owner's latest answer."""
+        self.incomplete = False
+        """Whether copies may have been lost since the last BEGIN ([SYNC-14])."""
         self._context = context
         self._writer, self._sweeper, self._merges = writer, sweeper, merges
         self._asymmetry = Asymmetry(context, self.owner)
@@ -93,6 +95,7 @@ class Receiver:
 
     def follow(self) -> None:
         """Apply new orders with the same owner."""
+        self.incomplete |= self._context.reclassified
         # Orders can be skipped, so this node may have owned the group since the last ones.
         if self._key in self._context.redefined or (self._merges.is_due(self._key) and not self._missing):
             self.start_again()
@@ -142,7 +145,7 @@ class Receiver:
             return f"it cannot connect to {self.owner} ({why}): {cure}"
         self._stream, self._ping_s, self._lag_s = secured, None, 0.0
         offers = self._merges.is_due(self._key), group.without_copy
-        secured.send(Kind.HELLO, Hello(group.name, cluster.node, self.owner, group.epoch, *offers))
+        secured.send(Kind.HELLO, Hello(group.name, cluster.node, self.owner, group.epoch, *offers, entry.LIFETIME_S))
         pinging = self._context.spawn(self._ping(secured))
         try:
             await self._receive(secured)
@@ -163,7 +166,8 @@ class Receiver:
         while True:
             if self._ping_s is None:
                 self._ping_s = time.monotonic()
-                secured.send(Kind.PING, Ping(round(self._lag_s * 1000), self._context.problems.get(self._key, "")))
+                problem, incomplete = self._context.problems.get(self._key, ""), self.incomplete or self._refused > 0
+                secured.send(Kind.PING, Ping(round(self._lag_s * 1000), problem, incomplete))
             await asyncio.sleep(PING_S)
 
     async def _receive(self, secured: Stream) -> None:
@@ -175,10 +179,13 @@ class Receiver:
                 await asyncio.sleep(0)  # `receive` does not wait while records are queued
             elif kind == Kind.PONG and self._ping_s is not None:
                 self.pong, self._lag_s, self._ping_s = stream.decode(body, Pong), time.monotonic() - self._ping_s, None
-                self._asymmetry.check()
+                if not self._finishing:
+                    self._asymmetry.check()
             elif kind == Kind.BEGIN and not self._finishing:
                 self._cancel_sweep()
                 self._marks, whole = Marks(), True
+                # The last packets that reach a former owner give its copies their short timeouts again.
+                self.incomplete = time.monotonic() < self._context.released_s + stream.LINGER_S
                 self._refused_before, self._refused = self._refused, 0
                 self._set_missing(self._missing and COPYING)
             elif kind == Kind.END and whole and self._marks is not None:

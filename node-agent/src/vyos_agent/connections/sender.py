@@ -13,13 +13,14 @@ from vyos_agent.connections import entry, table
 from vyos_agent.connections.context import Context
 from vyos_agent.connections.entry import Malformed
 from vyos_agent.connections.merge import Merges
+from vyos_agent.connections.schedule import Schedule
 from vyos_agent.connections.stream import BODY_MAX, LINGER_S, Hello, Kind, Ping, Pong, Stream, decode
 from vyos_agent.connections.uncopied import Uncopied
 from vyos_api.states_and_reasons import SyncError
 from vyos_api.sync_protocol import GroupKey
 
 BATCH_S = 0.01
-"""How long events are collected. Connections that are younger than this do not survive a loss of power."""
+"""How long events are collected. A connection whose handshake takes less may not survive a loss of power."""
 UNDUMPED_MAX = 10_000
 """How many connections that begin during a complete copy are counted before the next one. Bounds their memory."""
 PAUSE_S = 0.2
@@ -39,6 +40,9 @@ class _Standby:
     key: GroupKey
     member: str
     stream: Stream
+    short_lived: bool
+    """Whether its copies would not last from one hourly copy to the next."""
+    incomplete: bool = False
     lag_ms: int = 0
     problem: str = ""
     waits: bool = True
@@ -61,12 +65,14 @@ class Sender:
         self._context, self._merges = context, merges
         self._standbys: dict[GroupKey, dict[str, _Standby]] = {}
         self._wake = asyncio.Event()
-        self._refresh_s = self._pause_s = 0.0
+        self._schedule = Schedule(context)
+        self._pause_s = 0.0
 
     def follow(self) -> None:
         """Apply new orders."""
         context = self._context
         self._select_events()
+        self._schedule.follow()
         for standby in self._all():
             if standby.key not in context.groups or standby.member not in context.groups[standby.key].members:
                 standby.stream.close()
@@ -86,7 +92,8 @@ class Sender:
         if hello.member not in group.members:
             return
         await self._merges.receive(key, hello, stream)
-        standby, others = _Standby(key, hello.member, stream), self._standbys.setdefault(key, {})
+        standby = _Standby(key, hello.member, stream, short_lived=hello.lifetime_s < 2 * entry.PASS_S)
+        others = self._standbys.setdefault(key, {})
         if hello.member in others:
             others[hello.member].stream.close()
         others[hello.member] = standby
@@ -109,26 +116,45 @@ class Sender:
 
     async def run(self) -> None:
         """Send events and complete copies for ever."""
-        loop, events = asyncio.get_running_loop(), self._context.table.events
+        loop, events, listings = asyncio.get_running_loop(), self._context.table.events, self._context.listings
         while True:
-            if time.monotonic() >= self._refresh_s:
-                self._refresh_s = time.monotonic() + entry.PASS_S
-                self._await_copies()
-            waiting = [standby for standby in self._all() if standby.waits]
-            if waiting and time.monotonic() >= self._pause_s:
-                await self._copy(waiting)
+            if time.monotonic() >= self._schedule.check_s:
+                self._check()
+            if self._waiting() and time.monotonic() >= self._pause_s:
+                with listings.announced():
+                    while not listings.may_begin:
+                        await self._send_batch()
+                    await self._copy(self._waiting())
                 self._pause_s = time.monotonic() + PAUSE_S
-                continue
-            found = self._read_events()
-            self._send_events(found)
-            await asyncio.sleep(0 if len(found) == table.EVENTS_MAX else BATCH_S)
-            if not (found or any(standby.waits for standby in self._all())):
+            elif not (await self._send_batch() or self._waiting()):
                 self._wake.clear()
                 loop.add_reader(events, self._wake.set)
                 with contextlib.suppress(TimeoutError):
-                    async with asyncio.timeout(self._refresh_s - time.monotonic()):
+                    async with asyncio.timeout(self._schedule.check_s - time.monotonic()):
                         await self._wake.wait()
                 loop.remove_reader(events)
+
+    def pass_on_shortening(self) -> None:
+        """Send the new timeouts to the standbys of release 0.1, which would keep the long ones after a takeover."""
+        self._await_copies(standby for standby in self._all() if standby.short_lived)
+        self._wake.set()
+
+    async def _send_batch(self) -> bool:
+        """Send the events, and collect the next ones. Returns whether there were any."""
+        events = self._read_events()
+        self._send_events(events)
+        await asyncio.sleep(0 if len(events) == table.EVENTS_MAX else BATCH_S)
+        return bool(events)
+
+    def _check(self) -> None:
+        self.uncopied.forget_ended()
+        missing = self._schedule.missing()
+        self._send_events(self._read_all_events())
+        for_all = self._schedule.check(missing)
+        self._await_copies(standby for standby in self._all() if for_all or standby.short_lived or standby.incomplete)
+
+    def _waiting(self) -> list[_Standby]:
+        return [standby for standby in self._all() if standby.waits]
 
     def _all(self) -> list[_Standby]:
         return [standby for members in self._standbys.values() for standby in members.values()]
@@ -160,31 +186,31 @@ class Sender:
                 raise Malformed("too many records")
             if kind == Kind.PING:
                 ping = decode(body, Ping)
-                standby.lag_ms, standby.problem = ping.lag_ms, ping.problem
+                standby.lag_ms, standby.problem, standby.incomplete = ping.lag_ms, ping.problem, ping.incomplete
                 tally, group = self.tallies.get(standby.key), self._context.groups.get(standby.key)
                 if group is not None:  # a PING may still be queued when the group is removed
                     entries = None if tally is None else max(0, tally)
                     problem = self._context.problems.get(standby.key, "")
                     self._send(standby, Kind.PONG, Pong(entries, self._context.settings.of(group), problem))
 
-    def _await_copies(self) -> None:
-        for standby in self._all():
+    def _await_copies(self, standbys: Iterable[_Standby]) -> None:
+        for standby in standbys:
             standby.waits = not standby.released
 
     async def _copy(self, standbys: Collection[_Standby]) -> None:
         """Send all entries to these standbys, and the events meanwhile to all."""
+        if all(standby.waits or standby.released for standby in self._all()):
+            self._schedule.begin_copy()
         for standby in standbys:
             standby.waits = False
             self._send(standby, Kind.BEGIN)
         tallies, begun_s = dict.fromkeys(self._standbys, 0), time.monotonic()
         undumped: dict[bytes, bytes] = {}  # new entries, which the dump misses if it has passed their place
-        with contextlib.closing(table.dump()) as parts:
+        async with self._context.listings.dump() as parts:
             while True:
                 # The kernel has read the next part already. Events that are newer must follow it, or they would be
                 # undone. Those that are older may follow it, too, because the newer ones come after them.
-                events = self._read_events()
-                while len(events) % table.EVENTS_MAX == 0 and (more := events and self._read_events()):
-                    events += more
+                events = self._read_all_events()
                 if len(undumped) < UNDUMPED_MAX:
                     undumped |= {entry.original(each): each for each in events if entry.change(each) > 0}
                 if (part := next(parts, None)) is not None:
@@ -214,6 +240,12 @@ class Sender:
             except OSError:
                 standby.stream.close()
 
+    def _read_all_events(self) -> list[bytes]:
+        events = self._read_events()
+        while len(events) % table.EVENTS_MAX == 0 and (more := events and self._read_events()):
+            events += more
+        return events
+
     def _read_events(self) -> list[bytes]:
         owned = list(map(self._context.owns, self._context.groups))
         try:
@@ -222,7 +254,7 @@ class Sender:
             self._on_deleted(() if any(owned) else self._context.groups)
             self._context.errors[SyncError.EVENTS_LOST] += 1
             self._merges.events_lost()
-            self._await_copies()
+            self._await_copies(self._all())
             for standby in self._all():
                 self._send(standby, Kind.LOST)
             return []
@@ -235,6 +267,7 @@ class Sender:
     def _send_events(self, events: list[bytes]) -> None:
         if not events:
             return
+        self._schedule.observe(events)
         by_group = self._sort(events + self._context.table.masters(events), self.tallies, dumped=False)
         for key, messages in by_group.items():
             owns, orphans = self._context.owns(key), self._deleted_with_address(messages)
@@ -263,6 +296,8 @@ class Sender:
         for key, of_group in by_group.items():
             if key in tallies:
                 tallies[key] += len(of_group) if dumped else sum(map(entry.change, of_group))
+            if dumped and key in tallies and context.owns(key):
+                self._schedule.sample(of_group)
             if key not in context.groups or not (dumped or context.owns(key)):
                 self.uncopied.observe(of_group)
         return {key: of_group for key, of_group in by_group.items() if key in context.groups}

@@ -11,7 +11,7 @@ import contextlib
 import socket
 from collections.abc import AsyncIterator, Callable
 
-from vyos_agent.connections import entry, table
+from vyos_agent.connections import entry
 from vyos_agent.connections.context import MOVE_S, Context
 from vyos_agent.connections.entry import Ends, Entry
 from vyos_agent.connections.merge import Merges
@@ -69,7 +69,7 @@ class StaleNat:
             return is_ours and not context.topology.route(snat).local  # it may have come back during the search
 
         if absent:
-            async for messages in _search(is_stale):
+            async for messages in self._search(is_stale):
                 for message in messages:
                     if key := context.classifier.group(entry.ends(message)):
                         self._merges.remember(key, [message])
@@ -79,7 +79,7 @@ class StaleNat:
         """A TCP connection could not go on with another address, so its entry stays in case the edit is undone."""
         removed, self._removed = self._removed, set()
         if removed:
-            async for messages in _search(lambda ends: ends[3] in removed):
+            async for messages in self._search(lambda ends: ends[3] in removed):
                 self._context.table.delete(e for e in entry.usable(messages) if e.protocol != socket.IPPROTO_TCP)
 
     async def _delete_missing_nat(self) -> None:
@@ -87,7 +87,7 @@ class StaleNat:
         context, suspects = self._context, list[Entry]()
         if not (context.settings.nat.enabled and any(group.held for group in context.orders.groups.values())):
             return
-        async for messages in _search(lambda ends: not context.classifier.has_shared_snat(ends)):
+        async for messages in self._search(lambda ends: not context.classifier.has_shared_snat(ends)):
             suspects += filter(self._lacks_nat, entry.usable(messages))
             if len(suspects) >= SUSPECTS_MAX:
                 await self._delete_after_wait(suspects)
@@ -127,10 +127,10 @@ class StaleNat:
             if matters(sock.recv(RECEIVE_BYTES)):
                 self._wake.set()
 
-
-async def _search(matches: Callable[[Ends], bool]) -> AsyncIterator[list[bytes]]:
-    """Yield the matching entries in parts. A kernel without conntrack has none."""
-    with contextlib.suppress(OSError):
-        for part in table.dump():
-            yield [message for message in part if matches(entry.ends(message))]
-            await asyncio.sleep(0)  # the streams must not wait for a large table
+    async def _search(self, matches: Callable[[Ends], bool]) -> AsyncIterator[list[bytes]]:
+        """Yield the matching entries in parts. A kernel without conntrack has none."""
+        with contextlib.suppress(OSError):
+            async with self._context.listings.dump() as parts:
+                for part in parts:
+                    yield [message for message in part if matches(entry.ends(message))]
+                    await asyncio.sleep(0)  # the streams must not wait for a large table

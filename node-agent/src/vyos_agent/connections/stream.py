@@ -66,7 +66,7 @@ class Kind(enum.IntEnum):
     MERGED = 9
 
 
-class Hello(msgspec.Struct, frozen=True):
+class Hello(msgspec.Struct, frozen=True, rename="camel"):
     """What a standby asks for. The owner closes the stream unless it is `owner`, with this epoch or a later one."""
 
     group: str
@@ -77,6 +77,8 @@ class Hello(msgspec.Struct, frozen=True):
     """Whether it has owned the group until now, and has entries that the owner may lack."""
     started: bool = False
     """Whether it has had no copy since its start, so that its entries may be those of the last owner."""
+    lifetime_s: int = 250
+    """How long its copies last at least. Release 0.1 does not state it."""
 
 
 class Merged(msgspec.Struct, frozen=True):
@@ -91,6 +93,8 @@ class Ping(msgspec.Struct, frozen=True, rename="camel"):
     lag_ms: int
     problem: str = ""
     """Why the sender could not carry the connections, for people."""
+    incomplete: bool = False
+    """Whether it may lack entries, and should not wait an hour for the next complete copy."""
 
 
 class Pong(msgspec.Struct, frozen=True, rename="camel"):

@@ -7,9 +7,9 @@ import mmap
 import secrets
 import time
 
-from vyos_agent.connections import entry, table
+from vyos_agent.connections import entry, timeouts
 from vyos_agent.connections.context import Context
-from vyos_agent.connections.entry import Entry
+from vyos_agent.connections.entry import Entry, Timeouts
 from vyos_agent.connections.stream import LINGER_S
 from vyos_api.sync_protocol import GroupKey
 
@@ -58,19 +58,20 @@ class Sweeper:
             await asyncio.sleep(max(GATHER_S, self._context.moved_s + LINGER_S - time.monotonic()))
             self._wake.clear()
             groups, self._pending = self._pending, {}
-            for part in table.dump():
-                self._context.table.delete(local for local in entry.usable(part) if self._is_stale(local, groups))
-                await asyncio.sleep(0)
+            timeouts_s = timeouts.with_policies()
+            async with self._context.listings.dump() as parts:
+                for part in parts:
+                    self._context.table.delete(e for e in entry.usable(part) if self._is_stale(e, groups, timeouts_s))
+                    await asyncio.sleep(0)
             for marks in groups.values():
                 marks.valid = False
 
-    def _is_stale(self, local: Entry, groups: dict[GroupKey, Marks]) -> bool:
+    def _is_stale(self, local: Entry, groups: dict[GroupKey, Marks], timeouts_s: Timeouts) -> bool:
         classifier = self._context.classifier
         key = classifier.group(local.ends)
         if key not in groups or not groups[key].valid or groups[key].has(local.key):
             return False
-        # A long timeout is no proof of an unused copy, because a rule can set it. Only TCP copies stay for days.
-        if local.is_unused_copy(timeouts_s={}):
+        if local.is_unused_copy(timeouts_s):
             return True
         # This node may carry any other connection itself ([SYNC-9]), and even these: the kernel has the address of a
         # new owner before this process has its orders.

@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import errno
 import functools
+import itertools
 import os
 import socket
 import struct
@@ -18,12 +19,15 @@ BATCH_MAX = 256
 """Entries in one datagram. Their refusals must fit into the receive buffer."""
 EVENT_BYTES = 16 << 20
 """The buffer for events. The kernel doubles it, and then holds about 30,000."""
+EXPIRED_BYTES = 1 << 18
+"""The buffer for `read_expired`, which holds about 500 events."""
 EVENTS_MAX = 2_000
 """Events that are read at a time, so that other work is not delayed."""
 
 _NETLINK_NETFILTER, _SOL_NETLINK, _CAP_ACK, _SO_SNDBUFFORCE, _SO_RCVBUFFORCE = 12, 270, 10, 32, 33
 _EVENT_GROUPS = 0b111
 """New, updated and deleted entries."""
+_DELETIONS = 0b100
 _ERROR, _DONE = 2, 3
 _REFUSAL = struct.Struct("=4xH2xI4xi")
 """The type and the sequence number of an answer, and its error if it is a refusal."""
@@ -58,6 +62,8 @@ class Table:
         # Even a standby listens: only entries that were created while somebody listened ever cause an event.
         self.events = _open(_EVENT_GROUPS, EVENT_BYTES)
         self.want_events(wanted=False)
+        self._expired = _open(_DELETIONS, EXPIRED_BYTES)
+        socket_filter.attach(self._expired, socket_filter.program(socket_filter.netlink_event_of(0)))
 
     def probe(self) -> None:
         """Raise OSError if the kernel cannot be asked for connections."""
@@ -83,6 +89,14 @@ class Table:
                 pass
             raise EventsLost from None
         return found
+
+    def read_expired(self) -> list[bytes]:
+        """Return the events of entries that the kernel has deleted by itself; of many, only the first."""
+        events: list[bytes] = []
+        for _ in range(2):  # an overflow is reported once, before the events
+            with contextlib.suppress(OSError):
+                events += itertools.islice(_queued(self._expired), EVENTS_MAX)
+        return events
 
     def write(self, entries: Collection[Entry]) -> list[Entry]:
         """Create, update or delete the local entries of these. Returns those that need `replace`."""
@@ -114,6 +128,19 @@ class Table:
     def delete(self, entries: Iterable[Entry], *, loud: bool = False) -> None:
         """Delete the local entries of these connections."""
         self._change([(local, Entry.deletion) for local in entries], loud=loud)
+
+    def replace_exactly(self, handshake: Entry) -> None:
+        """Replace the copy of a handshake with one that shows whether a reply passes this node."""
+        self._change([(handshake, Entry.exact_replacement)])
+
+    def shorten(self, entries: Iterable[Entry], timeouts_s: entry.Timeouts) -> None:
+        """Give these timeouts to local entries."""
+        step = functools.partial(Entry.shortening, timeouts_s=timeouts_s)
+        self._change([(local, step) for local in entries])
+
+    def has(self, message: bytes) -> bool:
+        """Return whether the entry of an earlier event or dump still exists."""
+        return any(map(self.get, entry.usable([message])))
 
     def get(self, connection: Entry, *, by_reply: bool = False) -> Entry | None:
         """Return the local entry that has the original tuple of a connection, or its reply tuple."""
@@ -154,7 +181,10 @@ class Table:
 
 
 def dump() -> Generator[list[bytes], None, None]:
-    """Yield all entries, about 150 at a time. The kernel reads the next ones as soon as it has delivered some."""
+    """Yield all entries, about 150 at a time. The kernel reads the next ones as soon as it has delivered some.
+
+    The sync process must call it through `Listings.dump`.
+    """
     with _open() as sock:
         sock.setblocking(True)
         sock.send(HEADER.pack(20, entry.GET, entry.REQUEST | entry.DUMP, 0, 0) + bytes(4))

@@ -6,7 +6,7 @@ import dataclasses
 import functools
 import ipaddress
 import time
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from typing import NamedTuple
 
 from vyos_agent.connections import entry
@@ -30,6 +30,7 @@ class _Example(NamedTuple):
     target: bytes
     """The destination after DNAT; empty without DNAT."""
     seen_s: float
+    message: bytes
 
 
 @dataclasses.dataclass(slots=True)
@@ -64,12 +65,19 @@ class Uncopied:
                 examples = self._findings.setdefault((key, reason), _Finding()).examples
                 target = ends[2] if ends[2] != ends[1] else b""
                 if (len(examples) < EXAMPLES_MAX or original in examples) and not self._is_endpoint.get(target):
-                    examples[original] = _Example(cause, target, now_s)
+                    examples[original] = _Example(cause, target, now_s, message)
 
     def forget_before(self, dump_s: float) -> None:
-        """Forget what a dump that began at this time has not shown. The end of an old entry may cause no event."""
+        """Forget what a dump that began at this time has not shown."""
+        self._retain(lambda example: example.seen_s >= dump_s)
+
+    def forget_ended(self) -> None:
+        """Look up the examples, because the end of an old entry may cause no event."""
+        self._retain(lambda example: self._context.table.has(example.message))
+
+    def _retain(self, is_current: Callable[[_Example], bool]) -> None:
         for finding in self._findings.values():
-            finding.examples = {name: kept for name, kept in finding.examples.items() if kept.seen_s >= dump_s}
+            finding.examples = {name: kept for name, kept in finding.examples.items() if is_current(kept)}
         self._findings = {cause: finding for cause, finding in self._findings.items() if finding.examples}
 
     def problems(self, key: GroupKey) -> dict[str, str]:

@@ -9,6 +9,7 @@ from collections.abc import Callable, Collection
 from vyos_agent.connections import entry
 from vyos_agent.connections.context import Context
 from vyos_agent.connections.entry import Entry, Malformed
+from vyos_agent.connections.expiry import Expiry
 from vyos_api.sync_protocol import GroupKey
 
 DEFERRED_MAX = 20_000
@@ -18,8 +19,8 @@ DEFERRED_MAX = 20_000
 class Writer:
     """Writes for all groups. Each list of errors has an error number for every entry that could not be used."""
 
-    def __init__(self, context: Context) -> None:
-        self._context = context
+    def __init__(self, context: Context, expiry: Expiry) -> None:
+        self._context, self._expiry = context, expiry
         self._deferred: dict[GroupKey, dict[bytes, Entry]] = {}
         """By `Entry.key`: the copies that would disturb this standby's own traffic. A takeover writes them."""
 
@@ -51,6 +52,8 @@ class Writer:
                 if (earlier := entries.pop(received.key, None)) is not None:
                     received.follow(earlier)
                 entries[received.key] = received
+        if entries and not self._context.receives(key):
+            self._expiry.request(key)
         return entries.values(), errors
 
     # -- on a standby

@@ -10,7 +10,7 @@ from typing import NamedTuple
 import msgspec
 
 from vyos_agent.core.effects import Decided
-from vyos_agent.core.events import InSync
+from vyos_agent.core.events import Event, InSync, Listing
 from vyos_agent.core.report import GroupReport
 from vyos_agent.edge.followers.follower import Change, Follower, Member, Notice, PeerAddress
 from vyos_agent.edge.host.sync_process import SyncProcess
@@ -60,6 +60,7 @@ class ConnectionFollower(Follower):
         self._owners: dict[str, str | None] = {}
         """For each group whose connections this member sends or receives."""
         self._in_sync: frozenset[str] = frozenset()
+        self._listing = False
         self._lost: frozenset[str] = frozenset()
         self._deviations: list[Deviation] = []
         self._merges: dict[str, _Merge] = {}
@@ -67,6 +68,10 @@ class ConnectionFollower(Follower):
         """By group: until when the failure is reported, and why it has failed."""
         self._limit = asyncio.get_running_loop().call_later(CATCH_UP_S, self._caught_up) if self.catching_up else None
         process.listeners.add(self._review)
+
+    def configure(self) -> list[Event]:
+        self._listing = self._must_disarm()
+        return [Listing(self._listing)]
 
     def observe(self, notice: Notice) -> None:
         if notice in (Change.REPORT, Change.NODE_ADDRESSES):
@@ -107,6 +112,7 @@ class ConnectionFollower(Follower):
             tuple(p.address for p in peers),
             groups,
             desired.config.interfaces,
+            bool(desired.config.fast_takeover_ms),
         )
         self._process.order(desired.config.cluster, order)
         before, self._lost = self._lost, frozenset(name for name, group in reports.items() if group.connections_lost)
@@ -160,7 +166,14 @@ class ConnectionFollower(Follower):
                 if problem and merge.contested:
                     self._failed_merges[name] = now() + LOSS_REPORT_MS, problem
 
+    def _must_disarm(self) -> bool:
+        """Even a cluster without connection sync shares the kernel that is listed (docs/protocol.md [SYNC-17])."""
+        return self._process.listing and bool(self._member.desired.config.fast_takeover_ms)
+
     def _review(self) -> None:
+        if self._listing != self._must_disarm():
+            self._listing = not self._listing
+            self._member.turn(Listing(self._listing))
         self._end_merges()
         in_sync = frozenset(name for name in self._owners if (state := self._state(name)) and state.in_sync)
         before, self._deviations = self._deviations, list(self._find_deviations())

@@ -26,7 +26,8 @@ LATE_S, START_S = 4 * REPORT_S, 30.0
 """Without a report for this long, the process counts as hung. For its first report, it has to load its modules."""
 HUNG_S = 90.0
 """After this much longer, it is killed. Until then, it may only be waiting for a processor."""
-END_S = 1.0
+END_S = 10.0
+"""How long it may clean up the table before it ends. A standby with 200,000 copies needs half of that."""
 RETRY_MS, RETRY_MAX_MS = 1_000, 30_000
 
 
@@ -48,6 +49,9 @@ class SyncProcess:
         self._errors: collections.Counter[str] = collections.Counter()
         """Those of former processes."""
         self._reported_errors: dict[str, int] = {}
+        self._listing = self._announced = 0
+        """The present and the last `SyncReport.listing` of this process."""
+        self._has_copies = False
         addresses.listeners.add(self._changed.set)
 
     @property
@@ -55,6 +59,11 @@ class SyncProcess:
         """How often each SyncError has occurred; nothing while no group needs the process."""
         found = self._errors + collections.Counter(self._reported_errors)
         return {error.value: found[error] for error in SyncError} if self._task is not None else {}
+
+    @property
+    def listing(self) -> bool:
+        """Whether a process may be listing the conntrack table. One that is ending does so without asking."""
+        return bool(self._listing or self._ending)
 
     def order(self, name: str, cluster: ClusterOrder) -> None:
         """Set what to do for the cluster with this name."""
@@ -73,14 +82,21 @@ class SyncProcess:
 
     def _apply(self) -> None:
         needed = any(g.members or g.has_routes for _, cluster in self._clusters.values() for g in cluster.groups)
+        needed |= self._has_copies and bool(self._clusters)
         if needed and self._task is None:
             self._task = asyncio.get_running_loop().create_task(self._keep(), name="connection sync")
         elif not needed and self._task is not None:  # it keeps its last orders, and sends the last connections
             self._ending.add(self._task)
-            self._task.add_done_callback(self._ending.discard)
+            self._task.add_done_callback(self._ended)
             self._task.cancel()
             self._task, self.states, self.problem = None, {}, ""
+            self._listing, self._announced, self._has_copies = 0, 0, False
+            asyncio.get_running_loop().call_soon(self._notify)
         self._changed.set()
+
+    def _ended(self, task: asyncio.Task[None]) -> None:
+        self._ending.discard(task)
+        self._notify()
 
     async def _keep(self) -> None:
         backoff, loop = Backoff(RETRY_MS, RETRY_MAX_MS), asyncio.get_running_loop()
@@ -92,7 +108,7 @@ class SyncProcess:
                 why = f"cannot be started ({error.strerror})"
             logger.error("the sync process %s; starting it again", why)
             self._errors += collections.Counter([SyncError.ENDED]) + collections.Counter(self._reported_errors)
-            self._reported_errors = {}
+            self._reported_errors, self._listing, self._announced = {}, 0, 0
             self._update({}, f"its sync process {why}: see the log of the agent")
             if loop.time() - began_s > RETRY_MAX_MS / 1000:
                 backoff.worked()
@@ -121,7 +137,7 @@ class SyncProcess:
             while True:
                 self._changed.clear()
                 clusters = tuple(cluster for _, cluster in sorted(self._clusters.values(), key=lambda each: each[0]))
-                orders = Orders(tuple(entry.address for entry in self._addresses.entries), clusters)
+                orders = Orders(tuple(entry.address for entry in self._addresses.entries), clusters, self._announced)
                 writer.write(msgspec.json.encode(orders) + b"\n")
                 await writer.drain()
                 await self._changed.wait()
@@ -144,11 +160,20 @@ class SyncProcess:
                 self._update({}, "its sync process has ended: see the log of the agent")
                 return False
             report, limit_s = msgspec.json.decode(line, type=SyncReport), LATE_S
-            self._reported_errors = report.errors
+            self._reported_errors, self._listing = report.errors, report.listing
             self._update({state.key: state for state in report.groups}, "")
+            if report.listing not in (0, self._announced):  # the listeners have sent their frames
+                self._announced = report.listing
+                self._changed.set()
+            if report.has_copies != self._has_copies:
+                self._has_copies = report.has_copies
+                asyncio.get_running_loop().call_soon(self._apply)  # it may cancel this task
 
     def _update(self, states: dict[GroupKey, GroupState], problem: str) -> None:
         self.states, self.problem = states, problem
+        self._notify()
+
+    def _notify(self) -> None:
         for listener in tuple(self.listeners):
             listener()
 
