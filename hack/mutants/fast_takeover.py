@@ -34,7 +34,7 @@ FAST_TAKEOVER = (
     Mutant(
         "fast-trusts-a-dead-link",
         "two links must have replied recently",
-        "_at_full_rate",
+        "_review_links",
         "number - at < RECENT_PINGS",
         "True",
         _SIM + "one_cable",

@@ -84,6 +84,8 @@ class Network:
         """The hosts whose firewall drops incoming ICMP, and those on which sending it fails."""
         self.echo_lost_ms = NEVER_MS
         """When an echo request last got no reply, for any reason."""
+        self.queued_ms: collections.Counter[str] = collections.Counter()
+        """How long all packets of a host wait in the queues of its congested interfaces."""
         self.tape: collections.deque[Recorded] = collections.deque(maxlen=TAPE_MAX)
         self.ways: list[tuple[str, ...]] = []
         """The interfaces that frames go over: of the configuration, and of former ones that somebody has still."""
@@ -119,7 +121,7 @@ class Network:
         if weather.loss and rng.random() < weather.loss:
             self.pairs[source, target].lost_ms = now
             return
-        delay_ms = rng.randint(*self.delay_ms)
+        delay_ms = rng.randint(*self.delay_ms) + self.queued_ms[source]
         if weather.reorder and rng.random() < weather.reorder:
             delay_ms += rng.randint(0, weather.late_ms)
         self._world.at(now + delay_ms, lambda: self._arrive(source, target, interface, port, data, number))
@@ -145,7 +147,7 @@ class Network:
         elif target in self.dropping_icmp:
             self.echo_lost_ms = self._world.now
         else:
-            self._world.at(self._world.now + self._rng.randint(*self.delay_ms), arrive)
+            self._world.at(self._world.now + self._rng.randint(*self.delay_ms) + self.queued_ms[source], arrive)
 
     def deliver(self, target: str, interface: str, data: bytes, delay_ms: int = 0, port: int = PORT) -> None:
         """Deliver a frame that no host sends now: a duplicate, a recording or a forgery."""

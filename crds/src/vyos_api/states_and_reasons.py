@@ -168,7 +168,7 @@ class Arming(_Explained):
     NO_ECHO_REPLY = (
         "NoEchoReply",
         "The owner does not reply to echo requests: allow them and their replies between the members on the heartbeat "
-        "interfaces, without a rate limit.",
+        "interfaces, without a rate limit or a long queue.",
     )
     TOO_FEW_LINKS = (
         "TooFewLinks",

@@ -21,6 +21,7 @@ class PingThread:
         self._host, self._world = host, host.world
         self._owner = next(other for other in host.world.hosts.values() if other is not host)
         self.addresses: Mapping[str, object] = {}
+        self._opened = self.addresses
         self._replies_ms: dict[str, int] = {}
         self._sent_ms = 0
         self._stopped = False
@@ -40,8 +41,12 @@ class PingThread:
     def stop(self) -> None:
         self._stopped = True
 
+    def is_outdated(self) -> bool:
+        return self._opened != self.addresses
+
     def reopen(self) -> dict[str, set[str]]:
         self._replies_ms.clear()
+        self._opened = self.addresses
         return {link: {self._host.lower_devices.get(link, link)} for link in self.addresses}
 
     def send(self, link: str) -> bool:

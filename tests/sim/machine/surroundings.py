@@ -147,6 +147,7 @@ class SyncProcess:
         self._host = host
         self.states: dict[GroupKey, GroupState] = {}
         self.problem, self.errors = "", dict[str, int]()
+        self.listing = False
         self.listeners: set[Callable[[], None]] = set()
         self._order: ClusterOrder | None = None
         self._timer: asyncio.TimerHandle | None = None

@@ -237,6 +237,28 @@ def test_owner_that_hears_nothing_gets_the_group_back() -> None:
 
 
 @pytest.mark.rule("FAST-9")
+def test_owner_whose_frames_are_only_late_does_not_get_the_group_back() -> None:
+    world = pair(keepalive_ms=100, check=False)  # the invariants know no such delays
+    since, world.network.queued_ms["a"] = world.now, 1_000
+    world.run(60)
+    world.hosts["a"].feed(Listing(active=True))  # a frame from before the verdict
+    world.run(10)
+    world.network.queued_ms["a"] = 1_300
+    world.run(D)
+    assert (world.holders(), world.without_holder_ms(since)) == ({"b"}, 0), transcript(world)
+
+
+@pytest.mark.rule("FAST-1")
+def test_link_that_begins_to_work_later_is_pinged() -> None:
+    world = cluster(interfaces=(*LINKS, "eth2"), fast_takeover_ms=T, settle=False)
+    world.network.cut_on.add(("a", "b", "eth2"))
+    world.run(D)
+    world.heal()
+    world.run(D)
+    assert world.history.facts["echo request on eth2"]
+
+
+@pytest.mark.rule("FAST-9")
 def test_standby_that_has_lost_both_cables_gives_the_group_back() -> None:
     world = pair()
     unplug(world, "b", *LINKS)

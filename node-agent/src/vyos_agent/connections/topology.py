@@ -48,6 +48,8 @@ class Topology:
 
     def groups_toward(self, address: bytes) -> list[GroupKey]:
         """Return the groups with an address on the interface that leads to a host, unless by a default route."""
+        if ipaddress.ip_address(address).is_link_local:  # its packets are never forwarded
+            return []
         route = self.route(address)
         return self._shared_interfaces.get(route.interface, []) if route.specific else []
 

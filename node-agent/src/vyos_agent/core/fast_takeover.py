@@ -37,8 +37,10 @@ class _OpenVerdict:
     incarnation: int
     at_ms: int
     until_ms: int
-    """The end of the peer's dead interval; if the verdict was `wrong`, of the wait for its acknowledgement."""
+    """The end of the peer's dead interval; once the claim was `missed`, of the wait for an acknowledgement."""
     wrong: bool = False
+    missed: bool = False
+    """Whether the peer has sent a frame when it should have known of the verdict. A delayed one does not count."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -110,7 +112,9 @@ class FastTakeover:
             count = self.false_takeover.count if self.false_takeover else 0
             self.false_takeover = FalseTakeover(count + 1, now, now - verdict.at_ms + config.fast_takeover_ms)
             self._backoff.fail(now)
-            verdict.wrong, verdict.until_ms = True, now + ACK_WAIT_MS
+            verdict.wrong, verdict.until_ms = True, now + peer.dead_ms
+        if peer.sent_ms >= verdict.at_ms + CLAIM_GAP_MS and not verdict.missed:
+            verdict.missed, verdict.until_ms = True, now + ACK_WAIT_MS
         if peer.incarnation != verdict.incarnation or peer.acked > peer.ack_floor:
             self._verdict = None  # the ordinary rules settle the two claims
             return True
@@ -129,7 +133,7 @@ class FastTakeover:
         if machine.state is not State.OWNER or machine.since_ms < verdict.at_ms:
             return False
         entry = verdict.peer.groups.get(machine.id)
-        owner_is_deaf = over and verdict.wrong and entry is not None and entry.state in OWNING
+        owner_is_deaf = over and verdict.missed and entry is not None and entry.state in OWNING
         return owner_is_deaf or not self._health.linked(machine.group)
 
     def update(self, config: Config, now: int) -> None:

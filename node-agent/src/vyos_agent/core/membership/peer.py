@@ -88,6 +88,8 @@ class Peer:
     ack_clock: tuple[int, int] = (0, 0)
     """The newest sequence of this node that it acknowledged, and when that was sent. It dates the peer's later
     frames."""
+    sent_ms: int = FOREVER_AGO
+    """The earliest time, by this node's clock, at which it can have sent its newest frame."""
     reconnects: int = 0
     """How often it has begun to hear this node again after a pause."""
     groups: dict[GroupId, wire.GroupEntry] = dataclasses.field(default_factory=dict)

@@ -119,6 +119,8 @@ class Peers:
             self._believe(peer, frame, at_ms)
         self._accept(peer, frame, at_ms, acked)
         self._record_promise(peer, frame, entry, acked)
+        if entry is not None:
+            peer.sent_ms = peer.ack_clock[1] + entry.age_ms
         peer.gaps.record(frame, at_ms)
         if acked or frame.parts == 1:  # a part that does not name this node cannot be dated
             peer.last_ms = at_ms

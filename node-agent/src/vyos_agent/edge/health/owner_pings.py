@@ -32,6 +32,9 @@ Step = float | EchoesChanged | EchoesMissed | EchoesStopped
 class EchoLinks(Protocol):
     """The heartbeat links to the owner, by interface."""
 
+    def is_outdated(self) -> bool:
+        """Return whether an interface or an address has changed since `reopen`."""
+
     def reopen(self) -> Mapping[str, Set[object]]:
         """Use the members' present addresses. Returns the usable links, and the physical devices below each one."""
 
@@ -70,24 +73,34 @@ class OwnerPings:
     def _at_full_rate(self) -> Generator[Step, None, Arming]:
         """Ping on the links in turn. Returns why that has ended."""
         gap_ms = self._timeout_ms / PINGS_PER_TIMEOUT
-        for number, link in enumerate(itertools.cycle(self._devices), 1):
+        for number in itertools.count(1):
+            link = [*self._devices][number % len(self._devices)]
             self._links.send(link)
             yield gap_ms
             if (reply_ms := self._read((link,), number)) is not None:
                 self._record_silence(min(reply_ms, gap_ms))
-            elif not (yield from self._retry(number, gap_ms)):
+            elif not (yield from self._retry(number, gap_ms if link in self._replied_at else 0)):
                 break
-            else:
-                self._replied_at = {name: at for name, at in self._replied_at.items() if number - at < RECENT_PINGS}
-                if (problem := self._problem()) is not None:
-                    return problem
+            if (reply_ms is None or number % RECENT_PINGS == 0) and (problem := self._review_links(number)):
+                return problem
             if number == ARM_AFTER:
                 yield EchoesChanged(Arming.ARMED)
         return Arming.NO_ECHO_REPLY
 
-    def _retry(self, number: int, waited_ms: float) -> Generator[Step, None, bool]:
-        """Ping on all links for the rest of the timeout. Returns whether one of them has replied."""
-        gap_ms = (self._timeout_ms - waited_ms) / ROUNDS
+    def _review_links(self, number: int) -> Arming | None:
+        """Forget the links that have not replied recently. Returns why the others are not enough, or None."""
+        if number % RECENT_PINGS == 0 and self._links.is_outdated():
+            self._devices = self._links.reopen()
+        recent = ((link, at) for link, at in self._replied_at.items() if number - at < RECENT_PINGS)
+        self._replied_at = {link: at for link, at in recent if link in self._devices}
+        return self._problem()
+
+    def _retry(self, number: int, silence_ms: float) -> Generator[Step, None, bool]:
+        """Ping on all links for the rest of the timeout. Returns whether one of them has replied.
+
+        `silence_ms`: the time so far, for the histogram. Waiting for a link that is known to be dead does not count.
+        """
+        gap_ms = self._timeout_ms * (1 - 1 / PINGS_PER_TIMEOUT) / ROUNDS
         for round_number in range(1, ROUNDS + 1):
             if not sum(map(self._links.send, self._devices)):
                 return False  # the fault is this node's
@@ -95,9 +108,9 @@ class OwnerPings:
                 yield EchoesMissed(first=round_number == ASKING_ROUNDS[0])
             yield gap_ms
             if (reply_ms := self._read(self._devices, number)) is not None:
-                self._record_silence(waited_ms + min(reply_ms, gap_ms))
+                self._record_silence(silence_ms + min(reply_ms, gap_ms))
                 return True
-            waited_ms += gap_ms
+            silence_ms += gap_ms
         yield EchoesStopped()
         return False
 

@@ -23,7 +23,7 @@ logger = logging.getLogger(__name__)
 
 SO_BINDTOIFINDEX = 62
 NETWORK_CONTROL = 0xC0
-"""DSCP CS6 (RFC 4594), so that the requests and their replies do not wait behind the clients' traffic."""
+"""DSCP CS6 (RFC 4594). The replies have it, too, so switches and queues can prefer both to the clients' traffic."""
 REPLIES_MAX = 64
 """How many replies are read from a socket at a time."""
 
@@ -34,6 +34,7 @@ class PingThread:
     def __init__(self) -> None:
         self.addresses: Mapping[str, tuple[int, str, str]] = {}
         """By interface: its index, this node's address and the owner's. The event loop replaces it as a whole."""
+        self._opened = self.addresses
         self._identifier, self._secret = secrets.randbelow(0xFFFF) + 1, secrets.token_bytes(8)
         self._sockets: dict[str, tuple[socket.socket, bytes]] = {}
         """The socket and the request of each link."""
@@ -63,11 +64,16 @@ class PingThread:
         self._stopped = True
         self._processed.release()
 
+    def is_outdated(self) -> bool:
+        """Return whether `addresses` has changed since `reopen`."""
+        return self._opened != self.addresses
+
     def reopen(self) -> dict[str, Set[object]]:
         """Open a socket for each of `addresses`. Returns the physical devices of the links for which that worked."""
         self._close()
         devices: dict[str, Set[object]] = {}
-        for link, (index, source, owner) in self.addresses.items():
+        self._opened = self.addresses
+        for link, (index, source, owner) in self._opened.items():
             with contextlib.suppress(OSError):  # the interface or its address is gone
                 self._open(link, index, source, owner)
                 devices[link] = lower_devices(index)
