@@ -99,11 +99,12 @@ E2E_kind = $(PYTEST) -m e2e_kind tests/e2e/test_kind.py
 E2E_vm = $(PYTEST) -m e2e_vm tests/vm
 E2E_ipvs = $(RUN) testbed.vm.stock ipvs "modprobe -a ip_vs_rr dummy; $(PYTEST) -v tests/e2e/test_services.py -k ipvs"
 
-# These tests run alone, because they fill the conntrack table, step the clock, build images, or start another cluster
-ALONE := full_conntrack or clock_step or upgrade or test_release or test_tutorial or test_scale
+# These tests run alone, because they fill the conntrack table, load the CPUs, step the clock, build images, or start
+# another cluster
+ALONE := full_conntrack or clock_step or upgrade or test_release or test_tutorial or test_scale or test_false_takeovers
 
 .PHONY: e2e-long
-e2e-long: setup ## run the end-to-end tests that take minutes each, about two hours
+e2e-long: setup ## run the end-to-end tests that take minutes each, two to three hours
 	@$(TESTBED) deps
 	@$(TESTBED) build
 	$(PHASE) $(ON_TESTBEDS) -m e2e_long -k "not ($(ALONE))"
@@ -135,7 +136,7 @@ mutants: setup ## remove each safeguard of the core, and check that a test fails
 option = $(if $($(1)),--$(2) $($(1)))
 
 .PHONY: bench
-bench: setup ## compare with keepalived and heartbeat for 45 minutes, and write docs/benchmarks.md (benchmarks/README.md)
+bench: setup ## compare with keepalived and heartbeat for 50 minutes, and write docs/benchmarks.md (benchmarks/README.md)
 	@$(call choice,BENCH,WHAT)
 WHAT = all
 BENCH_all = $(RUN) benchmarks $(WHAT) $(call option,SYSTEMS,systems) $(call option,SETTINGS,settings) \
@@ -144,6 +145,7 @@ BENCH_failover = $(BENCH_all)
 BENCH_sync = $(BENCH_all)
 BENCH_rest = $(BENCH_all)
 BENCH_gateway = $(BENCH_all)
+BENCH_takeover = $(BENCH_all)
 BENCH_draw = $(BENCH_all)
 BENCH_scale = $(RUN) benchmarks.scale --clusters $${CLUSTERS:-1000} --quiet-minutes $${QUIET:-10}
 

@@ -1,11 +1,13 @@
-"""`make bench`: measure failovers, costs at rest and a gateway in one run, and write the page."""
+"""`make bench`: measure failovers, costs at rest, a gateway and fast takeovers in one run, and write the page."""
 
 from __future__ import annotations
 
 import argparse
 import sys
 import time
-from typing import Any
+from collections.abc import Callable, Iterator, Sequence
+from functools import partial
+from typing import Any, TypeVar
 
 from benchmarks import machine
 from benchmarks.failover import lanes, plan, rows
@@ -13,12 +15,14 @@ from benchmarks.failover.systems import SYSTEMS
 from benchmarks.failover.words import SETTINGS, Fault
 from benchmarks.gateway import plan as gateway_plan
 from benchmarks.gateway import systems as gateway_systems
+from benchmarks.gateway import takeover
 from benchmarks.gateway import trials as gateway_trials
 from benchmarks.results import BUILD, Results
 from testbed.paths import REPO
 from testbed.shell import TestbedError, exit_code, progress
 
-FAILOVER_N, GATEWAY_N, COSTS_N = 12, 7, 3
+T = TypeVar("T")
+FAILOVER_N, GATEWAY_N, TAKEOVER_N, COSTS_N = 10, 5, 20, 3
 FAILOVER_LANES, REST_LANES = 4, 2
 """Trials mostly wait, so four pairs do not disturb each other on two CPUs. CPU time is more sensitive."""
 LIMIT_MINUTES = 57
@@ -49,7 +53,7 @@ def _measure(options: argparse.Namespace) -> Results:
     deadline_s = begun_s + LIMIT_MINUTES * 60
     what, n, systems, settings, faults = options.what, options.n, options.systems, options.settings, options.faults
     limited, costs_n = bool(systems or settings or faults), min(n or COSTS_N, COSTS_N)
-    failovers, rests, gateways = [], [], []
+    failovers, rests, gateways, takeovers = [], [], [], []
     if what in ("all", "failover"):
         failovers = plan.failovers(n or FAILOVER_N, systems, settings, [*map(Fault, faults)])
     if what == "rest" or (what == "all" and not limited):
@@ -58,30 +62,24 @@ def _measure(options: argparse.Namespace) -> Results:
         gateways = gateway_plan.jobs(n or GATEWAY_N, costs_n, systems, faults)
     elif what == "sync":
         gateways = gateway_plan.sync_jobs(n or GATEWAY_N, systems)
-    if not (failovers or rests or gateways):
+    if what == "takeover" or (what == "all" and not limited):
+        takeovers = takeover.jobs(n or TAKEOVER_N, systems, faults)
+    if not (failovers or rests or gateways or takeovers):
         raise TestbedError("no measurement matches SYSTEMS, SETTINGS and FAULTS")
-    facts = machine.prepare(sorted({job.system for job in failovers + rests}), gateway_plan.PACKAGES * bool(gateways))
+    packages = gateway_plan.PACKAGES * bool(gateways or takeovers)
+    facts = machine.prepare(sorted({job.system for job in failovers + rests}), packages)
     if not facts["commit"]:
         progress("the code has uncommitted changes, so the page will not be published")
     results = Results(facts | {"complete": False, "failed": []})
 
     def take(kind: str, content: Any) -> None:
-        lists = {"trial": results.trials, "rest": results.rest, "gateway": results.gateway}
-        (results.run["failed"] if kind == "failed" else lists[kind]).append(content)
+        {"trial": results.trials, "rest": results.rest, "failed": results.run["failed"]}[kind].append(content)
 
     try:
         lanes.work(min(FAILOVER_LANES, len(failovers)), failovers, deadline_s, take)
         lanes.work(min(REST_LANES, len(rests)), rests, deadline_s, take)
-        for job in gateways:
-            if time.monotonic() > deadline_s:
-                break
-            name = f"gateway, {job.func.__name__}, {', '.join(job.args)}"
-            try:
-                take("gateway", job())
-                progress(name)
-            except (AssertionError, EOFError, TestbedError) as error:  # the tests' gateway raises the first two
-                progress(f"{name}: failed: {error}")
-                take("failed", name)
+        results.run["failed"] += _in_turn(gateways, deadline_s, results.gateway.append)
+        results.run["failed"] += _in_turn(takeovers, deadline_s, results.takeover.extend)
         results.run["complete"] = what == "all" and not (limited or n) and time.monotonic() < deadline_s
     finally:
         if facts["commit"] and not machine.is_code_of(facts["commit"]):  # the daemons start from the working tree
@@ -93,12 +91,28 @@ def _measure(options: argparse.Namespace) -> Results:
     return results
 
 
+def _in_turn(jobs: Sequence[partial[T]], deadline_s: float, keep: Callable[[T], None]) -> Iterator[str]:
+    """Run jobs on the gateway one after another, and yield the names of those that fail."""
+    for job in jobs:
+        if time.monotonic() > deadline_s:
+            break
+        name = f"gateway, {job.func.__name__}, {', '.join(map(str, job.args))}"
+        try:
+            keep(job())
+            progress(name)
+        except (AssertionError, EOFError, TestbedError) as error:  # the tests' gateway raises the first two
+            progress(f"{name}: failed: {error}")
+            yield name
+
+
 def _parse() -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="bench", description=__doc__, allow_abbrev=False)
-    parser.add_argument("what", choices=("all", "failover", "rest", "gateway", "sync", "draw"))
+    parser.add_argument("what", choices=("all", "failover", "rest", "gateway", "sync", "takeover", "draw"))
     gateway = sys.argv[1:2] in (["gateway"], ["sync"])
     systems = [*gateway_systems.SYSTEMS, *gateway_systems.WITH_VIRTUAL_MAC] if gateway else [*SYSTEMS]
     faults = [*gateway_trials.FAULTS] if gateway else [fault.value for fault in Fault]
+    if sys.argv[1:2] == ["takeover"]:
+        systems, faults = [*takeover.SYSTEMS], ["power-off"]
     parser.add_argument("--systems", nargs="+", default=(), choices=systems)
     parser.add_argument("--settings", nargs="+", default=(), choices=[*SETTINGS])
     parser.add_argument("--faults", nargs="+", default=(), choices=faults)

@@ -18,6 +18,7 @@ FILES = {
     "trials": "bench-trials.json",
     "rest": "bench-rest.json",
     "gateway": "bench-gateway.json",
+    "takeover": "bench-takeover.json",
 }
 
 
@@ -31,6 +32,7 @@ class Results:
     """The trials of which `failover` has the medians."""
     rest: list[Row] = dataclasses.field(default_factory=list)
     gateway: list[Row] = dataclasses.field(default_factory=list)
+    takeover: list[Row] = dataclasses.field(default_factory=list)
 
     def save(self, directory: Path = BUILD) -> None:
         """Write all files, including empty ones, so that none of an earlier run remains."""

@@ -4,8 +4,8 @@ A seed gives a spec and a sequence of events for each round. A harmless event mu
 datagram. A fault must interrupt the traffic no longer than docs/concepts.md says. After each event, the routers must
 agree on one owner, and report no problem. Three of four rounds have a route and connection sync. There, TCP
 connections must survive every event: old ones, those that are opened during it, and those to a pod on each router. Half
-have a virtual MAC, and a client that ignores announcements. Each third seed draws an administrator's mistakes instead
-(`chaos_mistakes`). Run it as root, on an otherwise idle machine.
+have a virtual MAC, and a client that ignores announcements. Half of the pairs have `fastTakeover`. Each third seed
+draws an administrator's mistakes instead (`chaos_mistakes`). Run it as root, on an otherwise idle machine.
 """
 
 from __future__ import annotations
@@ -26,6 +26,7 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
 
+from edge.support import disturbances
 from edge.support.gateway import ANSWER_S, SERVER, Gateway, gateway, pair, talk
 from edge.support.lan import Router
 from edge.support.waiting import wait
@@ -38,6 +39,7 @@ from vyos_cluster.lab.traffic import Connections
 EVENTS_PER_ROUND = 12
 INTERVALS_MS = ((200, 1_500), (500, 3_000), (1_000, 5_000))
 QUORUM_INTERVALS_MS = ((200, 3_400), (1_000, 5_000))
+TIMEOUTS_MS = (20, 100, 300)
 INIT_DEAD_MS = 15_000
 """Longer than any port is blocked here, as the default is for spanning tree."""
 SLACK_S = 0.5
@@ -114,6 +116,24 @@ class Round:
     def takeover_s(self) -> float:
         """The dead interval, and the stagger of the last candidate."""
         return self.dead_s + (len(self.gateway.routers) - 2) * (self.keepalive_s + 0.05)
+
+    @property
+    def timeout_s(self) -> float | None:
+        """The timeout of `fastTakeover`, if the spec has one."""
+        field = self.gateway.spec.get("fastTakeover")
+        return field["timeout"] / 1000 if field else None
+
+    @property
+    def power_off_s(self) -> float:
+        """The time until a takeover from an owner whose kernel is silent. The first ping may be a third late."""
+        return 4 / 3 * self.timeout_s if self.timeout_s and self.standby.arming() == "Armed" else self.takeover_s
+
+    def reload(self) -> None:
+        """Let the routers read the edited spec, in any order."""
+        self.note(f"spec: {self.gateway.spec}")
+        self.gateway.generation += 1
+        for router in self.rng.sample(self.gateway.routers, len(self.gateway.routers)):
+            self.gateway.reload(router)
 
     def device(self, link: str) -> str:
         """Return the interface that has the shared address of a link."""
@@ -221,10 +241,22 @@ def spec_edited(r: Round) -> None:
     spec = r.gateway.spec
     changes = r.rng.choice((_intervals, _fence, lambda rng, quorum: {"port": rng.choice((694, 695))}))
     spec |= changes(r.rng, spec["quorum"])
-    r.note(f"spec: {spec}")
-    r.gateway.generation += 1
-    for router in r.rng.sample(r.gateway.routers, len(r.gateway.routers)):
-        r.gateway.reload(router)
+    r.reload()
+
+
+@event(harmless=True)
+def fast_takeover_edited(r: Round) -> None:
+    if r.timeout_s:
+        if r.rng.random() < 0.5:
+            del r.gateway.spec["fastTakeover"]
+            r.reload()
+        r.gateway.spec["fastTakeover"] = {"timeout": r.rng.choice(TIMEOUTS_MS)}
+        r.reload()
+
+
+@event(harmless=True)
+def pings_dropped(r: Round) -> None:
+    disturbances.drop_pings(r.owner, r.rng.uniform(0, r.dead_s))
 
 
 @event(harmless=True)
@@ -294,9 +326,25 @@ def routes_flushed(r: Round) -> None:
 
 @event(harmless=False)
 def owner_powered_off(r: Round) -> float:
+    logged, bound_s = len(r.standby.log), r.power_off_s
     r.stops_copying()
     r.power_cycle(r.owner, least=1.2)
-    return r.takeover_s
+    return r.takeover_s if "ListingConntrack" in r.standby.log[logged:] else bound_s  # it may begin at any moment
+
+
+@event(harmless=False)
+def all_links_interrupted(r: Round) -> float:
+    """It is too short for the dead interval. If it is long enough for a fast takeover, that is a false one."""
+    router, cut_ms, changes = r.anyone(), r.rng.choice((10, 50, 150, 500)), r.gateway.lan.watcher.changes()
+    r.note(f"all links of {router.name} drop the frames of {cut_ms} ms")
+    disturbances.cut(r.gateway, router, cut_ms)
+    time.sleep(cut_ms / 1000 + MOMENT_S + SLACK_S)
+    disturbances.reconnect(r.gateway)
+    assert all(len(names) == 1 for names in r.gateway.holders()), f"the holders are still {r.gateway.holders()}"
+    if r.gateway.lan.watcher.changes() != changes:
+        assert cut_ms / 1000 >= (r.timeout_s or r.dead_s) / 2, "the group has moved"
+        assert r.standby.false_takeovers(), "the false takeover is not reported"
+    return cut_ms / 1000 * (router is r.owner) + MOMENT_S
 
 
 @event(harmless=False)
@@ -401,7 +449,13 @@ def _spec(rng: random.Random, routers: int) -> dict[str, Any]:
     quorum = rng.choice(("None", "Majority")) if routers > 2 else "None"
     spec = {"quorum": quorum, "initDeadInterval": INIT_DEAD_MS, **_intervals(rng, quorum), **_fence(rng, quorum)}
     spec |= {"interfaces": rng.choice((["eth0"], ["eth0", "eth1"]))}
-    own = [{"node": f"r{n}", "interface": "eth0", "address": f"fd00::1{n}"} for n in range(1, routers + 1)]
+    if fast := routers == 2 and rng.random() < 0.5:
+        spec |= {"interfaces": ["eth0", "eth1"], "fastTakeover": {"timeout": rng.choice(TIMEOUTS_MS)}}
+    own = [
+        {"node": f"r{n}", "interface": f"eth{link}", "address": f"fd0{link}::1{n}"}
+        for n in range(1, routers + 1)
+        for link in range(1 + fast)
+    ]
     spec |= rng.choice(({}, {}, {"unicast": True}, {"unicastAddresses": own}, {"mcastGroup": "ff05::4:2"}))
     group = {"connectionSync": {}, "routes": [{"to": FAR, "via": SERVER}]} if rng.random() < 0.75 else {}
     return spec | {"group": group | rng.choice(({}, {"virtualMAC": {"vrid": VRID}}))}
@@ -430,6 +484,9 @@ def _suffer(r: Round, name: str) -> None:
     routers, found = r.gateway, EVENTS[name]
     r.owner = next(router for router in routers.routers if router.state() == "Owner")
     r.standby = r.rng.choice([router for router in routers.routers if router is not r.owner])
+    if r.timeout_s:
+        wait(lambda: r.standby.arming() in ("Armed", "BackingOff"), "an armed standby", REPORT_S)
+        r.note(f"the fast takeover of {r.standby.name}: {r.standby.arming()}")
     r.note(f"{name}; the owner is {r.owner.name}, the chosen standby {r.standby.name}")
     begun_s, before = time.monotonic(), routers.lan.watcher.changes()
     new = r.connections and routers.connect(0, FAR, 7000 + len(r.timeline))
@@ -489,6 +546,10 @@ def _round(seed: str, events: list[str], end_s: float, drawn: collections.Counte
                     router.ip("route", "add", "blackhole", "198.51.100.0/24")
                     r.pods[router.name] = Pod(routers, router, place)
                     r.pods[router.name].check()
+            if r.timeout_s:  # only these two events lead to a verdict that a client notices
+                events = events + 3 * [
+                    name for name in events if name in ("owner_powered_off", "all_links_interrupted")
+                ]
             for name in rng.choices(events, k=EVENTS_PER_ROUND):
                 if time.monotonic() < end_s:
                     drawn[name] += 1

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import os
 import platform
+import shlex
 import shutil
 import sys
 import time
@@ -67,6 +68,7 @@ def show(testbed: Testbed) -> str:
     with gateway.prepared() as connections:
         product.apply(secret_for(yaml.safe_load((ROOT / EXAMPLE).read_text())))
         _run(testbed, "apply", "-f", EXAMPLE)
+        _run(testbed, *gateway.FAST_TAKEOVER)
         for condition in ("Available", "FailoverReady"):
             product.wait_condition(NAME, condition)
         _run(testbed, "get", "vyosclusters")
@@ -77,7 +79,9 @@ def show(testbed: Testbed) -> str:
             f"a client at {layout.address('client')} has {connections.wait():,} TCP connections to {gateway.SERVER}"
         )
         time.sleep(BEFORE_S)
-        progress(f"cutting the power of {owner} (deadInterval: {product.read(NAME)['spec']['deadInterval']}) ...")
+        progress(f"FastTakeoverArmed: {product.wait_condition(NAME, 'FastTakeoverArmed')['message']}")
+        dead_interval = product.read(NAME)["spec"]["deadInterval"]
+        progress(f"cutting the power of {owner}; without fastTakeover, clients would wait about {dead_interval} ...")
         testbed.fault.power_off(owner)
         heir = testbed.wait_holder(gateway.PUBLIC, 30, other_than=owner)
         survival = connections.check()
@@ -93,7 +97,7 @@ def show(testbed: Testbed) -> str:
 
 def _run(testbed: Testbed, *arguments: str) -> None:
     """Print a kubectl command and its output."""
-    print(f"\n$ kubectl {' '.join(arguments)}", flush=True)
+    print(f"\n$ kubectl {shlex.join(arguments)}", flush=True)
     print(testbed.kubectl(*(str(ROOT / a) if a == EXAMPLE else a for a in arguments)), flush=True)
 
 

@@ -20,6 +20,8 @@ ROUTERS = ("node1", "node2")
 INSIDE, PUBLIC, PROVIDER = "192.168.0.254", "203.0.113.2", "203.0.113.1"
 SERVER = "198.51.100.1"
 """It is beyond the provider's router, so only the default route leads to it."""
+FAST_TAKEOVER = ("patch", "vyoscluster", NAME, "--type=merge", "-p", "spec: {fastTakeover: {timeout: 100ms}}")
+"""The arguments of kubectl that turn on what the example has as a comment."""
 _ROUTES = (f"default via {INSIDE} metric 1000", "10.96.0.0/12 dev eth0")
 
 

@@ -1,4 +1,4 @@
-"""The systems that the gateway benchmark compares. All send a heartbeat every 100 ms, and wait for three."""
+"""The systems that the gateway benchmark compares. All use the intervals of the gateway's spec."""
 
 from __future__ import annotations
 
@@ -7,6 +7,7 @@ import os
 import signal
 from pathlib import Path
 
+from edge.support import disturbances
 from edge.support.gateway import INSIDE, OUTSIDE, Gateway
 from edge.support.lan import Router
 from edge.support.waiting import wait
@@ -49,12 +50,14 @@ KEEPALIVED = """global_defs {{
   vrrp_version 3
   vrrp_higher_prio_send_advert true
   script_user root
+  vrrp_rt_priority 2
 }}
 vrrp_instance gateway {{
   interface eth0
   virtual_router_id 51
   priority {priority}
-  advert_int 0.1
+  advert_int {interval_s:g}
+  down_timer_adverts {adverts}
   virtual_ipaddress {{
     {inside}/32 dev eth0
     {outside}/32 dev eth1
@@ -80,7 +83,8 @@ vrrp_sync_group gateway {{
   virtual_router_id 51
   use_vmac {link}v51
   priority {{priority}}
-  advert_int 0.1
+  advert_int {{interval_s:g}}
+  down_timer_adverts {{adverts}}
   virtual_ipaddress {{{{
     {{{address}}}/32
   }}}}
@@ -103,6 +107,9 @@ class System(abc.ABC):
     def __init__(self, routers: Gateway) -> None:
         self.routers = routers
 
+    def holds(self, router: Router) -> bool:
+        return f"{OUTSIDE}/" in router.ip("address")
+
     @abc.abstractmethod
     def start(self) -> None:
         """Start both routers, and wait until the first one forwards."""
@@ -110,6 +117,18 @@ class System(abc.ABC):
     @abc.abstractmethod
     def move_to(self, router: Router) -> None:
         """Make a planned move, and wait for its end."""
+
+    @abc.abstractmethod
+    def await_standby(self) -> None:
+        """Wait until the standby would take over as fast as it can."""
+
+    @abc.abstractmethod
+    def bring_back(self, router: Router) -> None:
+        """Let a router take part again after `disturbances.cut`."""
+
+    @abc.abstractmethod
+    def heartbeat_processes(self, router: Router) -> list[int]:
+        """Return the process that sends a router's heartbeats, and its parent."""
 
     @abc.abstractmethod
     def kill(self, router: Router) -> None:
@@ -130,6 +149,23 @@ class Ours(System):
 
     def move_to(self, router: Router) -> None:
         self.routers.move_to(router)
+
+    def await_standby(self) -> None:
+        self.routers.await_copies()
+        if "fastTakeover" in self.routers.spec:
+            self.routers.await_armed()
+
+    def bring_back(self, router: Router) -> None:
+        self.routers.power_off(router)  # if the same daemon came back, the takeover would count as false
+        disturbances.reconnect(self.routers)
+        for link in self.routers.links:
+            self.routers.port(router, "forwarding", link)
+        self.routers.start(router)
+        self.routers.settle()
+
+    def heartbeat_processes(self, router: Router) -> list[int]:
+        assert router.process is not None
+        return [router.daemon, router.process.pid]
 
     def kill(self, router: Router) -> None:
         self.routers.kill_daemon(router)
@@ -168,6 +204,15 @@ class Keepalived(System):
             os.kill(int((each.directory / "pid").read_text()), signal.SIGHUP)
         self._await(router)
 
+    def await_standby(self) -> None:
+        self._await(self.routers.routers[0])
+
+    def bring_back(self, router: Router) -> None:
+        disturbances.reconnect(self.routers)
+
+    def heartbeat_processes(self, router: Router) -> list[int]:
+        return [int((router.directory / name).read_text()) for name in ("vrrp_pid", "pid")]
+
     def kill(self, router: Router) -> None:
         os.kill(int((router.directory / "vrrp_pid").read_text()), signal.SIGKILL)
 
@@ -176,19 +221,22 @@ class Keepalived(System):
         return min(pid for pid in pids if Path(f"/proc/{pid}/comm").read_text() == "conntrackd\n")
 
     def _prefer(self, preferred: Router) -> None:
+        keepalive_ms, dead_ms = self.routers.spec["keepaliveInterval"], self.routers.spec["deadInterval"]
         for router in self.routers.routers:
             priority = 254 if router is preferred else 253  # the highest ones have the shortest skew time
             text = self.configuration.format(
-                priority=priority, inside=INSIDE, outside=OUTSIDE, directory=router.directory
+                priority=priority,
+                interval_s=keepalive_ms / 1000,
+                adverts=dead_ms // keepalive_ms,
+                inside=INSIDE,
+                outside=OUTSIDE,
+                directory=router.directory,
             )
             (router.directory / "use-file").write_text(text)
 
     def _await(self, owner: Router) -> None:
-        def holds(router: Router) -> bool:
-            return f"{OUTSIDE}/" in router.ip("address")
-
         wait(
-            lambda: all(holds(r) == (r is owner) for r in self.routers.routers) and self.routers.traffic.passes(),
+            lambda: all(self.holds(r) == (r is owner) for r in self.routers.routers) and self.routers.traffic.passes(),
             "keepalived",
         )
 

@@ -12,6 +12,7 @@ import tempfile
 import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
+from typing import Any
 
 from benchmarks import cost
 from benchmarks.gateway.distance import ETH_P_ALL, Distance
@@ -55,11 +56,12 @@ VIRTUAL_MAC_FAULTS = {"silent power-off": _silent_power_off} | {
 
 
 @contextlib.contextmanager
-def _running(name: str) -> Iterator[System]:
+def running(name: str, **spec: Any) -> Iterator[System]:
+    """Run a system on a new network. `spec` replaces fields of our spec, whose intervals apply to all systems."""
     # keepalived refuses scripts below a directory that others can write
     with (
         tempfile.TemporaryDirectory(prefix="vcb-", dir="/run") as directory,
-        gateway(Path(directory), keepaliveInterval=100, deadInterval=300) as routers,
+        gateway(Path(directory), **{"keepaliveInterval": 100, "deadInterval": 300, **spec}) as routers,
     ):
         system = (SYSTEMS | WITH_VIRTUAL_MAC)[name](routers)
         routers.load_firewall()
@@ -73,7 +75,7 @@ def _running(name: str) -> Iterator[System]:
 
 def survival(name: str, fault: str) -> Row:
     """Count the connections that survive a fault, and measure the median stall of the busy ones."""
-    with _running(name) as system:
+    with running(name) as system:
         opened = system.routers.connect(0)
         opened.open(CONNECTIONS)
         if (before := opened.check()).survived != CONNECTIONS:
@@ -95,7 +97,7 @@ def survival(name: str, fault: str) -> Row:
 
 def outage(name: str, fault: str) -> Row:
     """Send a datagram through the routers each millisecond, and count those that a fault loses or duplicates."""
-    with _running(name) as system:
+    with running(name) as system:
         traffic = system.routers.traffic
         traffic.probe_s = 0.001
         time.sleep(1)  # the announcements of the start must be over
@@ -121,7 +123,7 @@ def _await_heartbeat() -> None:
 
 def opening(name: str, fault: str, *, distant: bool = False) -> Row:
     """Open 1,000 connections a second during a fault, and count those that are lost."""
-    with _running(name) as system:
+    with running(name) as system:
         if distant:
             system.routers.keep(Distance(system.routers, ROUND_TRIP_MS / 1000))
         opened = system.routers.connect(50)
@@ -140,7 +142,7 @@ def copying(name: str) -> Row:
     A list in the row has the values of the owner and of the standby. The idle time includes the share of a complete
     copy, which is measured separately.
     """
-    with _running(name) as system:
+    with running(name) as system:
         both = system.routers.routers
         for router in both:
             router.exec("sysctl", "-qw", "net.netfilter.nf_conntrack_udp_timeout=900")

@@ -8,6 +8,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 
 from benchmarks.failover.plan import AT_REST, MAIN_SETTING
 from benchmarks.failover.words import SETTINGS, Fault
+from benchmarks.gateway.takeover import DISTURBANCES, DISTURBED_S, TIMEOUTS_MS
 from benchmarks.gateway.trials import CONNECTIONS, FLOWS, ROUND_TRIP_MS
 from benchmarks.results import Results, Row
 
@@ -18,6 +19,7 @@ NAMES = {
     "keepalived-v3": "keepalived",
     "keepalived-best": "keepalived",
     "keepalived-vmac": "keepalived",
+    "keepalived-fast": "fast keepalived",
     "keepalived-newest": "newest keepalived",
     "heartbeat": "heartbeat",
     "conntrackd": "conntrackd",
@@ -92,6 +94,7 @@ def sections(results: Results) -> dict[str, list[Comparison]]:
     found = {
         "failover": _failover(results.failover),
         "connections": _connections(results.gateway),
+        "takeover": _takeover(results.takeover),
         "rest": _rest(results.rest),
         "sync": _sync(results.gateway),
     }
@@ -142,6 +145,26 @@ def _connections(rows: Sequence[Row]) -> Iterator[Comparison]:
     yield Comparison("New connections lost, at 1,000 per second", by_fault("opening", "lost"), plotted=False)
     distant = by_fault("distant", "lost")
     yield Comparison(f"New connections lost, with a server {ROUND_TRIP_MS} ms away", distant, plotted=False)
+
+
+def _takeover(rows: Sequence[Row]) -> Iterator[Comparison]:
+    def by_timeout(value: Callable[[Row], float], suffix: str = "", **match: str) -> dict[str, Case]:
+        return {
+            f"timeout {ms} ms{suffix}": _case([row for row in rows if row["timeout_ms"] in (ms, None)], value, **match)
+            for ms in TIMEOUTS_MS
+        }
+
+    yield Comparison("Outage after a silent power-off, ms", by_timeout(lambda row: row["outage_ms"], trial="outage"))
+    owner = by_timeout(lambda row: row["cpu_ms_per_s"][0] / 10, ", owner", trial="rest")
+    standby = by_timeout(lambda row: row["cpu_ms_per_s"][1] / 10, ", standby", trial="rest")
+    yield Comparison("CPU of the heartbeat daemon, % of one core", owner | standby)
+    counts: dict[str, Case] = {}
+    for name in DISTURBANCES:
+        counts |= by_timeout(lambda row: row["false_takeovers"], f", {name}", disturbance=name)
+    yield Comparison(f"False takeovers in {DISTURBED_S} s", counts)
+    survivors = by_timeout(lambda row: row["survived"], trial="survival")
+    title = f"Connections that survive a silent power-off, of {CONNECTIONS:,}"
+    yield Comparison(title, survivors, more_is_better=True, plotted=False)
 
 
 def _rest(rows: Sequence[Row]) -> Iterator[Comparison]:

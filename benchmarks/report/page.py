@@ -13,7 +13,13 @@ from benchmarks.report.comparisons import NAMES, Comparison, Spread, behind, num
 from benchmarks.results import Results
 
 TEMPLATE = Path(__file__).with_name("page.template")
-HEADINGS = {"failover": "failover", "connections": "connections", "rest": "at rest", "sync": "connection sync"}
+HEADINGS = {
+    "failover": "failover",
+    "connections": "connections",
+    "takeover": "fast takeover",
+    "rest": "at rest",
+    "sync": "connection sync",
+}
 
 
 def write(results: Results, directory: Path) -> Path:

@@ -16,6 +16,7 @@ from benchmarks.report.comparisons import OURS, Comparison, number, systems
 COLORS = {
     OURS: "#0072b2",
     "keepalived": "#e69f00",
+    "fast keepalived": "#d55e00",
     "newest keepalived": "#cc79a7",
     "heartbeat": "#a0a0a0",
     "conntrackd": "#e69f00",

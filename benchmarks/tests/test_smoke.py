@@ -51,6 +51,7 @@ def test_a_power_off_and_the_failback_after_it(pair: Session, wires: Lan) -> Non
     assert wires.watcher.owners() == {"r1"}
 
 
+@pytest.mark.e2e_long
 def test_the_cost_of_a_pair_at_rest(pair: Session, wires: Lan) -> None:
     owner, standby = rest.measure(pair, wires, seconds=1.0, calm_s=2.0)
     assert (owner["role"], standby["role"]) == ("owner", "standby")
@@ -95,6 +96,7 @@ def test_the_last_reply_is_never_read_half_written(wires: Lan) -> None:
         prober.finish()
 
 
+@pytest.mark.e2e_long
 def test_nothing_is_left(tmp_path: Path) -> None:
     with lan("gone") as wires:
         prober = Prober(wires.places["c"])

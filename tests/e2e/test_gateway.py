@@ -89,7 +89,8 @@ def assert_stays_green(product: Product) -> None:
 
 
 def test_connections_survive_a_loss_of_power(product: Product, connections: Connections) -> None:
-    for kind, status in GREEN.items():
+    product.testbed.kubectl(*gateway.FAST_TAKEOVER)
+    for kind, status in (GREEN | {"FastTakeoverArmed": "True"}).items():
         product.wait_condition(NAME, kind, status)
     product.testbed.fault.power_off("node1")
     product.wait_owner(NAME, NAME, "node2")

@@ -114,6 +114,24 @@ def test_services_of_a_frozen_agent_stop_before_the_takeover(product: Product) -
         assert serving(product) == {"node2"}
 
 
+@pytest.mark.e2e_long
+def test_false_takeover_is_reported_and_runs_no_service_twice(product: Product, holders: Holders) -> None:
+    testbed, members = product.testbed, group("cluster", PAIR, "ssh", f"{SHARED}/24/eth0")
+    intervals = dict.fromkeys(("deadInterval", "initDeadInterval", "monitorDeadInterval"), "15s")
+    with product.cluster(manifest("false", members, interfaces=["eth0", "eth2"], fastTakeover={}, **intervals)) as name:
+        testbed.wait(lambda: serving(product) == {"node1"}, 30, "ssh to run at the owner only")
+        product.wait_condition(name, "FastTakeoverArmed")
+        holders.watch(SHARED)
+        testbed.fault.split(*PAIR)
+        testbed.wait(lambda: holders.overlap_ms(SHARED) > 1_000, 10, "two holders, for longer than ssh needs to start")
+        testbed.fault.heal()
+        testbed.wait(lambda: serving(product) == {"node2"}, 30, "ssh to run at the new owner only")
+        assert state_changed_us(product, "node1", "InactiveEnter") < state_changed_us(product, "node2", "InactiveExit")
+        assert login(product, SHARED) == "node2"
+        testbed.wait(lambda: "FalseTakeover" in {event["reason"] for event in product.events(name)}, 30, "the Event")
+        product.wait_condition(name, "FastTakeoverArmed", "False")
+
+
 def test_unit_that_nodes_need_is_neither_started_nor_stopped(product: Product) -> None:
     testbed = product.testbed
     with product.cluster(manifest("needed", group("cluster", PAIR, "kubelet", f"{SHARED}/24/eth0"))) as name:

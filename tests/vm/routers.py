@@ -66,7 +66,7 @@ class Routers:
 
     def _configured(self, machine: Machine) -> bool:
         """Configure a router's daemon. Returns whether it runs."""
-        clusters = [_configuration(kind, machine.name, virtual_mac=self.virtual_mac) for kind in KINDS]
+        clusters = [configuration(kind.manifest(virtual_mac=self.virtual_mac), machine.name) for kind in KINDS]
         try:
             answer = self.ask(machine, "configure", clusters=clusters)
         except TestbedError:
@@ -194,11 +194,12 @@ def processes(machine: Machine) -> list[str]:
     return sorted(machine.exec("cat", "/sys/fs/cgroup/heartbeat/cgroup.procs").split(), key=int)
 
 
-def _configuration(kind: Kind, node: str, *, virtual_mac: bool) -> dict[str, Any]:
-    """Return an item of a `configure` request."""
+def configuration(text: str, node: str) -> dict[str, Any]:
+    """Return the item of a `configure` request for the text of a manifest."""
     with tempfile.NamedTemporaryFile("w", suffix=".yaml") as manifest:
-        manifest.write(kind.manifest(virtual_mac=virtual_mac))
+        manifest.write(text)
         manifest.flush()
         item = standalone_config.load(Path(manifest.name), node)
-    resource = {"uid": kind.cluster}  # the daemon does not save a configuration that is marked as that of a file
+    # The daemon does not save a configuration that is marked as that of a file.
+    resource = {"uid": item.config.cluster}
     return {"config": node_config.to_dict(item.config) | resource, "keys": node_config.to_dict(item.keys) | resource}

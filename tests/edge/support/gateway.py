@@ -3,6 +3,7 @@
     client ---- LAN 192.168.0.0/24 ---- eth0  r1, r2, ...  eth1 ---- WAN 192.168.1.0/24 ---- server
                 shared: 192.168.0.1                                  shared: 192.168.1.1
 
+If the spec names eth2, a third switch connects the routers, as in examples/gateway.yaml.
 Each daemon reads its own manifest, as on a router without Kubernetes. `make chaos` uses this network, too.
 """
 
@@ -120,11 +121,16 @@ class Gateway:
             **spec,
         }
         self.generation = 1
+        self.links = _links(spec)
         self._others = contextlib.ExitStack()
 
     def own_address(self, router: Router, link: int = 0) -> str:
         """Return a router's own address on the LAN (0) or the WAN (1), with its prefix."""
         return f"192.168.{link}.1{self.routers.index(router) + 1}/24"
+
+    def ports(self, router: Router) -> list[str]:
+        """Return the names of a router's ports on the switches."""
+        return [f"p{link or ''}-{router.name}" for link in self.links]
 
     # -- the daemons
 
@@ -237,7 +243,7 @@ class Gateway:
 
     def _unplug(self, router: Router) -> Path:
         path = router.directory / "unplug"
-        path.write_text(f"link set p-{router.name} down nomaster\nlink set p1-{router.name} down nomaster\n")
+        path.write_text("".join(f"link set {port} down nomaster\n" for port in self.ports(router)))
         return path
 
     def port(self, router: Router, state: str, link: int = 0) -> None:
@@ -280,6 +286,13 @@ class Gateway:
 
         wait(lambda: all(copied(r) for r in self.routers if r.process is not None), "the copies", START_S)
 
+    def await_armed(self, timeout_s: float = START_S) -> None:
+        """Wait until the standby's fast takeover is armed."""
+        try:
+            wait(lambda: any(router.arming() == "Armed" for router in self.routers), "an armed standby", timeout_s)
+        except AssertionError as error:
+            raise AssertionError(f"{error}: {[router.arming() for router in self.routers]}") from None
+
     def claims(self, router: Router) -> list[str]:
         """Return the reasons for which this run of a daemon has taken the group, oldest first."""
         return [move["reason"] for move in reversed(router.moves()) if move["kind"] == "Taken"]
@@ -292,7 +305,7 @@ class Gateway:
 @contextlib.contextmanager
 def gateway(directory: Path, names: tuple[str, ...] = ("r1", "r2"), **spec: Any) -> Iterator[Gateway]:
     """Create the network, without daemons. `spec` replaces fields of the spec, and `group` those of its only group."""
-    with lan(directory, *names, "client", "server", links=2) as network:
+    with lan(directory, *names, "client", "server", links=len(_links(spec))) as network:
         for name in names:
             network[name].exec("sysctl", "-qw", "net.ipv4.ip_forward=1", "net.ipv6.conf.all.forwarding=1")
         for name, link, address, router in (("client", 0, CLIENT, INSIDE), ("server", 1, SERVER, OUTSIDE)):
@@ -304,6 +317,10 @@ def gateway(directory: Path, names: tuple[str, ...] = ("r1", "r2"), **spec: Any)
         with contextlib.closing(Gateway(network, names, directory, spec)) as found:
             found.traffic.start()
             yield found
+
+
+def _links(spec: dict[str, Any]) -> range:
+    return range(3 if "eth2" in spec.get("interfaces", ()) else 2)
 
 
 def tcp(

@@ -183,6 +183,13 @@ class Router:
     def owner(self, group: str = "cluster") -> str | None:
         return next((g["owner"] for g in self.cluster()["groups"] if g["name"] == group), None)
 
+    def arming(self) -> str:
+        """Return "Armed", or why the fast takeover is not; "" without `fastTakeover`."""
+        return str((self.cluster().get("fastTakeover") or {}).get("state", ""))
+
+    def false_takeovers(self) -> int:
+        return int((self.cluster().get("fastTakeover") or {}).get("falseTakeovers", 0))
+
     def deviations(self) -> list[tuple[str, str, str]]:
         """Return the kind, the text (group, name and message) and the state of each deviation."""
         return [(d.kind, d.text, d.state) for d in msgspec.convert(self.cluster()["deviations"], list[Deviation])]

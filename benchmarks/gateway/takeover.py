@@ -1,0 +1,138 @@
+"""Compares `fastTakeover` with keepalived at the same heartbeats, and at heartbeats that give it the same outage."""
+
+from __future__ import annotations
+
+import contextlib
+import dataclasses
+import random
+import time
+from collections.abc import Iterator, Sequence
+from functools import partial
+
+from benchmarks import cost
+from benchmarks.gateway import trials
+from benchmarks.gateway.systems import System
+from benchmarks.results import Row
+from edge.support import disturbances
+from edge.support.gateway import ANSWER_S, OUTSIDE, PROBE_S
+from edge.support.lan import Router
+from edge.support.waiting import wait
+from testbed.shell import TestbedError
+
+ROUND = 10
+"""The number of power-offs after which the next pair has its turn."""
+REST_S, DISTURBED_S = 10, 30
+BUSY, LOSS, FROZEN = DISTURBANCES = "busy CPUs", f"{disturbances.LOSS_PERCENT} % loss", "daemon frozen"
+TIMEOUTS_MS = (100, 20)
+
+
+@dataclasses.dataclass(frozen=True, slots=True)
+class Pair:
+    """The settings of two routers."""
+
+    system: str
+    keepalive_ms: int
+    dead_ms: int
+    timeout_ms: int | None
+    """Our timeout, or the one whose outage keepalived is to match."""
+
+    def __str__(self) -> str:
+        timeout = f", timeout {self.timeout_ms}ms" * (self.system == "vyoscluster")
+        return f"{self.system}, {self.keepalive_ms}ms/{self.dead_ms}ms{timeout}"
+
+    def row(self, trial: str, **values: object) -> Row:
+        return {"trial": trial, **dataclasses.asdict(self), **values}
+
+    def running(self) -> contextlib.AbstractContextManager[System]:
+        return trials.running(
+            "vyoscluster" if self.system == "vyoscluster" else "keepalived-best",
+            interfaces=["eth0", "eth2"],
+            keepaliveInterval=self.keepalive_ms,
+            deadInterval=self.dead_ms,
+            fastTakeover={"timeout": self.timeout_ms},
+        )
+
+
+PAIRS = (
+    *(Pair("vyoscluster", 500, 3_000, timeout_ms) for timeout_ms in TIMEOUTS_MS),
+    Pair("keepalived-best", 500, 3_000, None),
+    Pair("keepalived-fast", 50, 150, 100),
+    Pair("keepalived-fast", 10, 40, 20),
+)
+SYSTEMS = tuple(dict.fromkeys(pair.system for pair in PAIRS))
+
+
+def jobs(n: int, systems: Sequence[str], faults: Sequence[str]) -> list[partial[Iterator[Row]]]:
+    """Return the jobs for n power-offs of each pair. No `systems` selects all; any `faults` omit the disturbances."""
+    pairs = [pair for pair in PAIRS if not systems or pair.system in systems]
+    rounds = [partial(power_offs, pair, n=min(ROUND, n - done)) for done in range(0, n, ROUND) for pair in pairs]
+    return rounds + [partial(false_takeovers, name, pairs=pairs) for name in DISTURBANCES if not faults]
+
+
+def power_offs(pair: Pair, n: int) -> Iterator[Row]:
+    """Measure the CPU time at rest, the outages of n silent power-offs, and the connections that survive one more."""
+    with pair.running() as system:
+        traffic = system.routers.traffic
+        system.await_standby()
+        yield pair.row("rest", cpu_ms_per_s=_cpu_ms_per_s(system))
+        traffic.probe_s = 0.001
+        for _ in range(n):
+            owner, outage_s = _power_off(system, pair)
+            yield pair.row("outage", outage_ms=round(1000 * outage_s))
+            system.bring_back(owner)
+        traffic.probe_s = PROBE_S
+        opened = system.routers.connect(trials.CONNECTIONS)
+        time.sleep(trials.REST_S)
+        _power_off(system, pair)
+        yield pair.row("survival", survived=opened.check().survived)
+
+
+def _cpu_ms_per_s(system: System) -> list[float]:
+    """Return the CPU time of the owner's heartbeat daemon, and of the standby's."""
+    system.routers.traffic.probe_s = 0.25  # a daemon wakes up more cheaply on a CPU that traffic keeps awake
+    time.sleep(1)  # the announcements of the start must be over
+    daemons = [system.heartbeat_processes(router) for router in system.routers.routers]
+    before = [cost.cpu_ns(pids) for pids in daemons]
+    time.sleep(REST_S)
+    return [round(ns / 1e6 / REST_S, 2) for ns in map(cost.used_ns, before, map(cost.cpu_ns, daemons))]
+
+
+def _power_off(system: System, pair: Pair) -> tuple[Router, float]:
+    """Silence the owner at a random time between two heartbeats. Return it, and the client's outage in seconds."""
+    routers = system.routers
+    system.await_standby()
+    owner = next(router for router in routers.routers if system.holds(router))
+    time.sleep(ANSWER_S + random.uniform(0, pair.keepalive_ms / 1000))
+    begun_s = time.monotonic()
+    disturbances.cut(routers, owner)
+    time.sleep(0.2)  # until then, `passes` may refer to datagrams from before the cut
+    wait(routers.traffic.passes, "the takeover")
+    time.sleep(ANSWER_S)
+    if not (outage_s := routers.traffic.outage_s(begun_s)):
+        raise TestbedError(f"the traffic did not pass through {owner.name}")
+    return owner, outage_s
+
+
+def false_takeovers(disturbance: str, pairs: Sequence[Pair]) -> Iterator[Row]:
+    """Disturb all pairs at the same time, and count their takeovers."""
+    with contextlib.ExitStack() as stack:
+        systems = [stack.enter_context(pair.running()) for pair in pairs]
+        for system in systems:
+            system.await_standby()
+            for router in system.routers.routers:
+                system.routers.run(router, "ip", "-oneline", "monitor", "address")
+            disturbances.separate_cpus(system.routers)
+            if disturbance == LOSS:
+                disturbances.lose_frames(system.routers)
+        owners = [pid for system in systems for pid in system.heartbeat_processes(system.routers.routers[0])]
+        with disturbances.busy_cpus() if disturbance == BUSY else contextlib.nullcontext():
+            for _ in range(DISTURBED_S):
+                if disturbance == FROZEN:
+                    disturbances.freeze(*owners)
+                else:
+                    time.sleep(1)
+        for pair, system in zip(pairs, systems, strict=True):
+            # Each false takeover ends when one of the two owners deletes the address.
+            lines = "".join((router.directory / "ip.log").read_text() for router in system.routers.routers).splitlines()
+            count = sum(line.startswith("Deleted") and f" {OUTSIDE}/" in line for line in lines)
+            yield pair.row("disturbed", disturbance=disturbance, false_takeovers=count)
