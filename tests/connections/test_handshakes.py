@@ -77,6 +77,7 @@ def test_synproxy_of_the_new_owner_completes_the_handshake_with_the_server(r1: M
     wait(lambda: r2.has(flow), "the copy", 10)
     r1.end(kill=True)
     r2.order("r2")
+    r2.router.answer(flow.packet(">A"))  # it must not count as the end of the handshake with the server
     r2.router.answer(at_server.packet("<SA"))
     assert int.from_bytes(r2.router.forward(at_server.packet("<PA", b"data"))[24:28]) == cookie + 1
 

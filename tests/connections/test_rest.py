@@ -109,6 +109,18 @@ def test_copy_that_a_stray_packet_lets_expire_comes_back(r1: Member, r2: Member)
     wait(lambda: is_at_rest(r2), "rest", 10)
 
 
+def test_copies_that_expire_with_their_originals_cause_no_complete_copy(r1: Member, r2: Member) -> None:
+    sysctls(r1, tcp_timeout_syn_sent=4, tcp_timeout_time_wait=4)
+    witness, flows = copied(r1, r2), (new_flow(), new_flow())
+    expiry_s = time.monotonic() + r2.timeout_s(witness)
+    assert flows[0].passes(r1.router, ">S")
+    assert flows[1].passes(r1.router, f"{OPEN} >FA <FA >A")
+    r2.catch_up(r1)
+    wait(lambda: not any(map(r2.has, flows)), "their end", 10)
+    time.sleep(4 * CHECK_S)
+    assert time.monotonic() + r2.timeout_s(witness) < expiry_s + 2, "a complete copy has renewed it"
+
+
 def test_former_owner_gets_a_second_copy(r1: Member, r2: Member) -> None:
     r2.order("r2")
     flow = copied(r1, r2)

@@ -27,7 +27,7 @@ LATE_S, START_S = 4 * REPORT_S, 30.0
 HUNG_S = 90.0
 """After this much longer, it is killed. Until then, it may only be waiting for a processor."""
 END_S = 10.0
-"""How long it may clean up the table before it ends. A standby with 200,000 copies needs half of that."""
+"""How long it may clean up the table before it ends. A standby with 200,000 copies needs several seconds."""
 RETRY_MS, RETRY_MAX_MS = 1_000, 30_000
 
 
