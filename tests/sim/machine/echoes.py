@@ -21,7 +21,7 @@ class PingThread:
         self._host, self._world = host, host.world
         self._owner = next(other for other in host.world.hosts.values() if other is not host)
         self.addresses: Mapping[str, object] = {}
-        self._opened = self.addresses
+        self._opened: Mapping[str, object] = {}
         self._replies_ms: dict[str, int] = {}
         self._sent_ms = 0
         self._stopped = False

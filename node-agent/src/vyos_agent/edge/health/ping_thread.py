@@ -34,7 +34,7 @@ class PingThread:
     def __init__(self) -> None:
         self.addresses: Mapping[str, tuple[int, str, str]] = {}
         """By interface: its index, this node's address and the owner's. The event loop replaces it as a whole."""
-        self._opened = self.addresses
+        self._opened: Mapping[str, tuple[int, str, str]] = {}
         self._identifier, self._secret = secrets.randbelow(0xFFFF) + 1, secrets.token_bytes(8)
         self._sockets: dict[str, tuple[socket.socket, bytes]] = {}
         """The socket and the request of each link."""
