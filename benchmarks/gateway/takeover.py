@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import dataclasses
+import os
 import random
 import time
 from collections.abc import Iterator, Sequence
@@ -14,14 +15,12 @@ from benchmarks.gateway import trials
 from benchmarks.gateway.systems import System
 from benchmarks.results import Row
 from edge.support import disturbances
-from edge.support.gateway import ANSWER_S, OUTSIDE, PROBE_S
+from edge.support.gateway import ANSWER_S, OUTSIDE, PROBE_S, Gateway
 from edge.support.lan import Router
 from edge.support.waiting import wait
 from testbed.shell import TestbedError
 
-ROUND = 10
-"""The number of power-offs after which the next pair has its turn."""
-REST_S, DISTURBED_S = 10, 30
+REST_N, REST_S, DISTURBED_S = 3, 10, 30
 BUSY, LOSS, FROZEN = DISTURBANCES = "busy CPUs", f"{disturbances.LOSS_PERCENT} % loss", "daemon frozen"
 TIMEOUTS_MS = (100, 20)
 
@@ -65,8 +64,8 @@ SYSTEMS = tuple(dict.fromkeys(pair.system for pair in PAIRS))
 def jobs(n: int, systems: Sequence[str], faults: Sequence[str]) -> list[partial[Iterator[Row]]]:
     """Return the jobs for n power-offs of each pair. No `systems` selects all; any `faults` omit the disturbances."""
     pairs = [pair for pair in PAIRS if not systems or pair.system in systems]
-    rounds = [partial(power_offs, pair, n=min(ROUND, n - done)) for done in range(0, n, ROUND) for pair in pairs]
-    return rounds + [partial(false_takeovers, name, pairs=pairs) for name in DISTURBANCES if not faults]
+    outages = [partial(power_offs, pair, n=n) for pair in pairs]
+    return outages + [partial(false_takeovers, name, pairs=pairs) for name in DISTURBANCES if not faults]
 
 
 def power_offs(pair: Pair, n: int) -> Iterator[Row]:
@@ -74,7 +73,11 @@ def power_offs(pair: Pair, n: int) -> Iterator[Row]:
     with pair.running() as system:
         traffic = system.routers.traffic
         system.await_standby()
-        yield pair.row("rest", cpu_ms_per_s=_cpu_ms_per_s(system))
+        traffic.probe_s = 0.25  # a daemon wakes up more cheaply on a CPU that traffic keeps awake
+        time.sleep(1)  # the announcements of the start must be over
+        yield pair.row("rest with network", cpu_ms_per_s=_cpu_ms_per_s(system))
+        with _network_on_another_cpu(system.routers):
+            yield from (pair.row("rest", cpu_ms_per_s=_cpu_ms_per_s(system)) for _ in range(min(n, REST_N)))
         traffic.probe_s = 0.001
         for _ in range(n):
             owner, outage_s = _power_off(system, pair)
@@ -87,10 +90,21 @@ def power_offs(pair: Pair, n: int) -> Iterator[Row]:
         yield pair.row("survival", survived=opened.check().survived)
 
 
+@contextlib.contextmanager
+def _network_on_another_cpu(routers: Gateway) -> Iterator[None]:
+    """Keep the work of the switches and of the other router's kernel out of the sender's CPU time, as hardware does."""
+    cpus = os.sched_getaffinity(0)
+    disturbances.receive_on(routers.lan.place, max(cpus))
+    for router in routers.routers:
+        disturbances.run_on(router, {min(cpus)})
+    yield
+    disturbances.receive_on(routers.lan.place, None)
+    for router in routers.routers:
+        disturbances.run_on(router, cpus)
+
+
 def _cpu_ms_per_s(system: System) -> list[float]:
     """Return the CPU time of the owner's heartbeat daemon, and of the standby's."""
-    system.routers.traffic.probe_s = 0.25  # a daemon wakes up more cheaply on a CPU that traffic keeps awake
-    time.sleep(1)  # the announcements of the start must be over
     daemons = [system.heartbeat_processes(router) for router in system.routers.routers]
     before = [cost.cpu_ns(pids) for pids in daemons]
     time.sleep(REST_S)

@@ -158,6 +158,8 @@ def _takeover(rows: Sequence[Row]) -> Iterator[Comparison]:
     owner = by_timeout(lambda row: row["cpu_ms_per_s"][0] / 10, ", owner", trial="rest")
     standby = by_timeout(lambda row: row["cpu_ms_per_s"][1] / 10, ", standby", trial="rest")
     yield Comparison("CPU of the heartbeat daemon, % of one core", owner | standby)
+    total = by_timeout(lambda row: row["cpu_ms_per_s"][1] / 10, trial="rest with network")
+    yield Comparison("CPU of the standby with the network's work, % of one core", total, plotted=False)
     counts: dict[str, Case] = {}
     for name in DISTURBANCES:
         counts |= by_timeout(lambda row: row["false_takeovers"], f", {name}", disturbance=name)

@@ -8,7 +8,7 @@ import random
 import signal
 import subprocess
 import time
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from pathlib import Path
 
 from edge.support.gateway import Gateway
@@ -76,9 +76,19 @@ def separate_cpus(routers: Gateway) -> None:
     Otherwise veth answers a ping in the thread that sent it, and the owner's kernel could never be late.
     """
     for router, cpu in zip(routers.routers, sorted(os.sched_getaffinity(0))[:2], strict=True):
-        mask = f"{1 << cpu % 32:x}" + ",00000000" * (cpu // 32)
-        router.exec("sh", "-c", f"echo {mask} | tee /sys/class/net/eth*/queues/rx-*/rps_cpus")
-        for pid in netns.ip("netns", "pids", router.place).split():
-            with contextlib.suppress(FileNotFoundError, ProcessLookupError):  # a script of keepalived has ended
-                for thread in Path(f"/proc/{pid}/task").iterdir():
-                    os.sched_setaffinity(int(thread.name), {cpu})
+        receive_on(router.place, cpu)
+        run_on(router, {cpu})
+
+
+def receive_on(place: str, cpu: int | None) -> None:
+    """Let a network namespace process the packets that it receives on one CPU; None: in the thread that sent them."""
+    mask = "0" if cpu is None else f"{1 << cpu % 32:x}" + ",00000000" * (cpu // 32)
+    netns.ip("netns", "exec", place, "sh", "-c", f"echo {mask} | tee /sys/class/net/*/queues/rx-*/rps_cpus")
+
+
+def run_on(router: Router, cpus: Collection[int]) -> None:
+    """Restrict all threads of a router to these CPUs."""
+    for pid in netns.ip("netns", "pids", router.place).split():
+        with contextlib.suppress(FileNotFoundError, ProcessLookupError):  # a script of keepalived has ended
+            for thread in Path(f"/proc/{pid}/task").iterdir():
+                os.sched_setaffinity(int(thread.name), cpus)
