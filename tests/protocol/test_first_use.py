@@ -12,7 +12,7 @@ from vyos_agent.core.events import Configured, LanAnswered
 from vyos_agent.core.model import Config
 from vyos_agent.core.wire import Handover
 from vyos_api.node_config import Address
-from vyos_api.states_and_reasons import State
+from vyos_api.states_and_reasons import Fence, State
 
 OTHER = Address("192.0.2.124", 24, "eth0")
 FIRST, SECOND = 1, 2
@@ -256,3 +256,15 @@ def test_new_member_learns_of_missing_addresses_during_a_handover() -> None:
     peer.set_state(State.GIVING, epoch=5, withheld=FIRST, handover=Handover.GO, target=lab.me).send_frame()
     lab.run(10)
     assert lab.holds() == {OTHER}
+
+
+@pytest.mark.rule("ELECT-18")
+def test_owner_behind_a_closed_firewall_leaves_the_addresses_to_its_successor() -> None:
+    lab = alone(fence=Fence.NONE).run(2 * ASK_MS)
+    peer = lab.scripted_peer("b").set_state(State.STANDBY)
+    lab.meet(peer).run(K)
+    peer.stop_sending()
+    lab.accepts, lab.strangers = False, {SHARED, OTHER}
+    assert lab.run(4 * D).holds() == frozenset()
+    lab.strangers = set()
+    assert lab.run(11_000).holds() == {SHARED, OTHER}

@@ -161,7 +161,7 @@ class Arming(_Explained):
     NOT_ENABLED = "NotEnabled", "A member does not use fastTakeover: give both the same version and configuration."
     BACKING_OFF = (
         "BackingOff",
-        "There was a false takeover, so it is off for 30 s to an hour: consider a longer fastTakeover.timeout.",
+        "A takeover was false or undone, so it is off for 30 s to an hour: consider a longer fastTakeover.timeout.",
     )
     LISTING_CONNTRACK = "ListingConntrack", "A member is listing its conntrack table, which delays echo replies."
     STARTING = "Starting", "It is waiting for the first 20 echo replies."
@@ -448,7 +448,7 @@ class Reason(_Explained):
     FAST_TAKEOVER = "FastTakeover", "The owner's kernel replied to no echo request for fastTakeover.timeout."
     FALSE_TAKEOVER = (
         "FalseTakeover",
-        "This member undid its fast takeover: the former owner is alive but does not hear it, or its own link is down.",
+        "This member undid its fast takeover: the former owner is alive but does not hear it.",
     )
     PEER_LEFT = "PeerLeft", "The owner announced that it leaves."
     PEER_RELEASED = (

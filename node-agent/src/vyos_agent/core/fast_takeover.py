@@ -121,7 +121,7 @@ class FastTakeover:
         over = now >= verdict.until_ms
         mistaken = [machine for machine in self._groups.all if self._must_return(machine, verdict, over=over)]
         for machine in mistaken:
-            machine.release(Reason.FALSE_TAKEOVER, now)
+            machine.release(Reason.FALSE_TAKEOVER if verdict.wrong else Reason.LINK_LOST, now)
         if mistaken and not self._backoff.active(now):
             self._backoff.fail(now)
         if over:

@@ -510,6 +510,7 @@ class Node:
             held=self._address_plan.held or frozenset(),
             maybe_held=self._address_plan.maybe_held,
             relocated=self.relocated,
+            mute=self._contact.mute,
             presumed_dead=self._fast_takeover.presumed_dead,
             voting=self._quorum.votes,
             quorum_needed=self._quorum.in_force,

@@ -64,6 +64,8 @@ def _one(code: int, yes: int = 0, no: int = 0, operand: int = 0) -> bytes:
 
 
 _TAKE, _DROP = _one(RET, operand=TAKE_ALL), _one(RET)
+NOTHING = _DROP
+"""The program for a socket that only sends."""
 
 
 def attach(sock: socket.socket, text: bytes) -> None:

@@ -67,6 +67,8 @@ class NodeSnapshot:
     """Whether a new claim of this member could get enough votes."""
     without_voters: frozenset[GroupId] = frozenset()
     """The groups for which it could not. A member has no vote in a group that its configuration lacks."""
+    mute: bool = False
+    """No heartbeat link can carry a frame, and no member is believed."""
     presumed_dead: frozenset[MemberId] = frozenset()
     """Dead members whose dead interval is not over, after a fast takeover."""
 

@@ -327,10 +327,14 @@ class GroupMachine:
         if self.adoption is not None and self.adoption.owned:
             self.authority.vote(snap.node.me)
         # The previous incarnation may have withheld an address. Only the kernel shows which ones it held ([ELECT-18]).
-        self.first_use.learn(frozenset(v.scoped for v in self.group.addresses if v not in snap.node.held))
-        self.first_use.begin(snap.now, first=False)
+        self._probe_missing(snap)
         self.announcements.burst(snap.now, snap.node.config.announce_count)
         self._enter(State.OWNER, Reason.ADOPTED, snap.now)
+
+    def _probe_missing(self, snap: GroupSnapshot) -> None:
+        """Add the addresses that the kernel lacks only if no other host has them."""
+        self.first_use.learn(frozenset(v.scoped for v in self.group.addresses if v not in snap.node.held))
+        self.first_use.begin(snap.now, first=False)
 
     def take_over(self, snap: GroupSnapshot) -> None:
         """Claim the group, which has no owner."""
@@ -403,6 +407,8 @@ class GroupMachine:
 
     def resume(self, snap: GroupSnapshot) -> None:
         """Own the group again after a suspension, with an epoch above any claim that its GO allowed."""
+        if snap.node.mute:  # a firewall may hide the frames of a new owner, but rarely its ARP replies
+            self._probe_missing(snap)
         if self._gave_before_sleep:
             self.raise_epoch(self.epoch + 1)
             self._ask_for_votes(snap)

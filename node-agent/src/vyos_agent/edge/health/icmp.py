@@ -59,7 +59,7 @@ class Pinger:
         """Open the socket for an IP version. Returns its descriptor, or None if it was open already. Raises OSError."""
         if version in self._sockets:
             return None
-        sock = open_socket(version, self._identifier)
+        sock = _open(version, self._identifier)
         self._sockets[version] = sock
         return sock.fileno()
 
@@ -103,7 +103,7 @@ def echo_request(version: int, identifier: int, sequence: int, payload: bytes) -
     return request[:2] + struct.pack("!H", checksum(request)) + request[4:] if version == 4 else request
 
 
-def open_socket(version: int, identifier: int) -> socket.socket:
+def _open(version: int, identifier: int) -> socket.socket:
     """Return a non-blocking raw socket that receives only echo replies with this identifier. Raises OSError."""
     v4 = version == 4
     family, protocol = (socket.AF_INET, socket.IPPROTO_ICMP) if v4 else (socket.AF_INET6, ICMPV6)

@@ -10,22 +10,33 @@ import socket
 import threading
 import time
 from collections.abc import Callable, Iterator, Mapping, Set
+from typing import NamedTuple
 
 from vyos_agent.core.events import EchoesChanged, Event
+from vyos_agent.edge import socket_filter
 from vyos_agent.edge.health import icmp
 from vyos_agent.edge.health.owner_pings import Step
 from vyos_agent.edge.kernel.lower_devices import lower_devices
 from vyos_agent.edge.process import realtime
+from vyos_agent.edge.socket_filter import JEQ, LD_B, LD_H, LD_W
 from vyos_agent.edge.transport.datagrams import SO_TIMESTAMPNS_NEW, SPACE, STAMP
+from vyos_agent.guardian.process import CONTROL_PRIORITY, NETWORK_CONTROL
 from vyos_api.states_and_reasons import Arming
 
 logger = logging.getLogger(__name__)
 
 SO_BINDTOIFINDEX = 62
-NETWORK_CONTROL = 0xC0
-"""DSCP CS6 (RFC 4594). The replies have it, too, so switches and queues can prefer both to the clients' traffic."""
+ETHERTYPES = {4: 0x0800, 6: 0x86DD}
 REPLIES_MAX = 64
 """How many replies are read from a socket at a time."""
+
+
+class _Link(NamedTuple):
+    sender: socket.socket
+    receiver: socket.socket
+    """A packet socket. It gets replies before this node's firewall, so a mistake there cannot displace the owner."""
+    request: bytes
+    secret: bytes
 
 
 class PingThread:
@@ -35,9 +46,9 @@ class PingThread:
         self.addresses: Mapping[str, tuple[int, str, str]] = {}
         """By interface: its index, this node's address and the owner's. The event loop replaces it as a whole."""
         self._opened: Mapping[str, tuple[int, str, str]] = {}
-        self._identifier, self._secret = secrets.randbelow(0xFFFF) + 1, secrets.token_bytes(8)
-        self._sockets: dict[str, tuple[socket.socket, bytes]] = {}
-        """The socket and the request of each link."""
+        self._identifier = secrets.randbelow(0xFFFF) + 1
+        self._links: dict[str, _Link] = {}
+        self._sockets = contextlib.ExitStack()
         self._sent_ns = 0
         self._stopped = False
         self._processed = threading.Semaphore(0)
@@ -70,35 +81,36 @@ class PingThread:
 
     def reopen(self) -> dict[str, Set[object]]:
         """Open a socket for each of `addresses`. Returns the physical devices of the links for which that worked."""
-        self._close()
+        self._sockets.close()
         devices: dict[str, Set[object]] = {}
         self._opened = self.addresses
         for link, (index, source, owner) in self._opened.items():
             with contextlib.suppress(OSError):  # the interface or its address is gone
-                self._open(link, index, source, owner)
+                self._links[link] = self._open(index, source, owner)
                 devices[link] = lower_devices(index)
         return devices
 
     def send(self, link: str) -> bool:
         """Send an echo request without blocking. Returns whether the kernel has accepted it."""
-        sock, request = self._sockets[link]
+        sender, _, request, _ = self._links[link]
         self._sent_ns = time.time_ns()
         try:
-            return bool(sock.send(request))
+            return bool(sender.send(request))
         except OSError:
             return False
 
     def reply_ms(self, link: str) -> float | None:
         """Return the round trip by the kernel's timestamp; 0: only late replies have arrived; None: none has."""
+        _, receiver, _, secret = self._links[link]
         late_ms = None
         for _ in range(REPLIES_MAX):
             try:
-                reply, control, _, _ = self._sockets[link][0].recvmsg(icmp.PAYLOAD_MAX, SPACE)
+                reply, control, _, _ = receiver.recvmsg(icmp.PAYLOAD_MAX, SPACE)
             except BlockingIOError:
                 break
-            except OSError:  # an ICMP error; replies may be queued behind it
+            except OSError:  # the interface was down; replies may be queued behind it
                 continue
-            if reply.endswith(self._secret):
+            if secret in reply:
                 seconds, nanoseconds = STAMP.unpack_from(control[0][2])
                 round_trip_ns: int = seconds * 10**9 + nanoseconds - self._sent_ns
                 if round_trip_ns >= 0:
@@ -119,22 +131,33 @@ class PingThread:
             logger.exception("internal error in the pings of the fast takeover; the dead interval applies")
             report(EchoesChanged(Arming.NO_ECHO_REPLY))
         finally:
-            self._close()
+            self._sockets.close()
 
-    def _open(self, link: str, index: int, source: str, owner: str) -> None:
-        version = 6 if ":" in owner else 4
-        sock = icmp.open_socket(version, self._identifier)
-        self._sockets[link] = sock, icmp.echo_request(version, self._identifier, 0, self._secret)
-        sock.setsockopt(socket.SOL_SOCKET, SO_BINDTOIFINDEX, index)
-        sock.setsockopt(socket.SOL_SOCKET, SO_TIMESTAMPNS_NEW, 1)
+    def _open(self, index: int, source: str, owner: str) -> _Link:
+        version, secret = 6 if ":" in owner else 4, secrets.token_bytes(8)
         if version == 4:
-            sock.setsockopt(socket.IPPROTO_IP, socket.IP_TOS, NETWORK_CONTROL)
+            sender = self._socket(socket.AF_INET, socket.SOCK_RAW, socket.IPPROTO_ICMP)
+            sender.setsockopt(socket.IPPROTO_IP, socket.IP_TOS, NETWORK_CONTROL)
         else:
-            sock.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_TCLASS, NETWORK_CONTROL)
-        sock.bind((source, 0))
-        sock.connect((owner, 0))
+            sender = self._socket(socket.AF_INET6, socket.SOCK_RAW, socket.IPPROTO_ICMPV6)
+            sender.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_TCLASS, NETWORK_CONTROL)
+        sender.setsockopt(socket.SOL_SOCKET, socket.SO_PRIORITY, CONTROL_PRIORITY)
+        socket_filter.attach(sender, socket_filter.NOTHING)
+        sender.setsockopt(socket.SOL_SOCKET, SO_BINDTOIFINDEX, index)
+        sender.bind((source, 0))
+        sender.connect((owner, 0))
+        receiver = self._socket(socket.AF_PACKET, socket.SOCK_DGRAM, 0)
+        socket_filter.attach(receiver, _reply_filter(version, self._identifier, secret))
+        receiver.setsockopt(socket.SOL_SOCKET, SO_TIMESTAMPNS_NEW, 1)
+        receiver.bind((socket.if_indextoname(index), ETHERTYPES[version]))
+        return _Link(sender, receiver, icmp.echo_request(version, self._identifier, 0, secret), secret)
 
-    def _close(self) -> None:
-        while self._sockets:
-            _, (sock, _) = self._sockets.popitem()
-            sock.close()
+    def _socket(self, family: int, kind: int, protocol: int) -> socket.socket:
+        return self._sockets.enter_context(socket.socket(family, kind | socket.SOCK_NONBLOCK, protocol))
+
+
+def _reply_filter(version: int, identifier: int, secret: bytes) -> bytes:
+    """Accept the replies to one request. They have neither IP options nor extension headers."""
+    icmp_at, kind = (20, icmp.ECHO_REPLY) if version == 4 else (40, icmp.ECHO_REPLY_V6)
+    checks = [(LD_B, icmp_at), (JEQ, kind), (LD_H, icmp_at + 4), (JEQ, identifier)]
+    return socket_filter.program([*checks, (LD_W, icmp_at + icmp.ECHO.size), (JEQ, int.from_bytes(secret[:4]))])
