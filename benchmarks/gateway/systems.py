@@ -5,6 +5,7 @@ from __future__ import annotations
 import abc
 import os
 import signal
+import time
 from pathlib import Path
 
 from edge.support import disturbances
@@ -162,6 +163,7 @@ class Ours(System):
             self.routers.port(router, "forwarding", link)
         self.routers.start(router)
         self.routers.settle()
+        time.sleep(2.5)  # a new sync process lists its table several times, which disarms the fast takeover
 
     def heartbeat_processes(self, router: Router) -> list[int]:
         assert router.process is not None
