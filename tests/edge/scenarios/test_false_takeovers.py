@@ -28,7 +28,7 @@ from edge.support.wire import Wire, listening
 from testbed.programs import packages
 
 DURATION_S = 60 * float(os.environ.get("MINUTES", "10"))
-ENTRIES, VERDICTS, CUT_MS = 200_000, 20, 150
+ENTRIES, VERDICTS, TIMEOUT_MS, CUT_MS = 200_000, 20, 100, 150
 FREQUENT_COPIES = """import sys
 if "vyos_agent.connections" in sys.orig_argv:
     from vyos_agent.connections import entry, schedule
@@ -48,7 +48,7 @@ def armed(directory: Path) -> Iterator[Gateway]:
         interfaces=["eth0", "eth2"],
         keepaliveInterval="500ms",
         deadInterval="3s",
-        fastTakeover={"timeout": "100ms"},
+        fastTakeover={"timeout": TIMEOUT_MS},
         group={"connectionSync": {}},
     ) as routers:
         routers.load_firewall()
@@ -164,7 +164,7 @@ def interrupt(routers: Gateway, router: Router) -> tuple[float, float] | None:
     )
     settled_s = max(spans[address][-1][0] for address in (INSIDE, OUTSIDE))
     # Until the verdict, the pings leave no other gap of this length.
-    healed_s = next(end for (begin, _), (end, _) in itertools.pairwise(frames) if end - begin > 0.9 * CUT_MS / 1000)
+    healed_s = next(end for (begin, _), (end, _) in itertools.pairwise(frames) if end - begin > TIMEOUT_MS / 1000)
     return both_s, settled_s - next(at_s for at_s, frame in frames if at_s >= healed_s and is_heartbeat(frame))
 
 

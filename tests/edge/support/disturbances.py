@@ -31,7 +31,8 @@ def cut(routers: Gateway, router: Router, for_ms: int | None = None) -> None:
     """
     timeout = f"timeout {for_ms}ms" if for_ms else ""
     ports = ", ".join(f'"{port}" {timeout}' for port in routers.ports(router))
-    netns.run(*routers.lan.inside("nft", f"{_CUT}add element bridge cut ports {{ {ports} }}"))
+    netns.run(*routers.lan.inside("nft", _CUT))  # separately, because a timeout runs while its transaction commits
+    netns.run(*routers.lan.inside("nft", f"add element bridge cut ports {{ {ports} }}"))
 
 
 def reconnect(routers: Gateway) -> None:
