@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from edge.support import disturbances
+from edge.support import disturbances, mistakes
 from edge.support.gateway import INSIDE, Gateway, gateway
 from edge.support.waiting import wait
 
@@ -94,3 +94,16 @@ def test_two_interfaces_on_one_cable_do_not_arm(tmp_path: Path) -> None:
         routers.start_all()
         wait(lambda: routers.routers[1].arming() == "SharedDevice", "the report")
         assert_no_fast_takeover(routers)
+
+
+@pytest.mark.e2e_long
+def test_example_whose_direct_cable_loses_its_carrier_and_its_address_first(tmp_path: Path) -> None:
+    with mistakes.example(tmp_path) as routers:
+        owner, standby = routers.routers
+        routers.spec |= SPEC | {"fastTakeover": {"timeout": "300ms"}}
+        routers.edit()
+        routers.await_armed()
+        owner.ip("link", "set", "eth2", "down")
+        standby.ip("address", "flush", "dev", "eth2")  # as systemd-networkd does
+        disturbances.cut(routers, owner)
+        wait(lambda: routers.claims(standby) == ["FastTakeover"], "the takeover", DEAD_S / 2)

@@ -69,7 +69,8 @@ def example(directory: Path, **group: Any) -> Iterator[Gateway]:
     """Run the example on two routers, until it reports no problem. `group` replaces fields of its group."""
     usual = {"connectionSync": {}, "routes": [{"to": "0.0.0.0/0", "via": SERVER}], "checks": internet()}
     intervals: dict[str, Any] = {"keepaliveInterval": 500, "deadInterval": 3_000}
-    with gateway(directory, interfaces=["eth0", "eth2"], group=usual | group, **intervals) as routers:
+    with gateway(directory, group=usual | group, **intervals) as routers:
+        routers.spec["interfaces"] = ["eth0", "eth2"]  # only now, because eth2 is a direct cable without a switch
         r1, r2 = routers.routers
         r1.ip("link", "add", "eth2", "type", "veth", "peer", "name", "eth2", "netns", r2.place)
         routers.server.ip("route", "del", "default")
