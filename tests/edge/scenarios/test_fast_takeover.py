@@ -61,9 +61,11 @@ def assert_no_fast_takeover(routers: Gateway) -> None:
 )
 def test_silent_power_off_is_taken_over_before_the_dead_interval(tmp_path: Path, transport: dict[str, Any]) -> None:
     with gateway(tmp_path, fastTakeover={}, **SPEC, **transport) as routers:
+        standby, rule = routers.routers[1], "icmp type echo-request masquerade random"
+        standby.exec("nft", f"table ip nat {{ chain c {{ type nat hook postrouting priority 100; {rule}; }}; }}")
         routers.start_all()
         routers.await_armed()
-        standby = routers.routers[1]  # first, a mistake in its firewall must not displace the owner
+        # First, a mistake in the standby's firewall must not displace the owner.
         standby.exec("nft", "table inet deaf { chain c { type filter hook input priority 0; policy drop; }; }")
         time.sleep(0.3)
         standby.exec("nft", "delete table inet deaf")

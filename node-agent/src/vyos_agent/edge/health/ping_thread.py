@@ -18,7 +18,7 @@ from vyos_agent.edge.health import icmp
 from vyos_agent.edge.health.owner_pings import Step
 from vyos_agent.edge.kernel.lower_devices import lower_devices
 from vyos_agent.edge.process import realtime
-from vyos_agent.edge.socket_filter import JEQ, LD_B, LD_H, LD_W
+from vyos_agent.edge.socket_filter import JEQ, LD_B, LD_W
 from vyos_agent.edge.transport.datagrams import SO_TIMESTAMPNS_NEW, SPACE, STAMP
 from vyos_agent.guardian.process import CONTROL_PRIORITY, NETWORK_CONTROL
 from vyos_api.states_and_reasons import Arming
@@ -147,7 +147,7 @@ class PingThread:
         sender.bind((source, 0))
         sender.connect((owner, 0))
         receiver = self._socket(socket.AF_PACKET, socket.SOCK_DGRAM, 0)
-        socket_filter.attach(receiver, _reply_filter(version, self._identifier, secret))
+        socket_filter.attach(receiver, _reply_filter(version, secret))
         receiver.setsockopt(socket.SOL_SOCKET, SO_TIMESTAMPNS_NEW, 1)
         receiver.bind((socket.if_indextoname(index), ETHERTYPES[version]))
         return _Link(sender, receiver, icmp.echo_request(version, self._identifier, 0, secret), secret)
@@ -156,8 +156,8 @@ class PingThread:
         return self._sockets.enter_context(socket.socket(family, kind | socket.SOCK_NONBLOCK, protocol))
 
 
-def _reply_filter(version: int, identifier: int, secret: bytes) -> bytes:
-    """Accept the replies to one request. They have neither IP options nor extension headers."""
+def _reply_filter(version: int, secret: bytes) -> bytes:
+    """Accept the replies to one request by its secret, because NAT may change the identifier. They have no options."""
     icmp_at, kind = (20, icmp.ECHO_REPLY) if version == 4 else (40, icmp.ECHO_REPLY_V6)
-    checks = [(LD_B, icmp_at), (JEQ, kind), (LD_H, icmp_at + 4), (JEQ, identifier)]
+    checks = [(LD_B, icmp_at), (JEQ, kind)]
     return socket_filter.program([*checks, (LD_W, icmp_at + icmp.ECHO.size), (JEQ, int.from_bytes(secret[:4]))])
