@@ -165,4 +165,5 @@ def test_pod_of_a_member_cannot_take_the_handshake_slot_of_its_standby(r1: Membe
         occupy()
         wait(lambda: r1.report.errors.get("Busy", 0) > 2 * listener.HANDSHAKES_MAX, "the evictions", 10)
         standby.sendall(stream.MAGIC + bytes.fromhex(CLUSTER))
-        Credentials([SECRET]).client.wrap_socket(standby).close()
+        with Credentials([SECRET]).client.wrap_socket(standby) as secured:
+            assert secured.version(), "ssl skips the handshake on a socket that was reset"
