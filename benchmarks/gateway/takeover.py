@@ -85,7 +85,7 @@ def power_offs(pair: Pair, n: int) -> Iterator[Row]:
             system.bring_back(owner)
         traffic.probe_s = PROBE_S
         opened = system.routers.connect(trials.CONNECTIONS)
-        time.sleep(trials.REST_S)
+        time.sleep(trials.REST_S)  # the last connections must be copied
         _power_off(system, pair)
         yield pair.row("survival", survived=opened.check().survived)
 

@@ -75,7 +75,7 @@ FIRST_USE = (
         "adds-an-address-in-use-after-a-restart",
         "a restarted owner relies on its kernel if another owner does not state its addresses",
         "GroupMachine._probe_missing",
-        "v not in snap.node.held",
+        "address not in snap.node.held",
         "False",
         "sim/schedules/test_first_claim.py::test_restarted_owner_does_not_add",
     ),

@@ -200,12 +200,19 @@ def send(datagrams: list[PreparedDatagram] | tuple[PreparedDatagram, ...]) -> No
 
 def prepare_sending(sock: socket.socket) -> None:
     """Let a UDP socket send network control traffic, also from an address that the node has lost. Raises OSError."""
+    prioritize(sock)
     if sock.family == socket.AF_INET:
-        sock.setsockopt(socket.IPPROTO_IP, socket.IP_TOS, NETWORK_CONTROL)
         sock.setsockopt(socket.IPPROTO_IP, socket.IP_TRANSPARENT, 1)
     else:
-        sock.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_TCLASS, NETWORK_CONTROL)
         sock.setsockopt(socket.IPPROTO_IPV6, IPV6_TRANSPARENT, 1)
+
+
+def prioritize(sock: socket.socket) -> None:
+    """Give the packets of an IP socket the DSCP and the queue of network control traffic. Raises OSError."""
+    if sock.family == socket.AF_INET:
+        sock.setsockopt(socket.IPPROTO_IP, socket.IP_TOS, NETWORK_CONTROL)
+    else:
+        sock.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_TCLASS, NETWORK_CONTROL)
     sock.setsockopt(socket.SOL_SOCKET, socket.SO_PRIORITY, CONTROL_PRIORITY)  # last, because IP_TOS changes it
 
 

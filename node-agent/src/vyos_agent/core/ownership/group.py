@@ -333,7 +333,8 @@ class GroupMachine:
 
     def _probe_missing(self, snap: GroupSnapshot) -> None:
         """Add the addresses that the kernel lacks only if no other host has them."""
-        self.first_use.learn(frozenset(v.scoped for v in self.group.addresses if v not in snap.node.held))
+        missing = (address.scoped for address in self.group.addresses if address not in snap.node.held)
+        self.first_use.learn(frozenset(missing))
         self.first_use.begin(snap.now, first=False)
 
     def take_over(self, snap: GroupSnapshot) -> None:

@@ -20,7 +20,7 @@ from vyos_agent.edge.kernel.lower_devices import lower_devices
 from vyos_agent.edge.process import realtime
 from vyos_agent.edge.socket_filter import JEQ, LD_B, LD_W
 from vyos_agent.edge.transport.datagrams import SO_TIMESTAMPNS_NEW, SPACE, STAMP
-from vyos_agent.guardian.process import CONTROL_PRIORITY, NETWORK_CONTROL
+from vyos_agent.guardian.process import prioritize
 from vyos_api.states_and_reasons import Arming
 
 logger = logging.getLogger(__name__)
@@ -137,11 +137,9 @@ class PingThread:
         version, secret = 6 if ":" in owner else 4, secrets.token_bytes(8)
         if version == 4:
             sender = self._socket(socket.AF_INET, socket.SOCK_RAW, socket.IPPROTO_ICMP)
-            sender.setsockopt(socket.IPPROTO_IP, socket.IP_TOS, NETWORK_CONTROL)
         else:
             sender = self._socket(socket.AF_INET6, socket.SOCK_RAW, socket.IPPROTO_ICMPV6)
-            sender.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_TCLASS, NETWORK_CONTROL)
-        sender.setsockopt(socket.SOL_SOCKET, socket.SO_PRIORITY, CONTROL_PRIORITY)
+        prioritize(sender)
         socket_filter.attach(sender, socket_filter.NOTHING)
         sender.setsockopt(socket.SOL_SOCKET, SO_BINDTOIFINDEX, index)
         sender.bind((source, 0))
