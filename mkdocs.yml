@@ -46,6 +46,7 @@ nav:
           - Hooks: hooks.md
           - A virtual MAC address: virtual-mac.md
           - A Kubernetes Service: kubernetes-services.md
+          - A stable egress address for pods: egress.md
           - Several groups and clusters: groups.md
       - Operate:
           - Upgrade and maintain: operations.md

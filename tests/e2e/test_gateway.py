@@ -79,10 +79,22 @@ def pod_address(testbed: Testbed, router: str) -> str:
     return str(testbed.get(f"pod/web-{router}", "--namespace=default")["status"]["podIP"])
 
 
-def assert_stays_green(product: Product) -> None:
+def wait_round_trip(server: socket.socket, word: bytes, timeout_s: float) -> None:
+    """Reply to UDP_CLIENT with a word until it repeats that word."""
+    end_s, request = time.monotonic() + timeout_s, b""
+    while request != word:
+        left_s = end_s - time.monotonic()
+        assert left_s > 0, f"the pod gets no reply through {word!r}"
+        server.settimeout(left_s)
+        with contextlib.suppress(OSError):  # a timeout, or no route to a sender without NAT
+            request, sender = server.recvfrom(100)
+            server.sendto(word, sender)
+
+
+def assert_stays_green(product: Product, name: str = NAME) -> None:
     for _ in range(REPORTED_S):
         time.sleep(1)
-        conditions = product.status(NAME)["conditions"]
+        conditions = product.status(name)["conditions"]
         assert not [
             entry["message"] for entry in conditions if entry["status"] != GREEN.get(entry["type"], entry["status"])
         ]
@@ -174,23 +186,12 @@ def test_udp_flow_of_a_pod_works_after_each_planned_move(product: Product) -> No
     testbed = product.testbed
     with testbed.socket("provider", socket.AF_INET, socket.SOCK_DGRAM) as server:
         server.bind((SERVER, 5060))
-
-        def wait_round_trip(word: bytes, timeout_s: float) -> None:
-            end_s, request = time.monotonic() + timeout_s, b""
-            while request != word:
-                left_s = end_s - time.monotonic()
-                assert left_s > 0, f"the pod gets no reply through {word!r}"
-                server.settimeout(left_s)
-                with contextlib.suppress(OSError):  # a timeout, or no route to a sender without NAT
-                    request, sender = server.recvfrom(100)
-                    server.sendto(word, sender)
-
         testbed.kubectl("exec", "--namespace=default", "web-node1", "--", "python3", "-c", UDP_CLIENT)
-        wait_round_trip(b"the first owner", 30)
+        wait_round_trip(server, b"the first owner", 30)
         for owner in ("node2", "node1"):
             assert product.ask(owner, {"op": "force", "to": "Active"})["ok"]
             assert testbed.wait_holder(PUBLIC) == owner
-            wait_round_trip(owner.encode(), 5)
+            wait_round_trip(server, owner.encode(), 5)
             product.wait_owner(NAME, NAME, owner)
             for kind, status in GREEN.items():
                 product.wait_condition(NAME, kind, status)

@@ -112,6 +112,15 @@ class StaleNat:
         held = key is not None and bool(context.orders.groups[key].held) and source not in classifier.own
         return held or topology.route(reply_source).of_group
 
+    def _has_egress_address(self) -> bool:
+        """Return whether this node owns a group with SNAT on its only network, so that the LAN is also the uplink."""
+        rules = self._context.settings.nat
+        return any(
+            sum((":" in subnet) == (":" in address) for subnet in group.subnets) == 1 and rules.translates_to(address)
+            for group in self._context.orders.groups.values()
+            for address in (group.held if group.has_routes else ())
+        )
+
     def _leaves_without_snat(self, source: bytes, peer: bytes, sent_from: bytes) -> bool:
         """Return whether a flow of this node or its pods, which passed another owner, now takes the uplink."""
         classifier, topology, rules = self._context.classifier, self._context.topology, self._context.settings.nat.rules
@@ -120,7 +129,9 @@ class StaleNat:
         # A rule with masquerade names no address, so IPv4 is assumed to need NAT.
         needs_nat = len(peer) == 4 or any(len(address) == 16 and address in rules for address in classifier.shared)
         route = topology.route(peer)
-        return needs_nat and route.of_group and route.interface != topology.route(sent_from).interface
+        if not (needs_nat and route.of_group):
+            return False
+        return route.interface != topology.route(sent_from).interface or self._has_egress_address()
 
     def _read_changes(self, sock: socket.socket, matters: Callable[[bytes], bool]) -> None:
         with contextlib.suppress(OSError):  # the queue has overflowed; `follow` still notices a lasting change
