@@ -1,5 +1,6 @@
 """Clusters on the same Nodes: their routes, rules and heartbeat targets."""
 
+import functools
 from collections.abc import Callable
 from contextlib import AbstractContextManager
 
@@ -12,6 +13,7 @@ Make = Callable[..., Agents]
 Run = Callable[..., AbstractContextManager[Operator]]
 
 PUBLIC, NEXT_PUBLIC, PUBLIC6 = "203.0.113.2", "203.0.113.6", "2001:db8::2"
+FLANNEL = "flannel.alpha.coreos.com/public-ip"
 DEFAULT, DEFAULT6 = {"to": "0.0.0.0/0", "via": "203.0.113.1"}, {"to": "::/0", "via": "2001:db8::1", "table": 7}
 
 
@@ -22,6 +24,22 @@ def with_group(base: Json, **fields: object) -> Json:
 def sending_to(address: str) -> Json:
     entries = {"node1": address, "node2": "10.0.0.2"}
     return spec(unicastAddresses=[{"node": node, "interface": "eth0", "address": ip} for node, ip in entries.items()])
+
+
+def report_addresses(api: Api, *addresses: str) -> None:
+    status = {"addresses": [{"type": "InternalIP", "address": address} for address in addresses]}
+    api.request("PATCH", "/api/v1/nodes/node1/status", {"status": status}, "application/merge-patch+json")
+
+
+def annotate(api: Api, node: str, key: str, value: str | None) -> None:
+    patch = {"metadata": {"annotations": {key: value}}}
+    api.request("PATCH", f"/api/v1/nodes/{node}", patch, "application/merge-patch+json")
+
+
+def heartbeat_targets(api: Api, cluster: str, reason: str) -> set[str]:
+    """Wait for a reason of Accepted, and return where node2 sends its heartbeats for node1."""
+    api.says(cluster, "Accepted", "True", reason)
+    return set(api.config(cluster, "node2")["nodes"].get("node1", ()))
 
 
 def test_cluster_cannot_take_what_another_one_uses(api: Api, make: Make, run_operator: Run) -> None:
@@ -60,13 +78,7 @@ def test_node_that_reports_a_shared_address_keeps_its_heartbeat_targets(
 ) -> None:
     own = {"192.168.0.11", "fd00::11"}
 
-    def report(*addresses: str) -> None:
-        status = {"addresses": [{"type": "InternalIP", "address": address} for address in addresses]}
-        api.request("PATCH", "/api/v1/nodes/node1/status", {"status": status}, "application/merge-patch+json")
-
-    def targets(cluster: str, reason: str) -> set[str]:
-        api.says(cluster, "Accepted", "True", reason)
-        return set(api.config(cluster, "node2")["nodes"].get("node1", ()))
+    report, targets = functools.partial(report_addresses, api), functools.partial(heartbeat_targets, api)
 
     def share(public: str) -> None:
         make("gateway", with_group(spec(unicast=True), services=[f"{public}/30/eth1", f"{PUBLIC6}/64/eth1"]))
@@ -90,3 +102,25 @@ def test_node_that_reports_a_shared_address_keeps_its_heartbeat_targets(
         assert targets("gateway", "NodeHasAddress") == targets("other", "NodeHasAddress") == own
         report("192.168.0.21")
         until(lambda: targets("gateway", "Accepted") == {"192.168.0.21"}, "the Node's new address")
+
+
+def test_shared_address_of_a_network_plugin_is_reported_with_its_setting(
+    api: Api, make: Make, run_operator: Run, request: pytest.FixtureRequest
+) -> None:
+    with run_operator():
+        make("gateway", with_group(spec(), services=[f"{PUBLIC}/30/eth1", f"{PUBLIC6}/64/eth1"]))
+        api.says("gateway", "Accepted", "True", "Accepted")
+        for node, key, shared, own, setting in (
+            ("node1", FLANNEL, PUBLIC, "10.0.0.1", "flannel-iface"),
+            ("node1", f"{FLANNEL}v6", PUBLIC6, "<nil>", "--public-ipv6"),
+            ("node2", "projectcalico.org/IPv4Address", f"{PUBLIC}/30", "10.0.0.2/24", "IP_AUTODETECTION_METHOD"),
+            ("node3", "projectcalico.org/IPv6Address", "2001:DB8:0::2/64", None, "IP6_AUTODETECTION_METHOD"),
+        ):
+            request.addfinalizer(functools.partial(annotate, api, node, key, None))
+            annotate(api, node, key, shared)
+            message = api.says("gateway", "Accepted", "True", "NodeHasAddress")
+            assert all(word in message for word in (node, key, setting)), message
+            annotate(api, node, key, own)
+            api.says("gateway", "Accepted", "True", "Accepted")
+        make("mistyped", spec(address="10.0.0.1/24/eth0"))
+        assert "flannel-iface" in api.says("mistyped", "Accepted", "False", "AddressConflict")

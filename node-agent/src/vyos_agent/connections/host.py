@@ -82,6 +82,7 @@ def compare(mine: Host, owners: Host, group: GroupOrder) -> dict[str, str]:
         found[FailoverReason.OWNER_UNHEALTHY] = f"the owner, {owner}, has no rule that translates to {address}: {cure}"
     if mine.table_max < owners.table_max:
         cure = f"set {TABLE_MAX} to {owners.table_max}, as on {owner}"
+        cure += "; kube-proxy overwrites it at each start unless its conntrack.maxPerCore is 0"
         found[FailoverReason.TABLE_TOO_SMALL] = f"its conntrack table holds only {mine.table_max} entries: {cure}"
     return found
 

@@ -22,7 +22,7 @@ from vyos_operator.observed import Absence, AgentPod, Body, Plan, Protection, Wo
 from vyos_operator.settings import Settings
 from vyos_operator.spec import address_conflicts, node_addresses
 from vyos_operator.spec.address_conflicts import AddressOnNode, AddressRequest, Claims
-from vyos_operator.spec.node_addresses import UsedAddresses
+from vyos_operator.spec.node_addresses import PluginUse, UsedAddresses
 from vyos_operator.spec.render_cache import Rendering
 from vyos_operator.status import agent_pods
 from vyos_operator.status.agent_leases import AgentLeases
@@ -474,12 +474,13 @@ class Store:
 
     def _mark_sharing(self, before: Body | None, after: Body | None) -> None:
         """Mark the clusters that ask for an address that a Node has gained or lost, or that is in its pod network."""
-        old, new = (_owned(node) if node is not None else set() for node in (before, after))
+        old, new = (node and (node["addresses"], node["networks"]) for node in (before, after))
         if old == new:
             return
         used_addresses = _used_addresses([node for node in (before, after) if node is not None], api="")
         for name, known in list(self._known.items()):
-            if known.rendering.spec is not None and any(map(used_addresses.owner, known.rendering.spec.shared_ips)):
+            shared_ips = known.rendering.spec.shared_ips if known.rendering.spec is not None else ()
+            if any(used_addresses.owner(ip) or ip in used_addresses.plugins for ip in shared_ips):
                 self._mark(name)
 
     def _mark_all(self, found: Iterable[str]) -> None:
@@ -581,12 +582,16 @@ def _used_addresses(nodes: Iterable[Body], api: str) -> UsedAddresses:
     """Return the addresses of these Nodes, their pods and the API server. `api`: its ClusterIP."""
     addresses = {api: "the address of the API server"} if api else {}
     networks: dict[ipaddress.IPv4Network | ipaddress.IPv6Network, str] = {}
+    plugins: dict[str, list[PluginUse]] = {}
     for facts in nodes:
         name = facts["metadata"]["name"]
-        for found in facts["addresses"]:
-            addresses.setdefault(found.address, f"the {found.type} of {name}")
+        for kind, address in facts["addresses"]:
+            if fix := node_addresses.PLUGIN_FIXES.get(kind):
+                plugins.setdefault(address, []).append(PluginUse(f"the {kind} of {name}", fix))
+            else:
+                addresses.setdefault(address, f"the {kind} of {name}")
         networks |= {ipaddress.ip_network(text): name for text in facts["networks"]}
-    return UsedAddresses(addresses, networks)
+    return UsedAddresses(addresses, networks, plugins)
 
 
 def _labels(body: Body | None) -> Mapping[str, str] | None:

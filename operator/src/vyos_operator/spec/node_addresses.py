@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import dataclasses
 import ipaddress
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import Any, NamedTuple
 
 from vyos_api.schema import cel_rules
@@ -16,6 +16,21 @@ from vyos_api.schema import cel_rules
 INTERNAL = "InternalIP"
 TYPES = (INTERNAL, "ExternalIP")
 """Types of Node addresses that are IP addresses; the others are names."""
+PLUGIN_FIXES = {
+    "flannel.alpha.coreos.com/public-ip": "set flannel's --iface (k3s: flannel-iface), and restart it",
+    "flannel.alpha.coreos.com/public-ipv6": "set flannel's --public-ipv6 (k3s: flannel-iface), and restart it",
+    "projectcalico.org/IPv4Address": "set Calico's IP_AUTODETECTION_METHOD to kubernetes-internal-ip",
+    "projectcalico.org/IPv6Address": "set Calico's IP6_AUTODETECTION_METHOD to kubernetes-internal-ip",
+}
+"""How to change each annotation in which a network plugin publishes where a Node receives the traffic for its pods."""
+
+
+class PluginUse(NamedTuple):
+    """A network plugin's use of an address."""
+
+    owner: str
+    """Such as "the projectcalico.org/IPv4Address of node2"."""
+    fix: str
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -26,9 +41,11 @@ class UsedAddresses:
     """The owner of each address, such as "the InternalIP of node2"."""
     networks: Mapping[ipaddress.IPv4Network | ipaddress.IPv6Network, str] = dataclasses.field(default_factory=dict)
     """The Node of each pod network."""
+    plugins: Mapping[str, Sequence[PluginUse]] = dataclasses.field(default_factory=dict)
+    """By address. A plugin keeps its address until it restarts, so several Nodes may publish the same one."""
 
     def owner(self, address: str) -> str | None:
-        """Return the owner of an address; None if none is known."""
+        """Return the owner of an address, other than a network plugin; None if none is known."""
         if address in self.addresses:
             return self.addresses[address]
         ip = ipaddress.ip_address(address)
@@ -41,17 +58,18 @@ class NodeAddress(NamedTuple):
     """An IP address of a Node, in canonical spelling."""
 
     type: str
-    """InternalIP or ExternalIP."""
+    """InternalIP, ExternalIP, or a key of `PLUGIN_FIXES`."""
     address: str
 
 
 def of_node(body: Mapping[str, Any]) -> tuple[NodeAddress, ...]:
-    """Return the IP addresses of a Node, in the kubelet's order."""
-    return tuple(
-        NodeAddress(entry["type"], str(ip))
-        for entry in (body.get("status") or {}).get("addresses") or ()
-        if entry.get("type") in TYPES and (ip := cel_rules.parse_ip(entry.get("address", ""))) is not None
-    )
+    """Return the IP addresses of a Node in the kubelet's order, followed by those of its network plugin."""
+    entries = (body.get("status") or {}).get("addresses") or ()
+    annotations = body["metadata"].get("annotations") or {}
+    texts = [(entry["type"], entry.get("address", "")) for entry in entries if entry.get("type") in TYPES]
+    # Calico appends the length of the prefix.
+    texts += [(key, annotations[key].partition("/")[0]) for key in PLUGIN_FIXES if key in annotations]
+    return tuple(NodeAddress(kind, str(ip)) for kind, text in texts if (ip := cel_rules.parse_ip(text)) is not None)
 
 
 def pod_networks(body: Mapping[str, Any]) -> tuple[str, ...]:

@@ -132,6 +132,8 @@ def addresses_foreign(world: World, spec: Spec) -> Finding | None:
         owner = world.used_addresses.owner(address) if shared.scoped not in held else None
         if owner is not None:
             parts.append(f"{field_}: {address} is {owner}: use an address that belongs to no machine.")
+        elif shared.scoped not in held and (uses := world.used_addresses.plugins.get(address)):
+            parts += (f"{field_}: {address} is {use.owner}: use another address, or {use.fix}." for use in sorted(uses))
         elif address in monitors:
             parts.append(f"{field_}: {address} is also {monitors[address]}: monitor an address of another machine.")
     return Finding(AcceptedReason.ADDRESS_CONFLICT, wording.sentences(parts)) if parts else None
@@ -143,6 +145,11 @@ def nodes_with_shared_addresses(world: World, spec: Spec) -> Finding | None:
         f"{field_}: {address.ip} is now {owner}, too: set the kubelet's --node-ip, or use another shared address."
         for field_, address in spec_fields.shared_addresses(spec)
         if (owner := world.used_addresses.owner(address.ip)) is not None
+    ]
+    parts += [
+        f"{field_}: {address.ip} is now {use.owner}, too, so a move cuts off that Node's pods: {use.fix}."
+        for field_, address in spec_fields.shared_addresses(spec)
+        for use in sorted(world.used_addresses.plugins.get(address.ip, ()))
     ]
     parts += [
         f"spec.unicast: the InternalIP {ip} of {member} is a shared address of VyosCluster {min(world.holders[ip])}, "
