@@ -38,6 +38,7 @@ nav:
           - Boot without Kubernetes: static-pods.md
       - Configure:
           - A NAT gateway: gateway.md
+          - An uplink by DHCP: uplinks.md
           - Know that a gateway works: failover-ready.md
           - Intervals, fence and quorum: tuning.md
           - Fast takeover: fast-takeover.md

@@ -16,6 +16,7 @@ _PACKAGES = [
     *("containerd", "runc", "containernetworking-plugins", "iptables", "nftables", "conntrack", "ipset"),
     *("iproute2", "iputils-ping", "iputils-arping", "procps", "kmod", "ethtool", "tcpdump"),
     "keepalived",  # for the test of a migration; it does not start without a configuration
+    "busybox",  # its udhcpc is the DHCP client of an example
     "haproxy",  # for the test of its example
 ]
 

@@ -246,6 +246,7 @@ ADVICE = [
         SIX.replace("fe80::1/64", "192.168.0.1/24").replace("1s\n", "1s\n  mcastGroup: ff05::4:2\n"),
         "12:3: .*mcastGroup: ff05::4:2 is IPv6, and all addresses on eth0 are IPv4: ",
     ),
+    (AdviceRule.UPLINK_CLIENT, f"{CLEAN}      uplinks: [eth2]\n      connectionSync: {{}}\n", "22:.*uplinks"),
     (AdviceRule.MACVLAN_NAME, VIRTUAL.replace("24/eth0", "24/enp1s0f0.100"), ".*virtualMAC: .* enp1s0f0.100"),
     *(
         (AdviceRule.WEAK_SECRET, CLEAN.replace("S3cr#t-of-the-test", secret), "14:5: .*secretKeyRef: ")
@@ -369,10 +370,14 @@ def beside(name: str, *groups: str) -> str:
 
 HERE, AWAY = "primary: node1, secondaries: [node2]", "primary: node3, secondaries: [node4]"
 ROUTE, RULE = "routes: [{to: 10.8.0.0/16, via: 10.0.0.254}]", "rules: [{from: 10.1.0.0/16, table: 7}]"
-FIRST = beside("edge", f"{HERE}, services: [10.0.0.1/24/eth0], virtualMAC: {{vrid: 7}}, {ROUTE}, {RULE}")
+UPLINK = "uplinks: [ppp0], checks: [{name: internet, forwarding: {addresses: [198.51.100.1]}}]"
+FIRST = beside(
+    "edge", f"{HERE}, services: [10.0.0.1/24/eth0, dial], virtualMAC: {{vrid: 7}}, {ROUTE}, {RULE}, {UPLINK}"
+)
 PLAIN = "services: [10.0.0.2/24/eth0]"
 TOGETHER = [
     ([f"{HERE}, {PLAIN}"], None),
+    ([f"{HERE}, services: [10.0.0.2/24/eth0, pon], {UPLINK}"], "spec.groups[0].uplinks[0]"),
     ([f"{HERE}, services: [10.0.0.1/32/eth1]"], "spec.groups[0].services[0]"),
     ([f"{HERE}, {PLAIN}", f"{AWAY}, services: [10.0.0.1/24/eth0]"], "spec.groups[1].services[0]"),
     ([f"{HERE}, services: [10.0.0.2/24/eth0, 10.0.0.3/24/eth0], virtualMAC: {{vrid: 7}}"], "spec.groups[0].virtualMAC"),

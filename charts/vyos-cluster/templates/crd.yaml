@@ -890,6 +890,15 @@ spec:
                       maxItems: 16
                       type: array
                       x-kubernetes-list-type: atomic
+                    uplinks:
+                      description: Interfaces whose address comes from the provider, by DHCP or PPP, and belongs to the group. List the client's unit in services. With virtualMAC, an Ethernet uplink gets a macvlan for that client (docs/uplinks.md).
+                      items:
+                        maxLength: 127
+                        pattern: '^[a-zA-Z0-9_][-a-zA-Z0-9_.]*$'
+                        type: string
+                      maxItems: 4
+                      type: array
+                      x-kubernetes-list-type: atomic
                     connectionSync:
                       description: Keeps connections through the owner alive when the group moves, including their NAT. {} turns it on.
                       properties:
@@ -1169,6 +1178,14 @@ spec:
                         maxLength: 128
                         type: string
                       maxItems: 32
+                      type: array
+                      x-kubernetes-list-type: atomic
+                    uplinks:
+                      description: The addresses that the owner has from the provider, as ADDRESS/PREFIX/INTERFACE. Empty while it has none.
+                      items:
+                        maxLength: 128
+                        type: string
+                      maxItems: 8
                       type: array
                       x-kubernetes-list-type: atomic
                     connectionsLost:

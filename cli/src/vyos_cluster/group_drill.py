@@ -265,7 +265,7 @@ def _serves(group: GroupStatus) -> bool:
     """Return whether this member has all addresses of a group, and runs its host services."""
     addresses = sum("/" in resource for resource in group.resources)
     running = addresses == len(group.resources) or group.service_state == Serving.RUNNING
-    return running and len(group.addresses) >= addresses
+    return running and len(group.addresses) >= addresses and group.uplinks != ()
 
 
 def _polls(limit_s: float) -> Iterator[float]:

@@ -108,6 +108,8 @@ class GroupReport(Message, frozen=True):
     """Whether this member owns the group, and took it although it was not in sync."""
     favored: bool = False
     """Whether the member is preferred for the group's Services, because its Node is Ready and another one is not."""
+    uplinks: tuple[str, ...] | None = None
+    """The addresses that this owner has from the provider; none on a standby. None: the group has no uplinks."""
 
 
 class KeyNumbers(Message, frozen=True):

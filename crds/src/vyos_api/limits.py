@@ -87,3 +87,5 @@ CONDITION_TYPE = 316
 
 AGENT_LEASE_S = 40
 """How long the status entries of an agent count after the last renewal of its Lease. A kubelet has the same time."""
+UPLINKS, UPLINK_ADDRESSES = 4, 8
+"""The uplinks of a group, and the addresses on all of them that count as the group's. They must fit into a frame."""

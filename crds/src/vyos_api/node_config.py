@@ -75,6 +75,8 @@ class Macvlan:
 
     interface: str
     mac: str
+    of_uplink: bool = dataclasses.field(default=False, compare=False)
+    """Whether it has no shared address. It is then left out on an interface that is no Ethernet, such as ppp0."""
 
     @property
     def name(self) -> str:
@@ -137,6 +139,30 @@ class Address:
     def scoped(self) -> str:
         """What only one group may have: the address, with its interface if it is link-local (fe80::1%eth0)."""
         return f"{self.ip}%{self.interface}" if self.interface and is_link_local(self.ip) else self.ip
+
+
+@dataclasses.dataclass(frozen=True, slots=True)
+class Uplink:
+    """An interface whose addresses come from the provider, and belong to the group."""
+
+    interface: Interface
+    mac: Mac | None = None
+    """The group's virtual MAC address for IPv4."""
+
+    @property
+    def macvlan(self) -> Macvlan | None:
+        """The macvlan for the DHCP or PPPoE client, if the group has a virtual MAC address."""
+        return Macvlan(self.interface, self.mac, of_uplink=True) if self.mac else None
+
+    @property
+    def names(self) -> tuple[str, ...]:
+        """The names of the interface and of its macvlan."""
+        return (self.interface, self.macvlan.name) if self.macvlan else (self.interface,)
+
+    @property
+    def text(self) -> str:
+        """The uplink in messages."""
+        return f"uplink {self.interface}"
 
 
 class Route(msgspec.Struct, frozen=True, rename="camel", tag_field="kind", tag="route"):
@@ -356,6 +382,7 @@ class Group(msgspec.Struct, frozen=True, rename="camel"):
     connection_sync: ConnectionSync | None = None
     favored: tuple[str, ...] = ()
     """The members whose Node is Ready, if the group has Kubernetes Services and another member's Node is not."""
+    uplinks: Annotated[tuple[Uplink, ...], Meta(max_length=limits.UPLINKS)] = ()
 
     def __post_init__(self) -> None:
         if len(set(self.members)) != len(self.members):
@@ -366,7 +393,7 @@ class Group(msgspec.Struct, frozen=True, rename="camel"):
     @property
     def macvlans(self) -> frozenset[Macvlan]:
         """What each member needs for the group's virtual MAC addresses."""
-        return frozenset(found for address in self.addresses if (found := address.macvlan))
+        return macvlans(*self.addresses, *self.uplinks)
 
     @property
     def has_objects(self) -> bool:
@@ -381,7 +408,12 @@ class Group(msgspec.Struct, frozen=True, rename="camel"):
     @property
     def is_gateway(self) -> bool:
         """Whether its owner forwards the traffic of clients, as far as the configuration shows."""
-        return bool(self.connection_sync or self.objects or self.forwarding_checks)
+        return bool(self.connection_sync or self.objects or self.uplinks or self.forwarding_checks)
+
+
+def macvlans(*users: Address | Uplink) -> frozenset[Macvlan]:
+    """Return the macvlans that addresses and uplinks need."""
+    return frozenset(macvlan for user in users if (macvlan := user.macvlan))
 
 
 def subnets(addresses: Iterable[Address]) -> tuple[str, ...]:

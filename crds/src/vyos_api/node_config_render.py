@@ -99,6 +99,7 @@ def _group(
             for o in objects
         ),
         connection_sync=connection_sync(group),
+        uplinks=group.rendered_uplinks(cluster),
     )
 
 

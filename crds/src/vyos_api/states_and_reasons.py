@@ -114,6 +114,9 @@ class FailoverReason(enum.StrEnum):
     CONFIGURATION_DIFFERS = "ConfigurationDiffers"
     NOT_FORWARDING = "NotForwarding"
     NO_NAT = "NoNAT"
+    UPLINK_DOWN = "UplinkDown"
+    UPLINK_IN_USE = "UplinkInUse"
+    NO_UPLINK_ADDRESS = "NoUplinkAddress"
     NEXT_HOP_UNREACHABLE = "NextHopUnreachable"
     FORWARDING_FAILED = "ForwardingFailed"
     FORWARDING_UNKNOWN = "ForwardingUnknown"
@@ -136,6 +139,7 @@ UNABLE_TO_FORWARD = frozenset(
     {
         FailoverReason.NOT_FORWARDING,
         FailoverReason.NO_NAT,
+        FailoverReason.UPLINK_DOWN,
         FailoverReason.NEXT_HOP_UNREACHABLE,
         FailoverReason.FORWARDING_FAILED,
     }

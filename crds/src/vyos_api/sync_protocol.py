@@ -35,6 +35,7 @@ class GroupOrder(msgspec.Struct, frozen=True):
 
     name: str
     addresses: tuple[str, ...]
+    """Including those of its uplinks."""
     networks: tuple[str, ...] = ()
     members: tuple[str, ...] = ()
     """Empty unless the group has connection sync, and this node is a member of it."""
@@ -50,6 +51,10 @@ class GroupOrder(msgspec.Struct, frozen=True):
     """The addresses that this node has now."""
     has_routes: bool = False
     """Whether a move changes this node's routes. NAT then goes stale, even if no connection is copied."""
+    uplinks: tuple[str, ...] = ()
+    """The names of its uplinks, and of their macvlans."""
+    replaced: tuple[str, ...] = ()
+    """The addresses that its uplinks had before the present ones."""
     merge: int = 0
     """Identifies a request to pass this node's entries to the owner; 0: there is none."""
     without_copy: bool = False

@@ -35,7 +35,7 @@ def test_removal_restores_the_settings_of_the_real_interface(
         macvlans.prepare(kernel, ())
         for each in wanted[:deleted_by_others]:
             ip("link", "del", each.name)
-        macvlans.set_down_unless(kernel, ())
+        macvlans.set_down_unless(kernel, (), ())
         macvlans.remove_unwanted(kernel)
         assert kernel.macvlans() == []
     assert run(*ARP_SETTINGS) == former

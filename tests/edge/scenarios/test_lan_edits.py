@@ -154,6 +154,7 @@ GROUPS = [
         of_group(0, routes=[{"to": "10.9.0.0/16", "type": "blackhole"}], rules=[{"mark": 1, "table": 9}]),
     ),
     Edit("virtualMAC", of_group(0, virtualMAC={}), late="r1"),
+    Edit("uplinks", of_group(0, uplinks=["ppp0"]), late="r1"),
     Edit("connectionSync", of_group(0, connectionSync={}), late="r1"),
     Edit("namespaceSelector", of_group(0, namespaceSelector={})),
     Edit("maintenance of the owner", of_group(1, maintenance=["r2"]), moves=True),

@@ -74,7 +74,7 @@ async def test_owner_reports_its_state_and_reason(desk: Desk) -> None:
     without_daemon = await page.page()
     with mock.patch.object(AsyncSession, "ask", return_value=MetricsAnswer(metrics=desk.daemon.metrics())):
         with_daemon = await page.page()
-    assert with_daemon.count(b"# TYPE") - without_daemon.count(b"# TYPE") == 35, (
+    assert with_daemon.count(b"# TYPE") - without_daemon.count(b"# TYPE") == 36, (
         "kube-sync must convert a real daemon's answer into all its metrics"
     )
     assert [(peer["name"], peer["state"]) for peer in edge["peers"]] == [("r2", "Unheard")]

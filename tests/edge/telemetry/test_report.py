@@ -71,6 +71,7 @@ def test_no_deviations_in_normal_operation(reporter: ClusterReporter) -> None:
                 "inSync": None,
                 "connectionsLost": False,
                 "favored": False,
+                "uplinks": None,
             }
         ],
         "catchingUp": False,

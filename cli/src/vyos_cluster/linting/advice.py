@@ -56,6 +56,7 @@ class AdviceRule(enum.StrEnum):
     SINGLE_MONITOR = "single-monitor"
     SPLIT_GATEWAY = "split-gateway"
     SYNC_NETWORKS = "sync-networks"
+    UPLINK_CLIENT = "uplink-client"
     WEAK_SECRET = "weak-secret"  # noqa: S105 - a rule's name
 
 
@@ -90,6 +91,7 @@ def of_spec(spec: Spec, gap_ms: int | None = None) -> Iterator[Advice]:
     for i, group in enumerate(spec.groups):
         yield from _group(f"spec.groups[{i}]", group)
         yield from _owner_only(f"spec.groups[{i}]", group)
+        yield from _uplinks(f"spec.groups[{i}]", group)
     yield from _next_hops(spec)
     yield from _sync_networks(spec)
     yield from _split_gateways(spec)
@@ -160,12 +162,14 @@ def _longer(least_ms: int) -> str:
 
 
 def _group(at: str, group: Group) -> Iterator[Advice]:
-    macvlans = filter(None, (address.macvlan for address in group.rendered_addresses(cluster="")))
+    macvlans = group.macvlans(cluster="")
     for interface in sorted({each.interface for each in macvlans if not each.name.startswith(each.interface)}):
         text = f"the macvlan's name loses the beginning of {interface}, so firewall rules for {interface}* miss it"
         yield Advice(f"{at}.virtualMAC", AdviceRule.MACVLAN_NAME, f"{text}; match the link group, or shorten the name")
     has_default_route = any(route.rendered().to.endswith("/0") for route in group.routes)
-    if (group.connection_sync or has_default_route) and not any(check.forwarding for check in group.checks):
+    if (group.connection_sync or group.uplinks or has_default_route) and not any(
+        check.forwarding for check in group.checks
+    ):
         hint = (
             "add a check such as {name: internet, forwarding: {addresses: [ADDRESS]}}, with a host beyond the gateway"
         )
@@ -185,6 +189,17 @@ def _group(at: str, group: Group) -> Iterator[Advice]:
         who = f"only {left[0]}" if left else "no member"
         text = f"leaves {who} to own group {group.name}; end the maintenance of another member when you can"
         yield Advice(f"{at}.maintenance", AdviceRule.ONE_MEMBER, text)
+
+
+def _uplinks(at: str, group: Group) -> Iterator[Advice]:
+    """Advise on an uplink that would get no address, or another one after a move."""
+    if group.uplinks and not group.units:
+        text = "no host service gets an address from the provider; add the unit of a DHCP or PPP client to services"
+        yield Advice(f"{at}.uplinks", AdviceRule.UPLINK_CLIENT, text)
+    for j, name in enumerate(group.uplinks or ()):
+        if group.connection_sync and not group.virtual_mac and not name.startswith("ppp"):
+            text = f"most DHCP servers give each router another address on {name}, which ends the connections"
+            yield Advice(f"{at}.uplinks[{j}]", AdviceRule.UPLINK_CLIENT, f"{text}; set virtualMAC")
 
 
 def _owner_only(at: str, group: Group) -> Iterator[Advice]:
@@ -253,11 +268,12 @@ def _split_gateways(spec: Spec) -> Iterator[Advice]:
         if group.connection_sync is None:
             continue
         one_sided = len({address.interface or subnets([address]) for address in group.addresses}) == 1
+        one_sided &= not group.uplinks
         for j, other in enumerate(spec.groups):
             beyond = _on_other_networks(other, group)
             if other is group or not beyond or set(group.members).isdisjoint(other.members):
                 continue
-            if other.connection_sync is None and (one_sided or other.routes):
+            if other.connection_sync is None and (one_sided or other.routes or other.uplinks):
                 why = f"group {other.name} has no connectionSync, so no connection with NAT to {beyond[0]} survives"
             elif other.connection_sync is not None and j < i:
                 why = (

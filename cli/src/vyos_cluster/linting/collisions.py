@@ -25,6 +25,7 @@ def between(mine: VyosCluster, other: VyosCluster) -> list[Collision]:
     found = [
         *_addresses(mine, other),
         *_virtual_macs(mine, other),
+        *_uplinks(mine, other),
         *_kernel_objects(mine, other),
         *_heartbeat_targets(mine, other),
     ]
@@ -64,6 +65,13 @@ def _virtual_macs(mine: VyosCluster, other: VyosCluster) -> Iterator[Collision]:
             for address, taken in itertools.product(ours, theirs):
                 if why := address.clash(taken):
                     yield Collision(f"spec.groups[{i}].virtualMAC", f"{address.device or address.mac} on {nodes}", why)
+
+
+def _uplinks(mine: VyosCluster, other: VyosCluster) -> Iterator[Collision]:
+    for (i, group), rival in itertools.product(enumerate(mine.spec.groups), other.spec.groups):
+        for j, name in enumerate(group.uplinks or ()):
+            if name in (rival.uplinks or ()) and (nodes := _common(group.members, rival.members)):
+                yield Collision(f"spec.groups[{i}].uplinks[{j}]", f"{name} on {nodes}", "remove it from one of the two")
 
 
 def _kernel_objects(mine: VyosCluster, other: VyosCluster) -> Iterator[Collision]:

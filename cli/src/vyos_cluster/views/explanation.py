@@ -39,7 +39,8 @@ def text(group: GroupView) -> str:
     table = columns([list(cells[0]), *(list(each.values()) for each in cells)])
     problems = [printable(f"On {member.name}: {problem}") for member in group.ranking for problem in member.problems]
     limits = [MISSING_DETAILS] if group.node is None else []
-    return "\n".join([*_why(group), "", table, *_order(group), *problems, *limits, "", ""])
+    uplinks = [] if group.uplinks is None else [f"Its uplinks have {', '.join(group.uplinks) or 'no address'}."]
+    return "\n".join([*_why(group), *map(printable, uplinks), "", table, *_order(group), *problems, *limits, "", ""])
 
 
 def row(group: GroupView) -> dict[str, Any]:
@@ -84,6 +85,7 @@ def row(group: GroupView) -> dict[str, Any]:
             }
             for m in group.ranking
         ],
+        **({"uplinks": list(group.uplinks)} if group.uplinks is not None else {}),
         **connection_sync.fields(group),
         **member_votes.fields(group.votes),
         **({"fastTakeover": dict(group.fast_takeover)} if group.fast_takeover else {}),

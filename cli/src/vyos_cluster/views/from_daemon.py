@@ -66,6 +66,7 @@ def _group(node: str, cluster: ClusterStatus, group: GroupStatus) -> GroupView:
         service_state=group.service_state,
         handover=group.handover,
         objects=group.objects,
+        uplinks=group.uplinks if group.owner == node else None,
         refused=tuple(d.name for d in cluster.deviations if (d.kind, d.group) == (DeviationKind.ROUTING, group.name)),
         connections=group.connections,
     )

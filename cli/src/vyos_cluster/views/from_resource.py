@@ -242,6 +242,7 @@ class ReportedGroup:
             paused=self.cluster.spec.paused,
             placement=self.cluster.spec.placement,
             objects=self.objects,
+            uplinks=claim.uplinks if claim else None,
             refused=tuple(d.name for d in self._reported(asked or "", DeviationKind.ROUTING)),
             connections=ConnectionCounts() if self.spec.connection_sync else None,
         )

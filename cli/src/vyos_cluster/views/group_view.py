@@ -120,6 +120,8 @@ class GroupView:
     """Those that the kernel of `node` or of the owner refuses, as its deviations name them."""
     connections: ConnectionCounts | None = None
     """None without connection sync. The status of the resource has no numbers."""
+    uplinks: tuple[str, ...] | None = None
+    """The owner's addresses from the provider. None without uplinks, and in the view of a standby's daemon."""
     handover: HandoverReport | None = None
     recorded: str | None = None
     """The owner in status.groups, to which `epoch` belongs."""

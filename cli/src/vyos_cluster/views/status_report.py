@@ -54,6 +54,7 @@ def _block(group: GroupView, *, named: bool) -> str:
         lines += [f"  {role} {_named(group, member.name)}: {_member(group, phase, member)}", ""]
     lines += [f"  Monitor {address}: {_monitor(phase, reached)}" for address, reached in group.monitors.items()]
     lines += [f"  Check {check_title(name)}: {_check(phase, check)}" for name, check in group.checks.items()]
+    lines += [f"  Uplink: {', '.join(group.uplinks) or 'no address'}"] if group.uplinks is not None else []
     lines += [f"  Connections: {line}"] if (line := connection_sync.line(group)) else []
     lines += [f"  {line}" for line in member_votes.lines(group.votes)]
     lines += [f"  Fast takeover of {member}: {Arming.named(state)}" for member, state in group.fast_takeover.items()]
@@ -89,6 +90,7 @@ def _row(group: GroupView) -> dict[str, Any]:
             for name, c in group.checks.items()
         ],
         **({"routing": list(group.objects)} if group.objects else {}),
+        **({"uplinks": list(group.uplinks)} if group.uplinks is not None else {}),
         **connection_sync.fields(group),
         **member_votes.fields(group.votes),
         **({"fastTakeover": dict(group.fast_takeover)} if group.fast_takeover else {}),

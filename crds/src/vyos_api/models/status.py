@@ -79,6 +79,8 @@ class GroupStatus(LenientModel):
     """The addresses that the owner has added."""
     services: Annotated[Many[_Service], Field(max_length=limits.SERVICES), Ordered] | None = None
     """The host services that run on the owner."""
+    uplinks: Annotated[Many[_Service], Field(max_length=limits.UPLINK_ADDRESSES), Ordered] | None = None
+    """The addresses that the owner has from the provider, as ADDRESS/PREFIX/INTERFACE. Empty while it has none."""
     connections_lost: bool = False
     """Whether the owner took the group although its copy of the connections was incomplete."""
 

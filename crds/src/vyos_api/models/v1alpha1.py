@@ -27,7 +27,7 @@ from vyos_api.models.selector import LabelSelector
 from vyos_api.models.status import Status
 from vyos_api.models.unicast import UnicastAddress
 from vyos_api.models.virtual_mac import VirtualMac
-from vyos_api.node_config import Address, KernelObject, is_link_local
+from vyos_api.node_config import Address, KernelObject, Macvlan, Uplink, is_link_local, macvlans
 from vyos_api.schema import validation_errors
 from vyos_api.schema.cel_rules import Rule, unique
 from vyos_api.schema.durations import Duration, cel_duration, cel_ok
@@ -53,6 +53,7 @@ from vyos_api.schema.validation_errors import InvalidObject
 
 _NAME = f"^{names.DNS_LABEL}$"
 _ChainPattern = Annotated[str, Field(min_length=1, max_length=limits.CHAIN_PATTERN)]
+_UplinkName = Annotated[str, Field(max_length=limits.INTERFACE_NAME, pattern="^[a-zA-Z0-9_][-a-zA-Z0-9_.]*$")]
 _UNIT = "; a number without a unit means milliseconds"
 """For users who meant seconds. To print numbers with their unit would exceed the cost limit of Kubernetes 1.31."""
 
@@ -174,6 +175,9 @@ class Group(ApiModel):
     """Routes that the owner adds after the addresses, and removes with them."""
     routing_rules: Annotated[Many[RoutingRule], Field(max_length=limits.RULES), Ordered] = Field((), alias="rules")
     """Rules of policy routing that the owner adds after the routes, and removes with the addresses."""
+    uplinks: Annotated[Many[_UplinkName], Field(max_length=limits.UPLINKS), Ordered] | None = None
+    """Interfaces whose address comes from the provider, by DHCP or PPP, and belongs to the group. List the client's
+    unit in services. With virtualMAC, an Ethernet uplink gets a macvlan for that client (docs/uplinks.md)."""
     connection_sync: ConnectionSync | None = None
     """Keeps connections through the owner alive when the group moves, including their NAT. {} turns it on."""
     virtual_mac: VirtualMac | None = Field(None, alias="virtualMAC")
@@ -240,6 +244,14 @@ class Group(ApiModel):
     def rendered_addresses(self, cluster: str) -> tuple[Address, ...]:
         """Return the addresses with their virtual MAC addresses."""
         return tuple(dataclasses.replace(address, mac=self.mac(cluster, address.ip)) for address in self.addresses)
+
+    def rendered_uplinks(self, cluster: str) -> tuple[Uplink, ...]:
+        """Return the uplinks with their virtual MAC address."""
+        return tuple(Uplink(name, self.mac(cluster, "0.0.0.0/0")) for name in self.uplinks or ())
+
+    def macvlans(self, cluster: str) -> frozenset[Macvlan]:
+        """Return the macvlans whose interfaces the group names."""
+        return macvlans(*self.rendered_addresses(cluster), *self.rendered_uplinks(cluster))
 
     @property
     def members(self) -> tuple[str, ...]:
@@ -408,6 +420,29 @@ class Spec(ApiModel):
                     raise blame((("groups", *at), f"a member's kernel could not tell it from {path}: {found.CURE}"))
             tables[found.table].append((at, found))
         return self
+
+    @model_validator(mode="after")
+    def _uplinks_are_exclusive(self) -> Self:
+        for i, group in enumerate(self.groups):
+            for j, name in enumerate(group.uplinks or ()):
+                for message in self._uplink_problems(group, name):
+                    raise blame((("groups", i, "uplinks", j), message))
+        return self
+
+    def _uplink_problems(self, group: Group, name: str) -> Iterator[str]:
+        neighbors = [other for other in self.groups if not set(other.members).isdisjoint(group.members)]
+        if not group.addresses:
+            yield "uplinks follow the addresses: add the gateway's address in the LAN to services"
+        if name in self.interfaces:
+            yield f"{name} carries heartbeats, but a standby has no address on an uplink: remove it from one of the two"
+        if sum((other.uplinks or ()).count(name) for other in neighbors) > 1:
+            yield f"{name} is listed as an uplink twice: remove one"
+        for other in neighbors if group.virtual_mac else ():
+            if name in (*(a.interface for a in other.addresses), *(route.interface for route in other.routes)):
+                yield (
+                    f"group {other.name} has an address or a route on {name}, for which members would use their real "
+                    "MAC addresses: let the unit of the uplink's client add it instead"
+                )
 
     def kernel_objects(self) -> Iterator[tuple[tuple[int, str, int], KernelObject]]:
         """Yield all routes and rules as members get them, each with its group's index, its field, and its index."""

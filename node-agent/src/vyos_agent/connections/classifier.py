@@ -42,6 +42,9 @@ class Classifier:
         self.shared = {_packed(text): key for key, group in groups for text in group.addresses}
         """The group of each shared address."""
         self.own = frozenset(map(_packed, orders.own)).difference(self.shared)
+        replaced = frozenset(_packed(text) for _, group in groups for text in group.replaced)
+        self.replaced = replaced.difference(self.shared, self.own)
+        """The previous addresses of the uplinks."""
         peers = frozenset(_packed(text) for cluster in orders.clusters for text in cluster.peers)
         self.members = self.own | peers.difference(self.shared)
         self.networks = Prefixes((text, key) for key, group in groups for text in group.networks)
@@ -53,12 +56,18 @@ class Classifier:
         shared, of_network = self.shared, self.networks.group
         if not self.members.isdisjoint(ends) or source in shared or reply_source in shared:
             return None
+        if self.has_replaced_nat(ends):
+            return None
         return shared.get(reply_destination) or shared.get(destination) or of_network(source) or of_network(destination)
 
     def may_extend(self, earlier: Classifier) -> bool:
         """Return whether a group may have connections that it did not have by an earlier classifier."""
         former_members = map(ipaddress.ip_address, earlier.members - self.members)
         return self.definitions != earlier.definitions or not all(ip.is_link_local for ip in former_members)
+
+    def has_replaced_nat(self, ends: Ends) -> bool:
+        """Return whether a connection has NAT to or from an address that the provider has taken back."""
+        return ends[3] in self.replaced or (ends[1] in self.replaced and ends[1] != ends[2])
 
     def has_shared_snat(self, ends: Ends) -> bool:
         """Return whether a connection has SNAT to a shared address, so that only the owner receives its replies."""

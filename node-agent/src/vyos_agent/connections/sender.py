@@ -279,11 +279,11 @@ class Sender:
     def _deleted_with_address(self, events: list[bytes]) -> set[bytes]:
         """Return the deletions of entries that had SNAT to a shared address that is gone.
 
-        The kernel deletes masqueraded entries with their address, before this process learns that the group has moved.
+        The kernel deletes masqueraded entries with their address or link, before this process learns of the move.
         """
         snat = {event: entry.ends(event)[3] for event in events if entry.change(event) < 0}
         shared = self._context.classifier.shared.keys() & snat.values()
-        gone = {address for address in shared if not self._context.topology.route(address).local}
+        gone = {address for address in shared if not self._context.topology.is_active(address)}
         return {event for event, address in snat.items() if address in gone}
 
     def _sort(

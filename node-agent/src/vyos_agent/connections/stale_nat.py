@@ -36,7 +36,7 @@ class StaleNat:
         """The addresses that an edit has taken from a group since the last search."""
         loop, routes, rules = asyncio.get_running_loop(), route_lookup.subscribe(), nat.subscribe()
         loop.add_reader(routes, self._read_changes, routes, bool)
-        loop.add_reader(rules, self._read_changes, rules, lambda events: nat.adds_nat(events, self._shared))
+        loop.add_reader(rules, self._read_changes, rules, self._adds_nat)
 
     def follow(self) -> None:
         """Apply new orders or settings."""
@@ -76,11 +76,19 @@ class StaleNat:
                 context.table.delete(entry.usable(messages))
 
     async def _delete_removed_snat(self) -> None:
-        """A TCP connection could not go on with another address, so its entry stays in case the edit is undone."""
+        """A TCP connection could not go on with another address, so its entry stays in case the edit is undone.
+
+        A provider undoes nothing, so all entries with the previous address of an uplink are deleted ([UPLINK-3]).
+        """
         removed, self._removed = self._removed, set()
+
+        def is_replaced(ends: Ends) -> bool:
+            return self._context.classifier.has_replaced_nat(ends)
+
         if removed:
-            async for messages in self._search(lambda ends: ends[3] in removed):
-                self._context.table.delete(e for e in entry.usable(messages) if e.protocol != socket.IPPROTO_TCP)
+            async for messages in self._search(lambda ends: ends[3] in removed or is_replaced(ends)):
+                stale = (e for e in entry.usable(messages) if e.protocol != socket.IPPROTO_TCP or is_replaced(e.ends))
+                self._context.table.delete(stale)
 
     async def _delete_missing_nat(self) -> None:
         """Delete the entries that were made before this owner had its addresses, routes and rules."""
@@ -132,6 +140,10 @@ class StaleNat:
         if not (needs_nat and route.of_group):
             return False
         return route.interface != topology.route(sent_from).interface or self._has_egress_address()
+
+    def _adds_nat(self, events: bytes) -> bool:
+        uplinks = (name.encode() for group in self._context.orders.groups.values() for name in group.uplinks)
+        return nat.adds_nat(events, [*self._shared, *uplinks])
 
     def _read_changes(self, sock: socket.socket, matters: Callable[[bytes], bool]) -> None:
         with contextlib.suppress(OSError):  # the queue has overflowed; `follow` still notices a lasting change

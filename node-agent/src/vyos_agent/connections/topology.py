@@ -24,10 +24,17 @@ class Topology:
 
     def __init__(self, netlink: NetlinkSocket, orders: Orders, classifier: Classifier) -> None:
         self._netlink, self._orders, self._classifier = netlink, orders, classifier
+        self._uplinks = {name for group in orders.groups.values() for name in group.uplinks}
 
     def route(self, address: bytes) -> route_lookup.RouteMatch:
-        """Look up the route to an address."""
-        return route_lookup.match(self._netlink, address)
+        """Look up the route to an address. One that a client has added on an uplink moves with the group, too."""
+        route = route_lookup.match(self._netlink, address)
+        return route._replace(of_group=True) if route.interface in self._uplinks and not route.local else route
+
+    def is_active(self, address: bytes) -> bool:
+        """Return whether this node has an address, on an interface that is up."""
+        route = self.route(address)
+        return route.local and route_lookup.is_up(route.interface)
 
     def is_hosted(self, address: bytes) -> bool:
         """Return whether a host's traffic passes this node whoever the owner is, as that of its pods and guests."""
@@ -72,6 +79,10 @@ class Topology:
             routes = (
                 self.route(ip.packed) for ip in map(ipaddress.ip_address, group.addresses) if not ip.is_link_local
             )
-            for name in {*group.interfaces, *(r.interface for r in routes if r.specific and not r.next_hop)}:
+            for name in {
+                *group.interfaces,
+                *group.uplinks,
+                *(r.interface for r in routes if r.specific and not r.next_hop),
+            }:
                 groups.setdefault(name, []).append(key)
         return groups

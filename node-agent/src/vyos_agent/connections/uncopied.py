@@ -111,7 +111,7 @@ class Uncopied:
         client, key = source, self._client_group(source)
         if key is None:
             client, key = reply_source, self._client_group(reply_source)
-        if key is None or not context.owns(key):
+        if key is None or not context.owns(key) or classifier.has_replaced_nat(ends):
             return None
         nat_address = reply_destination if reply_destination != source else destination
         if nat_address in classifier.own:
@@ -188,7 +188,7 @@ class Uncopied:
         if reason == FailoverReason.OWN_ADDRESS:
             subnets = [subnet for subnet in map(ipaddress.ip_network, group.subnets) if address in subnet]
             hints = (f"use `snat to {a}`" for a in group.addresses for s in subnets if ipaddress.ip_address(a) in s)
-            hint = next(hints, "add an address of that network to the group, and use `snat to`")
+            hint = next(hints, "add an address of that network to the group, and use `snat to`; or see uplinks")
             return f"{amount} {group.owner}'s own address {address}: {hint}"
         other = self._context.classifier.shared[packed][1]
         has = "no connectionSync" if reason == FailoverReason.NAT_NOT_SYNCED else "another owner"

@@ -43,6 +43,7 @@ from vyos_agent.edge.followers.lan import LanFollower
 from vyos_agent.edge.followers.routing import RoutingFollower
 from vyos_agent.edge.followers.services import ServiceFollower
 from vyos_agent.edge.gateway.inspector import Inspector
+from vyos_agent.edge.gateway.uplinks import Uplinks
 from vyos_agent.edge.health.checks import Checks
 from vyos_agent.edge.health.monitors import Monitors
 from vyos_agent.edge.host.hooks import Executor, Hooks
@@ -132,7 +133,8 @@ class Cluster:
         self._link_states = LinkStates(shared.links, shared.addresses, self._heartbeats, self.turn)
         self._release = PreparedRelease(shared.plans, desired.config.cluster)
         self._services = ServiceFollower(self, shared.services)
-        self._connections = ConnectionFollower(self, shared.sync, shared.links)
+        uplinks = Uplinks(shared.links, shared.addresses)
+        self._connections = ConnectionFollower(self, shared.sync, shared.links, uplinks)
         self._journal = Journal(self)
         self._fast_takeover = FastTakeoverFollower(self, shared.links)
         self._followers: list[Follower] = [
@@ -150,7 +152,7 @@ class Cluster:
             self._fast_takeover,
         ]
         self._runner: Runner | None = None
-        self._reporter = ClusterReporter(lambda name: shared.links.get(name) is not None, now)
+        self._reporter = ClusterReporter(lambda name: shared.links.get(name) is not None, now, uplinks.texts)
         self._report: control_protocol.ClusterReport | None = None
         self._revision = self._complain_ms = 0
         self._phase_ms: int | None = None
@@ -411,5 +413,8 @@ class Cluster:
         kept = [
             rtnetlink.place(v, self._shared.links.get(name)) for v in leave.kept for name in {v.interface, v.device}
         ]
+        kept_groups = (g for g in self.desired.core.groups if g.uplinks and any(a in leave.kept for a in g.addresses))
+        uplinks = (self._shared.links.get(name) for g in kept_groups for uplink in g.uplinks for name in uplink.names)
+        self._release.keep_uplinks({link.index for link in uplinks if link})
         calls = self._services.units.prepared_end(leave.groups)
         self._release.prepare(self._heartbeats.prepared(leave.datagrams), kept, calls, leave.groups)

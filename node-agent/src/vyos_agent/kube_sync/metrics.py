@@ -97,6 +97,7 @@ REFUSED_OBJECTS = Series(
     "vyos_cluster_routing_refused", "Routes and rules of the group that this member cannot add.", _GROUP
 )
 IN_SYNC = Series("vyos_cluster_connection_sync_in_sync", "Whether this standby has the owner's connections.", _GROUP)
+UPLINK_ADDRESSES = Series("vyos_cluster_uplink_addresses", "Addresses from the provider; 0 on a standby.", _GROUP)
 GATEWAY_PROBLEM = Series(
     "vyos_cluster_gateway_problem",
     "1 for each reason for which this member may not forward the traffic of a group.",
@@ -248,6 +249,9 @@ def _families(found: protocol.Metrics) -> list[Metric]:
             for c in clusters
             for g in c.groups
             if OBJECTS_CHECK in g.checks
+        ),
+        UPLINK_ADDRESSES.of(
+            ((c.cluster, g.name), len(g.uplinks)) for c in found.clusters for g in c.groups if g.uplinks is not None
         ),
         GATEWAY_PROBLEM.of(
             {

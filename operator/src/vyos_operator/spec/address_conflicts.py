@@ -82,6 +82,7 @@ def _places(config: NodeConfig, member: str) -> Iterator[AddressOnNode]:
         if member in group.members:
             yield from (AddressOnNode(member, address.scoped) for address in group.addresses)
             yield from (AddressOnNode(member, macvlan.text) for macvlan in group.macvlans)
+            yield from (AddressOnNode(member, uplink.text) for uplink in group.uplinks)
             for item in group.objects:
                 common = item.key if isinstance(item, Route) else (item.version, item.table, item.priority)
                 yield AddressOnNode(member, str(common), item)

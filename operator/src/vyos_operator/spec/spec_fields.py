@@ -95,8 +95,10 @@ def kernel_object(spec: Spec | None, group: str, text: str) -> str:
 
 
 def deferred(spec: Spec | None, group: str, name: str) -> str:
-    """Return the path of a deferred edit, whose name is an address, the text of a route, or "check NAME"."""
+    """Return the path of a deferred edit, whose name is an address, the text of a route or uplink, or "check NAME"."""
     kind, _, rest = name.partition(" ")
+    if kind == "uplink" and spec is not None:
+        return next((f"spec.groups[{i}].uplinks" for i, g in enumerate(spec.groups) if g.name == group), "spec.groups")
     if kind == "check":
         return check(spec, group, rest)
     return kernel_object(spec, group, name) if rest else address(spec, name)

@@ -100,8 +100,9 @@ def addresses_free(world: World, rendering: Rendering, cluster: VyosCluster) -> 
         by_winner.setdefault(key, []).append(conflict.place.node)
     fields = {address.scoped: field_ for field_, address in spec_fields.shared_addresses(cluster.spec)}
     for i, group in enumerate(cluster.spec.groups):
-        macvlans = (address.macvlan for address in group.rendered_addresses(cluster.metadata.name))
-        fields |= {each.text: f"spec.groups[{i}].virtualMAC" for each in macvlans if each}
+        uplinks = group.rendered_uplinks(cluster.metadata.name)
+        fields |= {uplink.text: f"spec.groups[{i}].uplinks[{j}]" for j, uplink in enumerate(uplinks)}
+        fields |= {macvlan.text: f"spec.groups[{i}].virtualMAC" for macvlan in group.macvlans(cluster.metadata.name)}
     fields |= {
         entry.ip: f"spec.unicastAddresses[{i}].address" for i, entry in enumerate(cluster.spec.unicast_addresses)
     }

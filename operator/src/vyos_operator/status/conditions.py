@@ -267,6 +267,11 @@ def failover_ready(running: NodeConfig | None, health: Health | None, status: St
     message = "Every group has a standby that could take over."
     if unchecked := [group.name for group in running.groups if group.is_gateway and not group.forwarding_checks]:
         message += f" No traffic is tested in group {wording.names(unchecked)}: add a forwarding check."
+    if unprobed := [group.name for group in running.groups if group.uplinks]:
+        message += (
+            f" Not checked: whether a standby of group {wording.names(unprobed)} reaches the provider and gets the same"
+            " address, because it sends nothing on an uplink. Run vyos-cluster drill."
+        )
     return Result(kind, "True", FailoverReason.READY, message)
 
 

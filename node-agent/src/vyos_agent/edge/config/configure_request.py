@@ -177,6 +177,9 @@ def apart(new: DesiredCluster, other: DesiredCluster) -> None:
     for mine, theirs in itertools.product(_with_mac(new.core), _with_mac(other.core)):
         if why := mine.clash(theirs):
             raise ConfigError(f"groups: a virtual MAC conflicts with one of cluster {other.config.cluster} here: {why}")
+    their_uplinks = {uplink.text for group in other.core.my_groups for uplink in group.uplinks}
+    for text in their_uplinks.intersection(uplink.text for group in new.core.my_groups for uplink in group.uplinks):
+        raise ConfigError(f"groups: {text} belongs to cluster {other.config.cluster} here; remove one")
     pairs = itertools.product(new.core.objects, other.core.objects)
     for found in (mine for mine, theirs in pairs if mine.table == theirs.table and mine.clashes(theirs)):
         raise ConfigError(f"groups: {found.text} belongs to cluster {other.config.cluster} here; {found.CURE}")
@@ -231,6 +234,7 @@ def shares(new: DesiredCluster, other: DesiredCluster) -> bool:
                 *(address.scoped for address in group.addresses),
                 *group.units,
                 *group.macvlans,
+                *(uplink.text for uplink in group.uplinks),
                 *(o.key for o in group.objects),
             )
         }

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 
 from vyos_agent.core.effects import Effect, Hold
 from vyos_agent.core.events import Held, Occupied
@@ -13,8 +13,8 @@ from vyos_agent.edge.kernel.node_addresses import NodeAddresses
 from vyos_agent.edge.kernel.objects import MemberPath
 from vyos_agent.edge.kernel.prepared_release import PreparedRelease
 from vyos_api.control_protocol import Deviation
-from vyos_api.node_config import Address, is_link_local
-from vyos_api.states_and_reasons import AddressProblem, DeviationKind
+from vyos_api.node_config import Address, Macvlan, is_link_local
+from vyos_api.states_and_reasons import AddressProblem, DeviationKind, State
 
 
 class AddressFollower(Follower):
@@ -27,6 +27,8 @@ class AddressFollower(Follower):
         self._worker = worker
         self._node_addresses = node_addresses
         self._failed: frozenset[Address] = frozenset()
+        self._lifetimes_ms: Mapping[Address, int] = {}
+        """Of the last Hold."""
         self._occupied: dict[Address, str] = {}
         """Shared addresses that the administrator has set permanently on this node, and the interface of each."""
         self._scope = AddressScope(member.desired.config.cluster, self._named(), member.may_hold, self._held, release)
@@ -42,6 +44,8 @@ class AddressFollower(Follower):
         if isinstance(effect, Hold):
             if effect.objects:
                 self._protect()
+            self._lifetimes_ms = effect.lifetimes_ms
+            self._hold_uplinks()
             self._worker.hold(self._scope, effect.lifetimes_ms, at_ms, effect.objects)
 
     def observe(self, notice: Notice) -> None:
@@ -49,8 +53,10 @@ class AddressFollower(Follower):
             before, event = self._occupied, self._find_occupied()
             if before != self._occupied:
                 self._member.turn(event)
-        elif notice is Change.REPORT and any(group.objects for group in self._member.desired.core.groups):
-            self._protect()
+        elif notice is Change.REPORT:
+            self._hold_uplinks()
+            if any(group.objects for group in self._member.desired.core.groups):
+                self._protect()
 
     def deviations(self) -> Iterator[Deviation]:
         for address in self._failed:
@@ -68,6 +74,16 @@ class AddressFollower(Follower):
 
     async def close(self, *, keep: bool) -> None:
         self._worker.close(self._scope, keep=keep)
+
+    def _hold_uplinks(self) -> None:
+        """An owner keeps its uplinks even while an edit leaves it without an address: they would lose their routes."""
+        uplinks: dict[Macvlan, bool] = {}
+        for group in (group for group in self._member.desired.core.groups if group.uplinks):
+            owns = any((g.name, g.state) == (group.name, State.OWNER) for g in self._member.node.report().groups)
+            lifetimes_ms = [self._lifetimes_ms[address] for address in group.addresses if address in self._lifetimes_ms]
+            if owns or lifetimes_ms:  # a lifetime of 0: a restarted daemon may still adopt the group
+                uplinks |= {uplink.macvlan: owns or any(lifetimes_ms) for uplink in group.uplinks if uplink.macvlan}
+        self._worker.hold_uplinks(self._scope, uplinks)
 
     def _protect(self) -> None:
         routed = (each for each in self._member.peer_addresses() if not is_link_local(each.address))

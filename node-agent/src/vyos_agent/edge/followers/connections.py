@@ -13,6 +13,8 @@ from vyos_agent.core.effects import Decided
 from vyos_agent.core.events import Event, InSync, Listing
 from vyos_agent.core.report import GroupReport
 from vyos_agent.edge.followers.follower import Change, Follower, Member, Notice, PeerAddress
+from vyos_agent.edge.gateway import profile
+from vyos_agent.edge.gateway.uplinks import AddressHistory, Uplinks, ips
 from vyos_agent.edge.host.sync_process import SyncProcess
 from vyos_agent.edge.kernel.link_monitor import Links
 from vyos_agent.edge.process.clock import now
@@ -50,12 +52,14 @@ class _Merge(NamedTuple):
 class ConnectionFollower(Follower):
     """The connection sync of one cluster."""
 
-    def __init__(self, member: Member, process: SyncProcess, links: Links) -> None:
+    def __init__(self, member: Member, process: SyncProcess, links: Links, uplinks: Uplinks) -> None:
         self.catching_up = any(group.connection_sync is not None for group in member.desired.core.my_groups)
         """Whether this member has just started, and still waits for its first copy of a group's connections."""
         self._member = member
         self._process = process
         self._links = links
+        self._uplinks = uplinks
+        self._histories: dict[str, AddressHistory] = {}
         self._id = member.desired.core.cluster_id.hex()
         self._owners: dict[str, str | None] = {}
         """For each group whose connections this member sends or receives."""
@@ -74,7 +78,7 @@ class ConnectionFollower(Follower):
         return [Listing(self._listing)]
 
     def observe(self, notice: Notice) -> None:
-        if notice in (Change.REPORT, Change.NODE_ADDRESSES):
+        if isinstance(notice, Change):
             self._order()
             self._review()
         elif isinstance(notice, Decided) and notice.group in self._owners:
@@ -99,7 +103,10 @@ class ConnectionFollower(Follower):
 
     def _order(self) -> None:
         desired, peers = self._member.desired, self._member.peer_addresses()
-        wanted = any(group.connection_sync or group.objects for group in desired.core.groups)
+        wanted = any(group.is_gateway for group in desired.core.groups)
+        self._histories = {
+            g.name: self._histories.get(g.name, AddressHistory()) for g in desired.core.groups if g.uplinks
+        }
         reports = {group.name: group for group in self._member.node.report().groups} if wanted else {}
         groups = tuple(self._group(group, reports.get(group.name), peers) for group in desired.core.groups)
         self._owners = {group.name: group.owner for group in groups if group.members}
@@ -130,6 +137,8 @@ class ConnectionFollower(Follower):
             held=tuple(address.ip for address in report.addresses) if report else (),
             has_routes=report is not None and bool(group.objects),
         )
+        if group.uplinks and report is not None:
+            order = self._with_uplinks(order, group, report)
         if sync is None or report is None:  # a member that was removed from the group has a report while it owns it
             return order
         owner = self._member.desired.core.me if report.state in OWNING else report.owner
@@ -148,6 +157,22 @@ class ConnectionFollower(Follower):
             paths=paths,
             merge=merge,
             without_copy=lacking if report.state in OWNING else self.catching_up,
+        )
+
+    def _with_uplinks(self, order: GroupOrder, group: Group, report: GroupReport) -> GroupOrder:
+        """Add the addresses that the owner has from the provider ([UPLINK-2])."""
+        history, held = self._histories[group.name], {}
+        if report.state in OWNING:
+            held = self._uplinks.addresses(group)
+        of_owner = profile.decode(report.profiles.get(report.owner or "", b""))
+        history.update(group, of_owner.uplink_addresses if of_owner else held)
+        return msgspec.structs.replace(
+            order,
+            addresses=order.addresses + history.current,
+            held=order.held + ips(held),
+            replaced=history.replaced,
+            uplinks=tuple(name for uplink in group.uplinks for name in uplink.names),
+            has_routes=True,
         )
 
     def _state(self, name: str) -> GroupState | None:

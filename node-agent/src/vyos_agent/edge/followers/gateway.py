@@ -40,6 +40,10 @@ class GatewayFollower(Follower):
         if notice is Change.INTERFACES:
             for examiner in self._examiners.values():
                 examiner.inspect_soon()
+        elif notice is Change.NODE_ADDRESSES:
+            for name in self._examiners.keys() & {g.name for g in self._member.desired.core.groups if g.uplinks}:
+                self._examiners[name].inspect_soon()
+                self._member.deviations_changed()  # the report has the addresses
         elif notice is Change.REPORT and (self._examiners or self._reported.gateways):
             report = self._member.node.report()
             for group in (group for group in report.groups if group.name in self._examiners):

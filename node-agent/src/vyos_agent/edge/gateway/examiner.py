@@ -30,6 +30,9 @@ ALERT_MS = 20_000
 GRACE_MS = {
     FailoverReason.NOT_FORWARDING: 5_000,
     FailoverReason.VIRTUAL_MAC_UNMATCHED: 5_000,
+    FailoverReason.UPLINK_DOWN: 5_000,
+    FailoverReason.UPLINK_IN_USE: 12_000,  # the client of a previous owner may still be stopping
+    FailoverReason.NO_UPLINK_ADDRESS: 15_000,
     FailoverReason.NEXT_HOP_UNREACHABLE: 12_000,  # each member probes twice meanwhile
     # An administrator has 15 s to change all routers.
     FailoverReason.CONFIGURATION_DIFFERS: 17_000,
@@ -89,8 +92,8 @@ class Examiner:
         peers = report.profiles.keys() & self._group.members
         if before is None or _relevant(before) != _relevant(report) or not peers <= self._peers.keys():
             for name in peers:
-                with contextlib.suppress(msgspec.DecodeError):
-                    self._peers[name] = msgspec.msgpack.decode(report.profiles[name], type=Profile)
+                if (decoded := profile.decode(report.profiles[name])) is not None:
+                    self._peers[name] = decoded
             self._compare()
             self.inspect_soon()
         self._start_checks(report)
@@ -173,7 +176,7 @@ class Examiner:
 
     async def _inspect(self) -> None:
         failed, before = bool(self._failed) and not self._owns, self._mine
-        mine = self._mine = await self._inspector.inspect(self._group, self._config.ignored_chains, owns=self._owns)
+        mine = self._mine = await self._inspector.inspect(self._group, self._config, owns=self._owns)
         if before is None or before.profile != mine.profile:
             self._alert_until_ms = now() + ALERT_MS
         lacked = any(problem.unfit for problem in self._problems)
@@ -218,6 +221,9 @@ class Examiner:
                 check = ForwardingCheck(spec, lan_works=spec.name in self._handed_over_for)
                 runs = check.repeat(self._inspector.client(), macs, self._on_change)
                 self._checks[check] = asyncio.get_running_loop().create_task(runs, name=f"check {check.spec.name}")
+        for check in self._checks if self._group.uplinks else ():
+            addresses = self._peers[owner].uplink_addresses.values()
+            check.set_dialing(dialing=not any(len(packed) == 4 for of_uplink in addresses for packed in of_uplink))
         if report.state is State.GIVING:
             self._handed_over_for = {name for name, passes in self._results.items() if passes is False}
         elif report.state is not State.YIELDING:

@@ -9,6 +9,10 @@ from collections.abc import Callable, Mapping
 from vyos_agent.edge.gateway.client import Client, Inconclusive, OwnerSilent
 from vyos_api.node_config import Address, Check, ForwardingProbe
 
+DIAL_S = 30.0
+"""How long an owner may lack an uplink address until its failures count. A DHCP client has sent four requests by then
+(RFC 2131 section 4.1)."""
+
 
 class ForwardingCheck:
     """One check on a standby. Each new claim of the group gets a new one."""
@@ -23,6 +27,15 @@ class ForwardingCheck:
         self.obstacle = ""
         """Why there is no verdict although there were enough runs, and the fix."""
         self._passes_in_row = self._failures_in_row = self._runs_since_pass = 0
+        self._dialing = False
+        self._excused_until_s = 0.0
+
+    def set_dialing(self, *, dialing: bool) -> None:
+        """State whether the owner waits for the address of its uplink ([UPLINK-4])."""
+        if dialing != self._dialing:
+            # The run that is under way when the address arrives may still fail.
+            excused_s = DIAL_S if dialing else self.spec.timeout_ms / 1000
+            self._dialing, self._excused_until_s = dialing, asyncio.get_running_loop().time() + excused_s
 
     async def repeat(self, client: Client, macs: Mapping[Address, bytes], on_change: Callable[[], None]) -> None:
         """Run the check until the task is cancelled, and then close the client. `macs`: as for `Client.run`."""
@@ -32,7 +45,9 @@ class ForwardingCheck:
             while True:
                 next_s, before = loop.time() + spec.interval_ms / 1000, (self.passes, self.obstacle)
                 try:
-                    self._record(passed=await client.run(spec.probe, macs, spec.timeout_ms / 1000))
+                    passed = await client.run(spec.probe, macs, spec.timeout_ms / 1000)
+                    if passed or loop.time() >= self._excused_until_s:
+                        self._record(passed=passed)
                     self._lan_works = False
                 except Inconclusive as error:
                     self._lan_works &= isinstance(error, OwnerSilent)

@@ -15,6 +15,7 @@ from typing import NamedTuple, TypeVar
 from vyos_agent.edge.gateway import profile
 from vyos_agent.edge.gateway.client import Client
 from vyos_agent.edge.gateway.profile import Inspection, Interface, NextHop, Profile
+from vyos_agent.edge.gateway.uplinks import Uplinks
 from vyos_agent.edge.kernel import firewall, neighbors, nft_messages
 from vyos_agent.edge.kernel.firewall import Firewall
 from vyos_agent.edge.kernel.link_monitor import Links
@@ -23,7 +24,7 @@ from vyos_agent.edge.kernel.node_addresses import NodeAddresses
 from vyos_agent.edge.kernel.rtnetlink import IpAddress, Kernel, Link
 from vyos_agent.edge.lan.listener import NeighborListener, NeighborQuery
 from vyos_agent.edge.process import realtime
-from vyos_api.node_config import Group, Route, subnets
+from vyos_api.node_config import Group, NodeConfig, Route, subnets
 
 PROBE_WAITS_S = (0.05, 0.25, 0.5)
 """How long to wait after each probe of a next hop. The first goes to its known MAC address, the others to all hosts."""
@@ -84,6 +85,7 @@ class Inspector:
 
     def __init__(self, links: Links, addresses: NodeAddresses) -> None:
         self._links, self._addresses = links, addresses
+        self._uplinks = Uplinks(links, addresses)
         self._worker = concurrent.futures.ThreadPoolExecutor(1, "inspector", realtime.use_worker_priority)
         self._query = NeighborQuery()
         self._probes: dict[tuple[int, IpAddress], _NextHopProbe] = {}
@@ -95,11 +97,11 @@ class Inspector:
         """Return a client for one forwarding check."""
         return Client(self._links, self._addresses)
 
-    async def inspect(self, group: Group, ignored: tuple[str, ...], *, owns: bool) -> Inspection:
+    async def inspect(self, group: Group, config: NodeConfig, *, owns: bool) -> Inspection:
         """Inspect this node as a member of a group. What cannot be read is missing from the result."""
         for unused in [key for key, probe in self._probes.items() if time.monotonic() > probe.used_s + UNUSED_S]:
             self._probes.pop(unused).listener.close()
-        ruleset = await self._in_worker(lambda: self._read_firewall(ignored))
+        ruleset = await self._in_worker(lambda: self._read_firewall(config.ignored_chains))
         routes = {profile.key(r.via, r.interface): r for r in group.objects if isinstance(r, Route) and r.via}
         results = await asyncio.gather(*(self._next_hop(group, route, owns=owns) for route in routes.values()))
         mine = Profile(
@@ -110,10 +112,12 @@ class Inspector:
             configuration=profile.configuration(group),
             nat=None if ruleset is None else profile.has_nat(ruleset, group),
             ruleset=None if ruleset is None else firewall.digest(sorted(ruleset.digests.values())),
+            uplinks={key: state for key, use in profile.uplinks(group).items() if (state := self._interface(use))},
+            uplink_addresses=self._uplinks.addresses(group) if owns else {},
         )
-        return Inspection(
-            mine, ruleset or Firewall(), {key: text for key, (_, text) in zip(routes, results, strict=True)}
-        )
+        next_hops = {key: text for key, (_, text) in zip(routes, results, strict=True)}
+        problems = tuple(self._uplinks.problems(group, config.node, owns=owns))
+        return Inspection(mine, ruleset or Firewall(), next_hops, problems)
 
     def close(self) -> None:
         """Close the sockets, and end the thread."""
@@ -170,12 +174,14 @@ class Inspector:
         return NextHop.UNKNOWN, ""
 
     async def _link_to(self, address: IpAddress, route: Route, group: Group) -> Link | None:
-        """Return the interface on which this member, as the owner, would have a next hop."""
+        """Return the interface on which this member, as the owner, would have a next hop, if it may probe there."""
         networks = [(text, shared.interface) for shared in group.addresses for text in subnets([shared])]
         networks += [(r.to, r.interface) for r in group.objects if isinstance(r, Route) and not r.via]
         name = route.interface or next((n for text, n in networks if n and address in ipaddress.ip_network(text)), None)
         if name is None:
             name = next((socket.if_indextoname(e.index) for e in self._addresses.entries if address in e.network), None)
+        if any(uplink.mac and name in uplink.names for uplink in group.uplinks):
+            return None  # [UPLINK-1]
         return None if name is None else self._links.get(name) or await self._in_worker(lambda: _read_link(name))
 
     def _probe(self, link: Link, address: IpAddress) -> _NextHopProbe:

@@ -16,12 +16,15 @@ from vyos_agent.edge.kernel.firewall import Firewall, digest
 from vyos_api.node_config import Address, Group, Route
 from vyos_api.states_and_reasons import FailoverReason
 
-INTERFACES_MAX = 40
+INTERFACES_MAX, INTERFACES_BESIDE_UPLINKS = 40, 24
 """With these, 32 next hops and a sketch, a profile fits into one part of a frame."""
 ROWS, COLUMNS = 6, 16
 """The shape of a sketch. If three chains differ, each other one is named by mistake with a chance of 1 in 30,000."""
 NAMED_MAX = 3
 """How many chains a message names. The status has room for 256 characters."""
+
+UplinkAddresses = dict[int, tuple[bytes, ...]]
+"""Packed addresses, by `key(uplink.interface, IP version)`."""
 
 
 class NextHop(enum.IntEnum):
@@ -58,6 +61,10 @@ class Profile(msgspec.Struct, frozen=True, array_like=True):
     """The result of `sketch`, while another member has another ruleset."""
     configuration: int = 0
     """The result of `configuration`; 0: unknown."""
+    uplinks: dict[int, Interface] = {}
+    """By the keys of `uplinks`. They are no `settings`, because a client may create them."""
+    uplink_addresses: UplinkAddresses = {}
+    """Of an owner."""
 
     @property
     def settings(self) -> object:
@@ -87,6 +94,7 @@ class Inspection:
     firewall: Firewall = dataclasses.field(default_factory=Firewall)
     next_hops: Mapping[int, str] = dataclasses.field(default_factory=dict)
     """Such as "203.0.113.1 on eth1", by the keys of the profile."""
+    uplink_problems: tuple[Problem, ...] = ()
 
 
 class Problem(NamedTuple):
@@ -100,6 +108,14 @@ class Problem(NamedTuple):
     """Whether it ranks this member lower."""
 
 
+def decode(encoded: bytes) -> Profile | None:
+    """Return the profile in another member's frame, or None if it is missing or invalid."""
+    try:
+        return msgspec.msgpack.decode(encoded, type=Profile)
+    except msgspec.DecodeError:
+        return None
+
+
 def key(*names: object) -> int:
     """Return the 32 bits that stand for something in a profile."""
     return zlib.crc32(" ".join(str(name) for name in names if name).encode())
@@ -110,6 +126,7 @@ def configuration(group: Group) -> int:
     parts = [key(address.ip, address.prefix, address.mac) for address in group.addresses]
     parts += (key(o.to, o.table, o.via if isinstance(o, Route) else o.source) for o in group.objects)
     parts += (key(check.name) for check in group.checks if not check.of_service)
+    parts += uplinks(group)
     return key(*sorted(parts), *sorted(group.monitors), group.connection_sync is not None)
 
 
@@ -122,12 +139,18 @@ def interfaces(group: Group) -> dict[int, Use]:
         version = 6 if ":" in route.to else 4
         if route.interface and all((use.interface, use.version) != (route.interface, version) for use in keys):
             keys[Use(route.interface, route.interface, version)] = key(route.interface, version)
-    return {number: use for use, number in list(keys.items())[:INTERFACES_MAX]}
+    most = INTERFACES_BESIDE_UPLINKS if group.uplinks else INTERFACES_MAX
+    return {number: use for use, number in list(keys.items())[:most]}
+
+
+def uplinks(group: Group) -> dict[int, Use]:
+    """Return the uplinks of a group, by a key of their names."""
+    return {key(uplink.text): Use(uplink.interface, uplink.names[-1], 4) for uplink in group.uplinks}
 
 
 def has_nat(firewall: Firewall, group: Group) -> bool:
     """Return whether a rule for source NAT names an interface of the group, or else one of its addresses or subnets."""
-    names = [name for use in interfaces(group).values() for name in (use.interface, use.device)]
+    names = [name for use in (interfaces(group) | uplinks(group)).values() for name in (use.interface, use.device)]
     shared = [ipaddress.ip_interface((address.ip, address.prefix)) for address in group.addresses]
     # nft compares only the bytes of a prefix.
     addresses = {ip.packed.rstrip(b"\0") for address in shared for ip in (address.ip, address.network.network_address)}
@@ -161,10 +184,16 @@ def compare(group: Group, me: str, mine: Inspection, peer: str, theirs: Profile)
     """Yield what this member lacks of another one, and how the two differ. Both word a difference alike."""
     both = " and ".join(sorted((me, peer)))
     if theirs.configuration not in (0, configuration(group)):
-        message = f"{both} run different addresses, routes, checks or connectionSync: apply the same manifest on both"
+        message = f"{both} run different addresses, routes, uplinks, checks or connectionSync: apply the same manifest"
         yield Problem(FailoverReason.CONFIGURATION_DIFFERS, peer, message)
-    for number, use in interfaces(group).items():
-        own, other = mine.profile.interfaces.get(number), theirs.interfaces.get(number)
+    for number, use in uplinks(group).items():
+        other = theirs.uplinks.get(number)
+        if other and other.mac and use.device != use.interface and number not in mine.profile.uplinks:
+            message = f"{me} lacks the uplink {use.interface}, which {peer} has: give it the same name on both"
+            yield Problem(FailoverReason.UPLINK_DOWN, use.interface, message, unfit=True)
+    my_links, their_links = mine.profile.interfaces | mine.profile.uplinks, theirs.interfaces | theirs.uplinks
+    for number, use in (interfaces(group) | uplinks(group)).items():
+        own, other = my_links.get(number), their_links.get(number)
         if own and other and other.forwards and not own.forwards:
             sysctl = f"net.ipv4.conf.{use.device.replace('.', '/')}" if use.version == 4 else "net.ipv6.conf.all"
             message = f"{me} does not forward on {use.device}, as {peer} does: set {sysctl}.forwarding to 1"
@@ -192,12 +221,16 @@ def compare(group: Group, me: str, mine: Inspection, peer: str, theirs: Profile)
 
 def own_problems(group: Group, me: str, mine: Inspection, heartbeat_port: int) -> Iterator[Problem]:
     """Yield the problems that need no comparison."""
+    yield from mine.uplink_problems
     for number, state in mine.profile.next_hops.items():
         if state == NextHop.UNRESOLVED:
             next_hop, hint = mine.next_hops[number], "check the route's via, the interface, its VLAN and the provider"
             message = f"the owner, {me}, cannot resolve the next hop {next_hop}: {hint}"
             yield Problem(FailoverReason.NEXT_HOP_UNREACHABLE, next_hop, message)
-    for macvlan in sorted(group.macvlans):
+    on_ethernet = {
+        use.interface for n, use in uplinks(group).items() if (link := mine.profile.uplinks.get(n)) and link.mac
+    }
+    for macvlan in sorted(m for m in group.macvlans if not m.of_uplink or m.interface in on_ethernet):
         chains = []
         for chain, rules in mine.firewall.rules.items():
             # Heartbeats do use the parent interface.

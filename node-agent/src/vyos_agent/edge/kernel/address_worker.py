@@ -68,6 +68,7 @@ class AddressScope:
         self.named_objects: tuple[KernelObject, ...] = ()
         self.wanted: Mapping[Address, Grant] | None = None
         self.wanted_objects: Objects = {}
+        self.uplinks: Mapping[Macvlan, bool] = {}
         self.protected: frozenset[MemberPath] = frozenset()
         """What no route or rule may divert."""
         self.level = 0
@@ -161,6 +162,13 @@ class AddressWorker(threading.Thread):
             scope.wanted, scope.wanted_objects = wanted, objects
             self._wake(scope)
 
+    def hold_uplinks(self, scope: AddressScope, uplinks: Mapping[Macvlan, bool]) -> None:
+        """Set the macvlans of uplinks up (True), or leave them as they are (False). All others are set down."""
+        with self._lock:
+            if uplinks != scope.uplinks:
+                scope.uplinks, scope.verify = uplinks, True
+                self._wake(scope)
+
     def check(self, index: int | None) -> None:
         """Restore or adapt the addresses, after another program changed one of this interface (None: of any)."""
         with self._lock:
@@ -190,7 +198,7 @@ class AddressWorker(threading.Thread):
         with self._lock:
             self._scopes.remove(scope)
             scope.closed = scope.verify = True
-            scope.named_macvlans = frozenset()
+            scope.named_macvlans, scope.uplinks = frozenset(), {}
             scope.wanted, scope.wanted_objects = None if keep else {}, {}
             self._wake(scope)
 
@@ -250,7 +258,7 @@ class AddressWorker(threading.Thread):
             scope = next(iter(self._dirty))
             del self._dirty[scope]
             wanted, named, level, verify = scope.wanted, scope.named, scope.level, scope.verify
-            objects, protected, scope.verify = scope.wanted_objects, scope.protected, False
+            objects, uplinks, protected, scope.verify = scope.wanted_objects, scope.uplinks, scope.protected, False
         if wanted is None:
             return
         renews = scope.answered == level and not verify
@@ -262,7 +270,9 @@ class AddressWorker(threading.Thread):
             About(logger, scope.name).error("cannot read addresses from the kernel: %s", error.strerror)
             failed = dict.fromkeys(wanted, error.strerror or str(error))
             self._doubt(scope)
-        scope.macvlans.set_down_unless(kernel, (*scope.placed.values(), *scope.leftovers))
+        scope.macvlans.set_down_unless(kernel, (*scope.placed.values(), *scope.leftovers), uplinks)
+        if uplinks and scope.gate(self._clock()):
+            scope.macvlans.set_uplinks_up(kernel, filter(uplinks.get, uplinks))
         refused = None if renews else self._add_objects(kernel, scope, wanted, objects, protected)
         complete = not failed and len(scope.placed) == len(wanted) and (renews or refused is not None)
         scope.answered = level if complete else None
@@ -325,7 +335,8 @@ class AddressWorker(threading.Thread):
     ) -> Placing:
         names = {v.interface for v in (*wanted, *named, *scope.placed) if v.interface is not None}
         links = {name: kernel.link(name) for name in names}
-        links |= scope.macvlans.prepare(kernel, scope.named_macvlans.union(v.macvlan for v in wanted if v.macvlan))
+        macvlans = scope.named_macvlans.union(scope.uplinks, (v.macvlan for v in wanted if v.macvlan))
+        links |= scope.macvlans.prepare(kernel, macvlans)
         indexes = {link.index for link in links.values() if link is not None} | {e.index for e in scope.own}
         indexes |= scope.macvlans.indexes
         entries_of = functools.cache(kernel.addresses)

@@ -16,7 +16,7 @@ import msgspec
 from vyos_agent.edge.config.configure_request import AppliedGroups, DesiredCluster
 from vyos_agent.edge.kernel.rtnetlink import Kernel
 from vyos_api.control_protocol import Deviation
-from vyos_api.node_config import Address, Check, ForwardingProbe, Group, LinkProbe, Route, is_link_local
+from vyos_api.node_config import Address, Check, ForwardingProbe, Group, LinkProbe, Route, Uplink, is_link_local
 from vyos_api.states_and_reasons import DeviationKind, ProgrammedReason
 
 
@@ -61,7 +61,7 @@ class _Edit:
 
     def with_addresses(self, group: Group) -> Group:
         addresses = (self._address(group, address) for address in group.addresses)
-        return msgspec.structs.replace(group, addresses=tuple(filter(None, addresses)))
+        return msgspec.structs.replace(group, addresses=tuple(filter(None, addresses)), uplinks=self._uplinks(group))
 
     def with_routes_and_checks(self, group: Group, mine: list[Group]) -> Group:
         objects = (self._route(group, o, mine) if isinstance(o, Route) else o for o in group.objects)
@@ -86,6 +86,18 @@ class _Edit:
             self._report(group, address.text, f"{problem}, so the group runs without this address")
             return None
         return address
+
+    def _uplinks(self, group: Group) -> tuple[Uplink, ...]:
+        """Keep a macvlan that the client uses. A new host service may be a client that creates its link."""
+        previous = self._previous.get(group.name)
+        if previous is None or previous.units != group.units:
+            return group.uplinks
+        written = {uplink.interface for uplink in group.uplinks}
+        removed = [u for u in previous.uplinks if u.mac and u.interface not in written and self._exists(u.interface)]
+        missing = [u for u in group.uplinks if u not in previous.uplinks and not self._exists(u.interface)]
+        for new, old in zip(missing, removed, strict=False):
+            self._report(group, new.text, f"{new.interface} does not exist, so the {old.text} stays")
+        return previous.uplinks if removed and missing else group.uplinks
 
     def _route(self, group: Group, route: Route, mine: list[Group]) -> Route:
         if route in self._in_use or route.type != "unicast":
@@ -158,4 +170,4 @@ class _Edit:
 
 
 def _parts(groups: Iterable[Group]) -> set[object]:
-    return {part for group in groups for part in (*group.addresses, *group.objects)}
+    return {part for group in groups for part in (*group.addresses, *group.objects, *group.uplinks)}

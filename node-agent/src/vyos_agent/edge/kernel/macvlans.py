@@ -2,7 +2,7 @@
 
 Every member has them, so that its firewall and its daemons can name them, and a takeover need not create them. A
 macvlan is up only while it has shared addresses: without any it would still forward, and each frame that it sends takes
-the switches' entry for the MAC address away from the owner.
+the switches' entry for the MAC address away from the owner. That of an uplink is up while this member has its group.
 """
 
 from __future__ import annotations
@@ -102,6 +102,8 @@ class Macvlans:
             of_all = functools.cache(_of_all)
             for each in sorted(wanted):
                 parent = devices[each.name] = parents[each.interface]
+                if each.of_uplink and parent and parent.type != rtnetlink.ARPHRD_ETHER:
+                    continue
                 try:
                     devices[each.name] = parent and self._prepare(kernel, each, parent, existing, of_all)
                 except OSError as error:
@@ -130,12 +132,19 @@ class Macvlans:
         self._up.update(indexes - refused.keys())
         return refused
 
-    def set_down_unless(self, kernel: Kernel, addresses: Iterable[Entry]) -> None:
-        """Set the macvlans down that have none of these addresses.
+    def set_uplinks_up(self, kernel: Kernel, uplinks: Iterable[Macvlan]) -> None:
+        """Set these macvlans up if they exist. Errors are added to `refused`."""
+        down = {link.index: m for m in uplinks if (link := self._links.get(m.name)) and self.is_down(link.index)}
+        for index, error in self.set_up(kernel, set(down)).items() if down else ():
+            self.refused = self.refused | {down[index]: error.strerror or str(error)}
+
+    def set_down_unless(self, kernel: Kernel, addresses: Iterable[Entry], uplinks: Iterable[Macvlan]) -> None:
+        """Set the macvlans down that have none of these addresses, and are none of `uplinks`.
 
         More than DOWN_MAX are deleted instead, which is faster. `prepare` creates them again.
         """
-        unused = self._up and self._up.difference(entry.index for entry in addresses)
+        of_uplinks = (self._links[macvlan.name].index for macvlan in uplinks if macvlan.name in self._links)
+        unused = self._up and self._up.difference((entry.index for entry in addresses), of_uplinks)
         self._up = self._up - unused
         if len(unused) > link_requests.DOWN_MAX and self._remove(kernel, unused):
             return

@@ -33,6 +33,7 @@ _POSTROUTING = pack({1: 4})
 """How NFTA_CHAIN_HOOK begins for that hook."""
 _SNAT = pack({1: "nat"}), pack({1: "SNAT"})
 """The name of nft's expression, and that of iptables' target."""
+_MASQUERADE = pack({1: "masq"}), pack({1: "MASQUERADE"})
 _JUMP = re.compile(b"(?:%b|%b)....([^\0]+\0)" % (pack({1: -3}), pack({1: -4})), re.DOTALL)
 """The verdict NFT_JUMP or NFT_GOTO, and the attribute with the name of the chain."""
 
@@ -73,10 +74,11 @@ def subscribe() -> socket.socket:
     return sock
 
 
-def adds_nat(events: bytes, addresses: Collection[bytes]) -> bool:
-    """Return whether a datagram of `subscribe` reports a new rule for NAT that names one of these packed addresses."""
+def adds_nat(events: bytes, operands: Collection[bytes]) -> bool:
+    """Return whether a datagram of `subscribe` has a new NAT rule with one of these packed addresses or interfaces."""
     rules = (event.data for event in split(events) if event.kind == NEW_RULE)
-    return any(address in rule for rule in rules if any(name in rule for name in _SNAT) for address in addresses)
+    nat_rules = (rule for rule in rules if any(name in rule for name in (*_SNAT, *_MASQUERADE)))
+    return any(operand in rule for rule in nat_rules for operand in operands)
 
 
 def service_endpoints(addresses: Collection[bytes]) -> set[bytes]:

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import logging
 import threading
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping, Set
 
 from vyos_agent.core.effects import Objects
 from vyos_agent.edge.kernel import link_requests, rtnetlink
@@ -36,6 +36,7 @@ class PreparedRelease:
         self._objects: Objects = {}
         self._groups: Collection[str] = ()
         self._macvlans: Mapping[int, int] = {}
+        self._kept_uplinks: Set[int] = frozenset()
         self._requests: tuple[bytes, ...] = ()
         self._datagrams: tuple[PreparedDatagram, ...] = ()
         self._calls: Calls = ("", ())
@@ -76,6 +77,13 @@ class PreparedRelease:
             self._datagrams, self._calls = tuple(datagrams), calls
             self._choose(self._entries, frozenset(kept), self._objects, groups)
             self._write()
+
+    def keep_uplinks(self, indexes: Set[int]) -> None:
+        """Set the interfaces that stay up although they have no kept address. It applies with the next `prepare`."""
+        with self._lock:
+            if indexes != self._kept_uplinks:
+                self._kept_uplinks = indexes
+                self._encode()
 
     def cancel(self) -> None:
         """Let the guardian do nothing until `prepare` is called again."""
@@ -125,7 +133,8 @@ class PreparedRelease:
 
     def _encode(self) -> None:
         # The macvlans without a kept address are set down, or deleted if they are many.
-        down = unused = self._macvlans.keys() - {e.index for e in self._entries if e.place in self._kept}
+        used = {e.index for e in self._entries if e.place in self._kept}.union(self._kept_uplinks)
+        down = unused = self._macvlans.keys() - used
         if len(unused) > link_requests.DOWN_MAX:
             # One remains on each real interface, because its alias has the settings that a later run restores.
             down = set({self._macvlans[index]: index for index in unused}.values())

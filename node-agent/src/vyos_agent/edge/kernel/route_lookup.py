@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import fcntl
 import socket
 import struct
 import sys
@@ -22,6 +23,8 @@ _ROUTE = struct.Struct("=BBxxxBxBI")
 _PROTOCOL_AT = HEADER.size + 5
 _LOCAL = 2
 _DESTINATION, _INTERFACE, _NEXT_HOP = 1, 4, 5
+_FLAGS_REQUEST, _SIOCGIFFLAGS, _IFF_UP = struct.Struct("16sH22x"), 0x8913, 1
+"""struct ifreq, from netdevice(7)."""
 
 
 class RouteMatch(NamedTuple):
@@ -50,6 +53,14 @@ def match(netlink: NetlinkSocket, address: bytes) -> RouteMatch:
     with contextlib.suppress(KeyError, OSError):  # it has several next hops, or the interface is gone
         interface = socket.if_indextoname(int.from_bytes(attributes[_INTERFACE], sys.byteorder))
     return RouteMatch(interface, attributes.get(_NEXT_HOP, b""), prefix > 0, kind == _LOCAL, protocol == PROTOCOL)
+
+
+def is_up(interface: str) -> bool:
+    """Return whether an interface exists, and is administratively up."""
+    with contextlib.suppress(OSError), socket.socket(type=socket.SOCK_DGRAM) as sock:
+        reply = fcntl.ioctl(sock, _SIOCGIFFLAGS, _FLAGS_REQUEST.pack(interface.encode(), 0))
+        return bool(_FLAGS_REQUEST.unpack(reply)[1] & _IFF_UP)
+    return False
 
 
 def subscribe() -> socket.socket:

@@ -15,8 +15,8 @@ from vyos_agent.edge.process.clock import Calendar
 from vyos_api import control_protocol as protocol
 from vyos_api import host_units
 from vyos_api.control_protocol import Deviation
-from vyos_api.node_config import NodeConfig
-from vyos_api.states_and_reasons import DeviationKind, Liveness, Serving, State, WitnessState
+from vyos_api.node_config import Group, NodeConfig
+from vyos_api.states_and_reasons import OWNING, DeviationKind, Liveness, Serving, State, WitnessState
 
 KINDS: tuple[str, ...] = tuple(DeviationKind)
 
@@ -24,8 +24,14 @@ KINDS: tuple[str, ...] = tuple(DeviationKind)
 class ClusterReporter:
     """Builds one cluster's reports, and keeps the wall-clock time of everything in them."""
 
-    def __init__(self, here: Callable[[str], bool], clock: Callable[[], int]) -> None:
-        """`here(name)` returns whether an interface exists."""
+    def __init__(
+        self,
+        here: Callable[[str], bool],
+        clock: Callable[[], int],
+        uplinks: Callable[[Group], tuple[str, ...]] = lambda _: (),
+    ) -> None:
+        """`here(name)` returns whether an interface exists, and `uplinks(group)` the addresses on its uplinks."""
+        self._uplinks = uplinks
         self._here = here
         self._clock = clock
         self._calendar = Calendar()
@@ -43,6 +49,7 @@ class ClusterReporter:
         self._used = set()
         refused = {(d.group, d.name) for d in deviations if d.state == host_units.NOT_ALLOWED}
         units = {g.name: tuple(u for u in g.units if (g.name, u) not in refused) for g in config.groups}
+        uplinks = {group.name: self._uplinks(group) for group in config.groups if group.uplinks}
         links = interfaces(report)
         alive = sum(p.state is Liveness.ALIVE for p in report.peers)
         built = protocol.ClusterReport(
@@ -50,7 +57,7 @@ class ClusterReporter:
             uid=config.uid,
             generation=report.generation,
             keys=protocol.KeyNumbers(keyring.send_id, tuple(keyring.keys)),
-            groups=tuple(self._group(g, units.get(g.name, ())) for g in report.groups),
+            groups=tuple(self._group(g, units.get(g.name, ()), uplinks.get(g.name)) for g in report.groups),
             peers=protocol.Count(alive, len(report.peers)),
             monitors=protocol.Count(sum(v is True for v in report.monitors.values()), len(report.monitors)),
             interfaces=protocol.Count(sum(links.values()), len(links)),
@@ -78,7 +85,9 @@ class ClusterReporter:
             self._witness = quorum.witness
         return protocol.Votes(quorum.votes, quorum.needed, self._witness)
 
-    def _group(self, group: GroupReport, units: tuple[str, ...]) -> protocol.GroupReport:
+    def _group(
+        self, group: GroupReport, units: tuple[str, ...], uplinks: tuple[str, ...] | None
+    ) -> protocol.GroupReport:
         return protocol.GroupReport(
             name=group.name,
             state=group.state,
@@ -91,6 +100,7 @@ class ClusterReporter:
             in_sync=group.in_sync,
             connections_lost=group.connections_lost,
             favored=group.favored,
+            uplinks=() if uplinks and group.state not in OWNING else uplinks,
         )
 
     def _deviations(self, report: NodeReport, of_edge: Sequence[Deviation]) -> tuple[Deviation, ...]:

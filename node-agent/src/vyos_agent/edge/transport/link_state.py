@@ -123,7 +123,8 @@ def watched(desired: DesiredCluster) -> set[str]:
     groups = desired.core.my_groups
     checked = (c.probe.interface for g in groups for c in g.checks if isinstance(c.probe, LinkProbe))
     routed = (o.interface for g in groups for o in g.objects if o.interface)
-    return {*interfaces(desired), *checked, *routed, *(each.name for each in desired.core.macvlans)}
+    uplinks = (name for g in desired.core.groups for uplink in g.uplinks for name in uplink.names)
+    return {*interfaces(desired), *checked, *routed, *uplinks, *(each.name for each in desired.core.macvlans)}
 
 
 def interfaces(desired: DesiredCluster) -> tuple[str, ...]:

@@ -156,6 +156,8 @@ def _group_entry(node: str, group: GroupReport, shown: Mapping[str, Any] | None)
         value["reason"] = group.reason[: limits.REASON_TEXT]
     value["addresses"] = _resources(group.addresses)
     value["services"] = _resources(group.services)
+    if group.uplinks is not None:
+        value["uplinks"] = _resources(group.uplinks[: limits.UPLINK_ADDRESSES])
     if group.connections_lost:
         value["connectionsLost"] = True
     return StatusEntry(names.group_manager(group.name), "groups", value)

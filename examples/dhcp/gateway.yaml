@@ -1,0 +1,27 @@
+# A NAT gateway whose public address comes by DHCP (docs/uplinks.md).
+#
+# eth0 is the LAN, eth1 the uplink, and eth2 connects the routers. Create the pre-shared secret once:
+#   kubectl -n vyos-cluster create secret generic gateway-psk --from-literal=secret="$(openssl rand -base64 24)"
+apiVersion: cluster.vyos.io/v1alpha1
+kind: VyosCluster
+metadata:
+  name: gateway
+spec:
+  interfaces: [eth0, eth2]
+  keepaliveInterval: 500ms
+  deadInterval: 3s
+  preSharedSecret:
+    secretKeyRef: {name: gateway-psk, key: secret}
+  groups:
+    - name: gateway
+      primary: node1
+      secondaries: [node2]
+      services:
+        - 192.168.0.254/24/eth0
+        - wan-dhcp@eth1v51v4  # the macvlan on eth1 for vrid 51
+      uplinks: [eth1]
+      virtualMAC: {vrid: 51}
+      checks:
+        # The standby pings through the owner. Name hosts in the internet that always reply.
+        - {name: internet, forwarding: {addresses: [198.51.100.1]}}
+      connectionSync: {}

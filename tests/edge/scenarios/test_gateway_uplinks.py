@@ -1,0 +1,93 @@
+"""A gateway with `uplinks`. The tests set the address themselves; tests/e2e/test_dhcp.py has the real client."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from edge.support.gateway import INSIDE, OUTSIDE, SERVER, Gateway, gateway
+from edge.support.lan import START_S, Router
+from edge.support.waiting import wait
+from testbed.product import ROOT
+from vyos_agent.edge.gateway.forwarding_check import DIAL_S
+
+pytestmark = pytest.mark.netns
+
+MACVLAN, CHANGED = "eth1v51v4", "192.168.1.2"
+
+
+@pytest.fixture
+def routers(tmp_path: Path) -> Iterator[Gateway]:
+    check = {"name": "internet", "forwarding": {"addresses": [SERVER]}, "interval": 300, "timeout": 300}
+    group = {"services": [f"{INSIDE}/24/eth0"], "uplinks": ["eth1"], "virtualMAC": {"vrid": 51}}
+    with gateway(tmp_path, group=group | {"connectionSync": {}, "checks": [check]}) as routers:
+        for router in routers.routers:
+            router.exec("sysctl", "-qw", "net.ipv6.conf.eth1.disable_ipv6=1")
+            router.ip("address", "flush", "dev", "eth1")
+            router.exec("nft", "-f", str(ROOT / "examples/dhcp/gateway.nft"))
+            routers.start(router)
+        assign(routers.routers[0], OUTSIDE)
+        routers.settle(routers.routers[0])
+        routers.await_copies()
+        yield routers
+
+
+def assign(router: Router, address: str) -> None:
+    wait(lambda: router.macvlans().get(MACVLAN), "the macvlan to be up", START_S)
+    router.ip("address", "flush", "dev", MACVLAN)
+    router.ip("address", "add", f"{address}/24", "dev", MACVLAN)
+    wait(lambda: router.cluster()["groups"][0]["uplinks"] == [f"{address}/24/eth1"], "the report")
+
+
+def reasons(router: Router) -> set[str]:
+    return {state for _, _, state in router.deviations()}
+
+
+def test_connections_survive_a_killed_daemon_and_end_with_their_address(routers: Gateway) -> None:
+    first, second = routers.routers
+    connections = routers.connect(50)
+    assert not second.macvlans()[MACVLAN]
+    routers.kill_daemon(first)  # its kernel deletes the masqueraded entries when the guardian sets the macvlan down
+    assert not first.macvlans()[MACVLAN]
+    assign(second, OUTSIDE)
+    assert connections.check().survived == 50
+    assign(second, CHANGED)
+    wait(lambda: not second.exec("conntrack", "-L", "--reply-dst", OUTSIDE), "the deletion", START_S)
+    routers.settle(second)
+
+
+@pytest.mark.e2e_long
+def test_edits_keep_the_macvlan_up(routers: Gateway) -> None:
+    owner = routers.routers[0]
+    owner.ip("route", "add", "default", "via", SERVER, "dev", MACVLAN)
+    routers.edit(uplinks=["eht1"])
+    assert "Deferred" in reasons(owner)
+    routers.edit(uplinks=["eth1"], services=["192.168.0.2/24/eth0"])
+    routers.edit(services=[f"{INSIDE}/24/eth0"])
+    routers.settle(owner)
+    assert MACVLAN in owner.ip("route", "show", "default")
+
+
+@pytest.mark.e2e_long
+@pytest.mark.timeout(120)
+def test_owner_without_an_address_has_time_to_dial_and_then_hands_over(routers: Gateway) -> None:
+    first, second = routers.routers
+    first.ip("address", "flush", "dev", MACVLAN)
+    began_s = time.monotonic()
+    wait(lambda: "NoUplinkAddress" in reasons(first), "the report", DIAL_S)
+    wait(lambda: second.state() == "Owner", "the move", DIAL_S)
+    assert time.monotonic() - began_s >= DIAL_S
+
+
+@pytest.mark.e2e_long
+@pytest.mark.timeout(120)
+def test_mistakes_of_a_standby_are_reported(routers: Gateway) -> None:
+    owner, standby = routers.routers
+    routers.port(standby, "down", link=1)
+    standby.ip("address", "add", "192.168.100.2/24", "dev", "eth1")
+    standby.exec("nft", "flush chain inet gateway postrouting")
+    wait(lambda: reasons(standby) >= {"UplinkDown", "UplinkInUse", "NoNAT"}, "the reports", 40)
+    routers.settle(owner)
