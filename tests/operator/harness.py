@@ -301,9 +301,9 @@ class Agents:
         }
         self._apply(names.node_manager(node), {"nodes": [entry]})
 
-    def owns(self, node: str, group: str, epoch: int, reason: str, since: str | None = None) -> None:
+    def owns(self, node: str, group: str, epoch: int, reason: str, since: str | None = None, **more: object) -> None:
         entry = {"name": group, "owner": node, "epoch": epoch, "since": since or ago(0), "reason": reason}
-        self._apply(names.group_manager(group), {"groups": [entry]})
+        self._apply(names.group_manager(group), {"groups": [entry | more]})
 
     def _apply(self, manager: str, status: Json) -> None:
         body = cluster(self.name, {}) | {"status": status}

@@ -93,7 +93,7 @@ class World:
     addresses: Mapping[str, tuple[str, ...]] = dataclasses.field(default_factory=dict)
     """The InternalIPs of each Node."""
     holders: Mapping[str, Collection[str]] = dataclasses.field(default_factory=dict)
-    """The clusters that hold each shared address. A rejected spec holds nothing."""
+    """The clusters that hold each shared address, or have it on an uplink. A rejected spec holds nothing."""
     holders_config_maps: tuple[Body, ...] = ()
     """The ConfigMaps of the clusters whose shared address is an InternalIP of a member."""
     cordoned: frozenset[str] = frozenset()

@@ -124,3 +124,27 @@ def test_shared_address_of_a_network_plugin_is_reported_with_its_setting(
             api.says("gateway", "Accepted", "True", "Accepted")
         make("mistyped", spec(address="10.0.0.1/24/eth0"))
         assert "flannel-iface" in api.says("mistyped", "Accepted", "False", "AddressConflict")
+
+
+@pytest.mark.e2e_long
+def test_address_from_the_provider_counts_as_shared(
+    api: Api, make: Make, run_operator: Run, request: pytest.FixtureRequest
+) -> None:
+    own = {"192.168.0.11"}
+    report, targets = functools.partial(report_addresses, api), functools.partial(heartbeat_targets, api)
+    request.addfinalizer(report)
+    request.addfinalizer(functools.partial(annotate, api, "node1", FLANNEL, None))
+    report(*own)
+    with run_operator():
+        agents = make("gateway", with_group(spec(unicast=True), uplinks=["ppp0"]))
+        make("other", spec(address="192.168.0.124/24/eth0", unicast=True))
+        assert targets("gateway", "Accepted") == targets("other", "Accepted") == own
+        report(PUBLIC)  # the kubelet is faster than the agent
+        until(lambda: PUBLIC in targets("gateway", "Accepted") & targets("other", "Accepted"), "the Node's address")
+        assert targets("gateway", "Accepted") > own
+        agents.owns("node1", "cluster", 1, "Initial", uplinks=[f"{PUBLIC}/32/ppp0"])
+        assert targets("gateway", "NodeHasAddress") == targets("other", "NodeHasAddress") == own
+        report(*own)
+        assert targets("gateway", "Accepted") == own
+        annotate(api, "node1", FLANNEL, PUBLIC)
+        assert api.says("gateway", "Accepted", "True", "NodeHasAddress").startswith("spec.groups[0].uplinks")

@@ -5,6 +5,7 @@ kopf's own indexes never drop an object that was deleted while a watch was disco
 
 from __future__ import annotations
 
+import collections
 import dataclasses
 import datetime
 import ipaddress
@@ -101,6 +102,8 @@ class Store:
         """By Node."""
         self._external_ips: dict[str, tuple[str, ...]] = {}
         """Of each Service (NAMESPACE/NAME) that has any."""
+        self._uplink_ips: dict[str, set[str]] = {}
+        """The addresses from the provider, of each cluster that has any."""
         self._claims = Claims()
         self._leases = AgentLeases()
         self._shared: _Shared | None = None
@@ -199,7 +202,8 @@ class Store:
             self._objects[resources.NODES], self._agents, settings.api_address
         )
         reported = (ip for member in self._known[name].members for ip in shared.addresses.get(member, ()))
-        holders = sorted({holder for ip in reported for holder in self._claims.holders.get(ip, ())})
+        all_holders = collections.ChainMap(self._claims.holders, self._uplink_holders(name))
+        holders = sorted({holder for ip in reported for holder in all_holders.get(ip, ())})
         since_s = self._known[name].contradicted_since_s
         return World(
             now=now,
@@ -217,7 +221,7 @@ class Store:
             held=claim.held,
             other_claims=self._claims.competing(name),
             addresses=shared.addresses,
-            holders=self._claims.holders,
+            holders=all_holders,
             holders_config_maps=tuple(
                 config_map for holder in holders for config_map in self._belonging(resources.CONFIG_MAPS, holder)
             ),
@@ -235,6 +239,16 @@ class Store:
             foreign_external_ips=self._foreign_external_ips(name),
             rendering=self._known[name].rendering,
         )
+
+    def _uplink_holders(self, name: str) -> dict[str, set[str]]:
+        """Return the cluster of each address from a provider, if it has a member in common with this one.
+
+        Agents report these addresses, and must not be able to remove the heartbeat targets of unrelated clusters.
+        """
+        related = (
+            other for other in sorted(self._uplink_ips) if self._known[other].members & self._known[name].members
+        )
+        return {ip: {other} for other in related for ip in self._uplink_ips[other]}
 
     def _pods_of(self, name: str) -> dict[str, AgentPod]:
         """Return the pods of the members in the spec, and of those that still run after a refused edit."""
@@ -402,6 +416,10 @@ class Store:
             self._mark_all(filter(self._is_gateway, self._known))
 
     def _cluster_changed(self, name: str, body: Body | None) -> None:
+        previous = self._uplink_ips.pop(name, set())
+        if uplink_ips := set(node_addresses.of_uplinks(body or {})):
+            self._uplink_ips[name] = uplink_ips
+        self._mark_members_with(previous ^ uplink_ips)
         if body is None:
             self._known.pop(name, None)
             if self._settings.protect_last_member:
@@ -456,8 +474,12 @@ class Store:
             claim = AddressRequest(name, "", frozenset(), held, orphans=tuple(children))
         changed = address_conflicts.held_addresses(self._claims.of(name)) ^ address_conflicts.held_addresses(claim)
         self._mark_all(self._claims.replace(name, claim))
-        for (_, node), facts in self._objects[resources.NODES].items() if changed else ():
-            if not changed.isdisjoint(_owned(facts)):
+        self._mark_members_with(changed)
+
+    def _mark_members_with(self, addresses: set[str]) -> None:
+        """Mark the clusters of each Node that has one of these addresses."""
+        for (_, node), facts in self._objects[resources.NODES].items() if addresses else ():
+            if not addresses.isdisjoint(_owned(facts)):
                 self._mark_members(node)
 
     def _mark_services(self) -> None:
@@ -479,7 +501,8 @@ class Store:
             return
         used_addresses = _used_addresses([node for node in (before, after) if node is not None], api="")
         for name, known in list(self._known.items()):
-            shared_ips = known.rendering.spec.shared_ips if known.rendering.spec is not None else ()
+            spec = known.rendering.spec
+            shared_ips = (*(spec.shared_ips if spec else ()), *self._uplink_ips.get(name, ()))
             if any(used_addresses.owner(ip) or ip in used_addresses.plugins for ip in shared_ips):
                 self._mark(name)
 

@@ -17,6 +17,9 @@ from vyos_api.node_config import NodeConfig
 from vyos_operator import manifests
 from vyos_operator.observed import World
 
+PREVIOUS_MAX = 2
+"""How many previous addresses a member with an uplink keeps: enough for both IP versions."""
+
 
 def configs(world: World) -> Iterator[NodeConfig]:
     """Yield the readable configurations in the ConfigMaps of this cluster."""
@@ -30,18 +33,23 @@ def addresses(world: World, members: Collection[str]) -> tuple[Mapping[str, tupl
 
     A member keeps its last known addresses while its Node reports none, or one that is or was shared: a kubelet goes on
     reporting an address for a while after it has left the spec. A new cluster learns them from the one that shares it.
+    A member with an uplink always keeps some, because its kubelet may report a leased address before its agent does.
     """
     own = list(configs(world))
     known = [*own, *filter(None, map(manifests.config_of, world.holders_config_maps))]
     were_shared = {ip for config in own for ip in config.shared_node_addresses or ()}
+    with_uplink = {member for config in own for group in config.groups if group.uplinks for member in group.members}
     targets: dict[str, tuple[str, ...]] = {}
     doubted: set[str] = set()
     for member in members:
         reported = world.addresses.get(member, ())
         doubted.update(ip for ip in reported if ip in world.holders or ip in were_shared)
+        candidates = ([ip for ip in config.nodes.get(member, ()) if ip not in world.holders] for config in known)
+        previous = next((ips for ips in candidates if ips), [])
         if not reported or doubted.intersection(reported):
-            previous = next((config.nodes[member] for config in known if member in config.nodes), ())
             reported = (*reported, *(ip for ip in previous if ip not in were_shared or not reported))
+        elif member in with_uplink:
+            reported = (*reported, *[ip for ip in previous if ip not in (*reported, *were_shared)][:PREVIOUS_MAX])
         targets[member] = tuple(ip for ip in dict.fromkeys(reported) if ip not in world.holders)
     return targets, tuple(sorted(doubted))
 

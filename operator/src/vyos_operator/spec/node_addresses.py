@@ -72,6 +72,18 @@ def of_node(body: Mapping[str, Any]) -> tuple[NodeAddress, ...]:
     return tuple(NodeAddress(kind, str(ip)) for kind, text in texts if (ip := cel_rules.parse_ip(text)) is not None)
 
 
+def of_uplinks(cluster: Mapping[str, Any]) -> dict[str, str]:
+    """Return the addresses that the owners of a VyosCluster have from the provider, each with its field in the spec."""
+    groups = enumerate((cluster.get("spec") or {}).get("groups") or ())
+    fields = {group["name"]: f"spec.groups[{i}].uplinks" for i, group in groups if group.get("uplinks")}
+    return {
+        str(ip): fields[entry["name"]]
+        for entry in (cluster.get("status") or {}).get("groups") or ()
+        for text in entry.get("uplinks") or ()
+        if entry["name"] in fields and (ip := cel_rules.parse_ip(text.partition("/")[0])) is not None
+    }
+
+
 def pod_networks(body: Mapping[str, Any]) -> tuple[str, ...]:
     """Return the valid pod networks of a Node."""
     found = []

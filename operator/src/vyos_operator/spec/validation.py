@@ -16,7 +16,7 @@ from vyos_api.node_config import NodeConfig
 from vyos_api.states_and_reasons import AcceptedReason
 from vyos_operator import departures, key_rotation
 from vyos_operator.observed import Finding, World
-from vyos_operator.spec import address_conflicts, last_known, spec_fields
+from vyos_operator.spec import address_conflicts, last_known, node_addresses, spec_fields
 from vyos_operator.spec.render_cache import Rendering
 from vyos_operator.status import agent_pods, wording
 
@@ -142,22 +142,24 @@ def addresses_foreign(world: World, spec: Spec) -> Finding | None:
 
 def nodes_with_shared_addresses(world: World, spec: Spec) -> Finding | None:
     """Find shared addresses that a Node has received later. The members keep their configuration."""
+    fields = {address.ip: field_ for field_, address in spec_fields.shared_addresses(spec)}
+    fields = node_addresses.of_uplinks(world.cluster) | fields
     parts = [
-        f"{field_}: {address.ip} is now {owner}, too: set the kubelet's --node-ip, or use another shared address."
-        for field_, address in spec_fields.shared_addresses(spec)
-        if (owner := world.used_addresses.owner(address.ip)) is not None
+        f"{field_}: {ip} is now {owner}, too: set the kubelet's --node-ip, or use another shared address."
+        for ip, field_ in fields.items()
+        if (owner := world.used_addresses.owner(ip)) is not None
     ]
     parts += [
-        f"{field_}: {address.ip} is now {use.owner}, too, so a move cuts off that Node's pods: {use.fix}."
-        for field_, address in spec_fields.shared_addresses(spec)
-        for use in sorted(world.used_addresses.plugins.get(address.ip, ()))
+        f"{field_}: {ip} is now {use.owner}, too, so a move cuts off that Node's pods: {use.fix}."
+        for ip, field_ in fields.items()
+        for use in sorted(world.used_addresses.plugins.get(ip, ()))
     ]
     parts += [
         f"spec.unicast: the InternalIP {ip} of {member} is a shared address of VyosCluster {min(world.holders[ip])}, "
         "so heartbeats go to its last known address, if there is one: set the kubelet's --node-ip."
         for member in (spec.members if spec.unicast else ())
         for ip in world.addresses.get(member, ())
-        if ip in world.holders and ip not in spec.shared_ips
+        if ip in world.holders and ip not in fields
     ]
     return Finding(AcceptedReason.NODE_HAS_ADDRESS, wording.sentences(parts)) if parts else None
 
