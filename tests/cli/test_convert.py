@@ -61,6 +61,8 @@ def test_vyos_example_converts_to_the_published_manifest() -> None:
 
 
 ACCEPTED = [
+    (SEED.replace("interface eth0", "interface eth0 {\npeer 10.0.0.2\n}"), "unicast", True),
+    (f"{BASE}set cluster interface eth1 peer 10.0.0.2\n", "interfaces", ["eth0", "eth1"]),
     (SEED.replace("S3cr#t", '"S3cr#t"'), "deadInterval", 20000),
     (f"/* a */\n{SEED}", "interfaces", ["eth0"]),
     (f"// vyos-config-version\n{SEED}", "interfaces", ["eth0"]),
@@ -89,6 +91,10 @@ def test_valid_configuration_is_converted(text: str, field: str, value: object) 
 
 
 REFUSED = [
+    (f"{BASE}echo a && set cluster interface eth1\n", "6:1", "only `set`"),
+    (f"{BASE}$W delete cluster interface 'eth0'\n", "6:4", "only `set`"),
+    (f"{BASE}st cluster interface eth1\n", "6:1", "only `set`"),
+    (f"{BASE}I=eth1\nif a; then\nI=eth2\nfi\nset cluster interface $I\n", "10:23", "variable"),
     ("", "1:1", "no `cluster`"),
     ("system {\n}\n", "1:1", "no `cluster`"),
     ("cluster {\n", "1:1", "never closed"),
@@ -180,10 +186,16 @@ SYNC = (
 def test_conntrack_sync_is_converted_in_both_directions(to: str) -> None:
     done = run(SYNC)
     converted = parse(list(yaml.safe_load_all(done.stdout))[1]).spec
-    assert converted.groups[0].connection_sync == ConnectionSync(interface="eth5")
+    assert converted.groups[0].connection_sync == ConnectionSync(interface="eth5", networks=("0.0.0.0/0",))
     assert list(converted.interfaces) == ["eth0", "eth5"]
     assert done.stderr.startswith("<stdin>:7:13: note: ")
     assert run(run(done.stdout, "--to", to).stdout).stdout == done.stdout
+
+
+def test_conntrack_sync_covers_all_groups_in_both_directions() -> None:
+    done = run(GROUP.replace(" g ", " wan ").replace("ssh", "192.0.2.1/24") + SYNC)
+    assert done.stdout.count("connectionSync") == 2
+    assert run(run(done.stdout, "--to", "vyos").stdout).stdout == done.stdout
 
 
 def test_unicast_link_of_conntrack_sync_gets_no_multicast_heartbeats() -> None:

@@ -13,6 +13,7 @@ from typer.testing import Result
 from cli.test_convert_vrrp import KEEPALIVED, VYOS, accepted, convert, run
 
 SET = "set high-availability vrrp"
+WRAPPER = "/opt/vyatta/sbin/vyatta-cfg-cmd-wrapper"
 
 
 @pytest.fixture(autouse=True)
@@ -235,10 +236,29 @@ def test_unicast_uses_the_nodes_if_an_address_is_unknown(addresses: tuple[str, s
     assert accepted(pair(*(peers(*each.split()) for each in addresses)))["unicast"] is True
 
 
-def test_conntrackd_becomes_connection_sync() -> None:
-    done = pair(instance('notify_master "/etc/conntrackd/primary-backup.sh primary"'), None, "--hooks", "hooks")
-    assert group(done)["connectionSync"] == {}
+@pytest.mark.parametrize(
+    "text",
+    [
+        instance('notify_master "/etc/conntrackd/primary-backup.sh primary"'),
+        instance('notify_master "/bin/sh /etc/keepalived/primary-backup.sh primary"'),
+        instance('notify_master "systemctl start conntrackd"\nnotify_backup "systemctl stop conntrackd"'),
+        tracked("pidof conntrackd"),
+        tracked("/usr/sbin/conntrackd -s"),
+        instance() + "vrrp_sync_group S {\nA\nnotify /etc/conntrackd/role\n}\n",
+        f"{VYOS}set service connsync failover-mechanism vrrp sync-group S\n",
+    ],
+)
+def test_conntrackd_becomes_connection_sync(text: str) -> None:
+    done = pair(text, None, "--hooks", "hooks")
+    assert group(done)["connectionSync"] == {"networks": ["0.0.0.0/0"]}
+    assert group(done)["services"] == ["10.0.0.1/24/eth0"]
     assert not list(Path("hooks").iterdir())
+
+
+def test_all_groups_copy_connections_if_one_controls_conntrackd() -> None:
+    ipv6 = instance(number=2).replace("10.0.2.1/24", "fe80::1/64")
+    groups = accepted(pair(instance() + instance("notify /etc/conntrackd/role", 1) + ipv6))["groups"]
+    assert [g["connectionSync"].get("networks") for g in groups] == [None, ["0.0.0.0/0", "10.0.1.0/24"], ["::/0"]]
     assert "connectionSync" not in group(pair(instance('notify_backup "/usr/sbin/conntrack -F"')))
 
 
@@ -359,9 +379,85 @@ def test_too_many_groups_are_joined_by_interface_order_and_preemption() -> None:
     "text",
     [
         "".join(f"vyos@r1# {line}\n[edit]\n" for line in VYOS.splitlines()),
+        f"#!/bin/vbash\n{WRAPPER} begin\n{VYOS}commit\n{WRAPPER} end\necho done\n",
+        VYOS.replace("set ", f"sudo {WRAPPER} set ").replace("eth0", "'eth0'  # it's the LAN"),
+        f'W="{WRAPPER}"\nLAN=eth0\n$W begin\n$W delete high-availability\n'
+        + VYOS.replace("set ", "${W} set ").replace("eth0", '"$LAN"'),
+        f'set -e\nif [ "$EUID" -eq 0 ]\nthen echo "no"\nexit\nfi\nuntil ping a; do sleep 1; done\n{VYOS}echo "a";\n',
         f"configure\n{VYOS}commit\nsave\nexit\n",
         "vyos@r1# show high-availability\n vrrp {\n  group A {\ninterface eth0\naddress 10.0.0.1/24\n  }\n }\n[edit]\n",
     ],
 )
 def test_saved_sessions_of_vyos_are_read(text: str) -> None:
     assert group(pair(text))["services"] == ["10.0.0.1/24/eth0"]
+
+
+@pytest.mark.parametrize(
+    ("options", "more", "on_failure", "failures"),
+    [
+        ("weight -30", "", None, [0, 0, 0, 1]),
+        ("weight 30 reverse\ninit_file 1 overwrite", "", None, [1, 0, 0, 1]),
+        ("", "", None, [1, 2, 1, 0]),
+        ("weight 0", "", "Release", [0, 1, 0, 1]),
+        ("weight 0 reverse", "", "Release", [1, 0, 1, 0]),
+        ("weight -1000", "", "Release", [0, 0, 0, 1]),
+        ("", SYNC_GROUP, "Release", [0, 1, 0, 1]),
+        ("weight -254", SYNC_GROUP, None, [0, 0, 0, 0]),
+    ],
+)
+def test_tracked_file(options: str, more: str, on_failure: str | None, failures: list[int]) -> None:
+    """`failures`: how many checks fail without the file, and with -1, 0 and 1 in it."""
+    text = f'track_file f {{\nfile "a b"\n{options}\n}}\n' + instance("track_file {\nf\n}") + instance(number=1) + more
+    checks = group(pair(text, None, "--hooks", "hooks")).get("checks", [])
+    assert all(check.get("onFailure") == on_failure for check in checks)
+    for content, count in zip((None, "-1\n", "0\n", "1"), failures, strict=True):
+        if content:
+            Path("a b").write_text(content)
+        assert sum(execute(check["exec"]["command"]).returncode for check in checks) == count
+
+
+@pytest.mark.parametrize("members", ["A\nA1", "A A1", "group A A1"])
+def test_members_outside_the_block_of_a_sync_group_are_reported(members: str) -> None:
+    done = pair(f"vrrp_sync_group S {{\n{members}\n}}\n" + instance() + instance(number=1))
+    assert len(accepted(done)["groups"]) == 2
+    assert "group { }" in done.stderr
+
+
+EDGEOS = """interfaces {
+    switch switch0 {
+        vif 10 {
+            vrrp {
+                vrrp-group 7 {
+                    preempt false
+                    priority 150
+                    rfc3768-compatibility
+                    run-transition-scripts {
+                        master /bin/echo
+                    }
+                    sync-group S
+                    virtual-address 10.0.0.1/24
+                }
+                vrrp-group 8 {
+                    disable
+                }
+            }
+        }
+    }
+    ethernet eth1 {
+        vrrp {
+            vrrp-group 7 {
+                preempt true
+                sync-group S
+                virtual-address 10.0.1.1/24
+            }
+        }
+    }
+}
+"""
+
+
+def test_vrrp_below_the_interfaces() -> None:
+    (converted,) = accepted(pair(EDGEOS, None, "--hooks", "hooks"))["groups"]
+    assert converted["services"] == ["10.0.0.1/24/switch0.10", "10.0.1.1/24/eth1"]
+    assert (converted["primary"], converted["autoFailback"], converted["virtualMAC"]) == ("r1", False, {"vrid": 7})
+    assert execute("acquire", group="S").stdout == "master switch0.10 7\n"

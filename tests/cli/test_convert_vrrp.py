@@ -191,7 +191,7 @@ REFUSED = [
     (KEEPALIVED + KEEPALIVED, "8:15", "two vrrp_instance A"),
     (KEEPALIVED + KEEPALIVED.replace("A {", "B {"), "12:5", "already held by spec.groups[0]"),
     ("set high-availability vrrp group", "1:28", "needs a name"),
-    ("set interfaces ethernet eth0 vrrp vrrp-group 9 priority 2", "1:35", "VRRP syntax of VyOS 1.1"),
+    ("set interfaces ethernet eth0 vrrp vrrp-group 256 priority 2", "1:46", "1 to 255"),
     ("set high-availability disable", "1:23", "is disabled"),
     (VYOS.replace("150", "high"), "3:45", "priority must be a whole number"),
     (VYOS.replace("10.0.0.1/24", "dhcp"), "2:44", "a virtual address must be"),
@@ -246,6 +246,9 @@ OPTIONS = [  # an option, and what the conversion says or does
     ("priority 255", "if this router has a virtual address permanently"),
     ("track_script {\n none\n}", "there is no vrrp_script none"),
     ("unicast_src_ip 10.0.0.2\nunicast_peer {\n 10.0.0.3\n}", "no router here sends from 10.0.0.3"),
+    ("no_accept", "firewall"),
+    ("strict_mode", "firewall"),
+    ("unicast_peer 10.0.0.3", "unicast_peer { }"),
     ("priorty 120", "priorty: not carried: a VyosCluster has no such option"),
 ]
 

@@ -185,6 +185,7 @@ ADVICE = [
         CLEAN + "        - ssh\n      checks: [{name: c, unit: {name: ssh}}]\n",
         ".*checks.0.: ssh runs only on the owner",
     ),
+    (AdviceRule.SYNC_NETWORKS, CLEAN + "      connectionSync: {networks: [10.0.0.1, '::/0']}\n", ".*10.0.0.1/32"),
     (AdviceRule.SYNC_NETWORKS, CLEAN + "      connectionSync: {}\n", ".*connectionSync: no IPv6 connection is copied"),
     (
         AdviceRule.SYNC_NETWORKS,

@@ -97,7 +97,7 @@ def test_damaged_entry_is_rejected_or_has_a_tuple_in_every_request(
 
 GROUPS = (
     GroupOrder("first", ("10.0.1.1", PUBLIC), ("10.0.0.0/16", "10.0.1.0/24", "2001:db8::/32")),
-    GroupOrder("second", ("203.0.113.3",), ("10.0.1.0/24", "10.0.2.0/24")),
+    GroupOrder("second", ("203.0.113.3",), ("10.0.1.0/24", "10.0.2.0/24", "::/0")),
 )
 CLASSIFIER = Classifier(Orders((OWN,), (ClusterOrder("c", "r1", 694, (), (PEER,), GROUPS),)))
 
@@ -119,6 +119,8 @@ CLASSIFIER = Classifier(Orders((OWN,), (ClusterOrder("c", "r1", 694, (), (PEER,)
         pytest.param(("10.0.2.5", CLIENT, CLIENT, "10.0.2.5"), "second", id="longest prefix of the source"),
         pytest.param((SERVER, "10.0.2.5", "10.0.2.5", SERVER), "second", id="destination"),
         pytest.param(("2001:db8::5", "2001:db9::1", "2001:db9::1", "2001:db8::5"), "first", id="IPv6"),
+        pytest.param(("2001:db9::1", "2001:db8::5", "2001:db8::5", "2001:db9::1"), "first", id="destination before /0"),
+        pytest.param(("2001:db9::1", "2001:db9::2", "2001:db9::2", "2001:db9::1"), "second", id="/0"),
         pytest.param((SERVER, "192.0.2.1", "192.0.2.1", SERVER), None, id="other networks"),
     ],
 )

@@ -10,7 +10,7 @@ spec:
       secondaries: [gw2]
       autoFailback: false
       services: [198.51.100.1/28/eth0, 198.51.100.9/28/eth0, 10.20.0.1/22/eth1]
-      connectionSync: {interface: eth1}
+      connectionSync: {interface: eth1, networks: [0.0.0.0/0]}
 notes:
   - "gw2.boot:1:1: initDeadInterval"
   - "gw2.boot:1:1: create a pre-shared secret"

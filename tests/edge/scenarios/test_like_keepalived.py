@@ -2,6 +2,7 @@
 
 Each runs on a LAN of its own. After each fault and each repair, the same routers must hold the same things, unless a
 note of the converter names the difference. With `-s`, the results are printed as a Markdown table.
+test_like_conntrackd.py compares the connections that survive.
 """
 
 from __future__ import annotations

@@ -241,16 +241,21 @@ def _sync_networks(spec: Spec) -> Iterator[Advice]:
         if (sync := connection_sync(group)) is None:
             continue
         at = f"spec.groups[{i}].connectionSync"
-        if any(is_link_local(a.ip) for a in group.addresses) and not any(":" in text for text in sync.networks):
+        # A group that normally has the same owner may copy all other connections.
+        alike = filter(None, (connection_sync(other) for other in spec.groups if other.members == group.members))
+        covered = {6 if ":" in text else 4 for other in alike for text in other.networks if text.endswith("/0")}
+        networks = [ipaddress.ip_network(text) for text in sync.networks]
+        versions = {network.version for network in networks}
+        if any(is_link_local(a.ip) for a in group.addresses) and 6 not in versions | covered:
             text = "no IPv6 connection is copied, because a link-local address shows no network; list all in networks"
             yield Advice(at, AdviceRule.SYNC_NETWORKS, text)
-        default = [ipaddress.ip_network(text) for text in sync.networks if sync.networks == subnets(group.addresses)]
-        for version in sorted({network.version for network in default}):
-            of_version = [network for network in default if network.version == version]
-            if all(network.num_addresses <= TRANSIT_ADDRESSES for network in of_version):
+        too_few = TRANSIT_ADDRESSES if sync.networks == subnets(group.addresses) else 1
+        for version in sorted(versions - covered):
+            of_version = [network for network in networks if network.version == version]
+            if all(network.num_addresses <= too_few for network in of_version):
                 text = (
-                    f"the default networks ({', '.join(map(str, of_version))}) have no room for clients, so only "
-                    "connections with NAT to a shared address are copied; list the clients in networks"
+                    f"the networks ({', '.join(map(str, of_version))}) have no room for clients, so other connections "
+                    "are copied only with NAT to a shared address; list the clients in networks"
                 )
                 yield Advice(at, AdviceRule.SYNC_NETWORKS, text)
         if shared := next((network for network in sync.networks if network in taken), None):

@@ -76,7 +76,9 @@ def checks(group: Group, at: str, units: Sequence[str], files: HookFiles, report
 
 
 def _always_fails(check: Check, units: Sequence[str]) -> str:
-    """Return why a check of a unit would fail on healthy members after the migration, or ""."""
+    """Return why a check would fail on healthy members after the migration, or ""."""
+    if check.command and check.command.controls_conntrackd():
+        return "the agent replaces conntrackd"
     unit = check.command and (check.command.process() or check.command.active_unit())
     if not unit or check.reverse:
         return ""
@@ -142,7 +144,7 @@ def _test(name: str, check: Check, files: HookFiles, report: ConversionReport) -
     # No process may stay that has the file's name in its command line, where `pgrep -f` would find it.
     executable = files.add_check(name, f"exec sh <<'END'\n! {line}\nEND" if check.reverse else f"exec {line}")
     what = f"runs {command.title}" if command else f"tests the carrier of {check.link}"
-    what += ", and inverts the result (reverse)" if check.reverse else ""
+    what = check.purpose or what + (", and inverts the result (reverse)" if check.reverse else "")
     if files.directory:
         report.add_note(check.at, f"{check.name}: {files.directory / executable} {what}")
     else:

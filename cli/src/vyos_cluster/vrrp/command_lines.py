@@ -15,6 +15,8 @@ _ACTION = re.compile(
     rf"systemctl (?P<verb>start|restart|stop) (?P<units>{_NAME}(?: {_NAME})*)"
     rf"|service (?P<unit>{_NAME}) (?P<late_verb>start|restart|stop)"
 )
+_CONNTRACKD = re.compile(r"conntrackd|conntrack[-_]?sync|primary[-_]backup\.sh")
+_LAUNCHERS = ("sh", "bash", "sudo", "env")
 _NO_EFFECT = ("-q", "--quiet", "--no-block", "--no-pager")
 """Options of systemctl that change neither the unit nor the result."""
 
@@ -75,9 +77,14 @@ class Command:
             actions += [(unit.removesuffix(".service"), runs) for unit in (found["units"] or found["unit"]).split()]
         return actions
 
+    def names_conntrackd(self) -> bool:
+        """Return whether any word shows that the router runs conntrackd."""
+        return any(map(_CONNTRACKD.search, self.words))
+
     def controls_conntrackd(self) -> bool:
-        """Return whether this is conntrackd, or one of its scripts, judging by the path."""
-        return re.search(r"conntrackd|conntrack-?sync|primary-backup\.sh$", self.words[0]) is not None
+        """Return whether this only runs conntrackd, or one of its scripts, judging by the path."""
+        program = next((word for word in self.words if posixpath.basename(word) not in _LAUNCHERS), "")
+        return bool(_CONNTRACKD.search(program)) or set(dict(self.unit_actions())) == {"conntrackd"}
 
     def _simple(self) -> list[str]:
         """Return the commands that this one consists of, in one spelling and without directories."""

@@ -15,10 +15,8 @@ Held = dict[str, tuple[Instance, Address]]
 """A virtual address as each router has it configured, by node name."""
 
 
-def entries(
-    groups: Sequence[Group], interfaces: list[str], files: HookFiles, report: ConversionReport
-) -> list[dict[str, Any]]:
-    """Return `spec.groups`. The interfaces of connection sync are added to `interfaces`."""
+def entries(groups: Sequence[Group], files: HookFiles, report: ConversionReport) -> list[dict[str, Any]]:
+    """Return `spec.groups`, without connection sync."""
     shared = {str(network.ip) for group in groups for instance in group.instances for network in instance.addresses}
     found: list[dict[str, Any]] = []
     for i, (group, mac) in enumerate(zip(groups, virtual_macs.fields(groups, report), strict=True)):
@@ -37,7 +35,7 @@ def entries(
         entry |= checks.checks(group, at, units, files, report)
         scripts.hooks(group, name, units, files, report)
         entry |= {"services": services + units} | _routing(group, found, at, report)
-        found.append(entry | scripts.connection_sync(group, interfaces, report) | mac)
+        found.append(entry | mac)
     return found
 
 

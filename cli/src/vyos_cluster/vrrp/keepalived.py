@@ -7,7 +7,7 @@ import re
 from collections.abc import Sequence
 
 from vyos_cluster.output.diagnostics import Place
-from vyos_cluster.vrrp import keepalived_blocks, keepalived_routing, reader, reasons
+from vyos_cluster.vrrp import keepalived_blocks, keepalived_files, keepalived_routing, reader, reasons
 from vyos_cluster.vrrp.command_lines import Command
 from vyos_cluster.vrrp.keepalived_blocks import Statement
 from vyos_cluster.vrrp.keepalived_text import Expander
@@ -34,6 +34,7 @@ _SCRIPTS = {
     "notify_stop": ScriptEvent.STOP,
     "notify": ScriptEvent.ANY,
 }
+_STRICT = f"if it is on, it implies no_accept, which is {reasons.NO_ACCEPT}"
 _NOT_CARRIED = {
     "accept": reasons.DEFAULT,
     "auth_hmac": "not carried: create a pre-shared secret, which authenticates heartbeats in the same way",
@@ -44,11 +45,17 @@ _NOT_CARRIED = {
     "garp_master_refresh_repeat": reasons.ARP_TIMES,
     "higher_prio_send_advert": reasons.DEFAULT,
     "down_timer_adverts": "not carried: set deadInterval to this number of keepalive intervals",
+    "lvs_sync_daemon": "not carried, so a move ends the connections of LVS: run ipvsadm --start-daemon",
     "lvs_sync_daemon_interface": reasons.LVS,
     "mcast_dst_ip": reasons.MULTICAST,
+    "net_namespace": "not carried: the addresses are in the network namespace of the agent",
+    "no_accept": reasons.NO_ACCEPT,
     "notification_email": reasons.ALERT,
     "notification_email_from": reasons.ALERT,
-    "notify_fifo": "not carried: use hooks, or the control socket of the agent",
+    "notify_deleted": reasons.NOTIFY,
+    "notify_fifo": reasons.NOTIFY,
+    "notify_fifo_script": reasons.NOTIFY,
+    "notify_master_rx_lower_pri": reasons.NOTIFY,
     "preempt": reasons.DEFAULT,
     "promote_secondaries": "not needed: removing a shared address does not remove others",
     "router_id": "not needed: members have the names of their Nodes",
@@ -58,8 +65,9 @@ _NOT_CARRIED = {
     "static_ipaddress": reasons.HOST,
     "static_routes": reasons.HOST,
     "static_rules": reasons.HOST,
-    "track_bfd": "not carried: shorten deadInterval to detect failures faster",
-    "track_file": reasons.SCRIPT,
+    "strict_mode": _STRICT,
+    "track_bfd": "not carried, so BFD no longer moves the group: shorten deadInterval to detect failures faster",
+    "track_src_ip": reasons.SCRIPT,
     "unicast_ttl": "not carried: unicast heartbeats have the node's default TTL, and are authenticated",
     "use_ipvlan": "not carried: addresses are on the interface itself; change firewall rules that name the ipvlan",
     "vmac_xmit_base": reasons.DEFAULT,
@@ -71,6 +79,9 @@ _NOT_CARRIED = {
     "vrrp_garp_master_refresh_repeat": reasons.ARP_TIMES,
     "vrrp_mcast_group4": reasons.MULTICAST,
     "vrrp_mcast_group6": reasons.MULTICAST,
+    "vrrp_notify_fifo": reasons.NOTIFY,
+    "vrrp_notify_fifo_script": reasons.NOTIFY,
+    "vrrp_strict": _STRICT,
 }
 _ADDRESS_OPTIONS = ("dev", "brd", "broadcast", "label", "scope", "peer", "preferred_lft")
 """Options of a virtual address that have a value."""
@@ -78,6 +89,9 @@ _TRACKED = {"track_script": "vrrp_script", "track_process": "vrrp_track_process"
 """The blocks that define what these options name."""
 _SYNC_WEIGHTS = ("sync_group_tracking_weight", "global_tracking")
 WEIGHT_MOST = 254
+FILE_WEIGHT_MOST = 2**31 - 1
+_LISTS = (*_TRACKED, "track_file", "track_interface", "unicast_peer", "virtual_routes", "virtual_rules")
+"""Options whose items must be in a block."""
 
 
 def read(text: str, file: str, node: str, identity: str, report: ConversionReport) -> Router:
@@ -106,6 +120,8 @@ class _Reader(Reader):
         """The priority of the next rule without one, by whether it is for IPv6."""
         self.weighing: set[str] = set()
         """The sync groups whose instances use weights."""
+        self.files: dict[str, list[Statement]] = {}
+        """The tracked files, by the name of their instance. Their meaning depends on its sync group."""
         for statement in sorted(statements, key=lambda s: s.option.text != "global_defs"):
             match statement.option.text:
                 case "global_defs":
@@ -114,7 +130,7 @@ class _Reader(Reader):
                     self._instance(statement)
                 case "vrrp_sync_group":
                     self._sync_group(statement)
-                case "vrrp_script" | "vrrp_track_file" | "vrrp_track_process":
+                case "vrrp_script" | "track_file" | "vrrp_track_file" | "vrrp_track_process":
                     pass  # read where it is tracked; otherwise, it has no effect
                 case _:
                     self.not_carried(statement.option)
@@ -189,7 +205,10 @@ class _Reader(Reader):
         name = instance.name.text
         sync = next((g for g in self.router.sync_groups.values() if name in texts(g.members)), None)
         in_step = sync is not None and sync.name.text not in self.weighing
-        if in_step or instance.priority.value == OWNER_PRIORITY:
+        fixed = in_step or instance.priority.value == OWNER_PRIORITY
+        for item in self.files.get(name, ()):
+            instance.tracking.checks += self._file(item, fixed_priority=fixed)
+        if fixed:
             where = f"in a sync group without {_SYNC_WEIGHTS[0]}" if in_step else f"with priority {OWNER_PRIORITY}"
             for check in (check for check in instance.tracking.checks if check.weight):
                 text = f"not carried: keepalived ignores it, because it has a weight {where}"
@@ -215,6 +234,11 @@ class _Reader(Reader):
         match statement.option.text:
             case "state" | "use_vmac":
                 pass  # they depend on other options; see _instance
+            case option if option in _LISTS and statement.block is None:
+                text = f"not carried: its items must be inside `{option} {{ }}`; correct that, and convert again"
+                self.report.add_note(statement.option.at, f"{option}: {text}")
+            case "track_file":
+                self.files.setdefault(instance.name.text, []).extend(statement.inner)
             case "dont_track_primary":
                 self.ignore_interface(instance, statement.option)
             case "virtual_routes" | "virtual_rules":
@@ -285,8 +309,14 @@ class _Reader(Reader):
             return
         group = self.router.sync_groups[name.text] = SyncGroup(name)
         for statement in block.inner:
-            if statement.option.text == "group":
+            if statement.option.text == "group" and statement.inner:
                 group.members += [word for member in statement.inner for word in member.words]
+            elif statement.option.text == "group" or ("vrrp_instance", statement.option.text) in self.definitions:
+                what = "members must be inside `group { }`, so these instances do not move together, as in keepalived"
+                fix = f"to let them move together and use the scripts and checks of {name.text}, write them there"
+                self.report.add_note(statement.option.at, f"{name.text}: {what}; {fix}, and convert again")
+            elif statement.option.text == "track_file":
+                group.tracking.checks += [check for item in statement.inner for check in self._file(item)]
             elif statement.option.text in _SYNC_WEIGHTS:
                 self.weighing.add(name.text)
             else:
@@ -316,15 +346,39 @@ class _Reader(Reader):
         command = Command.split(text, tuple(user) or self.user)
         return command if command.words else None
 
-    def _weight(self, *sources: Sequence[Word]) -> tuple[int, bool]:
+    def _weight(self, *sources: Sequence[Word], most: int = WEIGHT_MOST) -> tuple[int, bool]:
         """Read `weight N [reverse|noreverse]` as the fields of a Check. A later source overrides an earlier one."""
         weight, reverse = 0, False
         for words in sources:
             if texts(words[:1]) == ("weight",):
                 unsigned = [dataclasses.replace(word, text=word.text.removeprefix("+")) for word in words]
-                weight = found.value if (found := self.whole(unsigned, -WEIGHT_MOST, WEIGHT_MOST)) else 0
+                weight = found.value if (found := self.whole(unsigned, -most, most)) else 0
                 reverse = words[2].text == "reverse" if words[2:] else reverse
         return -weight if reverse else weight, reverse
+
+    def _file(self, item: Statement, *, fixed_priority: bool = False) -> list[Check]:
+        """Return the checks for a tracked file. Its `weight` can be here or in its own block, and is 1 by default."""
+        name = item.option
+        block = self.definitions.get(("track_file", name.text)) or self.definitions.get(("vrrp_track_file", name.text))
+        options = {statement.option.text: statement.words for statement in block.inner} if block else {}
+        if "file" not in options or not (path := self.value(options["file"])):
+            self.report.add_note(name.at, f"{name.text}: no track_file names its file, so keepalived ignores it")
+            return []
+        default = [Word("weight", name.at), Word("1", name.at)]
+        weight, reverse = self._weight(options.get("weight", default), item.values, most=FILE_WEIGHT_MOST)
+        if fixed_priority:
+            if (-weight if reverse else weight) not in (0, 1):  # keepalived replaces the default by 0
+                return [Check(name.text, name.at, weight=weight)]  # `_weigh` reports and removes it
+            weight = 0
+        initial = 0
+        if init := options.get("init_file"):
+            initial = next((int(text) for text in texts(init) if re.fullmatch("-?[0-9]{1,9}", text)), 0)
+            text = f"nothing creates or resets {path.text} any more; while it is missing, it counts as {initial}"
+            self.report.add_note(init[0].at, f"init_file: {text}")
+        if 0 < abs(weight) < keepalived_files.FAULT_WEIGHT:
+            text = f"the size of the number in {path.text} no longer counts: it is taken as -1, 0 or 1"
+            self.report.add_note(name.at, f"{name.text}: {text}")
+        return keepalived_files.checks(name, path.text, initial, weight, reverse=reverse)
 
     def _check(self, tracking: Tracking, kind: str, item: Statement) -> None:
         """Read a tracked script or process. Its `weight` can be here or in its own block."""

@@ -9,7 +9,7 @@ from vyos_api import limits
 from vyos_api.models.v1alpha1 import parse
 from vyos_api.schema.validation_errors import InvalidObject
 from vyos_cluster.output.diagnostics import Refused
-from vyos_cluster.vrrp import group_fields, grouping, links, timing
+from vyos_cluster.vrrp import conntrackd, group_fields, grouping, links, timing
 from vyos_cluster.vrrp.hook_files import HookFiles
 from vyos_cluster.vrrp.model import ConversionReport, Router
 from vyos_cluster.vyos_config.importer import Names, place_of
@@ -34,10 +34,11 @@ def merge(routers: Sequence[Router], names: Names, files: HookFiles, report: Con
     _refuse(report)
     interfaces = links.heartbeat_interfaces(groups, report)
     unicast = links.unicast(groups, interfaces, report)
-    entries = group_fields.entries(groups, interfaces, files, report)
+    entries = group_fields.entries(groups, files, report)
     spec = {"interfaces": interfaces, **timing.fields(groups, routers, report), **links.multicast_group(groups)}
     cluster = names.manifest(spec | unicast | names.reference | {"groups": entries})
     _refuse(report)
+    conntrackd.replace(routers, groups, cluster["spec"], report)
     _validate(cluster, report)
     _refuse(report)
     create = f"kubectl --namespace {names.namespace} create secret generic {names.secret_name}"

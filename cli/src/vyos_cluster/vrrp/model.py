@@ -107,6 +107,8 @@ class Check:
     """If positive, what success adds to the priority; if negative, what failure adds. With 0, failure is a fault."""
     reverse: bool = False
     """Whether the check passes if the script fails or the link is down."""
+    purpose: str = ""
+    """What the command does, for notes, if it is not one of the configuration."""
 
     @classmethod
     def of_link(cls, interface: Word, weight: int = 0, *, reverse: bool = False) -> Check:
@@ -198,6 +200,11 @@ class Router:
     """Numbers of gratuitous ARP packets after a takeover."""
     refresh_ms: list[Setting[int]] = dataclasses.field(default_factory=list)
     """Intervals at which gratuitous ARP packets are repeated."""
+
+    @property
+    def trackings(self) -> list[Tracking]:
+        """Those of all instances and sync groups."""
+        return [i.tracking for i in self.instances.values()] + [g.tracking for g in self.sync_groups.values()]
 
 
 @dataclasses.dataclass(slots=True)

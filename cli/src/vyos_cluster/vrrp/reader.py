@@ -101,7 +101,7 @@ class Reader:
             for _, item in instance.routing:
                 if item.value.get("interface") in below:
                     item.value["interface"] = below[item.value["interface"]]
-        for tracking in [i.tracking for i in instances] + [g.tracking for g in self.router.sync_groups.values()]:
+        for tracking in self.router.trackings:
             tracking.checks = [
                 dataclasses.replace(check, name=below[check.link], link=below[check.link])
                 if check.link in below

@@ -11,7 +11,12 @@ NOT_VRRP = "not carried: heartbeats are not VRRP"
 VRID = "not carried: heartbeats contain the cluster's name instead"
 PASSWORD = "not carried: VRRP sends it unencrypted, so do not use it again; create a new pre-shared secret"  # noqa: S105
 PRIMARY_LINK = "a member that loses the link of one of the group's addresses releases the group nevertheless"
-SCRIPT = "not carried: add a health check to the group (checks), which can run an executable"
+SCRIPT = "not carried, so it no longer moves the group: add a health check (checks), which can run an executable"
+NO_ACCEPT = (
+    "not carried: the services of the router, such as SSH, become reachable at the shared addresses; by hand: to "
+    "prevent that, add a firewall rule to the input chain that drops packets to them, except neighbor discovery"
+)
+NOTIFY = "not carried, so nothing is notified any more: use hooks, or the control socket of the agent"
 ARP_TIMES = "not carried: announcements.interval applies to all announcements, and is 200ms by default"
 SOURCE = "not carried: heartbeats are sent from the address of the interface"
 MULTICAST = "not carried: set mcastGroup if heartbeats need another group than 239.251.252.253"

@@ -1,16 +1,13 @@
-"""The scripts that VRRP runs when its state changes. They become connection sync, host services, or hooks."""
+"""The scripts that VRRP runs when its state changes. They become host services or hooks."""
 
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Any
 
 from vyos_api import host_units
-from vyos_cluster.vrrp import links
 from vyos_cluster.vrrp.grouping import Group
 from vyos_cluster.vrrp.hook_files import HookFiles
 from vyos_cluster.vrrp.model import ConversionReport, Script, ScriptEvent
-from vyos_cluster.vyos_config import conntrack_sync
 
 _HOOK_TEXTS = {
     ScriptEvent.MASTER: "the hook `acquire`",
@@ -26,22 +23,6 @@ _DIFFERENCES = {
     ScriptEvent.STOP: f"it runs only on an owner that stops while no other member can take over; {_HANDOVER}",
     ScriptEvent.ANY: f"only an owner reports FAULT and STOP, and PRIORITY never changes; {_HANDOVER}",
 }
-
-
-def connection_sync(group: Group, interfaces: list[str], report: ConversionReport) -> dict[str, Any]:
-    """Return the field that replaces conntrackd, if the group controls it. Its interface is added to `interfaces`."""
-    services = [(node, tracking.conntrack) for node, tracking in group.tracking if tracking.conntrack]
-    scripts = [script for _, script in _scripts(group) if script.command.controls_conntrackd()]
-    named = [(node, service.interface) for node, service in services if service.interface]
-    for node, interface in named[1:]:
-        links.compare((named[0][0], named[0][1].text), (node, interface.text), interface.at, report)
-    field = services[0][1].field(interfaces) if services else {}
-    for _, service in services:
-        report.add_note(service.at, service.note(interfaces))
-    for script in scripts:
-        what = f"connectionSync replaces {script.command.words[0]}, so nothing else in that script runs any more"
-        report.add_note(script.at, f"{what}; by hand: disable conntrackd; {conntrack_sync.DIFFERENCE}")
-    return {"connectionSync": field} if services or scripts else {}
 
 
 def host_services(group: Group, groups: Sequence[Group], room: int, report: ConversionReport) -> list[str]:
@@ -71,7 +52,7 @@ def host_services(group: Group, groups: Sequence[Group], room: int, report: Conv
 
 def hooks(group: Group, name: str, units: Sequence[str], files: HookFiles, report: ConversionReport) -> None:
     """Add the scripts that no field replaces to the hooks. `name` and `units` are those of the converted group."""
-    rest = [(n, s) for n, s in _scripts(group) if not (s.command.controls_conntrackd() or _replaced(s, units))]
+    rest = [(n, s) for n, s in _scripts(group) if not _replaced(s, units)]
     for node in group.order:
         files.add_scripts(name, node, [script for on, script in rest if on == node])
     for _, script in rest:
@@ -84,13 +65,16 @@ def hooks(group: Group, name: str, units: Sequence[str], files: HookFiles, repor
             text = f"by hand, or with --hooks DIR: run {what}; {arguments}"
         else:
             text = f"by hand, or with --hooks DIR: run {what}"
+        if script.event in (ScriptEvent.MASTER, ScriptEvent.ANY):
+            text += "; if it calls conntrackd, use connectionSync instead"
         report.add_note(script.at, f"{script.option}: {text}; a hook is killed after 10s")
         if script.event in _DIFFERENCES:
             report.add_note(script.at, f"{script.option}: {_DIFFERENCES[script.event]}")
 
 
 def _scripts(group: Group) -> list[tuple[str, Script]]:
-    return [(node, script) for node, tracking in group.tracking for script in tracking.scripts]
+    """Return the scripts with their nodes, except those that connection sync replaces."""
+    return [(node, s) for node, t in group.tracking for s in t.scripts if not s.command.controls_conntrackd()]
 
 
 def _replaced(script: Script, units: Sequence[str]) -> bool:

@@ -13,7 +13,8 @@ from vyos_cluster.vyos_config import tokenizer
 
 _ARGUMENT = re.compile(r"([^/=@]+)(?:@([^/=@]+))?=(.+)", re.DOTALL)
 _VYOS = re.compile(
-    rf"^[ \t]*((?:{tokenizer.PROMPT})?set[ \t]|(high-availability|vrrp|interfaces|system|cluster)[ \t]*\{{)",
+    rf"^[ \t]*((?:{tokenizer.PROMPT})?(?:{tokenizer.WRAPPER})?set[ \t]"
+    r"|(high-availability|vrrp|interfaces|system|cluster)[ \t]*\{)",
     re.MULTILINE,
 )
 _KEEPALIVED = re.compile(r"^[ \t]*(vrrp_instance|vrrp_sync_group)\b", re.MULTILINE)

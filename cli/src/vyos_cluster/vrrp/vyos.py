@@ -1,4 +1,4 @@
-"""Reader of `high-availability vrrp` of a VyOS configuration, version 1.3 and later."""
+"""Reader of `high-availability vrrp` of a VyOS configuration. `vyatta` translates the older syntax."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ import re
 from collections.abc import Iterator
 
 from vyos_cluster.output.diagnostics import Place
-from vyos_cluster.vrrp import reader, reasons
+from vyos_cluster.vrrp import reader, reasons, vyatta
 from vyos_cluster.vrrp.command_lines import Command
 from vyos_cluster.vrrp.model import (
     Check,
@@ -37,6 +37,11 @@ _SCRIPTS = {
     "stop": ScriptEvent.STOP,
 }
 _NOT_CARRIED = {
+    "accept": reasons.NO_ACCEPT,
+    "notify": reasons.NOTIFY,
+    "path-monitor": reasons.SCRIPT,
+    "route-to": reasons.SCRIPT,
+    "weight": "not carried: a member that loses this link releases the group; to rank it lower, set onFailure: Demote",
     "authentication": reasons.PASSWORD,
     "description": "not carried: groups have no description",
     "snmp": reasons.SNMP,
@@ -75,6 +80,7 @@ class _Reader(Reader):
         self.virtual_macs: dict[str, Word] = {}
         """The option `rfc3768-compatibility`, by the name of its group."""
         settings = [path[1:] for path in paths if path[0].text == "high-availability" and path[1:]]
+        settings += vyatta.settings(paths)
         disabled = [path[2] for path in settings if texts(path[:2] + path[3:]) == ("vrrp", "group", "disable")]
         for group in disabled:
             self.report.add_note(group.at, f"group {group.text}: not carried: it is disabled")
@@ -83,15 +89,9 @@ class _Reader(Reader):
                 self._node(path)
         for health in self.health.values():
             self._health_check(health)
-        old = [word for path in paths if path[0].text == "interfaces" for word in path if word.text == "vrrp-group"]
-        if old:
-            text = "this is the VRRP syntax of VyOS 1.1; upgrade to VyOS 1.3 or later, and convert its config.boot"
-            self.report.fault(old[0].at, text)
         if service := conntrack_sync.find(paths, "vrrp"):
-            if service.group in router.sync_groups:
-                router.sync_groups[service.group].tracking.conntrack = service
-            else:
-                self.report.add_note(service.at, f"conntrack-sync: not carried: there is no sync-group {service.group}")
+            unknown = SyncGroup(Word(service.group, service.at))
+            router.sync_groups.setdefault(service.group, unknown).tracking.conntrack = service
         own = list(_interface_addresses(paths))
         for instance in router.instances.values():
             self._complete(instance, own)
@@ -114,7 +114,8 @@ class _Reader(Reader):
                 self.permanent_address(address.at, f"this router has {network.ip} permanently")
         if option := self.virtual_macs.get(instance.name.text):
             version = next((network.version for network in instance.addresses), 4)
-            self.virtual_mac(instance, option, f"{interface}v{instance.vrid.value if instance.vrid else 0}v{version}")
+            suffix = "" if option.text == vyatta.VMAC else f"v{version}"
+            self.virtual_mac(instance, option, f"{interface}v{instance.vrid.value if instance.vrid else 0}{suffix}")
 
     def _node(self, path: Path) -> None:
         match texts(path):
@@ -161,7 +162,7 @@ class _Reader(Reader):
         match words[0].text:
             case "peer-address":
                 instance.peers += [peer] if (peer := self.value(words)) else []
-            case "rfc3768-compatibility":
+            case "rfc3768-compatibility" | vyatta.VMAC:
                 self.virtual_macs[instance.name.text] = words[0]
             case "track" if texts(words[1:]) == ("exclude-vrrp-interface",):
                 self.ignore_interface(instance, words[1])
@@ -189,6 +190,8 @@ class _Reader(Reader):
                     tracking.scripts.append(Script(_SCRIPTS[event], f"transition-script {event}", command, words[1].at))
             case ["track", "interface", *_]:
                 tracking.checks += [Check.of_link(interface)] if (interface := self.value(words[1:])) else []
+                if words[3:]:
+                    self.not_carried(words[3])
             case ["health-check", option, *_]:
                 if self.value(words[1:]):
                     self.health.setdefault(name.at, _Health(name.text, tracking)).options[option] = words[1:]
@@ -221,13 +224,9 @@ def _transition(text: str) -> Command:
 
 def _interface_addresses(paths: tuple[Path, ...]) -> Iterator[tuple[str, Ip]]:
     """Yield the interfaces and their addresses."""
-    for path in paths:
-        words = texts(path)
-        if words[0] != "interfaces" or len(words) < 5 or words[-2] != "address":
-            continue
-        kinds, names = words[3:-2:2], words[4:-2:2]
-        if all(kind in ("vif", "vif-s", "vif-c") for kind in kinds):
+    for name, rest in map(vyatta.split_interface, paths):
+        if len(rest) == 2 and rest[0].text == "address":
             try:
-                yield ".".join([words[2], *names]), ipaddress.ip_interface(words[-1]).ip
+                yield name, ipaddress.ip_interface(rest[1].text).ip
             except ValueError:
                 continue  # dhcp

@@ -1,19 +1,20 @@
-"""VyOS's `service conntrack-sync`, which corresponds to `connectionSync` of a group."""
+"""VyOS's `service conntrack-sync`, which corresponds to `connectionSync` of all groups."""
 
 from __future__ import annotations
 
+import contextlib
 import dataclasses
-from collections.abc import Iterable
+import ipaddress
+from collections.abc import Iterable, Sequence
 from typing import Any
 
 from vyos_api import limits
 from vyos_cluster.output.diagnostics import Place
 from vyos_cluster.vyos_config.tokenizer import Path, Word, texts
 
-DIFFERENCE = (
-    "the agents copy the connections from and to the subnets of the group's addresses, on TCP port 694; list other "
-    "networks in connectionSync.networks"
-)
+_ALL = {4: "0.0.0.0/0", 6: "::/0"}
+_SERVICES = (("service", "conntrack-sync"), ("service", "connsync"))
+"""The second is the name in Vyatta 5600."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -36,7 +37,7 @@ class ConntrackSync:
         elif name not in interfaces:
             how = "with its unicastAddresses" if self.unicast else "in place of another"
             link = f"the copies do not use {name} until you add it to interfaces, {how}, and to connectionSync"
-        return f"conntrack-sync: {what}; {link}; {DIFFERENCE}"
+        return f"conntrack-sync: {what}; {link}"
 
     def field(self, interfaces: list[str]) -> dict[str, Any]:
         """Return `connectionSync`. Its interface must carry heartbeats, so it is added to `interfaces` if it fits."""
@@ -47,11 +48,45 @@ class ConntrackSync:
 
 
 def find(paths: Iterable[Path], mechanism: str) -> ConntrackSync | None:
-    """Return the service if it has this failover mechanism: `vrrp` or `cluster`."""
-    ours = [path for path in paths if texts(path[:2]) == ("service", "conntrack-sync")]
+    """Return the service, if there is one. Its group is "" unless it has this mechanism: `vrrp` or `cluster`."""
+    ours = [path for path in paths if texts(path[:2]) in _SERVICES]
     interface = next((path[3] for path in ours if path[3:] and path[2].text == "interface"), None)
-    unicast = any(path[4:] and path[4].text == "peer" for path in ours)
+    unicast = any("peer" in texts(path[4:5]) or "remote-peer" in texts(path[2:3]) for path in ours)
     for path in ours:
         if path[5:] and texts(path[2:4]) == ("failover-mechanism", mechanism):
             return ConntrackSync(path[5].text, interface, path[1].at, unicast)
-    return None
+    return ConntrackSync("", interface, ours[0][1].at, unicast) if ours else None
+
+
+def copy_all(groups: Sequence[dict[str, Any]], controlling: int, field: dict[str, Any]) -> str:
+    """Give all groups with an address `connectionSync`, so that each forwarded connection has one. Returns a note.
+
+    `groups` are the items of `spec.groups`. The one with the index `controlling` is preferred for the connections
+    outside all subnets. `field` is what all groups have in common.
+    """
+    ordered = [groups[controlling], *groups[:controlling], *groups[controlling + 1 :]]
+    gateways = [(group, subnets) for group in ordered if (subnets := _subnets(group))]
+    # Only IP versions with a shared address are listed: an owner that does not forward a listed one is unhealthy.
+    takers: dict[int, str] = {}
+    for group, subnets in gateways:
+        versions = sorted({subnet.version for subnet in subnets} - takers.keys())
+        takers |= dict.fromkeys(versions, group["name"])
+        own = [str(subnet) for subnet in subnets if gateways[1:] and subnet.prefixlen and not subnet.is_link_local]
+        networks = [*(_ALL[version] for version in versions), *own][: limits.NETWORKS]
+        group["connectionSync"] = field | ({"networks": networks} if versions else {})
+    note = f"the agents copy all forwarded {' and '.join(f'IPv{v}' for v in takers)} connections, on TCP port 694"
+    if gateways[1:]:
+        note += (
+            "; while the groups have different owners, a connection without NAT survives only if it passes the owner "
+            "of the first group that has its subnet, or else the owner of "
+            f"{' or '.join(dict.fromkeys(takers.values()))}, so list each group's clients in connectionSync.networks"
+        )
+    return note
+
+
+def _subnets(group: dict[str, Any]) -> list[ipaddress.IPv4Network | ipaddress.IPv6Network]:
+    subnets = []
+    for service in group.get("services", ()):
+        with contextlib.suppress(ValueError):  # a host service
+            subnets.append(ipaddress.ip_interface("/".join(service.split("/")[:2])).network)
+    return list(dict.fromkeys(subnets))

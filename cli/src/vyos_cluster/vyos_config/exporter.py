@@ -15,7 +15,7 @@ from vyos_api import names
 from vyos_api.models.v1alpha1 import Group, Spec, VyosCluster
 from vyos_cluster.output import reading
 from vyos_cluster.output.diagnostics import Note, Place, Refused
-from vyos_cluster.vyos_config import manifest_objects
+from vyos_cluster.vyos_config import conntrack_sync, manifest_objects
 from vyos_cluster.vyos_config.manifest_objects import METADATA, NO_OPTION
 
 Lines = list[tuple[str, ...]]
@@ -69,11 +69,23 @@ def export(text: str, commands: bool) -> tuple[str, list[Note]]:
 
 def _conntrack_sync(spec: Spec) -> Lines:
     """Return the options of `service conntrack-sync`, which needs an interface."""
-    for group in spec.groups:
+    for group in spec.groups[_controlling(spec) or 0 :]:
         if group.connection_sync:
             interface = group.connection_sync.interface or spec.interfaces[0]
             return [("failover-mechanism", "cluster", "group", group.name), ("interface", interface)]
     return []
+
+
+def _controlling(spec: Spec) -> int | None:
+    """Return the index of the group whose conntrack-sync converts to exactly the spec's connection sync, if any."""
+    syncs = [g.connection_sync and g.connection_sync.model_dump(mode="json", exclude_none=True) for g in spec.groups]
+    groups: list[dict[str, Any]] = [{"name": group.name, "services": group.services} for group in spec.groups]
+    for index, sync in enumerate(syncs):
+        if sync:
+            conntrack_sync.copy_all(groups, index, {key: value for key, value in sync.items() if key != "networks"})
+            if [group.get("connectionSync") for group in groups] == syncs:
+                return index
+    return None
 
 
 def _options(raw: dict[str, Any], spec: Spec, secret: str) -> Lines:
@@ -130,8 +142,9 @@ def _not_carried(raw: Mapping[str, Any], cluster: VyosCluster) -> list[str]:
     syncs = [
         (f"spec.groups[{i}].connectionSync", g.connection_sync) for i, g in enumerate(spec.groups) if g.connection_sync
     ]
-    found += [f"{at}.networks: {NO_OPTION}" for at, sync in syncs if sync.networks]
-    found += [f"{at}: conntrack-sync of VyOS follows one group only; remove it" for at, _ in syncs[1:]]
+    if _controlling(spec) is None:
+        found += [f"{at}.networks: {NO_OPTION}" for at, sync in syncs if sync.networks]
+        found += [f"{at}: conntrack-sync of VyOS follows one group only; remove it" for at, _ in syncs[1:]]
     if spec.keepalive_interval.ms < KEEPALIVE_LEAST_MS:
         found.append(f"spec.keepaliveInterval: VyOS takes no less than {KEEPALIVE_LEAST_MS} ms")
     if spec.dead_interval.ms < DEAD_LEAST_MS:

@@ -10,7 +10,7 @@ from vyos_api.models.v1alpha1 import parse
 from vyos_api.names import API_VERSION, KIND
 from vyos_api.schema.validation_errors import InvalidObject
 from vyos_cluster.output.diagnostics import Note, Place, Refused
-from vyos_cluster.vyos_config.conntrack_sync import ConntrackSync
+from vyos_cluster.vyos_config.conntrack_sync import ConntrackSync, copy_all
 from vyos_cluster.vyos_config.tokenizer import Path, Source, Word
 
 INTERVALS = {
@@ -117,17 +117,23 @@ class _Reader:
             self.fault(option, f"{option.text} needs a value")
         elif option.text == "group":
             self._group(words[1], words[2:])
+        elif option.text == "interface" and words[2:] and words[2].text == "peer":
+            self._option(option.text, words[1])
+            self.spec["unicast"] = True
+            text = "heartbeats are sent to the addresses of the Nodes instead; write unicastAddresses to use others"
+            self.notes.append(Note(words[2].at, f"peer: {text}"))
         elif self._ends(words):
             self._option(option.text, words[1])
 
     def connection_sync(self, sync: ConntrackSync) -> None:
-        group = next((group for group in self.spec["groups"] if group["name"] == sync.group), None)
-        if group and any("/" in service for service in group.get("services", [])):
-            group["connectionSync"] = sync.field(self.spec["interfaces"])
-            self.notes.append(Note(sync.at, sync.note(self.spec["interfaces"])))
+        groups, interfaces = self.spec["groups"], self.spec["interfaces"]
+        names = [group["name"] for group in groups]
+        if sync.group in names and any("/" in service for group in groups for service in group.get("services", [])):
+            scope = copy_all(groups, names.index(sync.group), sync.field(interfaces))
+            self.notes.append(Note(sync.at, f"{sync.note(interfaces)}; {scope}"))
         else:
-            text = f"conntrack-sync: not carried: there is no group {sync.group} with an address"
-            self.notes.append(Note(sync.at, text))
+            text = "not carried, so no connection survives a move: failover-mechanism names no group with an address"
+            self.notes.append(Note(sync.at, f"conntrack-sync: {text}"))
 
     def _option(self, option: str, value: Word) -> None:
         if option == SECRET:
@@ -188,7 +194,7 @@ class _Reader:
 
     def _ends(self, words: Path) -> bool:
         if len(words) > 2:
-            self.fault(words[2], f"{words[0].text} takes one value; quote it if it has blanks")
+            self.fault(words[2], f"{words[0].text} takes one value, and has no options; quote it if it has blanks")
         return len(words) == 2
 
     def _set(self, to: dict[str, Any], field: str, value: object, word: Word, at: str) -> None:

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import bisect
 import dataclasses
+import itertools
 import re
 from collections.abc import Collection, Iterable, Iterator
 
@@ -20,11 +21,20 @@ PROMPT = r"[\w.-]{1,64}@[\w.-]{1,253}(?::[^\s$#]{0,256})?[$#][ \t]*"
 """The prompt of VyOS, in a text that was copied from a terminal."""
 _TERMINAL = re.compile(rf"{PROMPT}(?:(?=(?:set|delete|edit|rename|copy|load|merge)\s)|[^\n]*)|\[edit\](?!\S)")
 """What a terminal shows besides the configuration. Commands that change the configuration are not part of it."""
+WRAPPER = r"""(?:sudo[ \t]+)?"?(?:[\w/${}]{0,256}vyatta-cfg-cmd-wrapper|\$\{?\w+\}?)"?[ \t]+(?=[a-z])"""
+"""The program that runs a configuration command in a script, or a variable with its path."""
+_WRAPPER = re.compile(WRAPPER)
 _SESSION = re.compile(
-    r"(configure|commit|commit-confirm|confirm|compare|save|exit|source|show|run|comment|fi);?( .*)?"
-    r"|(if|exec) .*\bvyattacfg\b.*"
+    r"(sudo )?(/[\w/]*/)?(configure|begin|end|commit|commit-confirm|confirm|compare|save|exit|source|\.|show|run"
+    r"|comment|echo|printf|logger|sleep|export|cd|cp|mv|rm|mkdir|touch|chmod|chown|reboot|systemctl);?( .*)?"
+    r"|exec .*\bvyattacfg\b.*|(readonly )?\w+=.*",
+    re.DOTALL,
 )
 """Commands around the `set` commands of a script that change no setting. `vyattacfg` is the group that may run them."""
+_CHANGE = re.compile(rf"(?:^|[;&|(] ?|\b(?:then|else|do) )(?:{WRAPPER})?(?:set|delete|edit|rename|copy|load|merge) \w")
+"""A command that changes a setting, anywhere in a line."""
+_ASSIGNMENT = re.compile(r"""(?:export |readonly )?(\w+)=(?:(["']?)([\w./:-]+)\2|.*)""")
+_VARIABLE = re.compile(r"\$(?:(\w+)|\{(\w+)\})")
 # Atomic groups, because possessive quantifiers give wrong matches before Python 3.11.5 (CPython issue 106052).
 _QUOTED = r"""\"(?>(?:\\["\\]|[^"\n])*)\""""
 _QUOTED_LINES = r"""\"(?>(?:\\["\\]|[^"])*)\""""
@@ -88,22 +98,53 @@ def read(text: str, nodes: Collection[str] = ("cluster",), file: str = "") -> So
     commands = bool(lines) and not lines[0][0].quoted and lines[0][0].text in ("set", "delete", "edit")
     # Other text may come before the commands. In config.boot, only `{` can follow `set`.
     commands = commands or any(line[0].text == "set" and len(line) > 2 for line in lines)
-    found = list(_commands(lines) if commands else _braces(lines))
+    found = list(_commands(lines, nodes) if commands else _braces(lines))
     ends = [line.end for line in found]
     after = ((at, said, bisect.bisect(ends, at)) for at, said in comments)
     attached = tuple(Comment(said, at, any(line.node in nodes for line in found[i : i + 1])) for at, said, i in after)
     return Source(tuple(line.path for line in found if line.path and line.node in nodes), attached)
 
 
-def _commands(lines: list[Path]) -> Iterator[_Line]:
+def _commands(lines: list[Path], nodes: Collection[str]) -> Iterator[_Line]:
+    """Yield the `set` commands. Raises Refused if another command may change what they set below these nodes."""
+    variables: dict[str, str | None] = {}
+    blocks: list[Word] = []
+    prefixes: set[tuple[str, ...]] = {()}
     for line in lines:
-        if _SESSION.fullmatch(" ".join(texts(line))):
-            continue
-        if line[0].text != "set":
-            raise Refused((line[0].at, f"only `set` commands can be read here, not {line[0].text!r}"))
-        if len(line) == 1:
-            raise Refused((line[0].at, "`set` needs arguments"))
-        yield _Line(line[1:], line[1].text, line[-1].at)
+        first, text = line[0], " ".join(texts(line))
+        path = tuple(_expanded(word, variables) for word in line[1:])
+        if first.text in ("if", "for", "while", "until"):
+            blocks.append(first)
+        if assignment := _ASSIGNMENT.fullmatch(text):
+            variables[assignment[1]] = None if blocks else assignment[3]
+        if first.text == "set" and not path:
+            raise Refused((first.at, "`set` needs arguments"))
+        if first.text == "set" and not (blocks and path[0].text in nodes):
+            if path[0].text in nodes:
+                _refuse_variables(path, variables)
+                prefixes.update(texts(path[:end]) for end in range(min(len(path), WORDS_MOST) + 1))
+            yield _Line(path, path[0].text, line[-1].at)
+        elif first.text == "delete" and texts(path) not in prefixes:
+            pass  # scripts clear a node before they set it
+        elif _CHANGE.search(text) or not (blocks or _SESSION.fullmatch(text)):
+            refused, fix = [*blocks, first][0], "remove it, or convert the output of `show configuration commands`"
+            raise Refused((refused.at, f"only `set` commands can be read here, not {refused.text!r}; {fix}"))
+        if blocks and re.search(r"(^|; ?)(fi|done)\b", text):
+            blocks.pop()
+
+
+def _expanded(word: Word, variables: dict[str, str | None]) -> Word:
+    """Return a word with the values of a script's variables. Those whose value is unknown (None) stay."""
+    text = _VARIABLE.sub(lambda use: variables.get(use[1] or use[2]) or use[0], word.text)
+    return dataclasses.replace(word, text=text)
+
+
+def _refuse_variables(path: Path, assigned: Collection[str]) -> None:
+    """Raise Refused for a variable without a known value, where its name would pass as a valid value."""
+    for option, word in itertools.pairwise(path):
+        use = _VARIABLE.match(word.text) if option.text in ("interface", "pre-shared-secret") else None
+        if use and (not word.quoted or option.text == "interface" or (use[1] or use[2]) in assigned):
+            raise Refused((word.at, f"{option.text}: the value of this variable is unknown; write it in single quotes"))
 
 
 def _braces(lines: list[Path]) -> Iterator[_Line]:
@@ -143,6 +184,7 @@ def _lines(text: str, comments: list[tuple[Place, str]], file: str) -> Iterator[
     i, number, start = 0, 1, 0
     while i < len(text):
         at, here = Place(number, i - start + 1, file=file), text[i]
+        command = bool(line) and line[0].text in ("set", "delete", "echo", "printf", "logger")
         if here.isspace() or here == "\ufeff":
             end = i + 1
             if here == "\n" and line:
@@ -153,13 +195,13 @@ def _lines(text: str, comments: list[tuple[Place, str]], file: str) -> Iterator[
             if end == 1:
                 raise Refused((at, "the comment is never closed: */ is missing"))
             comments.append((at, text[i + 2 : end - 2].strip()))
-        elif not line and (found := _TERMINAL.match(text, i)):
+        elif not line and (found := _TERMINAL.match(text, i) or _WRAPPER.match(text, i)):
             end = found.end()
-        elif not line and (found := _REMARK.match(text, i)):
+        elif (not line or (command and text.startswith("# ", i))) and (found := _REMARK.match(text, i)):
             end = found.end()
             comments.append((at, found[0].removeprefix("//").removeprefix("#").strip()))
         else:
-            word, end = _word(text, i, at, command=bool(line) and line[0].text == "set")
+            word, end = _word(text, i, at, command=command)
             line.append(word)
         if breaks := text.count("\n", i, end):
             number, start = number + breaks, text.rindex("\n", i, end) + 1

@@ -23,11 +23,11 @@ class Prefixes:
         """By the length of an address: the number of host bits and the groups of such networks, longest prefix
         first."""
 
-    def group(self, address: bytes) -> GroupKey | None:
-        """Return the group of the longest prefix that contains a packed address."""
+    def group(self, address: bytes, shortest: int = 0) -> GroupKey | None:
+        """Return the group of the longest prefix that contains a packed address, and has `shortest` bits or more."""
         number = int.from_bytes(address, "big")
         for shift, groups in self._tables.get(len(address), ()):
-            if (key := groups.get(number >> shift)) is not None:
+            if (key := groups.get(number >> shift)) is not None and len(address) * 8 - shift >= shortest:
                 return key
         return None
 
@@ -58,7 +58,9 @@ class Classifier:
             return None
         if self.has_replaced_nat(ends):
             return None
-        return shared.get(reply_destination) or shared.get(destination) or of_network(source) or of_network(destination)
+        by_nat = shared.get(reply_destination) or shared.get(destination)
+        # 0.0.0.0/0 of one group must not take the connections from the internet to the networks of another.
+        return by_nat or of_network(source, shortest=1) or of_network(destination)
 
     def may_extend(self, earlier: Classifier) -> bool:
         """Return whether a group may have connections that it did not have by an earlier classifier."""

@@ -160,11 +160,11 @@ class Uncopied:
         classifier, topology = self._context.classifier, self._context.topology
         if topology.is_pod(source) or topology.is_pod(reply_source):
             return True
-        if topology.is_hosted(source) and not classifier.networks.group(source):
+        if topology.is_hosted(source) and not classifier.networks.group(source, shortest=1):
             return True
         # A port forward leads from a shared address to a LAN. A ClusterIP or a NodePort does not, nor does the
         # connection to a pod whose route has gone with it.
-        on_lan = classifier.networks.group(reply_source) or topology.groups_toward(reply_source)
+        on_lan = classifier.networks.group(reply_source, shortest=1) or topology.groups_toward(reply_source)
         if destination != reply_source and not (destination in classifier.shared and on_lan):
             return True
         # Without an overlay, the next hop to a pod is its node, on the client's own network.

@@ -1,0 +1,43 @@
+"""The connection sync that replaces conntrackd. It copies the whole table, whichever instance controls it."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Any
+
+from vyos_cluster.output.diagnostics import Place
+from vyos_cluster.vrrp import links
+from vyos_cluster.vrrp.grouping import Group
+from vyos_cluster.vrrp.model import Check, ConversionReport, Router, Script, Tracking
+from vyos_cluster.vyos_config import conntrack_sync
+
+
+def replace(routers: Sequence[Router], groups: Sequence[Group], spec: dict[str, Any], report: ConversionReport) -> None:
+    """Add `connectionSync` to all groups of the spec, and its link to the interfaces, if a router shows conntrackd."""
+    trackings = [(router.node, tracking) for router in routers for tracking in router.trackings]
+    services = [(node, tracking.conntrack) for node, tracking in trackings if tracking.conntrack]
+    uses = [use for _, tracking in trackings for use in _uses(tracking)]
+    if not services and not uses:
+        return
+    named = [(node, service.interface) for node, service in services if service.interface]
+    for node, interface in named[1:]:
+        links.compare((named[0][0], named[0][1].text), (node, interface.text), interface.at, report)
+    field = services[0][1].field(spec["interfaces"]) if services else {}
+    controlling = (i for i, group in enumerate(groups) if any(t.conntrack or _uses(t) for _, t in group.tracking))
+    scope = conntrack_sync.copy_all(spec["groups"], next(controlling, 0), field)
+    for _, service in services:
+        report.add_note(service.at, f"{service.note(spec['interfaces'])}; {scope}")
+    for at, what in uses:
+        report.add_note(at, f"connectionSync replaces {what}; by hand: disable conntrackd; {scope}")
+
+
+def _uses(tracking: Tracking) -> list[tuple[Place, str]]:
+    """Return the positions of the commands that name conntrackd, each with what is replaced there."""
+    users: list[Script | Check] = [*tracking.scripts, *tracking.checks]
+    uses = []
+    for user in users:
+        if user.command and user.command.controls_conntrackd():
+            uses.append((user.at, f"{user.command.title}, so nothing else in that script runs any more"))
+        elif user.command and user.command.names_conntrackd():
+            uses.append((user.at, "conntrackd, so this command must no longer need it"))
+    return uses
