@@ -40,6 +40,7 @@ nav:
           - A NAT gateway: gateway.md
           - An uplink by DHCP: uplinks.md
           - Know that a gateway works: failover-ready.md
+          - An uplink with PPPoE: pppoe.md
           - Intervals, fence and quorum: tuning.md
           - Fast takeover: fast-takeover.md
           - Health checks: health-checks.md

@@ -42,10 +42,11 @@ class Site:
 
 
 @contextmanager
-def running(*names: str, cards: tuple[int, ...] = (0,)) -> Iterator[Site]:
+def running(*names: str, cards: tuple[int, ...] = (0,), systemd: bool = False) -> Iterator[Site]:
     """Boot machines with these names, and remove them at the end. The first call builds their system.
 
-    `cards` has the number of the LAN to which each network card is connected.
+    `cards` has the number of the LAN to which each network card is connected. With `systemd`, the machines can run
+    host services, and the caller starts the daemon (guest/etc/systemd/system/heartbeat.service).
     """
     packages.install(packages.VM_PACKAGES)
     folder = cache() / "vm/run"
@@ -58,6 +59,7 @@ def running(*names: str, cards: tuple[int, ...] = (0,)) -> Iterator[Site]:
         try:
             with step(f"boot {', '.join(names)} without hardware virtualization, 1 to 3 minutes"):
                 for machine in site.machines.values():
+                    machine.systemd = systemd
                     machine.power_on()
                 for machine in site.machines.values():
                     machine.wait_boot()

@@ -27,6 +27,8 @@ class Machine:
     def __init__(self, name: str, number: int, cards: tuple[Lan, ...], folder: Path, logs: Path) -> None:
         self.name = name
         self.number = number
+        self.systemd = False
+        """Whether process 1 of the next boot is systemd instead of BusyBox."""
         self.mac = f"52:54:00:00:00:{number:02x}"
         self.kernel_log = logs / f"{name}-kernel.log"
         self.heartbeat_log = logs / f"{name}-heartbeat.log"
@@ -110,6 +112,8 @@ class Machine:
 
     def _options(self) -> list[str]:
         boot = f"console=ttyS0 net.ifnames=0 mitigations=off guest={self.name}"
+        if self.systemd:
+            boot += " rdinit=/etc/boot-systemd"
         return [
             *("-accel", "tcg", "-cpu", "max", "-smp", "1", "-m", f"{_MEMORY_MIB}", "-nodefaults", "-display", "none"),
             *("-kernel", str(system.kernel()), "-initrd", str(system.ramdisk()), "-append", boot),

@@ -20,19 +20,20 @@ from testbed.shell import run, step
 GUEST = HERE / "vm/guest"
 """Files that are added to Debian."""
 _PACKAGES = [
-    # The shell of BusyBox would run its own `ip` and `setpriv`, which lack options
-    *("linux-image-cloud-amd64", "busybox-static", "dash", "kmod", "qemu-guest-agent", "socat", "util-linux"),
+    # The cloud kernel has no PPP. The shell of BusyBox would run its own `ip` and `setpriv`, which lack options
+    *("linux-image-amd64", "busybox-static", "dash", "kmod", "qemu-guest-agent", "socat", "util-linux"),
     *("python3-minimal", f"lib{environment.VERSION}-stdlib", "iproute2", "nftables", "base-passwd", "ca-certificates"),
-    "conntrack",
+    *("conntrack", "systemd", "dbus", "ppp", "pppoe", "wireguard-tools", "bash"),
 ]
 # Not needed, and more than half of the size
 _UNUSED = [
-    *("boot", "dev", "usr/share", "usr/lib/udev", "usr/lib/systemd", "usr/bin/perl*", "usr/lib/x86_64-linux-gnu/perl*"),
-    *("usr/lib/x86_64-linux-gnu/gconv", "usr/lib/x86_64-linux-gnu/libperl*"),
+    *("boot", "dev", "usr/share/[!d]*", "usr/share/doc", "usr/lib/udev", "usr/bin/perl*"),
+    *("usr/lib/x86_64-linux-gnu/gconv", "usr/lib/x86_64-linux-gnu/*perl*"),
+    *("usr/lib/systemd/system/*.wants", "usr/lib/systemd/system-generators"),  # they would take minutes at each boot
 ]
 _MODULES = [
-    *("virtio_pci", "virtio_blk", "virtio_console", "virtio_net", "ext4"),
-    *("bonding", "8021q", "macvlan", "bridge", "vrf", "veth", "tun"),
+    *("virtio_pci", "virtio_blk", "virtio_console", "virtio_net", "ext4", "crc32c_generic"),
+    *("bonding", "8021q", "macvlan", "bridge", "vrf", "veth", "tun", "pppoe", "ppp_async", "wireguard"),
     *("nf_tables", "nft_ct", "nft_nat", "nft_chain_nat", "nft_fib_inet", "nft_flow_offload", "nf_flow_table_inet"),
     *("nf_conntrack_netlink", "nf_nat_ftp", "nft_objref", "nft_masq"),
 ]
@@ -80,8 +81,9 @@ def _build_debian(folder: Path) -> None:
     archive.unlink()
     shutil.copy(next((root / "boot").glob("vmlinuz-*")), folder / "vmlinuz")
     for path in [path for pattern in _UNUSED for path in root.glob(pattern)]:
-        shutil.rmtree(path) if path.is_dir() else path.unlink()
+        shutil.rmtree(path) if path.is_dir() and not path.is_symlink() else path.unlink()
     run("chroot", str(root), "/usr/bin/busybox", "--install", "-s", "/usr/bin")
+    run("chroot", str(root), "systemd-sysusers")
     (version,) = (root / "usr/lib/modules").iterdir()
     run("chroot", str(root), "depmod", version.name)
     _remove_modules(root, version.name)

@@ -7,6 +7,7 @@ import pytest
 
 from testbed.shell import TestbedError
 from testbed.vm.api import LOGS, running
+from vm.gateway import Gateway
 from vm.kinds import CARDS
 from vm.routers import Outages, Routers, started
 
@@ -14,9 +15,9 @@ _LOG_LINES = 60
 _outages = pytest.StashKey[Outages]()
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="module")  # only one site can run at a time
 def routers(request: pytest.FixtureRequest) -> Iterator[Routers]:
-    """Boot two virtual machines, which all tests share. r1 owns all groups at the start of each fault."""
+    """Boot two virtual machines, which the tests of a file share. r1 owns all groups at the start of each fault."""
     terminal = request.config.pluginmanager.getplugin("capturemanager").global_and_fixture_disabled
     outages = request.config.stash.setdefault(_outages, {})
     with ExitStack() as stack:
@@ -27,6 +28,13 @@ def routers(request: pytest.FixtureRequest) -> Iterator[Routers]:
             except TestbedError as error:
                 pytest.fail(f"no virtual machines to test on: {error}", pytrace=False)
         yield routers
+
+
+@pytest.fixture
+def gateway() -> Iterator[Gateway]:
+    """Boot three virtual machines with systemd. No daemon runs yet."""
+    with running("node1", "node2", "outside", cards=(0, 1), systemd=True) as site:
+        yield Gateway(site)
 
 
 @pytest.hookimpl(wrapper=True)

@@ -87,17 +87,20 @@ KINDS = (
 )
 
 
+def drop_echoes(card: str, mac: str) -> str:
+    """Return a command that drops a card's own frames. QEMU returns each frame to its sender, which no switch does."""
+    return (
+        f"nft 'table netdev {card} {{ chain in {{ type filter hook ingress device {card} priority 0;"
+        f" ether saddr {mac} drop; }}; }}'"
+    )
+
+
 def script(router: int, mac: str) -> str:
     """Return the shell commands that configure the interfaces of a router."""
     cards = [f"eth{card}" for card in range(len(CARDS))]
     lines = [
         "modprobe bonding max_bonds=0",  # by default, it creates bond0
-        # QEMU returns each frame to its sender, which no switch does.
-        *(
-            f"nft 'table netdev {card} {{ chain in {{ type filter hook ingress device {card} priority 0;"
-            f" ether saddr {mac} drop; }}; }}'"
-            for card in cards
-        ),
+        *(drop_echoes(card, mac) for card in cards),
         *(f"ip {command.format(mac=mac)}" for kind in KINDS for command in kind.commands),
         *(f"ip link set {interface} up" for interface in [*cards, *(kind.interface for kind in KINDS)]),
         *(f"ip address add {own} dev {kind.interface}" for kind in KINDS for own in kind.own(router)),

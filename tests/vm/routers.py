@@ -41,7 +41,8 @@ class Routers:
         self._clients = clients
         self._outages = outages
 
-    def ask(self, machine: Machine, op: str, **fields: Any) -> dict[str, Any]:
+    @staticmethod
+    def ask(machine: Machine, op: str, **fields: Any) -> dict[str, Any]:
         """Send a request to a router's daemon. Raises TestbedError if it does not run."""
         request = msgspec.json.encode({"op": op, **fields}).decode() + "\n"
         answer: dict[str, Any] = msgspec.json.decode(
