@@ -46,6 +46,7 @@ nav:
           - Health checks: health-checks.md
           - Host services: host-services.md
           - Hooks: hooks.md
+          - A pod on the owner: owner-label.md
           - A virtual MAC address: virtual-mac.md
           - A Kubernetes Service: kubernetes-services.md
           - A stable egress address for pods: egress.md

@@ -79,6 +79,11 @@ operator:
     # Assign shared addresses to Services of type LoadBalancer (docs/kubernetes-services.md). The operator may then read
     # all Services and Namespaces, write the Services' status, and create Events in all namespaces.
     enabled: false
+  # For groups with labelOwner (docs/owner-label.md).
+  ownerLabels:
+    # Let the operator patch Nodes, and install a ValidatingAdmissionPolicy that confines it to the labels
+    # owner.cluster.vyos.io/*. Remove labelOwner from all groups before you turn this off, or their labels stay.
+    enabled: false
   # Log format: text or json.
   logFormat: text
   # Address in the pod for /healthz, /readyz and /metrics. The kubelet must reach it. If empty, all addresses of the pod.

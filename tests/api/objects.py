@@ -79,6 +79,7 @@ def spec() -> dict[str, Any]:
                     "matchLabels": {"team": "shop"},
                     "matchExpressions": [{"key": "stage", "operator": "NotIn", "values": ["test"]}],
                 },
+                "labelOwner": False,
                 "maintenance": ["node3"],
                 "services": ["192.168.0.123/24/eth0", "ssh"],
             },

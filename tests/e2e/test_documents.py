@@ -23,6 +23,8 @@ CLUSTER = "edge"
 PAGES = [page for page in reading.pages() if marked(page, HOW)]
 SERVICES = "docs/kubernetes-services.md"
 """This page has its own test: test_services.py."""
+OWNER_LABEL = "docs/owner-label.md"
+"""This page has its own test: test_owner_label.py."""
 
 
 def follow(page: str, product: Product, folder: Path, blocks: list[Fence] | None = None) -> str:
@@ -52,7 +54,7 @@ def end(product: Product) -> None:
 
 
 @pytest.mark.timeout(300, func_only=True)
-@pytest.mark.parametrize("page", [p for p in PAGES if p != SERVICES])
+@pytest.mark.parametrize("page", [p for p in PAGES if p not in (SERVICES, OWNER_LABEL)])
 def test_documented_commands_work(product: Product, page: str, tmp_path: Path) -> None:
     try:
         if not any("kubectl apply" in block.script for block in marked(page, HOW)):

@@ -1000,6 +1000,9 @@ spec:
                           type: array
                           x-kubernetes-list-type: atomic
                       type: object
+                    labelOwner:
+                      description: 'Whether the owner''s Node gets the label owner.cluster.vyos.io/CLUSTER.GROUP=true, so that pods can follow the group. It needs the chart''s value operator.ownerLabels.enabled (docs/owner-label.md). Default: false.'
+                      type: boolean
                   required:
                   - name
                   - primary

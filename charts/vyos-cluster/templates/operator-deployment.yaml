@@ -85,6 +85,9 @@ spec:
             {{- if .Values.operator.services.enabled }}
             - {name: SERVICES_ENABLED, value: "true"}
             {{- end }}
+            {{- if (.Values.operator.ownerLabels).enabled }}
+            - {name: OWNER_LABELS, value: "true"}
+            {{- end }}
             {{- if dig "protectLastMember" true .Values.agents }}
             - {name: PROTECT_LAST_MEMBER, value: "true"}
             {{- end }}

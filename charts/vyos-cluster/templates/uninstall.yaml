@@ -1,4 +1,5 @@
-{{- if or .Values.crds.keep (not .Values.crds.enabled) }}
+{{- $ownerLabels := (.Values.operator.ownerLabels).enabled }}
+{{- if or $ownerLabels .Values.crds.keep (not .Values.crds.enabled) }}
 {{- /* `helm uninstall` runs this Job last. Without it, the VyosClusters would still say that they are available. */}}
 {{- $name := printf "%s-uninstall" (include "vyos-cluster.fullname" .) }}
 {{- $hook := dict "helm.sh/hook" "post-delete" "helm.sh/hook-delete-policy" "before-hook-creation,hook-succeeded" }}
@@ -29,6 +30,10 @@ metadata:
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: {{ $name }}}
 subjects:
   - {kind: ServiceAccount, name: {{ $name }}, namespace: {{ .Release.Namespace }}}
+{{- if $ownerLabels }}
+---
+{{- include "vyos-cluster.ownerLabels" (list . $name $meta) }}
+{{- end }}
 ---
 apiVersion: batch/v1
 kind: Job
@@ -63,6 +68,9 @@ spec:
           image: {{ include "vyos-cluster.image" (list . .Values.operator.image) }}
           imagePullPolicy: {{ .Values.operator.image.pullPolicy }}
           command: [python3, -I, -m, vyos_operator.uninstall]
+          {{- if $ownerLabels }}
+          env: [{name: OWNER_LABELS, value: "true"}]
+          {{- end }}
           resources:
             {{- toYaml .Values.operator.resources | nindent 12 }}
           securityContext:

@@ -51,6 +51,8 @@ AGENT_SELECTOR = ",".join(f"{key}={value}" for key, value in AGENT_LABELS.items(
 """The labels of the agents' pods that do not depend on the name of the Helm release, and a label selector for them."""
 LABEL_HEARTBEAT = f"{GROUP}/heartbeat"
 """Label of a Node and of agents' pods. With the value "static", the heartbeat daemon runs in a static pod."""
+OWNER_LABEL_PREFIX = f"owner.{GROUP}/"
+"""Begins each `owner_label`. The chart's admission policy lets the operator change only such labels of a Node."""
 
 CONFIG_KEY = "config.json"
 """Key of the NodeConfig in a member's ConfigMap."""
@@ -82,6 +84,11 @@ def short(node: str) -> str:
 def config_map(cluster: str, node: str) -> str:
     """Return the name of the ConfigMap with the NodeConfig of `node`. It is unique, as a cluster's name has no dot."""
     return f"{cluster}.{short(node)}"
+
+
+def owner_label(cluster: str, group: str) -> str:
+    """Return the key of the label on the Node of a group's owner. It is unique, as neither name has a dot."""
+    return f"{OWNER_LABEL_PREFIX}{cluster}.{group}"
 
 
 def key_secret(cluster: str) -> str:

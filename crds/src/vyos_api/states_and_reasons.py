@@ -241,6 +241,7 @@ class DegradedReason(enum.StrEnum):
     SPLIT_BRAIN = "SplitBrain"
     PEER_UNHEARD = "PeerUnheard"
     FOREIGN_EXTERNAL_IP = "ForeignExternalIP"
+    OWNER_LABELS_DISABLED = "OwnerLabelsDisabled"
     OTHER = "Other"
     SEVERAL = "Several"
 

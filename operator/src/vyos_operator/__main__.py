@@ -23,7 +23,7 @@ from vyos_api.runtime.log_format import About
 from vyos_operator import logs, plan, settings
 from vyos_operator.http_server import ProcessHealth
 from vyos_operator.kube import handlers, kube_client, resources
-from vyos_operator.kube.cache import POLICY, ROLLOUT, SERVICES, Store
+from vyos_operator.kube.cache import LABELS, POLICY, ROLLOUT, SERVICES, Store
 from vyos_operator.kube.election import Election
 from vyos_operator.kube.kube_client import KubeClient
 from vyos_operator.kube.watch_audit import WatchAudit
@@ -38,8 +38,8 @@ USAGE = """usage: vyos-cluster-operator [--help | --version]
 Configures the agents of each VyosCluster, and writes its conditions and Events.
 
 Settings are environment variables: OPERATOR_NAMESPACE and AGENT_NAMESPACE (required), POD_NAME, LIVENESS_PORT,
-LIVENESS_ADDRESS, RESYNC_SECONDS, AUDIT_SECONDS, LOG_FORMAT (text or json), SERVICES_ENABLED, REPORT_EXTERNAL_IPS and
-PROTECT_LAST_MEMBER (false or true), ALLOWED_EXTERNAL_IPS (separated by commas).
+LIVENESS_ADDRESS, RESYNC_SECONDS, AUDIT_SECONDS, LOG_FORMAT (text or json), SERVICES_ENABLED, REPORT_EXTERNAL_IPS,
+OWNER_LABELS and PROTECT_LAST_MEMBER (false or true), ALLOWED_EXTERNAL_IPS (separated by commas).
 KUBERNETES_PORT_443_TCP_ADDR or else KUBERNETES_SERVICE_HOST, set by Kubernetes, is an address that no cluster may
 share.
 The operator uses the ServiceAccount of its pod, or KUBECONFIG.
@@ -108,6 +108,7 @@ async def _operate(
     def mark_all() -> None:
         for name in (*store.clusters(), POLICY, ROLLOUT, *([SERVICES] if found.services else [])):
             queue.mark(name)
+        store.mark_labels()
 
     async def lead() -> None:
         store.forget_plans()
@@ -147,13 +148,16 @@ async def _operate(
 
 
 async def _reconcile(name: str, store: Store, api: KubeClient, queue: WorkQueue) -> None:
-    """Reconcile a cluster, all Services, the policy, or the pods: collect the state, plan, and carry out the plan."""
+    """Reconcile a cluster, all Services, the policy, the labels, or the pods: plan, and carry out the plan."""
     now = datetime.datetime.now(datetime.UTC)
     if name == SERVICES:
         await api.carry_out_services(store.services_plan(now), store)
         return
     if name == POLICY:
         await api.carry_out(name, store.policy_plan(), store)
+        return
+    if name == LABELS:
+        await api.label_nodes(store.label_changes(), store)
         return
     if name == ROLLOUT:
         protection = store.protection_plan(now)
@@ -172,6 +176,7 @@ async def _reconcile(name: str, store: Store, api: KubeClient, queue: WorkQueue)
     if todo.holds is not None:  # before any request, so that no other worker assigns the same address
         store.plan_to_hold(name, todo.holds)
     store.plan_to_protect(name, todo.protected)
+    store.plan_to_label(name, todo.owner_labels)
     await api.carry_out(name, todo, store)
     if todo.again_s is not None:
         queue.mark(name, delay_s=todo.again_s)

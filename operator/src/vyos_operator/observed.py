@@ -119,6 +119,9 @@ class World:
     """`Group.favored` by the name of the group."""
     foreign_external_ips: Mapping[str, str] = dataclasses.field(default_factory=dict)
     """For a gateway, the Services (NAMESPACE/NAME) that can intercept its traffic, each with one such address."""
+    may_label_nodes: bool = False
+    owner_labels: Collection[str] = ()
+    """The keys of the owner labels that any Node has."""
     rendering: Rendering | None = dataclasses.field(default=None, repr=False, compare=False)
     """The cached result of `rendered`."""
 
@@ -160,6 +163,8 @@ class Plan:
     """Whether the status says Available, and the members' reports show no owner, or several."""
     protected: Mapping[str, Protection] = dataclasses.field(default_factory=dict)
     """The pods that a rollout must not replace now, by name."""
+    owner_labels: Mapping[str, str] | None = dataclasses.field(default_factory=dict)
+    """The Node that should have each owner label, by key; None if the cluster's labels stay as they are."""
     again_s: float | None = None
     """When to plan again, even if nothing changes; None if this is not necessary."""
 

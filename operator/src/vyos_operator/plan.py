@@ -12,7 +12,7 @@ from vyos_api.member_liveness import milliseconds
 from vyos_api.models.status import Status
 from vyos_api.node_config import NodeConfig
 from vyos_api.states_and_reasons import AvailableReason, ConditionType
-from vyos_operator import events, key_rotation, manifests, rollout
+from vyos_operator import events, key_rotation, manifests, owner_labels, rollout
 from vyos_operator.key_rotation import Rotation, rotate
 from vyos_operator.key_sealing import Sealing
 from vyos_operator.kube import resources
@@ -38,17 +38,18 @@ def plan_for(world: World) -> Plan:
     known = _status(raw)
     verdict = validation.judge(world, known or Status())
     holds = verdict.rendering.requested if verdict.rendering is not None else None
+    labeled = owner_labels.groups(world, verdict.rendering.spec if verdict.rendering is not None else None)
     sealing = Sealing(world, known or Status())
     if known is None:
         # Apply only configurations: an empty status would mean that no member has a key, and that every owner is new
-        apply = _to_apply(_children(world, verdict, None, sealing))
+        apply = _to_apply(_children(world, verdict, None, sealing, labeled))
         protected = {pod.name: pod.protection for pod in world.pods.values() if pod.name and pod.protection}
-        return Plan(apply=apply, holds=holds, protected=protected, unreadable_status=True)
+        return Plan(apply=apply, holds=holds, protected=protected, owner_labels=None, unreadable_status=True)
     running = verdict.configs[0] if verdict.configs else _running(world)
     moved = _just_moved(world, known)
     state = _health(world, running, known, moved) if running else None
     rotation = _rotation(world, verdict, known, state)
-    children = _children(world, verdict, rotation, sealing)
+    children = _children(world, verdict, rotation, sealing, labeled)
     decision = rollout.decide(world, running, state, known) if running and state else rollout.Decision()
     now = conditions.timestamp(world.now)
     fields = conditions.fields(
@@ -61,6 +62,7 @@ def plan_for(world: World) -> Plan:
         status=known,
         spec=world.rendered().spec,
         foreign_external_ips=world.foreign_external_ips,
+        label_problem=owner_labels.problem(world, labeled),
         rollout_waiting=decision.waiting,
         now=now,
     )
@@ -77,6 +79,7 @@ def plan_for(world: World) -> Plan:
         holds=holds,
         contradicted=contradicted,
         protected=decision.pods,
+        owner_labels=_owner_labels(labeled, running, state, known) if running and state else {},
         again_s=wait_s or (REPORTED_S if moved else decision.again_s),
     )
 
@@ -88,6 +91,16 @@ def _is_contradicted(known: Status, fields: Body) -> bool:
         and any((c.type, c.status) == (ConditionType.AVAILABLE, "True") for c in known.conditions)
         and any(c["type"] == ConditionType.AVAILABLE and c["reason"] in CONTRADICTIONS for c in fields["conditions"])
     )
+
+
+def _owner_labels(labeled: Collection[str], running: NodeConfig, state: health.Health, known: Status) -> dict[str, str]:
+    """Return `Plan.owner_labels`. An owner that cannot report keeps its label, because it probably still serves."""
+    recorded = {group.name: group.owner for group in known.groups}
+    return {
+        names.owner_label(running.cluster, group): recorded[group] if owner == conditions.UNKNOWN_OWNER else owner
+        for group, owner in conditions.owner_by_group(running, state, known).items()
+        if group in labeled and owner != conditions.NO_OWNER
+    }
 
 
 def _missing_leases(world: World, known: Status) -> list[Body]:
@@ -136,7 +149,7 @@ def _rotation(world: World, verdict: ValidationResult, known: Status, state: hea
 
 
 def _children(
-    world: World, verdict: ValidationResult, rotation: Rotation | None, sealing: Sealing
+    world: World, verdict: ValidationResult, rotation: Rotation | None, sealing: Sealing, labeled: Collection[str]
 ) -> tuple[tuple[Body, Body | None], ...]:
     """Return the wanted objects, each with the existing one, in the order in which they are needed.
 
@@ -155,11 +168,14 @@ def _children(
         for config in verdict.configs:
             body = built[config.node] = built.get(config.node) or manifests.config_map(config, world.agent_namespace)
             there = found.get(body["metadata"]["name"])
-            wanted.append((sealing.add(body, there), there))
+            wanted.append((sealing.add(owner_labels.annotated(body, labeled), there), there))
         wanted = [(manifests.inherit(body, world.cluster), there) for body, there in wanted]
     else:
         edited = (manifests.config_map(config, world.agent_namespace) for config in last_known.with_maintenance(world))
-        kept = found | {body["metadata"]["name"]: manifests.inherit(body, world.cluster) for body in edited}
+        kept = found | {
+            body["metadata"]["name"]: manifests.inherit(owner_labels.annotated(body, labeled), world.cluster)
+            for body in edited
+        }
         wanted += [(sealing.add(kept[name], there), there) for name, there in found.items() if _ours(there)]
     return tuple(wanted)
 

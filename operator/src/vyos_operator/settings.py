@@ -38,6 +38,8 @@ class Settings:
     """In canonical spelling."""
     protect_last_member: bool = False
     """Whether to protect the pod of a working member of each group from rollouts."""
+    owner_labels: bool = False
+    """Whether the operator may label the Nodes of owners."""
 
 
 def from_environment(environ: Mapping[str, str]) -> Settings:
@@ -56,6 +58,7 @@ def from_environment(environ: Mapping[str, str]) -> Settings:
         services=env_settings.choice(environ, "SERVICES_ENABLED", "false", ("false", "true")) == "true",
         report_external_ips=env_settings.choice(environ, "REPORT_EXTERNAL_IPS", "false", ("false", "true")) == "true",
         allowed_external_ips=_addresses(environ, "ALLOWED_EXTERNAL_IPS"),
+        owner_labels=env_settings.choice(environ, "OWNER_LABELS", "false", ("false", "true")) == "true",
         protect_last_member=env_settings.choice(environ, "PROTECT_LAST_MEMBER", "false", ("false", "true")) == "true",
     )
 

@@ -1,14 +1,16 @@
-"""The last step of `helm uninstall`: replace the status of each VyosCluster, which nobody keeps up to date any more."""
+"""The last step of `helm uninstall`: clear the statuses and the owner labels, which nobody updates any more."""
 
 from __future__ import annotations
 
 import asyncio
 import datetime
+import os
 
 from kubernetes.aio import client
 
 from vyos_api import names
 from vyos_api.states_and_reasons import AvailableReason, ConditionType
+from vyos_operator import owner_labels
 from vyos_operator.kube import kube_client, resources
 from vyos_operator.kube.kube_client import KubeClient, NotFound
 from vyos_operator.status import conditions
@@ -33,6 +35,9 @@ async def run() -> None:
         "status": {"conditions": [condition], "owners": None, "members": None, "unknownMembers": None, "nodes": None}
     }
     try:
+        if os.environ.get("OWNER_LABELS") == "true":
+            nodes = await api.request("GET", resources.NODES.path(), accept=kube_client.METADATA_ONLY, what="Nodes")
+            await api.label_nodes(owner_labels.changes({}, nodes.get("items") or ()))
         for name in await api.versions(resources.ResourceWatch(kind, None)):
             path, query = kind.path(name=name, sub="status"), {"fieldManager": names.OPERATOR_MANAGER}
             await api.request("PATCH", path, query, what=name, body=body, content_type=kube_client.MERGE)

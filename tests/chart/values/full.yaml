@@ -17,6 +17,7 @@ operator:
   replicas: 3
   image: {repository: registry.example/operator, tag: "1", pullPolicy: Always}
   services: {enabled: true}
+  ownerLabels: {enabled: true}
   logFormat: json
   apiServer: {host: "2001:db8::1", port: 443}
   healthAddress: 0.0.0.0

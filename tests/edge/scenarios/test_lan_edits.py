@@ -156,7 +156,7 @@ GROUPS = [
     Edit("virtualMAC", of_group(0, virtualMAC={}), late="r1"),
     Edit("uplinks", of_group(0, uplinks=["ppp0"]), late="r1"),
     Edit("connectionSync", of_group(0, connectionSync={}), late="r1"),
-    Edit("namespaceSelector", of_group(0, namespaceSelector={})),
+    Edit("namespaceSelector and labelOwner", of_group(0, namespaceSelector={}, labelOwner=True)),
     Edit("maintenance of the owner", of_group(1, maintenance=["r2"]), moves=True),
     Edit("maintenance of the owner, which learns of it late", of_group(1, maintenance=["r2"]), late="r2", moves=True),
     Edit("maintenance of the owner, the next one late", of_group(1, maintenance=["r2"]), late="r1", moves=True),

@@ -185,6 +185,9 @@ class Group(ApiModel):
     the group. Firewall rules must then also name the new interface (docs/virtual-mac.md)."""
     namespace_selector: LabelSelector | None = None
     """The namespaces whose Services of type LoadBalancer may use the group's addresses. Default: none. {}: all."""
+    label_owner: bool | None = None
+    """Whether the owner's Node gets the label owner.cluster.vyos.io/CLUSTER.GROUP=true, so that pods can follow the
+    group. It needs the chart's value operator.ownerLabels.enabled (docs/owner-label.md). Default: false."""
 
     rules: ClassVar[tuple[Rule, ...]] = (
         Rule(
@@ -516,6 +519,15 @@ class VyosCluster(ApiModel):
         for (i, one), (j, other) in itertools.combinations(distinct.values(), 2):
             if why := one.clash(other, same_group=i == j):
                 raise blame((("spec", "groups", j, "virtualMAC"), f"conflicts with spec.groups[{i}]: {why}"))
+        return self
+
+    @model_validator(mode="after")
+    def _owner_labels_fit(self) -> Self:
+        for i, group in enumerate(self.spec.groups):
+            name = names.owner_label(self.metadata.name, group.name).removeprefix(names.OWNER_LABEL_PREFIX)
+            if group.label_owner and len(name) > limits.LABEL_VALUE:
+                problem = f"the label's name {name} has more than {limits.LABEL_VALUE} characters"
+                raise blame((("spec", "groups", i, "labelOwner"), f"{problem}: shorten the group's or cluster's name"))
         return self
 
 

@@ -15,7 +15,7 @@ from typing import Any, NamedTuple
 
 from vyos_api import names
 from vyos_api.runtime.resource_version import is_newer
-from vyos_operator import external_ips, load_balancer, manifests, pod_protection
+from vyos_operator import external_ips, load_balancer, manifests, owner_labels, pod_protection
 from vyos_operator.kube import resources
 from vyos_operator.kube.resources import ResourceKind, ResourceWatch
 from vyos_operator.load_balancer import ServicesPlan
@@ -35,6 +35,8 @@ POLICY = "Policy"
 """The same for the parameters of the admission policy for externalIPs."""
 ROLLOUT = "Rollout"
 """The same for the protection of the agents' pods."""
+LABELS = "Labels"
+"""The same for the owner labels of all Nodes."""
 Version = tuple[str, str]
 """An object's uid and resourceVersion."""
 
@@ -67,6 +69,8 @@ class _Known:
     planned: frozenset[AddressOnNode] = frozenset()
     protected: Mapping[str, Protection] | None = None
     """None until the cluster has been planned."""
+    owner_labels: Mapping[str, str] | None = None
+    """`Plan.owner_labels`; None until the cluster has been planned."""
     owners: dict[str, _Ownership] = dataclasses.field(default_factory=dict)
     witness: WitnessChanges = dataclasses.field(default_factory=WitnessChanges)
     contradicted_since_s: float | None = None
@@ -85,6 +89,7 @@ class _Shared:
     cordoned: frozenset[str]
     agents: Mapping[str, Absence | None]
     used_addresses: UsedAddresses
+    owner_labels: frozenset[str]
 
 
 class Store:
@@ -169,11 +174,28 @@ class Store:
         pods = {name: pod for (_, name), pod in self._objects[resources.PODS].items()}
         return pod_protection.plan([known.protected for known in self._known.values()], pods, self._pods.values(), now)
 
+    def plan_to_label(self, name: str, labels: Mapping[str, str] | None) -> None:
+        """Record `Plan.owner_labels`. They are written separately, so that a failure does not delay the cluster."""
+        if self._known[name].owner_labels != labels:
+            self._known[name].owner_labels = labels
+            self.mark_labels()
+
+    def mark_labels(self) -> None:
+        """Mark the owner labels, if the operator may write them."""
+        if self._settings.owner_labels:
+            self._mark(LABELS)
+
+    def label_changes(self) -> dict[str, dict[str, str | None]]:
+        """Plan the next patches of the owner labels, by Node."""
+        decisions = {name: known.owner_labels for name, known in self._known.items()}
+        return owner_labels.changes(decisions, self._objects[resources.NODES].values())
+
     def forget_plans(self) -> None:
-        """Undo `plan_to_hold` and `plan_to_protect`, because another operator may have changed the plans since."""
+        """Undo the `plan_to_*` methods, because another operator may have changed the plans since."""
         for name in list(self._known):
             self.plan_to_hold(name, frozenset())
             self._known[name].protected = None
+            self._known[name].owner_labels = None
             self.record_contradiction(name, contradicted=False)
 
     def record_contradiction(self, name: str, *, contradicted: bool) -> None:
@@ -237,6 +259,8 @@ class Store:
             local_services=load_balancer.local_services(self._assignments(name)),
             favored=self._favored(name, shared.ready),
             foreign_external_ips=self._foreign_external_ips(name),
+            may_label_nodes=settings.owner_labels,
+            owner_labels=shared.owner_labels,
             rendering=self._known[name].rendering,
         )
 
@@ -362,6 +386,7 @@ class Store:
                 self._shared = None
                 self._mark_members(name)
                 self._mark_sharing(before, after)
+                self.mark_labels()
         elif kind is resources.CONFIG_MAPS:
             self._config_changed(before, after)
             self._mark_all(related)
@@ -422,6 +447,7 @@ class Store:
         self._mark_members_with(previous ^ uplink_ips)
         if body is None:
             self._known.pop(name, None)
+            self.mark_labels()
             if self._settings.protect_last_member:
                 self._mark(ROLLOUT)
         else:
@@ -598,6 +624,7 @@ def _shared(nodes: Mapping[tuple[str, str], Body], agents: Mapping[str, Absence 
         cordoned=frozenset(name for (_, name), facts in nodes.items() if facts["cordoned"]),
         agents=dict(agents),
         used_addresses=_used_addresses(nodes.values(), api),
+        owner_labels=frozenset(key for node in nodes.values() for key in owner_labels.of_node(node)),
     )
 
 
@@ -627,7 +654,14 @@ def _owned(node: Body) -> set[str]:
 
 def _facts(node: Body) -> tuple[object, ...]:
     """Return the facts about a Node that clusters depend on."""
-    return version(node)[0], node["ready"], node["cordoned"], node["addresses"], node["networks"]
+    return (
+        version(node)[0],
+        node["ready"],
+        node["cordoned"],
+        node["addresses"],
+        node["networks"],
+        owner_labels.of_node(node),
+    )
 
 
 def _set_by_operator(lease: Body) -> tuple[object, ...]:

@@ -10,7 +10,7 @@ import contextlib
 import json
 import logging
 import os
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Mapping
 from typing import Any
 
 import aiohttp
@@ -173,6 +173,26 @@ class KubeClient:
         store.put(
             resources.PODS, await self.request("PATCH", path, body=patch, content_type=STRATEGIC_MERGE, what=what)
         )
+
+    async def label_nodes(self, changes: Mapping[str, Body], store: Store | None = None) -> None:
+        """Merge labels into each named Node. A refusal does not stop the others. The first one is raised at the end."""
+        refusals: list[ApiError] = []
+        for node, labels in changes.items():
+            path, query = resources.NODES.path(name=node), {"fieldManager": names.OPERATOR_MANAGER}
+            body, what = {"metadata": {"labels": labels}}, f"patch of the labels of Node {node}"
+            try:
+                answer = await self.request("PATCH", path, query, body=body, content_type=MERGE, what=what)
+            except NotFound:  # deleted meanwhile
+                continue
+            except ApiError as error:
+                refusals.append(error)
+                continue
+            for key, value in labels.items():
+                logger.info("Node %s: label %s %s", node, key, "added" if value else "removed")
+            if store is not None:
+                store.put(resources.NODES, answer)
+        if refusals:
+            raise refusals[0]
 
     async def _assign(self, assignment: Assignment, store: Store) -> None:
         """Write the addresses to the status of a Service. They replace those of any other writer."""

@@ -34,6 +34,7 @@ from vyos_operator.status import deviations, failover, fast_takeover, wording
 from vyos_operator.status.deviations import Reported
 from vyos_operator.status.health import Health
 
+UNKNOWN_OWNER, NO_OWNER = "<unknown>", "<none>"
 NOTHING_RUNS = "No member runs this cluster yet: see the Programmed condition."
 IF_IT_LASTS = "If this lasts, see which member waits for what with `vyos-cluster explain`."
 
@@ -59,6 +60,7 @@ def fields(
     status: Status,
     spec: Spec | None,
     foreign_external_ips: Mapping[str, str],
+    label_problem: str,
     rollout_waiting: str,
     now: str,
 ) -> dict[str, Any]:
@@ -66,13 +68,14 @@ def fields(
 
     `running`: the configuration that the agents run. `health`: its state. `spec`: the newest spec; None if it is
     invalid. `unusable_keys`: the members whose public key is invalid. `rollout_waiting`: why one waits, or "".
+    `label_problem`: why the owners' Nodes cannot be labeled, or "".
     """
     results = [
         accepted(generation, verdict),
         programmed(generation, verdict, rotation, unusable_keys, running, health, status),
         available(running, health, spec),
         verified(running, health, spec),
-        with_rollout(degraded(health, spec, foreign_external_ips), rollout_waiting),
+        with_rollout(degraded(health, spec, foreign_external_ips, label_problem), rollout_waiting),
         failover_ready(running, health, status, spec),
     ]
     if running is not None and health is not None and running.fast_takeover_ms:
@@ -104,19 +107,24 @@ def same(fields_: Mapping[str, Any], raw: Mapping[str, Any]) -> bool:
 
 def owners(running: NodeConfig, health: Health, status: Status) -> str:
     """Return group=owner pairs for `kubectl get`."""
+    text = ",".join(f"{group}={owner}" for group, owner in owner_by_group(running, health, status).items())
+    return text if len(text) <= limits.OWNERS_TEXT else text[: limits.OWNERS_TEXT - 3] + "..."
+
+
+def owner_by_group(running: NodeConfig, health: Health, status: Status) -> dict[str, str]:
+    """Return a member, UNKNOWN_OWNER or NO_OWNER for each running group that is in status.groups."""
     records = {g.name: g.owner for g in status.groups}
 
     def owner(group: Group) -> str:
         if health.no_agents or health.possible_owners(group):
-            return "<unknown>"
+            return UNKNOWN_OWNER
         if group.name not in health.ownerless or records[group.name] in health.silent:
             return records[group.name]
         return next(
-            (n.name for n in status.nodes if n.name in health.living and n.state(group.name) in OWNING), "<none>"
+            (n.name for n in status.nodes if n.name in health.living and n.state(group.name) in OWNING), NO_OWNER
         )
 
-    text = ",".join(f"{g.name}={owner(g)}" for g in running.groups if g.name in records)
-    return text if len(text) <= limits.OWNERS_TEXT else text[: limits.OWNERS_TEXT - 3] + "..."
+    return {g.name: owner(g) for g in running.groups if g.name in records}
 
 
 def accepted(generation: int, verdict: ValidationResult) -> Result:
@@ -275,7 +283,9 @@ def failover_ready(running: NodeConfig | None, health: Health | None, status: St
     return Result(kind, "True", FailoverReason.READY, message)
 
 
-def degraded(health: Health | None, spec: Spec | None, foreign_external_ips: Mapping[str, str]) -> Result:
+def degraded(
+    health: Health | None, spec: Spec | None, foreign_external_ips: Mapping[str, str], label_problem: str
+) -> Result:
     """Return the condition Degraded: whether there is a problem, even if the addresses are served."""
     kind = ConditionType.DEGRADED
     if health is None:
@@ -297,6 +307,8 @@ def degraded(health: Health | None, spec: Spec | None, foreign_external_ips: Map
     found |= {reason: deviations.explain(each, spec) for reason, each in reported.items()}
     if foreign_external_ips:
         found[DegradedReason.FOREIGN_EXTERNAL_IP] = [external_ips.message(foreign_external_ips)]
+    if label_problem:
+        found[DegradedReason.OWNER_LABELS_DISABLED] = [label_problem]
     if not found:
         return Result(kind, "False", DegradedReason.HEALTHY, "No member reports a problem.")
     split = DegradedReason.SPLIT_BRAIN in found
