@@ -11,12 +11,13 @@ import pytest
 from edge.support.gateway import INSIDE, OUTSIDE, SERVER, Gateway, gateway
 from edge.support.lan import START_S, Router
 from edge.support.waiting import wait
+from testbed import netns
 from testbed.product import ROOT
 from vyos_agent.edge.gateway.forwarding_check import DIAL_S
 
 pytestmark = pytest.mark.netns
 
-MACVLAN, CHANGED = "eth1v51v4", "192.168.1.2"
+MACVLAN, MAC, CHANGED = "eth1v51v4", "00:00:5e:00:01:33", "192.168.1.2"
 
 
 @pytest.fixture
@@ -90,4 +91,41 @@ def test_mistakes_of_a_standby_are_reported(routers: Gateway) -> None:
     standby.ip("address", "add", "192.168.100.2/24", "dev", "eth1")
     standby.exec("nft", "flush chain inet gateway postrouting")
     wait(lambda: reasons(standby) >= {"UplinkDown", "UplinkInUse", "NoNAT"}, "the reports", 40)
+    routers.settle(owner)
+
+
+@pytest.mark.e2e_long
+def test_idle_owner_is_reachable_from_the_uplink_after_a_split_brain(routers: Gateway) -> None:
+    routers.edit(checks=[])
+    routers.client.ip("route", "del", "default")  # any packet to the uplink would repair the switch
+    for router in routers.routers:
+        router.exec("sysctl", "-qw", f"net.ipv6.conf.{MACVLAN}.disable_ipv6=1")
+    routers.lan.isolate("r2", cut=True)
+    assign(routers.routers[1], OUTSIDE)
+    routers.lan.isolate("r2", cut=False)
+    wait(lambda: {router.state() for router in routers.routers} == {"Owner", "Standby"}, "one owner", START_S)
+    owner, loser = sorted(routers.routers, key=Router.state)
+    owner.ip("neighbor", "flush", "dev", MACVLAN)
+    # As if the loser had sent the last frame.
+    netns.run(*routers.lan.inside("bridge", "fdb", "replace", MAC, "dev", f"p1-{loser.name}", "master", "dynamic"))
+    show = routers.lan.inside("bridge", "fdb", "show", "brport", f"p1-{owner.name}")
+    wait(lambda: MAC in netns.run(*show), "the switch to learn the owner's port", 5)
+
+
+@pytest.mark.e2e_long
+def test_ipv6_address_does_not_hide_a_missing_lease(routers: Gateway) -> None:
+    owner = routers.routers[0]
+    owner.ip("address", "add", "2001:db8::1/64", "dev", MACVLAN, "nodad")
+    owner.ip("-4", "address", "flush", "dev", MACVLAN)
+    wait(lambda: "NoUplinkAddress" in reasons(owner), "the report", DIAL_S)
+
+
+@pytest.mark.e2e_long
+def test_connections_survive_a_new_lease_of_the_same_address(routers: Gateway) -> None:
+    owner, connections = routers.routers[0], routers.connect(50)
+    owner.ip("address", "flush", "dev", MACVLAN)
+    wait(lambda: not owner.cluster()["groups"][0]["uplinks"], "the report")
+    assign(owner, OUTSIDE)
+    wait(lambda: owner.exec("conntrack", "-L", "-p", "tcp", "--reply-dst", OUTSIDE), "the entries", 5)
+    assert connections.check().survived == 50
     routers.settle(owner)

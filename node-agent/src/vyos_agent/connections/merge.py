@@ -47,6 +47,9 @@ class Merges:
         self.results = {key: result for key, result in self.results.items() if key in groups}
         self._merged = {(key, member) for key, member in self._merged if self._context.owns(key)}
         losing = {key for key, group in groups.items() if self._context.owns(key) and group.held != group.addresses}
+        for key in self._late.keys() - losing:
+            if self._context.owns(key) and groups[key].uplinks:
+                self._context.spawn(self._restore(key, self._late[key].messages))
         self._late = {key: late for key, late in self._late.items() if self.is_due(key) or key in losing}
 
     def is_due(self, key: GroupKey) -> bool:
@@ -126,6 +129,14 @@ class Merges:
         self._context.counters[key, "refused"] += lost
         self._merged.add((key, hello.member))
         stream.send(Kind.MERGED, Merged(lost))
+
+    async def _restore(self, key: GroupKey, messages: list[bytes]) -> None:
+        """Write the entries that went with an uplink's address, if this owner has got the same one again."""
+        while messages and self._context.owns(key):
+            batch, messages = messages[: table.BATCH_MAX], messages[table.BATCH_MAX :]
+            entries, _ = self._writer.decode(key, b"".join(batch))  # it skips those of a replaced address
+            self._writer.merge(entries)
+            await asyncio.sleep(0)
 
 
 async def _send(stream: Stream, messages: list[bytes]) -> None:

@@ -16,7 +16,7 @@ from vyos_agent.edge.lan.prober import Prober
 from vyos_agent.edge.lan.verifier import Verifier
 from vyos_agent.edge.process.clock import now
 from vyos_api.control_protocol import Deviation
-from vyos_api.node_config import Address, Macvlan
+from vyos_api.node_config import Address, Macvlan, macvlans
 from vyos_api.runtime.log_format import About
 from vyos_api.states_and_reasons import AWAY, AddressProblem, DeviationKind, Reason, State
 
@@ -97,7 +97,9 @@ class LanFollower(Follower):
             self._timer = asyncio.get_running_loop().call_later(0, self._teach)  # once for all replies that are read
 
     def _teach(self) -> None:
-        held = [(g.state, a.macvlan) for g in self._member.node.report().groups for a in g.addresses if a.macvlan]
+        uplinks = {group.name: group.uplinks for group in self._member.desired.core.groups}
+        groups = (group for group in self._member.node.report().groups if group.addresses)
+        held = [(g.state, macvlan) for g in groups for macvlan in macvlans(*g.addresses, *uplinks.get(g.name, ()))]
         self._timer = asyncio.get_running_loop().call_later(TEACH_S, self._teach) if held else None
         for state, macvlan in set(held):
             if (

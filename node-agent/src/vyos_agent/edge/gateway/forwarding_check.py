@@ -29,13 +29,17 @@ class ForwardingCheck:
         self._passes_in_row = self._failures_in_row = self._runs_since_pass = 0
         self._dialing = False
         self._excused_until_s = 0.0
+        self._passed_s = asyncio.get_running_loop().time()
+        """When the last run has passed, or else this check has begun."""
 
     def set_dialing(self, *, dialing: bool) -> None:
         """State whether the owner waits for the address of its uplink ([UPLINK-4])."""
         if dialing != self._dialing:
             # The run that is under way when the address arrives may still fail.
             excused_s = DIAL_S if dialing else self.spec.timeout_ms / 1000
-            self._dialing, self._excused_until_s = dialing, asyncio.get_running_loop().time() + excused_s
+            # A session that keeps ending must not renew the excuse for ever.
+            limit_s = self._passed_s + self.spec.interval_ms / 1000 + DIAL_S
+            self._dialing, self._excused_until_s = dialing, min(asyncio.get_running_loop().time() + excused_s, limit_s)
 
     async def repeat(self, client: Client, macs: Mapping[Address, bytes], on_change: Callable[[], None]) -> None:
         """Run the check until the task is cancelled, and then close the client. `macs`: as for `Client.run`."""
@@ -46,6 +50,8 @@ class ForwardingCheck:
                 next_s, before = loop.time() + spec.interval_ms / 1000, (self.passes, self.obstacle)
                 try:
                     passed = await client.run(spec.probe, macs, spec.timeout_ms / 1000)
+                    if passed:
+                        self._passed_s = loop.time()
                     if passed or loop.time() >= self._excused_until_s:
                         self._record(passed=passed)
                     self._lan_works = False

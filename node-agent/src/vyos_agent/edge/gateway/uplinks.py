@@ -36,10 +36,13 @@ class Uplinks:
 
     def problems(self, group: Group, me: str, *, owns: bool) -> Iterator[Problem]:
         """Yield what is wrong with this member's uplinks. One that the client creates, such as ppp0, may be missing."""
-        if owns and group.uplinks and not self._assigned(group):
+        # An IPv6 address may come from a router advertisement, although the client has no lease.
+        version = min((address.version for address in group.addresses), default=4)
+        if owns and group.uplinks and all(entry.ip.version != version for _, entry in self._assigned(group)):
             names = " or ".join(self.device(uplink) for uplink in group.uplinks)
             hint = "see the journal of the DHCP or PPP client there, and check its interface and the provider"
-            yield Problem(FailoverReason.NO_UPLINK_ADDRESS, "", f"the owner, {me}, has no address on {names}: {hint}")
+            message = f"the owner, {me}, has no IPv{version} address on {names}: {hint}"
+            yield Problem(FailoverReason.NO_UPLINK_ADDRESS, "", message)
         for uplink in group.uplinks:
             name, link, device = uplink.interface, self._links.get(uplink.interface), self.device(uplink)
             # Without a virtual MAC, the client's unit may be what sets the interface up.

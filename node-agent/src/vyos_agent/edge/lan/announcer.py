@@ -63,7 +63,7 @@ class Announcer:
     def teach_switches(self, macvlan: Macvlan) -> None:
         """Broadcast a frame from a virtual MAC address that hosts ignore: reverse ARP, as QEMU and ESXi do."""
         link, mac = self._link_named(macvlan.interface), packed(macvlan.mac)
-        if link is not None and link.up:
+        if link is not None and link.on_ethernet:
             body = ARP.pack(ARPHRD_ETHER, 0x0800, 6, 4, RARP_REQUEST, mac, bytes(4), mac, bytes(4))
             self._send(link, BROADCAST + mac + struct.pack("!H", ETH_P_RARP) + body)
 
