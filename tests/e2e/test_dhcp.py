@@ -67,7 +67,7 @@ def site(product: Product, tmp_path: Path) -> Iterator[tuple[Provider, Connectio
     (commands,) = (block.text for block in reading.fences("docs/uplinks.md"))
     with contextlib.ExitStack() as stack:
         stack.callback(testbed.mend)
-        for bystander in ("node3", "client"):
+        for bystander in (m for m, ports in layout.PORTS.items() if "eth1" in ports and m not in ROUTERS):
             stack.callback(testbed.fault.plug, bystander, "eth1")
             testbed.fault.pull(bystander, "eth1")
         connections = stack.enter_context(gateway.prepared())
