@@ -72,7 +72,7 @@ async def run(found: Settings) -> None:
     liveness = ProcessHealth()
     queue = WorkQueue()
     store = Store(found, queue.mark)
-    metrics = OperatorMetrics(store.conditions, store.paused, store.assignments)
+    metrics = OperatorMetrics(store.conditions, store.paused, store.assignments, lambda: len(store.label_changes()))
     async with contextlib.AsyncExitStack() as stack:
         try:
             await stack.enter_async_context(liveness.served(found.liveness_address, found.liveness_port, metrics.page))

@@ -24,6 +24,7 @@ ERRORS = "vyos_cluster_operator_reconcile_errors_total"
 LEADER = "vyos_cluster_operator_leader"
 CLUSTERS = "vyos_cluster_operator_clusters"
 PAUSED = "vyos_cluster_operator_paused_clusters"
+MISLABELED = "vyos_cluster_operator_mislabeled_nodes"
 SERVICES = "vyos_cluster_operator_services"
 STATUSES = ("True", "False", "Unknown")
 
@@ -39,6 +40,7 @@ class OperatorMetrics:
         conditions: Callable[[], Iterable[Condition]],
         paused: Callable[[], int] = lambda: 0,
         assignments: Callable[[], Iterable[Assignment]] = lambda: (),
+        mislabeled: Callable[[], int] = lambda: 0,
     ) -> None:
         """The arguments describe all clusters and Services, and are called at each scrape."""
         self._registry = CollectorRegistry()
@@ -49,6 +51,7 @@ class OperatorMetrics:
         self._leader = Gauge(LEADER, "Whether this operator is the leader.", registry=self._registry)
         self._registry.register(_Conditions(conditions))
         Gauge(PAUSED, "Clusters with spec.paused.", registry=self._registry).set_function(paused)
+        Gauge(MISLABELED, "Nodes whose owner labels are out of date.", registry=self._registry).set_function(mislabeled)
         self._registry.register(_Services(assignments))
 
     def follow(self, leading: Callable[[], bool]) -> None:

@@ -47,6 +47,7 @@ def reasons(router: Router) -> set[str]:
     return {state for _, _, state in router.deviations()}
 
 
+@pytest.mark.rule("UPLINK-1", "UPLINK-2", "UPLINK-3")
 def test_connections_survive_a_killed_daemon_and_end_with_their_address(routers: Gateway) -> None:
     first, second = routers.routers
     connections = routers.connect(50)
@@ -58,6 +59,20 @@ def test_connections_survive_a_killed_daemon_and_end_with_their_address(routers:
     assign(second, CHANGED)
     wait(lambda: not second.exec("conntrack", "-L", "--reply-dst", OUTSIDE), "the deletion", START_S)
     routers.settle(second)
+
+
+@pytest.mark.e2e_long
+@pytest.mark.rule("UPLINK-5")
+def test_packets_after_the_loss_of_the_address_do_not_replace_the_copies(routers: Gateway) -> None:
+    connections = routers.connect(50)
+    for owner, standby in (routers.routers, reversed(routers.routers)):
+        owner.ip("route", "add", "default", "dev", "eth0", "metric", "1000")
+        owner.ip("address", "flush", "dev", MACVLAN)
+        time.sleep(2)  # each connection sends meanwhile, and gets an entry without NAT
+        standby.ask("force", to="Active")
+        assign(standby, OUTSIDE)
+        assert connections.check().survived == 50
+        routers.await_copies()
 
 
 @pytest.mark.e2e_long
@@ -74,6 +89,7 @@ def test_edits_keep_the_macvlan_up(routers: Gateway) -> None:
 
 @pytest.mark.e2e_long
 @pytest.mark.timeout(120)
+@pytest.mark.rule("UPLINK-4")
 def test_owner_without_an_address_has_time_to_dial_and_then_hands_over(routers: Gateway) -> None:
     first, second = routers.routers
     first.ip("address", "flush", "dev", MACVLAN)

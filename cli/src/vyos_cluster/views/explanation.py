@@ -40,7 +40,10 @@ def text(group: GroupView) -> str:
     problems = [printable(f"On {member.name}: {problem}") for member in group.ranking for problem in member.problems]
     limits = [MISSING_DETAILS] if group.node is None else []
     uplinks = [] if group.uplinks is None else [f"Its uplinks have {', '.join(group.uplinks) or 'no address'}."]
-    return "\n".join([*_why(group), *map(printable, uplinks), "", table, *_order(group), *problems, *limits, "", ""])
+    label = [f"labelOwner asks for the label {group.owner_label} on the owner's Node."] if group.owner_label else []
+    return "\n".join(
+        [*_why(group), *map(printable, uplinks), *label, "", table, *_order(group), *problems, *limits, "", ""]
+    )
 
 
 def row(group: GroupView) -> dict[str, Any]:
@@ -86,6 +89,7 @@ def row(group: GroupView) -> dict[str, Any]:
             for m in group.ranking
         ],
         **({"uplinks": list(group.uplinks)} if group.uplinks is not None else {}),
+        **({"ownerLabel": group.owner_label} if group.owner_label else {}),
         **connection_sync.fields(group),
         **member_votes.fields(group.votes),
         **({"fastTakeover": dict(group.fast_takeover)} if group.fast_takeover else {}),

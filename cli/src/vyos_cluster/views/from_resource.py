@@ -16,6 +16,7 @@ from vyos_api.member_liveness import deaths, living
 from vyos_api.models.status import Condition, Deviation, GroupStatus, NodeStatus
 from vyos_api.models.v1alpha1 import Group as GroupSpec
 from vyos_api.models.v1alpha1 import VyosCluster
+from vyos_api.names import owner_label
 from vyos_api.node_config import OBJECTS_CHECK, object_texts
 from vyos_api.states_and_reasons import (
     OWNING,
@@ -242,6 +243,7 @@ class ReportedGroup:
             paused=self.cluster.spec.paused,
             placement=self.cluster.spec.placement,
             objects=self.objects,
+            owner_label=owner_label(self.cluster.metadata.name, self.spec.name) if self.spec.label_owner else None,
             uplinks=claim.uplinks if claim else None,
             refused=tuple(d.name for d in self._reported(asked or "", DeviationKind.ROUTING)),
             connections=ConnectionCounts() if self.spec.connection_sync else None,

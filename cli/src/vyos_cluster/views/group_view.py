@@ -129,6 +129,8 @@ class GroupView:
     """When the owner took the group."""
     paused: bool = False
     placement: str | None = None
+    owner_label: str | None = None
+    """The key of the label that `labelOwner` asks for."""
 
     @property
     def me(self) -> Member | None:

@@ -20,6 +20,8 @@ from vyos_agent.edge.kernel.netlink_socket import RECEIVE_BYTES
 
 REPLY_S = 1.0
 """How long a flow has to get a reply. Deleting its entry earlier would make the firewall drop that reply."""
+ROUTE_S = 0.1
+"""How long the client of an uplink has to add its route after the address."""
 SUSPECTS_MAX = 10_000
 """How many entries wait for that time together. Bounds their memory."""
 
@@ -52,7 +54,8 @@ class StaleNat:
     async def run(self) -> None:
         """Search after each change, for ever."""
         while await self._wake.wait():
-            await asyncio.sleep(MOVE_S)  # a dump blocks, and the last entries of a move are more urgent
+            # A dump blocks, and the last entries of a move are more urgent, unless their address is gone anyway.
+            await asyncio.sleep(ROUTE_S if self._removed & self._context.classifier.replaced else MOVE_S)
             self._wake.clear()
             await self.delete_lost_snat()
             await self._delete_removed_snat()

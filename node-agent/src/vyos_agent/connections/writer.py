@@ -64,6 +64,8 @@ class Writer:
         hosted = set(filter(self._context.topology.is_hosted, {host for e in entries for host in e.hosts}))
         writable, replacing, errors = list[Entry](), list[Entry](), list[int]()
         for received in entries:
+            if self._is_stray(received, deferred.get(received.key)):
+                continue
             if (earlier := deferred.pop(received.key, None)) is not None:
                 received.follow(earlier)
             if hosted and not hosted.isdisjoint(received.hosts):
@@ -71,7 +73,9 @@ class Writer:
             elif received.change >= 0 or self._may_delete(received):
                 writable.append(received)
         for received in table.write(writable):
-            if self._may_carry(table.get(received)) or self._may_carry(table.get(received, by_reply=True)):
+            if self._is_stray(received, local := table.get(received)):
+                continue
+            if self._may_carry(local) or self._may_carry(table.get(received, by_reply=True)):
                 errors += self._defer(key, received)
             else:
                 replacing.append(received)
@@ -134,6 +138,8 @@ class Writer:
         has_snat = self._context.classifier.has_shared_snat
         if has_snat(received.ends) and not has_snat(local.ends):
             return True
+        if self._is_stray(received, local):
+            return False
         outdated = self._is_unused(local) and not self._is_unused(received)
         # A UDP flow is assured after 2 s, so the entry that a packet has just created here is behind.
         older = received.is_ahead_of(local) and not (local.answered and local.protocol == socket.IPPROTO_TCP)
@@ -143,6 +149,16 @@ class Writer:
         rival = self._context.table.get(received, by_reply=True)
         # A reply that arrives before its entry looks like a new connection in the other direction.
         return rival is None or rival.is_closed or (rival.is_reverse_of(received) and not rival.answered)
+
+    def _is_stray(self, received: Entry, known: Entry | None) -> bool:
+        """Return whether an entry stems from a packet that reached the sender after it had lost its uplink.
+
+        Its kernel has deleted the masqueraded entry with the address, and the packet has taken another route.
+        """
+        has_snat = self._context.classifier.has_shared_snat
+        if known is None or known.is_closed or not has_snat(known.ends):
+            return False
+        return not (received.answered or has_snat(received.ends))
 
     def _is_unused(self, candidate: Entry) -> bool:
         return candidate.is_unused_copy(self._context.settings.timeouts_s)
