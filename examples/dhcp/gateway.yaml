@@ -21,6 +21,9 @@ spec:
         - wan-dhcp@eth1v51v4  # the macvlan on eth1 for vrid 51
       uplinks: [eth1]
       virtualMAC: {vrid: 51}
+      routes:
+        # This applies while the owner has no lease. A connection that began on another route would stay without NAT.
+        - {to: 0.0.0.0/0, type: blackhole, metric: 500}
       checks:
         # The standby pings through the owner. Name hosts in the internet that always reply.
         - {name: internet, forwarding: {addresses: [198.51.100.1]}}

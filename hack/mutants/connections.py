@@ -57,7 +57,7 @@ CONNECTIONS = (
         "sync-replaces-carried",
         "a copy does not replace the standby's own entry",
         "Writer.copy",
-        "self._may_carry(table.get(received))",
+        "self._may_carry(local)",
         "False",
         "connections/test_copy.py::test_flows_that_pass_both",
     ),

@@ -247,6 +247,10 @@ ADVICE = [
         SIX.replace("fe80::1/64", "192.168.0.1/24").replace("1s\n", "1s\n  mcastGroup: ff05::4:2\n"),
         "12:3: .*mcastGroup: ff05::4:2 is IPv6, and all addresses on eth0 are IPv4: ",
     ),
+    *(
+        (AdviceRule.UPLINK_CLIENT, (ROOT / "examples/dhcp/gateway.yaml").read_text().replace(*typo), ".*groups.0.")
+        for typo in (("vrid: 51", "vrid: 52"), ("@eth1v51v4", "@eth1"), ("uplinks: [eth1]", ""), (", metric: 500", ""))
+    ),
     (AdviceRule.UPLINK_CLIENT, f"{CLEAN}      uplinks: [eth2]\n      connectionSync: {{}}\n", "22:.*uplinks"),
     (AdviceRule.MACVLAN_NAME, VIRTUAL.replace("24/eth0", "24/enp1s0f0.100"), ".*virtualMAC: .* enp1s0f0.100"),
     *(

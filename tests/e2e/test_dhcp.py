@@ -77,6 +77,8 @@ def site(product: Product, tmp_path: Path) -> Iterator[tuple[Provider, Connectio
             for file in EXAMPLE.iterdir():
                 testbed.exec(router, "tee", f"/root/{file.name}", stdin=file.read_text())
             testbed.exec(router, "sh", "-ec", f"cd /root\n{commands}")
+        silent_switch = (f"net.ipv6.conf.{name}.disable_ipv6=1" for name in ("br-eth1", "provider"))
+        run(*network.inside(layout.LAN_NETNS, "sysctl", "-qw", *silent_switch))
         provider = Provider(stack, tmp_path)
         provider.offer(PUBLIC)
         product.apply(secret_for(cluster))

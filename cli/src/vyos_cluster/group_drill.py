@@ -181,6 +181,8 @@ class GroupDrill:
             if passed and elapsed_s >= HOLD_S:
                 return
         awaited = "its addresses and host services" if all(trial.checks.values()) else "the results of its checks"
+        if self._initial.uplinks is not None:
+            awaited = f"an address on its uplink, or {awaited},"
         raise CommandError(f"{member} lacks {awaited} after {limit_s:g} s")
 
     def _move_back(self, trial: Trial) -> None:

@@ -116,6 +116,7 @@ class FailoverReason(enum.StrEnum):
     NO_NAT = "NoNAT"
     UPLINK_DOWN = "UplinkDown"
     UPLINK_IN_USE = "UplinkInUse"
+    UPLINK_OVERLAPS = "UplinkOverlaps"
     NO_UPLINK_ADDRESS = "NoUplinkAddress"
     NEXT_HOP_UNREACHABLE = "NextHopUnreachable"
     FORWARDING_FAILED = "ForwardingFailed"

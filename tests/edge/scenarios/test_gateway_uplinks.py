@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import time
 from collections.abc import Iterator
 from pathlib import Path
@@ -69,6 +70,11 @@ def test_packets_after_the_loss_of_the_address_do_not_replace_the_copies(routers
         owner.ip("route", "add", "default", "dev", "eth0", "metric", "1000")
         owner.ip("address", "flush", "dev", MACVLAN)
         time.sleep(2)  # each connection sends meanwhile, and gets an entry without NAT
+        # A new owner without its address sends translated packets here, too. Their entries have the reply tuples.
+        ports = re.findall(r"sport=7000 dport=(\d+)", standby.exec("conntrack", "-L", "--reply-dst", OUTSIDE))
+        for port in ports[:5] if owner is routers.routers[0] else ():  # the second owner's copies outlast the address
+            flow = f"-s {OUTSIDE} -d {SERVER} -p tcp --sport {port} --dport 7000"
+            owner.exec("conntrack", "-I", *flow.split(), "--state", "ESTABLISHED", "-t", "300")
         standby.ask("force", to="Active")
         assign(standby, OUTSIDE)
         assert connections.check().survived == 50
@@ -145,3 +151,14 @@ def test_connections_survive_a_new_lease_of_the_same_address(routers: Gateway) -
     wait(lambda: owner.exec("conntrack", "-L", "-p", "tcp", "--reply-dst", OUTSIDE), "the entries", 5)
     assert connections.check().survived == 50
     routers.settle(owner)
+
+
+@pytest.mark.e2e_long
+def test_lease_that_overlaps_the_lan_is_rejected_by_the_script_or_reported(routers: Gateway) -> None:
+    owner, script = routers.routers[0], str(ROOT / "examples/dhcp/wan-dhcp-script")
+    for ip, mask in (("192.168.0.70", 26), ("192.168.9.9", 16), (CHANGED, 24)):
+        lease = (f"interface={MACVLAN}", f"ip={ip}", f"mask={mask}", f"staticroutes=0.0.0.0/0 {SERVER}")
+        owner.exec("env", *lease, script, "bound")
+        assert (SERVER in owner.ip("route", "show", "default")) == (ip == CHANGED)
+    assign(owner, "192.168.0.70")
+    wait(lambda: "UplinkOverlaps" in reasons(owner), "the report", START_S)

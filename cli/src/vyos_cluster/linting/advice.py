@@ -8,13 +8,14 @@ from __future__ import annotations
 import dataclasses
 import enum
 import ipaddress
+import re
 from collections.abc import Iterator
 
 from vyos_api import host_units, lease_timing, limits
 from vyos_api.keys import secret_strength
 from vyos_api.models import services
 from vyos_api.models.v1alpha1 import Group, Spec
-from vyos_api.node_config import is_link_local, subnets
+from vyos_api.node_config import MAIN_TABLE, is_link_local, subnets
 from vyos_api.node_config_render import connection_sync
 from vyos_api.schema import durations
 
@@ -196,8 +197,22 @@ def _uplinks(at: str, group: Group) -> Iterator[Advice]:
     if group.uplinks and not group.units:
         text = "no host service gets an address from the provider; add the unit of a DHCP or PPP client to services"
         yield Advice(f"{at}.uplinks", AdviceRule.UPLINK_CLIENT, text)
+    on_ethernet = [name for name in group.uplinks or () if not name.startswith("ppp")]
+    macvlans = {macvlan.name for macvlan in group.macvlans(cluster="")}
+    for j, service in enumerate(group.services if group.virtual_mac else ()):
+        instance = service.partition("@")[2].removesuffix(".service")
+        is_unknown = (
+            re.search(r"v\d+v4$", instance) and all(a.interface for a in group.addresses) and instance not in macvlans
+        )
+        if instance in on_ethernet or is_unknown:
+            text = f"{instance} is no macvlan of the group; list the real interface in uplinks, and its macvlan here"
+            yield Advice(f"{at}.services[{j}]", AdviceRule.UPLINK_CLIENT, text)
+    for j, route in enumerate(written.rendered() for written in group.routes):
+        if group.uplinks and (route.to, route.table, route.metric) == ("0.0.0.0/0", MAIN_TABLE, 0):
+            text = "this hides the default route of the uplink's client; set a metric such as 500"
+            yield Advice(f"{at}.routes[{j}]", AdviceRule.UPLINK_CLIENT, text)
     for j, name in enumerate(group.uplinks or ()):
-        if group.connection_sync and not group.virtual_mac and not name.startswith("ppp"):
+        if group.connection_sync and not group.virtual_mac and name in on_ethernet:
             text = f"most DHCP servers give each router another address on {name}, which ends the connections"
             yield Advice(f"{at}.uplinks[{j}]", AdviceRule.UPLINK_CLIENT, f"{text}; set virtualMAC")
 

@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import errno
 import socket
+import time
 from collections.abc import Callable, Collection
 
 from vyos_agent.connections import entry
 from vyos_agent.connections.context import Context
 from vyos_agent.connections.entry import Entry, Malformed
 from vyos_agent.connections.expiry import Expiry
-from vyos_api.sync_protocol import GroupKey
+from vyos_api.sync_protocol import MERGE_S, GroupKey
 
 DEFERRED_MAX = 20_000
 """For all groups, at about 1.3 KiB each. Pods get only half, so that a tenant cannot displace the clients."""
@@ -72,7 +73,7 @@ class Writer:
                 errors += self._defer(key, received) if received.change >= 0 else ()
             elif received.change >= 0 or self._may_delete(received):
                 writable.append(received)
-        for received in table.write(writable):
+        for received in self._write(key, writable):
             if self._is_stray(received, local := table.get(received)):
                 continue
             if self._may_carry(local) or self._may_carry(table.get(received, by_reply=True)):
@@ -84,6 +85,17 @@ class Writer:
     def retain(self, key: GroupKey, exists: Callable[[bytes], bool]) -> None:
         """Forget the deferred copies of the connections that have ended. `exists` gets an `Entry.key`."""
         self._deferred[key] = {name: copy for name, copy in self._deferred.get(key, {}).items() if exists(name)}
+
+    def _write(self, key: GroupKey, entries: list[Entry]) -> list[Entry]:
+        """Write as `Table.write` does. That takes two entries which have one tuple each for the copy ([UPLINK-5])."""
+        context = self._context
+        if not context.groups[key].uplinks or time.monotonic() > context.released_s + MERGE_S:
+            return context.table.write(entries)
+        matching, blocked = list[Entry](), list[Entry]()
+        for received in entries:
+            local = context.table.get(received) if received.change == 0 else None
+            (blocked if local is not None and local.reply != received.reply else matching).append(received)
+        return blocked + context.table.write(matching)
 
     def _may_delete(self, ended: Entry) -> bool:
         context = self._context

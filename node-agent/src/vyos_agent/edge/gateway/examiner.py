@@ -30,6 +30,7 @@ ALERT_MS = 20_000
 GRACE_MS = {
     FailoverReason.NOT_FORWARDING: 5_000,
     FailoverReason.VIRTUAL_MAC_UNMATCHED: 5_000,
+    FailoverReason.UPLINK_OVERLAPS: 0,
     FailoverReason.UPLINK_DOWN: 5_000,
     FailoverReason.UPLINK_IN_USE: 12_000,  # the client of a previous owner may still be stopping
     FailoverReason.NO_UPLINK_ADDRESS: 15_000,

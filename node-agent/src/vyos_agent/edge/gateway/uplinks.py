@@ -12,7 +12,7 @@ from vyos_agent.edge.kernel.link_monitor import Links
 from vyos_agent.edge.kernel.node_addresses import NodeAddresses
 from vyos_agent.edge.kernel.rtnetlink import ARPHRD_ETHER, Entry
 from vyos_api import limits
-from vyos_api.node_config import Group, Uplink
+from vyos_api.node_config import Group, Uplink, subnets
 from vyos_api.states_and_reasons import FailoverReason
 
 
@@ -41,8 +41,15 @@ class Uplinks:
         if owns and group.uplinks and all(entry.ip.version != version for _, entry in self._assigned(group)):
             names = " or ".join(self.device(uplink) for uplink in group.uplinks)
             hint = "see the journal of the DHCP or PPP client there, and check its interface and the provider"
+            if not any(self._links.get(uplink.interface) for uplink in group.uplinks):
+                hint = "the interface does not exist; check its name, or the journal of the client that creates it"
             message = f"the owner, {me}, has no IPv{version} address on {names}: {hint}"
             yield Problem(FailoverReason.NO_UPLINK_ADDRESS, "", message)
+        for uplink, entry in self._assigned(group) if owns else ():
+            lans = map(ipaddress.ip_network, subnets(a for a in group.addresses if a.interface != uplink.interface))
+            for lan in filter(entry.network.overlaps, lans):
+                message = f"the provider's network {entry.network} on {me} overlaps {lan}: renumber one of them"
+                yield Problem(FailoverReason.UPLINK_OVERLAPS, uplink.interface, message)
         for uplink in group.uplinks:
             name, link, device = uplink.interface, self._links.get(uplink.interface), self.device(uplink)
             # Without a virtual MAC, the client's unit may be what sets the interface up.
