@@ -111,7 +111,7 @@ e2e-long: setup ## run the end-to-end tests that take minutes each, two to three
 	$(PYTEST) -q --durations=10 -m e2e_long -k "$(ALONE)"
 	TESTBED_KUBERNETES=1.31 $(PYTEST) -m "not e2e_long" tests/e2e/test_kubernetes_version.py tests/api \
 	  tests/chart/test_policy.py tests/chart/test_fences.py tests/chart/test_release.py tests/chart/test_remote_control.py \
-	  tests/sync/test_apiserver.py tests/e2e/test_failover.py
+	  tests/kube_sync/test_apiserver.py tests/e2e/test_failover.py
 
 .PHONY: sim
 sim: setup ## simulate HOURS (10) of clusters and faults from SEED (random); a failure prints how to repeat it

@@ -1,4 +1,4 @@
-# Generated from crds/src/vyos_api by `make generate`; do not edit.
+# Generated from api/src/vyos_api by `make generate`; do not edit.
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:

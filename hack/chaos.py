@@ -26,14 +26,14 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
 
-from edge.support import disturbances
-from edge.support.gateway import ANSWER_S, SERVER, Gateway, gateway, pair, talk
-from edge.support.lan import Router
-from edge.support.waiting import wait
 from hack import chaos_mistakes
 from testbed import netns
+from testbed.lan import disturbances
+from testbed.lan.gateway import ANSWER_S, SERVER, Gateway, gateway, pair, talk
+from testbed.lan.routers import Router
+from testbed.lan.waiting import wait
 from testbed.programs import packages
-from vyos_agent.edge.followers.lan import TEACH_S
+from vyos_agent.daemon.components.lan import TEACH_S
 from vyos_cluster.lab.traffic import Connections
 
 EVENTS_PER_ROUND = 12
@@ -47,7 +47,7 @@ SLACK_S = 0.5
 MOMENT_S = 0.2
 """The bound for what the documentation calls immediate."""
 REPORT_S = 45
-"""The time until a member has checked again who answers for the addresses (edge/lan/prober.py)."""
+"""The time until a member has checked again who answers for the addresses (daemon/lan/prober.py)."""
 FAR, CONNECTIONS = "198.51.100.1", 200
 """A server that only a route of the group leads to, and the number of connections to it."""
 OPEN_S = 0.05

@@ -13,10 +13,10 @@ import tempfile
 import time
 from pathlib import Path
 
-from edge.support.gateway import Gateway
-from edge.support.lan import Router
-from edge.support.mistakes import MISTAKES, REPORT_S, await_green, client_works, example, reports, shell
-from edge.support.waiting import wait
+from testbed.lan.gateway import Gateway
+from testbed.lan.mistakes import MISTAKES, REPORT_S, await_green, client_works, example, reports, shell
+from testbed.lan.routers import Router
+from testbed.lan.waiting import wait
 
 EVENTS_PER_ROUND = 8
 HARMLESS = {

@@ -17,7 +17,7 @@ from vyos_api.schema.field_types import CEL_KEY
 _HEAD = f"""\
 # Every field of a VyosCluster
 
-<!-- Generated from crds/src/vyos_api by `make generate`; do not edit. -->
+<!-- Generated from api/src/vyos_api by `make generate`; do not edit. -->
 
 `kubectl explain vyoscluster.spec` shows the same descriptions. Each bullet is a rule, with the message for a value that
 breaks it.

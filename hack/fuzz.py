@@ -23,7 +23,7 @@ import time
 from collections.abc import Iterator
 from pathlib import Path
 
-from protocol import frames as made
+from core import frames as made
 from vyos_agent.core import wire
 from vyos_agent.core.model import Drop, Keyring
 from vyos_api.limits import EPOCH_MAX

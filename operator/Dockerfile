@@ -18,7 +18,7 @@ RUN /opt/pip/bin/pip --python /opt/venv/bin/python install --require-hashes --on
 
 FROM dependencies AS build
 COPY LICENSE README.md pyproject.toml /src/
-COPY crds/src /src/crds/src
+COPY api/src /src/api/src
 COPY operator/src /src/operator/src
 COPY node-agent/src /src/node-agent/src
 # Install into /new, so that a new version changes only a small layer of the image. Remove the command line: the image

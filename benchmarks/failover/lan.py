@@ -24,7 +24,7 @@ from pyroute2.netlink.rtnl.ifinfmsg import IFF_UP, ifinfmsg
 
 from testbed import netns
 from testbed.instruments.sockets import be_prompt
-from vyos_agent.edge.kernel.netlink_socket import RECEIVE_BYTES, NetlinkMessage, NetlinkSocket, decoded, encode, split
+from vyos_agent.netlink.netlink_socket import RECEIVE_BYTES, NetlinkMessage, NetlinkSocket, decoded, encode, split
 
 PREFIX = "vcb"
 NODES = ("r1", "r2")

@@ -9,8 +9,8 @@ import socket
 import threading
 import time
 
-from edge.support.gateway import Gateway
 from testbed import netns
+from testbed.lan.gateway import Gateway
 
 ETH_P_ALL = 3
 _SOL_PACKET, _VNET_HEADER, _SO_RCVBUFFORCE = 263, 15, 33

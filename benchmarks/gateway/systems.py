@@ -8,13 +8,13 @@ import signal
 import time
 from pathlib import Path
 
-from edge.support import disturbances
-from edge.support.gateway import INSIDE, OUTSIDE, Gateway
-from edge.support.lan import Router
-from edge.support.waiting import wait
 from testbed import netns
-from vyos_agent.connections.entry import PASS_S
-from vyos_agent.connections.schedule import CHECK_S
+from testbed.lan import disturbances
+from testbed.lan.gateway import INSIDE, OUTSIDE, Gateway
+from testbed.lan.routers import Router
+from testbed.lan.waiting import wait
+from vyos_agent.conntrack.entry import PASS_S
+from vyos_agent.conntrack.schedule import CHECK_S
 
 CONNTRACKD = """Sync {{
   Mode FTFW {{

@@ -14,10 +14,10 @@ from benchmarks import cost
 from benchmarks.gateway import trials
 from benchmarks.gateway.systems import System
 from benchmarks.results import Row
-from edge.support import disturbances
-from edge.support.gateway import ANSWER_S, OUTSIDE, PROBE_S, Gateway
-from edge.support.lan import Router
-from edge.support.waiting import wait
+from testbed.lan import disturbances
+from testbed.lan.gateway import ANSWER_S, OUTSIDE, PROBE_S, Gateway
+from testbed.lan.routers import Router
+from testbed.lan.waiting import wait
 from testbed.shell import TestbedError
 
 REST_N, REST_S, DISTURBED_S = 3, 10, 30

@@ -18,9 +18,9 @@ from benchmarks import cost
 from benchmarks.gateway.distance import ETH_P_ALL, Distance
 from benchmarks.gateway.systems import SYSTEMS, WITH_VIRTUAL_MAC, System
 from benchmarks.results import Row
-from edge.support.gateway import SERVER, gateway
-from edge.support.waiting import wait
 from testbed import netns
+from testbed.lan.gateway import SERVER, gateway
+from testbed.lan.waiting import wait
 from testbed.shell import TestbedError
 
 CONNECTIONS = 15_000

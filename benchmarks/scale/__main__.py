@@ -21,7 +21,7 @@ from pathlib import Path
 from benchmarks.scale import installation, machine
 from benchmarks.scale.fleet import Fleet
 from benchmarks.scale.http import Http, connected
-from sync.fakes import Daemon
+from kube_sync.fakes import Daemon
 from testbed.apiserver import CLUSTERS, ApiServer, apiserver
 from testbed.paths import REPO
 from testbed.shell import progress

@@ -17,8 +17,8 @@ from benchmarks.failover.lan import NODES, SHARED, Lan, Watcher, lan
 from benchmarks.failover.probe import Prober
 from benchmarks.failover.session import Session, session
 from benchmarks.failover.words import Fault
-from edge.support.waiting import wait
 from testbed import netns
+from testbed.lan.waiting import wait
 
 pytestmark = pytest.mark.netns
 

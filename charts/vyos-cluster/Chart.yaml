@@ -2,7 +2,7 @@ apiVersion: v2
 name: vyos-cluster
 description: VyOS clustering for routers that are Kubernetes nodes - addresses and services that survive the loss of any router
 type: application
-# Both are the version of the Python package (crds/src/vyos_api/__init__.py): chart, images and API are released together.
+# Both are the version of the Python package (api/src/vyos_api/__init__.py): chart, images and API are released together.
 version: 0.1.0
 appVersion: 0.1.0
 # CEL's isIP, ip and cidr cannot be used in a new CRD before 1.31.

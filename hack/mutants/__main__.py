@@ -33,9 +33,9 @@ from hack.mutants.quorum import QUORUM
 from hack.mutants.skew import SKEW
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
-PACKAGES = (ROOT / "node-agent/src/vyos_agent", ROOT / "crds/src/vyos_api")
+PACKAGES = (ROOT / "node-agent/src/vyos_agent", ROOT / "api/src/vyos_api")
 PATTERNS = (
-    ("core/**/*.py", "connections/*.py", "guardian/*.py", "edge/health/owner_pings.py", "kube_sync/witness.py"),
+    ("core/**/*.py", "conntrack/*.py", "guardian/*.py", "daemon/health/owner_pings.py", "kube_sync/witness.py"),
     ("lease_timing.py",),
 )
 CORE = {

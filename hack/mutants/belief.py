@@ -15,7 +15,7 @@ BELIEF = (
         "_relayed",
         "same_life or heard is None or reported.claim_epoch > heard.epoch",
         "True",
-        "protocol/test_relay.py::test_report_about_another_incarnation_does_not_override_direct_frames",
+        "core/test_relay.py::test_report_about_another_incarnation_does_not_override_direct_frames",
     ),
     Mutant(
         "denied-by-another-configuration",
@@ -23,7 +23,7 @@ BELIEF = (
         "_relayed",
         "reporter.generation == generation",
         "True",
-        "protocol/test_relay.py::test_reports_of_members_without_the_group_do_not_count",
+        "core/test_relay.py::test_reports_of_members_without_the_group_do_not_count",
     ),
     Mutant(
         "older-report-counts",
@@ -31,7 +31,7 @@ BELIEF = (
         "_relayed",
         "ahead(r[3].entry.sequence, peer.newest if (peer := peers.table.get(r[2])) else 0)",
         "0",
-        "protocol/test_relay.py::test_newer_of_two_reports_about_a_member_counts",
+        "core/test_relay.py::test_newer_of_two_reports_about_a_member_counts",
     ),
     Mutant(
         "release-not-relayed",
@@ -47,7 +47,7 @@ BELIEF = (
         "view",
         "RELEASING_EPOCH",
         "s.entry.epoch",
-        "protocol/test_relay.py::test_releasing_owner_is_relayed",
+        "core/test_relay.py::test_releasing_owner_is_relayed",
     ),
     Mutant(
         "denied-by-a-frame-without-the-group",
@@ -55,7 +55,7 @@ BELIEF = (
         "_relayed",
         "not reporter.names(group, relay.sequence)",
         "False",
-        "protocol/test_relay.py::test_reports_of_members_without_the_group_do_not_count",
+        "core/test_relay.py::test_reports_of_members_without_the_group_do_not_count",
     ),
     Mutant(
         "acknowledgement-of-an-older-frame-proves",
@@ -127,7 +127,7 @@ BELIEF = (
         "Peers.take",
         "not recent",
         "False",
-        "protocol/test_cluster.py::test_withheld_frames_delay_a_takeover_by_at_most_one_dead_interval",
+        "core/test_cluster.py::test_withheld_frames_delay_a_takeover_by_at_most_one_dead_interval",
     ),
     Mutant(
         "relays-unbelieved-members-as-alive",
@@ -135,7 +135,7 @@ BELIEF = (
         "_record_evidence",
         "alive",
         "True",
-        "protocol/test_relay.py::test_only_reports_of_living_peers_count",
+        "core/test_relay.py::test_only_reports_of_living_peers_count",
     ),
     Mutant(
         "clone-keeps-its-incarnation",
@@ -215,7 +215,7 @@ BELIEF = (
         "PendingConfig.ripen",
         "now if same_generation else now - init_dead_ms",
         "now",
-        "protocol/test_skew.py::test_new_group_is_claimed_when_all_members_know_it",
+        "core/test_skew.py::test_new_group_is_claimed_when_all_members_know_it",
     ),
     Mutant(
         "candidates-do-not-wait",
@@ -255,7 +255,7 @@ BELIEF = (
         "Contact.update",
         "self._listens_since_ms, self._met = (now, False)",
         "pass",
-        "protocol/test_first_claim.py::test_one_member_on_a_link_that_came_up_does_not_end_the_listening",
+        "core/test_first_claim.py::test_one_member_on_a_link_that_came_up_does_not_end_the_listening",
     ),
     Mutant(
         "later-claims-wait-as-well",
@@ -263,7 +263,7 @@ BELIEF = (
         "_standby",
         "m.owner_tracker.last is not None",
         "False",
-        "protocol/test_blocked_ports.py::test_standby_that_cannot_send_takes_over_only_if_it_can_hear",
+        "core/test_blocked_ports.py::test_standby_that_cannot_send_takes_over_only_if_it_can_hear",
     ),
     Mutant(
         "permanent-address-of-a-peer-ignored",
@@ -288,7 +288,7 @@ BELIEF = (
             f"Peers.{method}",
             "peer.known_parts.clear()",
             "pass",
-            "protocol/test_belief.py::test_repeated_group_entries_count_again_after_a_change",
+            "core/test_belief.py::test_repeated_group_entries_count_again_after_a_change",
         )
         for name, method in (("restart", "_believe"), ("edit", "configure"), ("change", "_record_groups"))
     ),

@@ -11,7 +11,7 @@ CONNECTIONS = (
         "Entry.__init__",
         'raise Malformed("an entry lacks a tuple")',
         "self.ends = (); return",
-        "connections/test_entry.py::test_damaged_entry_is_rejected",
+        "conntrack/test_entry.py::test_damaged_entry_is_rejected",
     ),
     Mutant(
         "sync-skips-offloaded",
@@ -19,7 +19,7 @@ CONNECTIONS = (
         "Entry.__init__",
         "self._status & _OFFLOADED",
         "False",
-        "connections/test_copy.py::test_standby_forwards_each_recorded_flow",
+        "conntrack/test_copy.py::test_standby_forwards_each_recorded_flow",
     ),
     Mutant(
         "sync-odd-entry-ends-stream",
@@ -27,7 +27,7 @@ CONNECTIONS = (
         "Writer.decode",
         "errors.append(errno.EBADMSG)",
         "raise",
-        "connections/test_copy.py::test_odd_entries_are_skipped",
+        "conntrack/test_copy.py::test_odd_entries_are_skipped",
     ),
     Mutant(
         "sync-sweeps-everything",
@@ -35,7 +35,7 @@ CONNECTIONS = (
         "Sweeper._is_stale",
         "local.is_unused_copy(timeouts_s)",
         "True",
-        "connections/test_copy.py::test_sweep_leaves",
+        "conntrack/test_copy.py::test_sweep_leaves",
     ),
     Mutant(
         "sync-sweeps-picked-up",
@@ -43,7 +43,7 @@ CONNECTIONS = (
         "Entry.is_unused_copy",
         "_LIBERAL | _SEEN_ACK",
         "_LIBERAL",
-        "connections/test_copy.py::test_sweep_leaves",
+        "conntrack/test_copy.py::test_sweep_leaves",
     ),
     Mutant(
         "sync-deletes-carried",
@@ -51,7 +51,7 @@ CONNECTIONS = (
         "Writer.copy",
         "self._may_delete(received)",
         "True",
-        "connections/test_copy.py::test_flows_that_pass_both",
+        "conntrack/test_copy.py::test_flows_that_pass_both",
     ),
     Mutant(
         "sync-replaces-carried",
@@ -59,7 +59,7 @@ CONNECTIONS = (
         "Writer.copy",
         "self._may_carry(local)",
         "False",
-        "connections/test_copy.py::test_flows_that_pass_both",
+        "conntrack/test_copy.py::test_flows_that_pass_both",
     ),
     Mutant(
         "sync-forgets-deferred",
@@ -67,7 +67,7 @@ CONNECTIONS = (
         "Writer.follow",
         "self._context.owns(key)",
         "False",
-        "connections/test_copy.py::test_flows_that_pass_both",
+        "conntrack/test_copy.py::test_flows_that_pass_both",
     ),
     Mutant(
         "sync-evicts-the-standby",
@@ -75,7 +75,7 @@ CONNECTIONS = (
         "Listener._accept",
         "_is_direct(sock)",
         "False",
-        "connections/test_copy.py::test_pod_of_a_member",
+        "conntrack/test_copy.py::test_pod_of_a_member",
     ),
     Mutant(
         "sync-no-merge",
@@ -83,7 +83,7 @@ CONNECTIONS = (
         "Merges.receive",
         "hello.merge",
         "False",
-        "connections/test_merge.py::test_flows_of_both_sides",
+        "conntrack/test_merge.py::test_flows_of_both_sides",
     ),
     Mutant(
         "sync-loser-takes-port",
@@ -91,7 +91,7 @@ CONNECTIONS = (
         "Writer.merge",
         "self._is_port_free(received)",
         "True",
-        "connections/test_merge.py::test_winner_keeps_a_nat_port",
+        "conntrack/test_merge.py::test_winner_keeps_a_nat_port",
     ),
     Mutant(
         "sync-updates-other-client",
@@ -99,7 +99,7 @@ CONNECTIONS = (
         "Entry.update",
         "exists",
         'b""',
-        "connections/test_merge.py::test_winner_keeps_a_nat_port",
+        "conntrack/test_merge.py::test_winner_keeps_a_nat_port",
     ),
     Mutant(
         "sync-keeps-old-windows",
@@ -107,7 +107,7 @@ CONNECTIONS = (
         "Writer._merged_state",
         "local.checks_windows",
         "False",
-        "connections/test_merge.py::test_entries_of_the_winner",
+        "conntrack/test_merge.py::test_entries_of_the_winner",
     ),
     Mutant(
         "sync-forgets-masqueraded",
@@ -115,7 +115,7 @@ CONNECTIONS = (
         "Sender._send_events",
         "orphans or not owns",
         "False",
-        "connections/test_merge.py::test_masqueraded_flows",
+        "conntrack/test_merge.py::test_masqueraded_flows",
     ),
     Mutant(
         "sync-copies-to-pods-node",
@@ -123,7 +123,7 @@ CONNECTIONS = (
         "Writer.copy",
         "hosted.isdisjoint(received.hosts)",
         "True",
-        "connections/test_stale_nat.py::test_pod_of_the_previous_owner",
+        "conntrack/test_stale_nat.py::test_pod_of_the_previous_owner",
     ),
     Mutant(
         "sync-deletes-working-flows",
@@ -131,7 +131,7 @@ CONNECTIONS = (
         "StaleNat._lacks_nat",
         "local.answered",
         "False",
-        "connections/test_stale_nat.py::test_flows_from_before",
+        "conntrack/test_stale_nat.py::test_flows_from_before",
     ),
     Mutant(
         "sync-sweeps-long-policies",
@@ -139,7 +139,7 @@ CONNECTIONS = (
         "Sweeper.run",
         "timeouts.with_policies()",
         "timeouts.of_sysctls()",
-        "connections/test_copy.py::test_sweep_leaves_what",
+        "conntrack/test_copy.py::test_sweep_leaves_what",
     ),
     Mutant(
         "sync-no-hourly-copy",
@@ -147,7 +147,7 @@ CONNECTIONS = (
         "Schedule.check",
         "time.monotonic() >= self._pass_s",
         "False",
-        "connections/test_rest.py::test_busy_udp",
+        "conntrack/test_rest.py::test_busy_udp",
     ),
     Mutant(
         "sync-starves-release-0-1",
@@ -155,7 +155,7 @@ CONNECTIONS = (
         "Sender._check",
         "standby.short_lived",
         "False",
-        "connections/test_rest.py::test_standby_of_release",
+        "conntrack/test_rest.py::test_standby_of_release",
     ),
     Mutant(
         "sync-forgets-refused",
@@ -163,7 +163,7 @@ CONNECTIONS = (
         "Receiver._ping",
         "self._refused > 0",
         "False",
-        "connections/test_rest.py::test_refused_entry",
+        "conntrack/test_rest.py::test_refused_entry",
     ),
     Mutant(
         "sync-ignores-lost-copies",
@@ -171,7 +171,7 @@ CONNECTIONS = (
         "Sync._report",
         "self._notice_lost_copies()",
         "None",
-        "connections/test_rest.py::test_copy_that_a_stray",
+        "conntrack/test_rest.py::test_copy_that_a_stray",
     ),
     Mutant(
         "sync-keeps-unused-copies",
@@ -179,7 +179,7 @@ CONNECTIONS = (
         "Expiry._shorten",
         "context.table.shorten(copies, limits_s)",
         "None",
-        "connections/test_rest.py::test_merged_entries",
+        "conntrack/test_rest.py::test_merged_entries",
     ),
     Mutant(
         "sync-shortens-long-policies",
@@ -187,7 +187,7 @@ CONNECTIONS = (
         "Expiry._shorten",
         "timeouts.with_policies()",
         "timeouts.of_sysctls()",
-        "connections/test_rest.py::test_shortening_respects",
+        "conntrack/test_rest.py::test_shortening_respects",
     ),
     Mutant(
         "sync-copies-syn-exactly",
@@ -195,7 +195,7 @@ CONNECTIONS = (
         "Entry._state",
         "tcp_state == _SYN_SENT",
         "False",
-        "connections/test_handshakes.py::test_connection_survives",
+        "conntrack/test_handshakes.py::test_connection_survives",
     ),
     Mutant(
         "sync-breaks-synproxy",
@@ -203,7 +203,7 @@ CONNECTIONS = (
         "Entry._state",
         "_SYNPROXY not in attributes",
         "True",
-        "connections/test_handshakes.py::test_synproxy",
+        "conntrack/test_handshakes.py::test_synproxy",
     ),
     Mutant(
         "sync-keeps-syn-flood",
@@ -211,7 +211,7 @@ CONNECTIONS = (
         "Entry._state",
         "tcp_state in _EXTENDED_BY_TRAFFIC",
         "True",
-        "connections/test_handshakes.py::test_copies_of_a_syn_flood",
+        "conntrack/test_handshakes.py::test_copies_of_a_syn_flood",
     ),
     Mutant(
         "sync-believes-presumed-reply",
@@ -219,7 +219,7 @@ CONNECTIONS = (
         "Entry._progress",
         "self.presumes_reply",
         "False",
-        "connections/test_handshakes.py::test_presumed_reply",
+        "conntrack/test_handshakes.py::test_presumed_reply",
     ),
     Mutant(
         "sync-lists-while-armed",
@@ -227,6 +227,6 @@ CONNECTIONS = (
         "Listings.may_begin",
         "self._consent.is_set()",
         "True",
-        "connections/test_rest.py::test_listing_waits",
+        "conntrack/test_rest.py::test_listing_waits",
     ),
 )

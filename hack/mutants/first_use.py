@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from hack.mutants.kinds import Mutant
 
-_PROTOCOL = "protocol/test_first_use.py::"
+_PROTOCOL = "core/test_first_use.py::"
 
 FIRST_USE = (
     Mutant(

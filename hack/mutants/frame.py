@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from hack.mutants.kinds import Mutant
 
-_X = "protocol/test_extensions.py::"
+_X = "core/test_extensions.py::"
 
 FRAME = (
     Mutant(
@@ -45,6 +45,6 @@ FRAME = (
         "_group_bytes",
         "return ...",
         "return _GROUP_BYTES",
-        "protocol/test_frame.py::test_options_are_in_the_part_of_their_group",
+        "core/test_frame.py::test_options_are_in_the_part_of_their_group",
     ),
 )

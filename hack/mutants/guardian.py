@@ -5,7 +5,7 @@ from __future__ import annotations
 from hack.mutants.kinds import Mutant
 
 _G = "sim/schedules/test_guardian.py::"
-_P = "edge/process/test_release_plan.py::"
+_P = "daemon/process/test_release_plan.py::"
 
 GUARDIAN = (
     Mutant(

@@ -5,8 +5,8 @@ from __future__ import annotations
 from hack.mutants.kinds import Mutant
 
 _L = "sim/schedules/test_lease.py::"
-_Q = "protocol/test_quiet.py::"
-_P = "protocol/test_blocked_ports.py::"
+_Q = "core/test_quiet.py::"
+_P = "core/test_blocked_ports.py::"
 _T = "sim/schedules/test_time.py::"
 
 LEASE = (
@@ -136,7 +136,7 @@ LEASE = (
         "_adopt_or_leave",
         "node.awake and node.acknowledged and (...)",
         "node.awake",
-        "protocol/test_leases.py::test_adopted_address_is_not_renewed_before_an_acknowledgement",
+        "core/test_leases.py::test_adopted_address_is_not_renewed_before_an_acknowledgement",
     ),
     Mutant(
         "adopts-without-witness",

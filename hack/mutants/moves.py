@@ -21,7 +21,7 @@ MOVES = (
         "_signal",
         "snap.prepared",
         "True",
-        "protocol/test_preparation.py::test_target_answers_ready_only_when_it_is_prepared",
+        "core/test_preparation.py::test_target_answers_ready_only_when_it_is_prepared",
     ),
     Mutant(
         "prepares-for-good",
@@ -29,7 +29,7 @@ MOVES = (
         "PlannedMove.await_preparation",
         "now < self.asked_ms + PREPARE_LIMIT_MS",
         "True",
-        "protocol/test_preparation.py::test_owner_serves_while_the_target_prepares_until_the_limit",
+        "core/test_preparation.py::test_owner_serves_while_the_target_prepares_until_the_limit",
     ),
     Mutant(
         "does-not-take-a-released-group-back",

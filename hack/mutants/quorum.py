@@ -5,7 +5,7 @@ from __future__ import annotations
 from hack.mutants.kinds import Mutant
 
 _SIM = "sim/schedules/test_quorum.py::"
-_PROTOCOL = "protocol/test_quorum.py::"
+_PROTOCOL = "core/test_quorum.py::"
 
 QUORUM = (
     Mutant(
@@ -238,7 +238,7 @@ QUORUM = (
         "SeenLease.refuses",
         "max(lease.duration_ms, question.grant_ms)",
         "0",
-        "sync/test_witness.py::test_conditions_for_becoming_the_holder",
+        "kube_sync/test_witness.py::test_conditions_for_becoming_the_holder",
     ),
     Mutant(
         "grants-to-an-old-list",
@@ -246,7 +246,7 @@ QUORUM = (
         "SeenLease.refuses",
         "lease.generation > question.generation",
         "False",
-        "sync/test_witness.py::test_conditions_for_becoming_the_holder",
+        "kube_sync/test_witness.py::test_conditions_for_becoming_the_holder",
     ),
     Mutant(
         "drops-the-former-list-early",

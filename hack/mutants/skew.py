@@ -6,7 +6,7 @@ from hack.mutants.kinds import Mutant
 
 _S = "sim/schedules/test_skew.py::"
 _A = "sim/schedules/test_addresses.py::"
-_STAGING = "protocol/test_staging.py::"
+_STAGING = "core/test_staging.py::"
 
 SKEW = (
     Mutant(
@@ -183,7 +183,7 @@ SKEW = (
         "GroupMachine.reconfigure",
         "now if running else None",
         "now if running and self.state in OWNING else None",
-        "protocol/test_skew.py::test_new_address_waits_for_all_members_after_a_takeover",
+        "core/test_skew.py::test_new_address_waits_for_all_members_after_a_takeover",
     ),
     Mutant(
         "former-owner-not-awaited",
@@ -191,7 +191,7 @@ SKEW = (
         "Groups._await_former_owners",
         "owner.peer.generation < node.config.generation",
         "False",
-        "protocol/test_skew.py::test_moved_address_waits_for_the_owner_of_its_former_group",
+        "core/test_skew.py::test_moved_address_waits_for_the_owner_of_its_former_group",
     ),
     Mutant(
         "new-form-new-address",

@@ -9,7 +9,7 @@ from testbed.shell import TestbedError, run
 
 # https://semver.org, without build metadata, which an image's tag cannot contain
 _SEMVER = re.compile(r"(0|[1-9]\d*)\.(0|[1-9]\d*)\.(0|[1-9]\d*)(-[0-9A-Za-z.-]+)?")
-_VERSION_FILE = "crds/src/vyos_api/__init__.py"
+_VERSION_FILE = "api/src/vyos_api/__init__.py"
 
 
 def version(wanted: str, current: str) -> None:

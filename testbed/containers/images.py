@@ -19,7 +19,7 @@ from testbed.shell import CAGE, TestbedError, in_parallel, run, step
 
 VERSION = next(
     line.split('"')[1]
-    for line in (REPO / "crds/src/vyos_api/__init__.py").read_text().splitlines()
+    for line in (REPO / "api/src/vyos_api/__init__.py").read_text().splitlines()
     if line.startswith("__version__")
 )
 """Tag of the images: the chart's default, so that `helm install` needs no values."""

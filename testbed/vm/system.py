@@ -49,7 +49,7 @@ def kernel() -> Path:
 
 def ramdisk() -> Path:
     """Return the path of the RAM disk. Build it if needed."""
-    sources = (REPO / "crds/src", REPO / "node-agent/src", REPO / "pyproject.toml", Path(environment.__file__))
+    sources = (REPO / "api/src", REPO / "node-agent/src", REPO / "pyproject.toml", Path(environment.__file__))
     key = digest(_debian().name, GUEST, *sources, _LOCK, Path(__file__))
     return _built("ramdisk", key, "RAM disk of the virtual machines", _build_ramdisk) / "initrd"
 

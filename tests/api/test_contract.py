@@ -10,10 +10,11 @@ from typing import Any
 import pytest
 
 from api import objects
-from vyos_api import names, node_config, node_config_render
+from vyos_api import names
+from vyos_api.agent import node_config, node_config_render
+from vyos_api.agent.node_config import ConfigError, Key, KeySet, NodeConfig
 from vyos_api.keys import heartbeat_key
 from vyos_api.models import v1alpha1
-from vyos_api.node_config import ConfigError, Key, KeySet, NodeConfig
 
 LONG = "node-" + "x" * 47 + "." + "y" * 60
 

@@ -10,7 +10,8 @@ import yaml
 
 from api import objects
 from api.conftest import ROOT
-from vyos_api import names, node_config_render
+from vyos_api import names
+from vyos_api.agent import node_config_render
 from vyos_api.manifests import manifest_file, yaml_documents
 from vyos_api.manifests.manifest_file import ManifestError
 

@@ -10,7 +10,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from api import objects
-from vyos_api import node_config_render, placement
+from vyos_api import placement
+from vyos_api.agent import node_config_render
 from vyos_api.models import v1alpha1
 
 MEMBERS = tuple(f"node{i}" for i in range(7))

@@ -7,10 +7,8 @@ from typing import Any
 import pytest
 
 from api import objects
-from vyos_api import node_config, node_config_render
-from vyos_api.models import v1alpha1
-from vyos_api.models.v1alpha1 import VyosCluster
-from vyos_api.node_config import (
+from vyos_api.agent import node_config, node_config_render
+from vyos_api.agent.node_config import (
     Address,
     Announcements,
     Check,
@@ -26,6 +24,8 @@ from vyos_api.node_config import (
     TcpProbe,
     UnitProbe,
 )
+from vyos_api.models import v1alpha1
+from vyos_api.models.v1alpha1 import VyosCluster
 
 METADATA = {"metadata": {"name": "edge", "uid": "5e0c", "generation": 3}}
 

@@ -6,9 +6,9 @@ from typing import Any
 
 import pytest
 
-from vyos_api import node_config
+from vyos_api.agent import node_config
+from vyos_api.agent.node_config_render import render
 from vyos_api.models.v1alpha1 import parse
-from vyos_api.node_config_render import render
 from vyos_api.schema.validation_errors import InvalidObject
 
 DEFAULT = {"to": "0.0.0.0/0", "via": "10.0.0.254"}

@@ -8,9 +8,9 @@ import json
 import pytest
 
 from vyos_api import limits
+from vyos_api.agent.node_config import KEY_BYTES, KEYS_MAX, Key, KeySet, from_json
 from vyos_api.keys import sealed_keys
 from vyos_api.keys.sealed_keys import SealedKeysError
-from vyos_api.node_config import KEY_BYTES, KEYS_MAX, Key, KeySet, from_json
 
 UID = "11111111-2222-3333-4444-555555555555"
 KEYS = KeySet(UID, (Key(1, "send", b"\7" * KEY_BYTES), Key(2, "accept", b"\x08" * KEY_BYTES)))

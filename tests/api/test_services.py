@@ -2,9 +2,9 @@ from __future__ import annotations
 
 import pytest
 
+from vyos_api.agent.node_config import Address
 from vyos_api.models import services
 from vyos_api.models.services import ServiceError, Unit
-from vyos_api.node_config import Address
 
 
 @pytest.mark.parametrize(

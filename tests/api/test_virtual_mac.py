@@ -6,9 +6,9 @@ from typing import Any
 
 import pytest
 
-from vyos_api import node_config_render
+from vyos_api.agent import node_config_render
+from vyos_api.agent.node_config import Macvlan
 from vyos_api.models import v1alpha1
-from vyos_api.node_config import Macvlan
 from vyos_api.schema.validation_errors import InvalidObject
 
 

@@ -25,9 +25,9 @@ import yaml
 
 from chart import helm
 from chart.helm import AGENT_NAMESPACE, RELEASE_NAMESPACE
-from edge.support.lan import Lan, lan
-from edge.support.waiting import wait
 from testbed.apiserver import CLUSTERS, ApiServer
+from testbed.lan.routers import Lan, lan
+from testbed.lan.waiting import wait
 from vyos_api import names
 
 ROUTERS = ("r1", "r2")

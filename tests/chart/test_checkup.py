@@ -18,8 +18,8 @@ from chart.helm import AGENT, AGENT_NAMESPACE, CHART, HOOK, NAME, RELEASE_NAMESP
 from testbed.apiserver import ApiServer
 from testbed.apiserver import apiserver as run_apiserver
 from testbed.shell import TestbedError, wait
-from vyos_operator.helm_test import checks, failover
-from vyos_operator.helm_test.failover import Trial
+from vyos_operator.helm_hooks import checks, failover
+from vyos_operator.helm_hooks.failover import Trial
 from vyos_operator.kube.kube_client import ApiError, KubeClient, configuration
 
 pytestmark = pytest.mark.apiserver

@@ -6,7 +6,7 @@ import pytest
 
 from chart.helm import one, render, template
 from testbed.shell import TestbedError
-from vyos_agent.edge.config import command_line
+from vyos_agent.daemon.config import command_line
 
 pytestmark = pytest.mark.apiserver  # the fixture also installs helm
 

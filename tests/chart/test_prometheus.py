@@ -15,12 +15,12 @@ import pytest
 from chart import board, stack
 from chart.helm import CHART, ROOT
 from chart.stack import DEAD_S, KEEPALIVE_S, Prometheus, Stack
-from edge.support.waiting import wait
 from testbed import netns
 from testbed.apiserver import ApiServer
+from testbed.lan.waiting import wait
 from vyos_agent.core import wire
 from vyos_agent.core.model import Keyring
-from vyos_agent.edge.config import resolve
+from vyos_agent.daemon.config import resolve
 from vyos_agent.kube_sync import metrics
 
 pytestmark = [

@@ -12,7 +12,7 @@ from benchmarks.scale.installation import MALLOC
 from chart.helm import AGENT, AGENT_NAMESPACE, CHART, CRD, RELEASE_NAMESPACE, VALUES, helm, one, render, template
 from testbed.programs.bins import KUBERNETES
 from testbed.shell import TestbedError
-from vyos_agent.edge.config import command_line
+from vyos_agent.daemon.config import command_line
 from vyos_agent.kube_sync import settings as sync_settings
 from vyos_agent.kube_sync.status import status_entries
 from vyos_operator.kube import election, resources

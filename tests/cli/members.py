@@ -12,7 +12,7 @@ from typing import Any
 
 import msgspec
 
-from vyos_api.control_protocol import StatusAnswer
+from vyos_api.agent.control_protocol import StatusAnswer
 
 IPSEC = ("192.168.0.123/24/eth0", "ipsec.service")
 MONITOR = "192.0.2.254"

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from cli.members import group, row, seen
-from vyos_api.control_protocol import StatusAnswer
+from vyos_api.agent.control_protocol import StatusAnswer
 from vyos_cluster.views import explanation, from_daemon, status_report
 
 

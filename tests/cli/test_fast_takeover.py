@@ -7,7 +7,7 @@ import pytest
 
 from cli.clusters import cluster, entry, record, spec
 from cli.members import group, row, status
-from vyos_api.control_protocol import StatusAnswer
+from vyos_api.agent.control_protocol import StatusAnswer
 from vyos_cluster.linting import manifest_lint
 from vyos_cluster.views import explanation, from_daemon, from_resource, status_report
 

@@ -14,7 +14,7 @@ from typer.testing import CliRunner
 
 from cli.members import Daemon, daemon
 from cli.test_member_commands import owned
-from vyos_agent.edge.telemetry.history import MoveKind, Step
+from vyos_agent.daemon.telemetry.history import MoveKind, Step
 from vyos_cluster.__main__ import app
 from vyos_cluster.commands import history
 

@@ -15,10 +15,10 @@ from typer.testing import CliRunner, Result
 
 from api import cases, objects
 from sim.checks import bounds
-from vyos_agent.edge.config import standalone_config
-from vyos_agent.edge.config.configure_request import apart
+from vyos_agent.daemon.config import standalone_config
+from vyos_agent.daemon.config.configure_request import apart
 from vyos_api import lease_timing
-from vyos_api.node_config import ConfigError
+from vyos_api.agent.node_config import ConfigError
 from vyos_cluster.__main__ import app
 from vyos_cluster.linting import manifest_lint
 from vyos_cluster.linting.advice import AdviceRule

@@ -12,9 +12,9 @@ from typing import Any
 
 import pytest
 
-from edge.support import values
-from edge.support.lan import Lan, lan
-from edge.support.waiting import wait
+from daemon.support import values
+from testbed.lan.routers import Lan, lan
+from testbed.lan.waiting import wait
 
 pytestmark = pytest.mark.netns
 

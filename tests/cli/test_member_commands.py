@@ -14,7 +14,7 @@ from click.testing import Result
 from typer.testing import CliRunner
 
 from cli.members import Daemon, daemon, group, row, status
-from vyos_api.control_protocol import ClusterReport, Count, GroupReport, Report, ReportAnswer
+from vyos_api.agent.control_protocol import ClusterReport, Count, GroupReport, Report, ReportAnswer
 from vyos_cluster.__main__ import app
 from vyos_cluster.connect.target import Selection, select
 from vyos_cluster.output.diagnostics import CommandError

@@ -10,7 +10,7 @@ from typer.testing import CliRunner
 
 from api import objects
 from cli import members
-from vyos_api.control_protocol import StatusAnswer
+from vyos_api.agent.control_protocol import StatusAnswer
 from vyos_api.models import v1alpha1
 from vyos_cluster.__main__ import app
 from vyos_cluster.output.diagnostics import CommandError

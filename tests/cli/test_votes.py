@@ -6,7 +6,7 @@ from rich.console import Console, RenderableType
 
 from cli.clusters import cluster, entry, record, spec
 from cli.members import group, row, status
-from vyos_api.control_protocol import StatusAnswer
+from vyos_api.agent.control_protocol import StatusAnswer
 from vyos_cluster.views import daemon_table, explanation, from_daemon, from_resource, resource_table, status_report
 
 

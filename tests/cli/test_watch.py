@@ -14,7 +14,7 @@ from typer.testing import CliRunner
 from cli.clusters import cluster, condition, entry, record, spec
 from cli.members import group, row, status
 from cli.test_resource import two
-from vyos_api.control_protocol import StatusAnswer
+from vyos_api.agent.control_protocol import StatusAnswer
 from vyos_cluster.__main__ import app
 from vyos_cluster.commands import watch
 from vyos_cluster.connect.kubectl import Kubectl

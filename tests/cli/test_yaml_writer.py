@@ -75,7 +75,7 @@ def test_repeated_value_is_written_without_an_alias() -> None:
 
 def test_yaml_is_written_only_by_this_module() -> None:
     root = Path(__file__).parents[2]
-    found = [p for part in ("crds", "cli", "operator", "node-agent") for p in (root / part / "src").rglob("*.py")]
+    found = [p for part in ("api", "cli", "operator", "node-agent") for p in (root / part / "src").rglob("*.py")]
     assert [p.name for p in found if re.search(r"yaml\.(safe_)?(dump|emit|serialize)", p.read_text())] == [
         "yaml_writer.py"
     ]

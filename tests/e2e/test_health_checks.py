@@ -1,4 +1,4 @@
-"""Health checks whose executable the nodes' systemd runs. tests/edge tests all kinds of checks and their results."""
+"""Health checks whose executable the nodes' systemd runs. tests/daemon tests all kinds of checks and their results."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The node's systemd runs the hooks of an agent in a container. tests/edge tests their arguments, and when they run."""
+"""The node's systemd runs the hooks of an agent in a container. tests/daemon tests their arguments and timing."""
 
 from __future__ import annotations
 

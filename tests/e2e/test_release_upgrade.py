@@ -88,7 +88,7 @@ def test_helm_upgrade_does_not_interrupt_clients(
 def later(product: Product, tmp_path: Path) -> Iterator[str]:
     """Return the tag of a later release: this one with an additional field in each member's configuration."""
     extract("HEAD", tmp_path / "sources")
-    module = tmp_path / "sources/crds/src/vyos_api/node_config.py"
+    module = tmp_path / "sources/api/src/vyos_api/agent/node_config.py"
     field = "    standby: bool = False\n"
     module.write_text(module.read_text().replace(field, f"    added_later: int = 1\n{field}"))
     tag = f"later-{digest(tmp_path / 'sources')}"

@@ -18,7 +18,7 @@ pytestmark = pytest.mark.e2e
 SHARED = "192.168.0.123"
 OTHER_HOST = "client"
 REPORTED_S = 60
-"""Members probe an address 2 to 4 s after a change of owner, then every 30 to 38 s (edge/lan/prober.py).
+"""Members probe an address 2 to 4 s after a change of owner, then every 30 to 38 s (daemon/lan/prober.py).
 
 The rest is for the report.
 """

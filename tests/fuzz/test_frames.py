@@ -7,11 +7,11 @@ import random
 
 import pytest
 
+from core.frames import GROUP, HEADER, PEER
+from core.lab import CLUSTER_ID, INCARNATION, KEY, Lab, config, group, member
 from hack import fuzz as frames
-from protocol.frames import GROUP, HEADER, PEER
-from protocol.lab import CLUSTER_ID, INCARNATION, KEY, Lab, config, group, member
 from vyos_agent.core.model import Drop, wire_id
-from vyos_api.node_config import Address
+from vyos_api.agent.node_config import Address
 
 INPUTS = 40_000
 NAMED = {Drop.TOO_SHORT, Drop.TOO_LONG, Drop.BAD_MAGIC, Drop.BAD_VERSION}

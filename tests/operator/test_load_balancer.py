@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from vyos_api import names
-from vyos_api.node_config import Requirement
+from vyos_api.agent.node_config import Requirement
 from vyos_operator import load_balancer
 from vyos_operator.kube import resources
 from vyos_operator.kube.cache import SERVICES, Store

@@ -16,10 +16,10 @@ from release.test_version import PROJECT, ROOT
 OURS = {"vyos_api", "vyos_operator", "vyos_agent", "vyos_cluster"}
 BROUGHT = {"httpx2": "lightkube", "pydantic_core": "pydantic"}
 """Imported packages that belong to the interface of another package, by which they are installed."""
-OPTIONAL = ROOT / "crds/src/vyos_api/keys/sealed_keys.py"
+OPTIONAL = ROOT / "api/src/vyos_api/keys/sealed_keys.py"
 """A shared module whose library only the operator and the agent need. It counts as a part of what imports it."""
 PARTS = (
-    ("", "crds/src/vyos_api"),
+    ("", "api/src/vyos_api"),
     ("operator", "operator/src/vyos_operator"),
     ("agent", "node-agent/src/vyos_agent"),
     ("cli", "cli/src/vyos_cluster"),

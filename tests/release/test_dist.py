@@ -21,7 +21,7 @@ from vyos_api import __version__
 WHEEL = f"vyos_cluster-{__version__}-py3-none-any.whl"
 SDIST = f"vyos_cluster-{__version__}.tar.gz"
 EXTRAS = {"operator": "vyos_operator", "agent": "vyos_agent", "cli": "vyos_cluster"}
-PACKAGES = {"vyos_api": "crds/src/vyos_api"} | {
+PACKAGES = {"vyos_api": "api/src/vyos_api"} | {
     "vyos_operator": "operator/src/vyos_operator",
     "vyos_agent": "node-agent/src/vyos_agent",
     "vyos_cluster": "cli/src/vyos_cluster",

@@ -41,8 +41,8 @@ def git(folder: Path, *arguments: str) -> str:
         ("0.1", "not a semantic version"),
         ("0.01.0", "not a semantic version"),
         ("0.1.0\n", "not a semantic version"),
-        ("9.9.9", r"the version in crds/src/vyos_api/__init__.py is 0\.1\.0"),
-        ("0.1.0-rc.1", r"the version in crds/src/vyos_api/__init__.py is 0\.1\.0"),
+        ("9.9.9", r"the version in api/src/vyos_api/__init__.py is 0\.1\.0"),
+        ("0.1.0-rc.1", r"the version in api/src/vyos_api/__init__.py is 0\.1\.0"),
     ],
 )
 def test_wrong_version_is_refused(wanted: str, problem: str) -> None:

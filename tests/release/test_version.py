@@ -1,4 +1,4 @@
-"""The version is defined once, in crds/src/vyos_api/__init__.py. The chart, images and programs have it."""
+"""The version is defined once, in api/src/vyos_api/__init__.py. The chart, images and programs have it."""
 
 from __future__ import annotations
 

@@ -7,8 +7,8 @@ from collections.abc import Iterable, Mapping, Sequence
 
 from vyos_agent.core.events import Hint
 from vyos_agent.core.model import Config, Keyring
-from vyos_agent.edge.config.configure_request import DesiredCluster
-from vyos_api.node_config import (
+from vyos_agent.daemon.config.configure_request import DesiredCluster
+from vyos_api.agent.node_config import (
     Address,
     Announcements,
     Check,

@@ -12,7 +12,7 @@ import random
 import typing
 from collections.abc import Iterable
 
-from vyos_api.node_config import Address
+from vyos_api.agent.node_config import Address
 
 if typing.TYPE_CHECKING:
     from sim.world import World

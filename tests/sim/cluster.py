@@ -12,7 +12,7 @@ from sim.build import config, group
 from sim.world import World
 from vyos_agent.core.events import Forced
 from vyos_agent.core.model import Config
-from vyos_api.node_config import Group
+from vyos_api.agent.node_config import Group
 from vyos_api.states_and_reasons import Force, Reason, State
 
 D, K = 3000, 500

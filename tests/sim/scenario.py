@@ -21,8 +21,8 @@ from sim.faults.kinds import Fault, Shape
 from sim.machine.clock import Clock
 from sim.witness import KubeSync
 from sim.world import World
+from vyos_api.agent.node_config import Address, ConnectionSync, Group, Route, RoutingRule
 from vyos_api.lease_timing import min_quorum_dead_ms
-from vyos_api.node_config import Address, ConnectionSync, Group, Route, RoutingRule
 from vyos_api.states_and_reasons import Fence, Quorum
 
 HOUR_MS = 3_600_000

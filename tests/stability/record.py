@@ -18,14 +18,15 @@ from typing import Any
 import yaml
 
 from api import objects
-from edge.support.gateway import GROUP, SERVER, Gateway, gateway
-from edge.support.lan import START_S, Router
-from edge.support.waiting import wait
 from testbed import netns
+from testbed.lan.gateway import GROUP, SERVER, Gateway, gateway
+from testbed.lan.routers import START_S, Router
+from testbed.lan.waiting import wait
 from testbed.product import ROOT
-from vyos_agent.connections.stream import PREAMBLE_BYTES, Kind
-from vyos_agent.connections.tls import Credentials
-from vyos_api import __version__, node_config, node_config_render
+from vyos_agent.conntrack.stream import PREAMBLE_BYTES, Kind
+from vyos_agent.conntrack.tls import Credentials
+from vyos_api import __version__
+from vyos_api.agent import node_config, node_config_render
 from vyos_api.keys import sealed_keys
 from vyos_api.keys.heartbeat_key import heartbeat_key
 from vyos_api.models import v1alpha1

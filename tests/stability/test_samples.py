@@ -12,16 +12,16 @@ import msgspec
 import pytest
 import yaml
 
-from edge.support.gateway import CLIENT, OUTSIDE, SERVER, Gateway, gateway
-from edge.support.waiting import wait
 from stability import record
 from stability.record import AGENT_KEY, CLUSTER, RECORD_HEAD, SECRET, UID
+from testbed.lan.gateway import CLIENT, OUTSIDE, SERVER, Gateway, gateway
+from testbed.lan.waiting import wait
 from vyos_agent import control_client
-from vyos_agent.connections.stream import PREAMBLE_BYTES, Kind
+from vyos_agent.conntrack.stream import PREAMBLE_BYTES, Kind
 from vyos_agent.core import wire
 from vyos_agent.core.model import Keyring, wire_id
-from vyos_agent.edge.config.resolve import cluster_id
-from vyos_api import control_protocol, node_config, node_config_render
+from vyos_agent.daemon.config.resolve import cluster_id
+from vyos_api.agent import control_protocol, node_config, node_config_render
 from vyos_api.keys import sealed_keys
 from vyos_api.keys.heartbeat_key import heartbeat_key
 from vyos_api.models import v1alpha1

@@ -14,8 +14,8 @@ from testbed.vm.api import Site
 from testbed.vm.client import Client
 from testbed.vm.machine import DATA, Machine
 from vm.kinds import KINDS, Kind, script
-from vyos_agent.edge.config import standalone_config
-from vyos_api import node_config
+from vyos_agent.daemon.config import standalone_config
+from vyos_api.agent import node_config
 
 MOVE_S = 300
 """Timeout for groups to move, and for a daemon to start. On a busy machine, a guest is many times slower than a router.

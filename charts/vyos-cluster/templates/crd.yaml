@@ -1,5 +1,5 @@
 {{- if .Values.crds.enabled }}
-# Generated from crds/src/vyos_api by `make generate`; do not edit.
+# Generated from api/src/vyos_api by `make generate`; do not edit.
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:

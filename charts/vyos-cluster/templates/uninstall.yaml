@@ -67,7 +67,7 @@ spec:
         - name: uninstall
           image: {{ include "vyos-cluster.image" (list . .Values.operator.image) }}
           imagePullPolicy: {{ .Values.operator.image.pullPolicy }}
-          command: [python3, -I, -m, vyos_operator.uninstall]
+          command: [python3, -I, -m, vyos_operator.helm_hooks.uninstall]
           {{- if $ownerLabels }}
           env: [{name: OWNER_LABELS, value: "true"}]
           {{- end }}

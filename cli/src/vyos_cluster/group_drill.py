@@ -14,7 +14,7 @@ from pathlib import Path
 import msgspec
 
 from vyos_agent.control_client import ControlError
-from vyos_api.control_protocol import (
+from vyos_api.agent.control_protocol import (
     CandidateReport,
     ForceAnswer,
     ForceRequest,

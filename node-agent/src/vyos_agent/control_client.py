@@ -22,7 +22,7 @@ if typing.TYPE_CHECKING:
     from pathlib import Path
     from typing import Any, BinaryIO
 
-    from vyos_api.control_protocol import Answer, Request
+    from vyos_api.agent.control_protocol import Answer, Request
 
 # asyncio, json and msgspec are imported only where they are needed: the kubelet's probe (kube_sync/probe.py) needs none
 # of them, and each probe starts a new process.
@@ -148,7 +148,7 @@ def decode(source: object, line: bytes | str, kind: type[A]) -> A:
     """Decode the answer to a request. Raises ControlError if it is invalid, or if the daemon refused the request."""
     import msgspec
 
-    from vyos_api import control_protocol
+    from vyos_api.agent import control_protocol
 
     try:
         outcome = msgspec.json.decode(line, type=control_protocol.Failure)

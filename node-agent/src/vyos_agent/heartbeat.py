@@ -13,7 +13,7 @@ from vyos_agent.guardian import process as guardian
 def main() -> int:
     """Start both processes. Returns only in the daemon's process, with its exit code."""
     plans = guardian.start()
-    from vyos_agent.edge import program
+    from vyos_agent.daemon import program
 
     return program.main(plans=plans)
 

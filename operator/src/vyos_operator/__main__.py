@@ -20,9 +20,9 @@ from vyos_api import __version__
 from vyos_api.runtime import env_settings
 from vyos_api.runtime.env_settings import SettingsError
 from vyos_api.runtime.log_format import About
-from vyos_operator import logs, plan, settings
+from vyos_operator import handlers, logs, plan, settings
 from vyos_operator.http_server import ProcessHealth
-from vyos_operator.kube import handlers, kube_client, resources
+from vyos_operator.kube import kube_client, resources
 from vyos_operator.kube.cache import LABELS, POLICY, ROLLOUT, SERVICES, Store
 from vyos_operator.kube.election import Election
 from vyos_operator.kube.kube_client import KubeClient

@@ -8,10 +8,10 @@ from __future__ import annotations
 import datetime
 from collections.abc import Iterator
 
+from vyos_api.agent.node_config import NodeConfig
 from vyos_api.keys import secret_strength
 from vyos_api.member_liveness import milliseconds
 from vyos_api.models.status import GroupStatus, Status
-from vyos_api.node_config import NodeConfig
 from vyos_api.states_and_reasons import (
     CONNECTIONS_LOST,
     AcceptedReason,

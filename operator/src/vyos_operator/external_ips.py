@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Mapping
 
 from vyos_api import limits, names
-from vyos_api.node_config import NodeConfig
+from vyos_api.agent.node_config import NodeConfig
 from vyos_api.schema import cel_rules
 from vyos_operator import manifests
 from vyos_operator.kube import resources

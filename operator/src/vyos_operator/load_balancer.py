@@ -12,7 +12,7 @@ from collections.abc import Iterable, Mapping
 from typing import Any, NamedTuple
 
 from vyos_api import limits, names
-from vyos_api.node_config import NodeConfig, Requirement
+from vyos_api.agent.node_config import NodeConfig, Requirement
 from vyos_api.schema import cel_rules
 from vyos_api.states_and_reasons import ServiceReason
 from vyos_operator import manifests

@@ -10,7 +10,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from vyos_api import names
-from vyos_api.node_config import KeySet, NodeConfig, from_json, to_json
+from vyos_api.agent.node_config import KeySet, NodeConfig, from_json, to_json
 from vyos_operator.kube import resources
 from vyos_operator.observed import Body, World
 

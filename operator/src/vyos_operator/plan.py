@@ -8,9 +8,9 @@ from collections.abc import Collection, Iterable
 from pydantic import ValidationError
 
 from vyos_api import names
+from vyos_api.agent.node_config import NodeConfig
 from vyos_api.member_liveness import milliseconds
 from vyos_api.models.status import Status
-from vyos_api.node_config import NodeConfig
 from vyos_api.states_and_reasons import AvailableReason, ConditionType
 from vyos_operator import events, key_rotation, manifests, owner_labels, rollout
 from vyos_operator.key_rotation import Rotation, rotate

@@ -7,8 +7,8 @@ import datetime
 from collections.abc import Collection, Iterable, Mapping
 
 from vyos_api import names
+from vyos_api.agent.node_config import Requirement
 from vyos_api.member_liveness import milliseconds
-from vyos_api.node_config import Requirement
 from vyos_operator.observed import AgentPod, Body, Protection
 from vyos_operator.status.conditions import timestamp
 

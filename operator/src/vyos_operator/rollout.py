@@ -10,8 +10,8 @@ import dataclasses
 import datetime
 from collections.abc import Iterator, Mapping, Sequence
 
+from vyos_api.agent.node_config import Group, NodeConfig
 from vyos_api.models.status import NodeStatus, Status
-from vyos_api.node_config import Group, NodeConfig
 from vyos_api.states_and_reasons import (
     OWNING,
     UNABLE_TO_FORWARD,

@@ -17,10 +17,11 @@ from aiohttp import web
 from aiohttp.test_utils import TestServer
 from kubernetes.aio import client
 
-from edge.support.waiting import until
+from testbed.lan.waiting import until
+from vyos_operator import handlers
 from vyos_operator.__main__ import IDENTITY
 from vyos_operator.http_server import ProcessHealth
-from vyos_operator.kube import handlers, kube_client, resources, watch_audit
+from vyos_operator.kube import kube_client, resources, watch_audit
 from vyos_operator.kube.cache import Store, Version
 from vyos_operator.kube.kube_client import ApiError, KubeClient, Unreachable
 from vyos_operator.kube.resources import ResourceWatch

@@ -4,8 +4,8 @@ import dataclasses
 
 import pytest
 
+from vyos_api.agent.node_config import NodeConfig, from_json
 from vyos_api.names import ANNOTATION_NODE
-from vyos_api.node_config import NodeConfig, from_json
 from vyos_operator import plan
 from vyos_operator.observed import Absence, World
 

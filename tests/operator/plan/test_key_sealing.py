@@ -8,8 +8,8 @@ import dataclasses
 import pytest
 
 from vyos_api import names as shared
+from vyos_api.agent.node_config import KeySet, from_json
 from vyos_api.keys import sealed_keys
-from vyos_api.node_config import KeySet, from_json
 from vyos_operator import plan
 from vyos_operator.observed import World
 

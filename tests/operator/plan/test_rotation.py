@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
+from vyos_api.agent.node_config import Key, KeySet
 from vyos_api.keys.heartbeat_key import heartbeat_key
 from vyos_api.models.status import NodeStatus
-from vyos_api.node_config import Key, KeySet
 from vyos_operator.key_rotation import Rotation, rotate
 
 UID = "11111111-2222-3333-4444-555555555555"

@@ -5,7 +5,7 @@ import ipaddress
 
 import pytest
 
-from vyos_api import node_config_render
+from vyos_api.agent import node_config_render
 from vyos_api.models import v1alpha1
 from vyos_operator import plan
 from vyos_operator.kube import resources

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from vyos_api import limits, names
-from vyos_api.node_config import Check, HttpProbe, NodeConfig, from_json
+from vyos_api.agent.node_config import Check, HttpProbe, NodeConfig, from_json
 from vyos_operator import load_balancer, plan
 from vyos_operator.kube import resources
 from vyos_operator.kube.cache import SERVICES, Store

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
+from vyos_api.agent.node_config_render import render
 from vyos_api.models import v1alpha1
-from vyos_api.node_config_render import render
 from vyos_operator.status import deviations, wording
 from vyos_operator.status.deviations import Reported
 

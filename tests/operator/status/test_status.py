@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from vyos_agent.edge.lan.prober import WrongAnswer
+from vyos_agent.daemon.lan.prober import WrongAnswer
 from vyos_api.states_and_reasons import VerifiedReason
 from vyos_operator import plan
 

@@ -16,7 +16,7 @@ from sim.checks.history import Down
 from sim.checks.quiet_times import NEVER
 from sim.machine.kernel import LATE_MS
 from vyos_agent.core.ownership.relocation import UNNUMBERED_MS
-from vyos_api.node_config import Address
+from vyos_api.agent.node_config import Address
 from vyos_api.states_and_reasons import OWNING, Reason, State
 
 if typing.TYPE_CHECKING:

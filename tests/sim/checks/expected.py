@@ -6,7 +6,7 @@ import enum
 import typing
 
 from sim.checks import bounds
-from vyos_api.node_config import OBJECTS_CHECK, Group
+from vyos_api.agent.node_config import OBJECTS_CHECK, Group
 
 if typing.TYPE_CHECKING:
     from sim.machine.host import Host

@@ -16,7 +16,7 @@ from sim.checks.quiet_times import NEVER
 from vyos_agent.core.effects import Decided
 from vyos_agent.core.events import Served
 from vyos_agent.core.model import group_id
-from vyos_api.node_config import Address, Group
+from vyos_api.agent.node_config import Address, Group
 from vyos_api.states_and_reasons import OWNING, Fence, Quorum, Reason, Serving, State
 
 if typing.TYPE_CHECKING:

@@ -21,7 +21,7 @@ from sim.checks.tables import TableBounds
 from vyos_agent.core import wire
 from vyos_agent.core.effects import Decided
 from vyos_agent.core.model import LinkName
-from vyos_api.node_config import Address
+from vyos_api.agent.node_config import Address
 from vyos_api.states_and_reasons import OWNING, Reason, State
 
 if typing.TYPE_CHECKING:

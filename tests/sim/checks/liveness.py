@@ -13,7 +13,7 @@ import typing
 from collections.abc import Callable
 
 from sim.checks import bounds, expected
-from vyos_api.node_config import Address, Group
+from vyos_api.agent.node_config import Address, Group
 from vyos_api.states_and_reasons import Quorum
 
 if typing.TYPE_CHECKING:

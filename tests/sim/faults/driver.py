@@ -18,8 +18,8 @@ from sim.machine.host import Host
 from sim.machine.sockets import PORT
 from sim.world import World
 from vyos_agent.core.model import Config, Keyring
-from vyos_agent.edge.transport.staged_heartbeats import FORMER_MAX
-from vyos_api.node_config import Group
+from vyos_agent.daemon.transport.staged_heartbeats import FORMER_MAX
+from vyos_api.agent.node_config import Group
 from vyos_api.states_and_reasons import Fence, Quorum
 
 HEAL_LIMIT_MS = 3_600_000

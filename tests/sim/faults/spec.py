@@ -14,8 +14,8 @@ from sim.build import check
 from sim.faults.driver import Driver, Spec
 from sim.faults.kinds import Args, Shape, for_host, host, kind
 from vyos_agent.core.model import Keyring
+from vyos_api.agent.node_config import Address, Group
 from vyos_api.lease_timing import min_quorum_dead_ms
-from vyos_api.node_config import Address, Group
 from vyos_api.states_and_reasons import Fence, Quorum
 
 Change = Callable[[Spec], Spec]

@@ -24,17 +24,19 @@ from sim.machine.kernel import INTERFACES, FenceSocket, LinkMonitor, Netlink, Ru
 from sim.machine.process import Process, Replacement
 from sim.machine.sockets import Poll, Socket
 from vyos_agent.core.events import Event
-from vyos_agent.edge import cluster, daemon
-from vyos_agent.edge.config.configure_request import DesiredClusters
-from vyos_agent.edge.followers import fast_takeover, fence
-from vyos_agent.edge.host import hooks, services
-from vyos_agent.edge.kernel import deferred_edits, node_addresses, objects
-from vyos_agent.edge.kernel.address_worker import AddressWorker
-from vyos_agent.edge.lan import verifier
-from vyos_agent.edge.process import clock, cluster_lock
-from vyos_agent.edge.process.timer_wheel import TimerWheel
-from vyos_agent.edge.runner import Runner
-from vyos_agent.edge.transport import datagrams, heartbeats
+from vyos_agent.daemon import cluster, daemon
+from vyos_agent.daemon.components import fast_takeover, fence
+from vyos_agent.daemon.config.configure_request import DesiredClusters
+from vyos_agent.daemon.host import hooks, services
+from vyos_agent.daemon.kernel import deferred_edits
+from vyos_agent.daemon.kernel.addresses import node_addresses
+from vyos_agent.daemon.kernel.addresses.address_worker import AddressWorker
+from vyos_agent.daemon.kernel.routing import objects
+from vyos_agent.daemon.lan import verifier
+from vyos_agent.daemon.process import clock, cluster_lock
+from vyos_agent.daemon.process.timer_wheel import TimerWheel
+from vyos_agent.daemon.runner import Runner
+from vyos_agent.daemon.transport import datagrams, heartbeats
 from vyos_agent.guardian import process as guardian
 from vyos_agent.guardian.plan import PreparedDatagram, ReleasePlans
 

@@ -8,7 +8,7 @@ import typing
 from collections.abc import Callable, Iterator, Mapping
 
 from vyos_agent.core.events import Event
-from vyos_agent.edge.health.owner_pings import Step
+from vyos_agent.daemon.health.owner_pings import Step
 
 if typing.TYPE_CHECKING:
     from sim.machine.host import Host

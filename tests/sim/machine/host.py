@@ -17,9 +17,9 @@ from sim.witness import KubeSync
 from vyos_agent.core import effects, events
 from vyos_agent.core.model import Config, Ending
 from vyos_agent.core.node import Node
-from vyos_agent.edge.kernel.address_diff import SLIP_MS
-from vyos_agent.edge.transport.endpoints import Endpoints
-from vyos_api.node_config import Address
+from vyos_agent.daemon.kernel.addresses.address_diff import SLIP_MS
+from vyos_agent.daemon.transport.endpoints import Endpoints
+from vyos_api.agent.node_config import Address
 from vyos_api.states_and_reasons import Reason
 
 if typing.TYPE_CHECKING:

@@ -10,9 +10,9 @@ import typing
 from collections.abc import Callable, Collection, Iterable, Sequence
 from typing import Any
 
-from vyos_agent.edge.kernel.routes import RouteState
-from vyos_agent.edge.kernel.rtnetlink import ARPHRD_ETHER, Entry, Link, Path, Put, object_removals, removal
-from vyos_api.node_config import Address, KernelObject, Route
+from vyos_agent.daemon.kernel.routing.routes import RouteState
+from vyos_agent.daemon.kernel.rtnetlink import ARPHRD_ETHER, Entry, Link, Path, Put, object_removals, removal
+from vyos_api.agent.node_config import Address, KernelObject, Route
 
 if typing.TYPE_CHECKING:
     from sim.machine.host import Host

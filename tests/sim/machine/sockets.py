@@ -8,7 +8,7 @@ import select
 import socket
 import typing
 
-from vyos_agent.edge.transport.datagrams import STAMP
+from vyos_agent.daemon.transport.datagrams import STAMP
 
 if typing.TYPE_CHECKING:
     from sim.machine.host import Host

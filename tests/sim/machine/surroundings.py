@@ -8,14 +8,14 @@ import typing
 from collections.abc import Callable, Collection, Iterable, Mapping
 
 from vyos_agent.core.events import Results
-from vyos_agent.edge.followers.fence import NFT
-from vyos_agent.edge.gateway import profile
-from vyos_agent.edge.gateway.client import OwnerSilent
-from vyos_agent.edge.state_store import StateStore
-from vyos_agent.edge.transport.endpoints import Endpoints
-from vyos_api.node_config import Address, Group, NodeConfig
+from vyos_agent.daemon.components.fence import NFT
+from vyos_agent.daemon.gateway import profile
+from vyos_agent.daemon.gateway.client import OwnerSilent
+from vyos_agent.daemon.state_store import StateStore
+from vyos_agent.daemon.transport.endpoints import Endpoints
+from vyos_agent.sync_protocol import ClusterOrder, GroupKey, GroupOrder, GroupState, MergeResult
+from vyos_api.agent.node_config import Address, Group, NodeConfig
 from vyos_api.states_and_reasons import HookEvent
-from vyos_api.sync_protocol import ClusterOrder, GroupKey, GroupOrder, GroupState, MergeResult
 
 if typing.TYPE_CHECKING:
     from sim.machine.host import Host

@@ -10,8 +10,8 @@ import fnmatch
 import typing
 from collections.abc import Callable, Sequence
 
-from vyos_agent.edge.host.systemd import NO_SUCH_UNIT, UNIT_EXISTS, AffectedUnits, Properties, Row, SystemdRefused
-from vyos_agent.edge.host.units import Times
+from vyos_agent.daemon.host.systemd import NO_SUCH_UNIT, UNIT_EXISTS, AffectedUnits, Properties, Row, SystemdRefused
+from vyos_agent.daemon.host.units import Times
 
 if typing.TYPE_CHECKING:
     from sim.machine.host import Host

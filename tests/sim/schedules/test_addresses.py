@@ -11,7 +11,7 @@ from sim.build import SHARED, group
 from sim.cluster import D, K, cluster, moves, reconfigure, transcript
 from sim.world import World
 from vyos_agent.core.events import Forced
-from vyos_api.node_config import Address, Group
+from vyos_api.agent.node_config import Address, Group
 from vyos_api.states_and_reasons import Force, Quorum, State
 
 HANDED_MS = 20 + 2 + 2 * 3 + 5

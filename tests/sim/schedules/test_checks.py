@@ -7,7 +7,7 @@ import pytest
 from sim.build import check, config, group
 from sim.cluster import D, K, cluster, moves, reasons, transcript
 from sim.world import World
-from vyos_api.node_config import Check
+from vyos_api.agent.node_config import Check
 from vyos_api.states_and_reasons import Reason
 
 WEB, DNS = check("web"), check("dns")

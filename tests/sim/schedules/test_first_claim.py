@@ -11,7 +11,7 @@ from sim.build import SHARED, group
 from sim.cluster import D, K, cluster, hand_over, moves, reasons, transcript
 from sim.world import World
 from vyos_agent.core.events import Forced
-from vyos_api.node_config import Address
+from vyos_api.agent.node_config import Address
 from vyos_api.states_and_reasons import Force, Reason, State
 
 INIT = 6_000

@@ -11,7 +11,7 @@ from sim.build import check
 from sim.cluster import D, K, cluster, hand_over, moves, transcript
 from sim.scenario import GATEWAY, Scenario
 from sim.world import World
-from vyos_api.node_config import Route
+from vyos_api.agent.node_config import Route
 from vyos_api.states_and_reasons import Reason, State
 
 LIMIT_MS = 5_000

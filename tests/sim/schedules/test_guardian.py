@@ -8,7 +8,7 @@ from sim.build import SHARED, group
 from sim.cluster import D, K, cluster, moves, reasons, transcript
 from sim.machine.kernel import LATE_MS
 from vyos_agent.core.events import Aligned, Forced, LinkChanged
-from vyos_api.node_config import Address
+from vyos_api.agent.node_config import Address
 from vyos_api.states_and_reasons import Force, Quorum, Reason, State
 
 MOVE_MS = 50

@@ -123,7 +123,7 @@ spec:
     - name: checkup
       image: {{ include "vyos-cluster.image" (list . .Values.operator.image) }}
       imagePullPolicy: {{ .Values.operator.image.pullPolicy }}
-      command: [python3, -I, -m, vyos_operator.helm_test.checks]
+      command: [python3, -I, -m, vyos_operator.helm_hooks.checks]
       args:
         - --operator={{ .Release.Namespace }}/{{ include "vyos-cluster.operatorName" . }}
         - --agents={{ $agents }}/{{ include "vyos-cluster.agentName" . }}

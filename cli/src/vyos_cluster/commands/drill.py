@@ -11,7 +11,7 @@ from typing import Annotated
 import msgspec
 import typer
 
-from vyos_api.control_protocol import StatusAnswer, StatusRequest
+from vyos_api.agent.control_protocol import StatusAnswer, StatusRequest
 from vyos_cluster.connect.agent_pod import ask, of_owner
 from vyos_cluster.connect.kubectl import Kubectl
 from vyos_cluster.connect.options import selects_target

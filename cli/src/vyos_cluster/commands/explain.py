@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from vyos_api.control_protocol import StatusAnswer, StatusRequest
+from vyos_api.agent.control_protocol import StatusAnswer, StatusRequest
 from vyos_cluster.connect.agent_pod import ask
 from vyos_cluster.connect.kubectl import Kubectl
 from vyos_cluster.connect.options import selects_target

@@ -14,7 +14,7 @@ from typing import Annotated
 import typer
 
 from vyos_agent import control_client
-from vyos_api.control_protocol import (
+from vyos_api.agent.control_protocol import (
     TIMEOUT_MS,
     ForceAnswer,
     ForceRequest,

@@ -10,7 +10,7 @@ from typing import Annotated, Any
 import msgspec
 import typer
 
-from vyos_api.control_protocol import HistoryAnswer, HistoryRequest, Move
+from vyos_api.agent.control_protocol import HistoryAnswer, HistoryRequest, Move
 from vyos_api.states_and_reasons import reason_text
 from vyos_cluster.connect import agent_pod
 from vyos_cluster.connect.agent_pod import ask

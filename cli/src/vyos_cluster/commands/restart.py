@@ -12,7 +12,7 @@ from typing import Annotated
 import typer
 
 from vyos_agent import control_client
-from vyos_api.control_protocol import Report, ReportAnswer, ReportRequest, RestartAnswer, RestartRequest
+from vyos_api.agent.control_protocol import Report, ReportAnswer, ReportRequest, RestartAnswer, RestartRequest
 from vyos_cluster.connect import agent_pod
 from vyos_cluster.connect.agent_pod import AgentPod, ask
 from vyos_cluster.connect.kubectl import Kubectl, KubectlError

@@ -9,7 +9,7 @@ from typing import Annotated, Any
 import msgspec
 import typer
 
-from vyos_api.control_protocol import Deviation, StatusAnswer, StatusRequest
+from vyos_api.agent.control_protocol import Deviation, StatusAnswer, StatusRequest
 from vyos_api.models.status import Deviation as StatusDeviation
 from vyos_api.models.v1alpha1 import VyosCluster
 from vyos_api.states_and_reasons import DeviationKind

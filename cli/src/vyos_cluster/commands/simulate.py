@@ -9,7 +9,7 @@ from typing import Annotated
 import typer
 
 from vyos_api import names
-from vyos_api.control_protocol import StatusAnswer, StatusRequest
+from vyos_api.agent.control_protocol import StatusAnswer, StatusRequest
 from vyos_api.models.v1alpha1 import VyosCluster
 from vyos_cluster.connect.agent_pod import ask
 from vyos_cluster.connect.target import Target, select

@@ -122,13 +122,13 @@ def _ask(kubectl: Kubectl, node: str, op: str) -> str:
 
 
 def _network(kubectl: Kubectl, node: str) -> str:
-    return agent_pod.of_node(kubectl, node).run("python3", "-I", "-m", "vyos_agent.edge.kernel.node_facts")
+    return agent_pod.of_node(kubectl, node).run("python3", "-I", "-m", "vyos_agent.daemon.kernel.node_facts")
 
 
 def _ruleset(kubectl: Kubectl, node: str) -> str:
     agent = agent_pod.of_node(kubectl, node)
     directory = agent.socket.rpartition("/")[0]
-    answer = json.loads(agent.run("python3", "-I", "-m", "vyos_agent.edge.host.firewall_listing", directory))
+    answer = json.loads(agent.run("python3", "-I", "-m", "vyos_agent.daemon.host.firewall_listing", directory))
     if "error" in answer:
         raise CommandError(answer["error"])
     return str(answer["text"])

@@ -19,7 +19,7 @@ from rich.live import Live
 from rich.text import Text
 
 from vyos_agent import control_client
-from vyos_api.control_protocol import StatusAnswer, StatusRequest
+from vyos_api.agent.control_protocol import StatusAnswer, StatusRequest
 from vyos_cluster.connect.kubectl import Kubectl, KubectlError
 from vyos_cluster.connect.options import selects_target
 from vyos_cluster.connect.target import Target, select_in_resources, select_on_daemon

@@ -17,7 +17,7 @@ import msgspec
 
 from vyos_agent import control_client
 from vyos_api import names
-from vyos_api.control_protocol import Answer, ReportAnswer, ReportRequest, Request
+from vyos_api.agent.control_protocol import Answer, ReportAnswer, ReportRequest, Request
 from vyos_cluster.connect.kubectl import Kubectl, KubectlError
 from vyos_cluster.connect.target import Selection, select_in_resources, select_on_daemon
 from vyos_cluster.output.diagnostics import CommandError

@@ -7,7 +7,7 @@ from typing import Annotated, NamedTuple
 
 import typer
 
-from vyos_api.control_protocol import Report, StatusAnswer
+from vyos_api.agent.control_protocol import Report, StatusAnswer
 from vyos_api.models.v1alpha1 import VyosCluster
 from vyos_cluster.output.diagnostics import CommandError
 

@@ -14,10 +14,10 @@ import secrets
 from collections.abc import Collection, Iterator
 from typing import Any
 
+from vyos_api.agent.node_config import NAME_BYTES, Address
 from vyos_api.manifests import manifest_file, yaml_writer
 from vyos_api.models import services
 from vyos_api.models.v1alpha1 import Group, Spec
-from vyos_api.node_config import NAME_BYTES, Address
 from vyos_cluster.output.diagnostics import CommandError
 
 FAST: dict[str, object] = {

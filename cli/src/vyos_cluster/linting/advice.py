@@ -12,11 +12,11 @@ import re
 from collections.abc import Iterator
 
 from vyos_api import host_units, lease_timing, limits
+from vyos_api.agent.node_config import MAIN_TABLE, is_link_local, subnets
+from vyos_api.agent.node_config_render import connection_sync
 from vyos_api.keys import secret_strength
 from vyos_api.models import services
 from vyos_api.models.v1alpha1 import Group, Spec
-from vyos_api.node_config import MAIN_TABLE, is_link_local, subnets
-from vyos_api.node_config_render import connection_sync
 from vyos_api.schema import durations
 
 LOST_FRAMES = 2

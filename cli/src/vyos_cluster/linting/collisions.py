@@ -6,9 +6,9 @@ import itertools
 from collections.abc import Iterable, Iterator
 from typing import NamedTuple
 
+from vyos_api.agent.node_config import Address
 from vyos_api.models import services
 from vyos_api.models.v1alpha1 import VyosCluster
-from vyos_api.node_config import Address
 
 
 class Collision(NamedTuple):

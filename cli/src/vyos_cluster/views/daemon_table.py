@@ -5,7 +5,7 @@ from __future__ import annotations
 from rich.console import Group, RenderableType
 from rich.text import Text
 
-from vyos_api.control_protocol import StatusAnswer
+from vyos_api.agent.control_protocol import StatusAnswer
 from vyos_api.states_and_reasons import Liveness
 from vyos_cluster.output.diagnostics import printable
 from vyos_cluster.output.formats import table

@@ -15,7 +15,7 @@ from typing import Any
 import msgspec
 
 from vyos_api import service_checks
-from vyos_api.node_config import OBJECTS_CHECK
+from vyos_api.agent.node_config import OBJECTS_CHECK
 from vyos_api.states_and_reasons import Arming, State, reason_text
 from vyos_cluster.output.diagnostics import printable
 from vyos_cluster.output.formats import columns

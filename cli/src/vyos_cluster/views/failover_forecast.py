@@ -10,7 +10,7 @@ import dataclasses
 from collections.abc import Collection, Iterable
 
 from vyos_api import placement
-from vyos_api.control_protocol import CandidateReport, GroupStatus, StatusAnswer
+from vyos_api.agent.control_protocol import CandidateReport, GroupStatus, StatusAnswer
 from vyos_api.models.v1alpha1 import VyosCluster
 from vyos_cluster.output.diagnostics import CommandError
 

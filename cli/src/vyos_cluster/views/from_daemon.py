@@ -4,7 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from vyos_api.control_protocol import CandidateReport, CheckStatus, ClusterStatus, Deviation, GroupStatus, StatusAnswer
+from vyos_api.agent.control_protocol import (
+    CandidateReport,
+    CheckStatus,
+    ClusterStatus,
+    Deviation,
+    GroupStatus,
+    StatusAnswer,
+)
 from vyos_api.states_and_reasons import AddressProblem, DeviationKind, Liveness, State
 from vyos_cluster.views import member_votes
 from vyos_cluster.views.group_view import IN_MAINTENANCE, LISTENS, SILENT, GroupView, Member, Presence, problems

@@ -11,13 +11,13 @@ import ipaddress
 from collections.abc import Collection, Mapping, Sequence
 
 from vyos_api import placement, service_checks
-from vyos_api.control_protocol import CheckStatus, ConnectionCounts, Votes
+from vyos_api.agent.control_protocol import CheckStatus, ConnectionCounts, Votes
+from vyos_api.agent.node_config import OBJECTS_CHECK, object_texts
 from vyos_api.member_liveness import deaths, living
 from vyos_api.models.status import Condition, Deviation, GroupStatus, NodeStatus
 from vyos_api.models.v1alpha1 import Group as GroupSpec
 from vyos_api.models.v1alpha1 import VyosCluster
 from vyos_api.names import owner_label
-from vyos_api.node_config import OBJECTS_CHECK, object_texts
 from vyos_api.states_and_reasons import (
     OWNING,
     UNABLE_TO_FORWARD,

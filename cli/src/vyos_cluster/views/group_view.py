@@ -6,9 +6,9 @@ import dataclasses
 import enum
 from collections.abc import Iterable, Mapping
 
-from vyos_api.control_protocol import CheckStatus, ConnectionCounts, Deviation, HandoverReport, Votes
+from vyos_api.agent.control_protocol import CheckStatus, ConnectionCounts, Deviation, HandoverReport, Votes
+from vyos_api.agent.node_config import OBJECTS_CHECK
 from vyos_api.models import status
-from vyos_api.node_config import OBJECTS_CHECK
 from vyos_api.states_and_reasons import DeviationKind, State
 from vyos_cluster.output.diagnostics import CommandError
 

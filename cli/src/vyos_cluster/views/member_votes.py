@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
-from vyos_api.control_protocol import ClusterStatus, Votes
+from vyos_api.agent.control_protocol import ClusterStatus, Votes
 from vyos_cluster.output.diagnostics import printable
 
 

@@ -11,7 +11,7 @@ import enum
 from collections.abc import Sequence
 from typing import Any
 
-from vyos_api.control_protocol import CheckStatus
+from vyos_api.agent.control_protocol import CheckStatus
 from vyos_api.states_and_reasons import OWNING, Arming, State
 from vyos_cluster.views import connection_sync, member_votes
 from vyos_cluster.views.group_view import FLUX, GroupView, Member, Presence, check_title

@@ -7,8 +7,8 @@ import ipaddress
 import re
 from collections.abc import Mapping, Sequence
 
+from vyos_api.agent.node_config import is_link_local
 from vyos_api.models.virtual_mac import VirtualMac
-from vyos_api.node_config import is_link_local
 from vyos_cluster.output.diagnostics import Place
 from vyos_cluster.vrrp import reasons
 from vyos_cluster.vrrp.model import (

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any
 
+from vyos_api.agent.node_config import Macvlan
 from vyos_api.models.virtual_mac import VirtualMac
-from vyos_api.node_config import Macvlan
 from vyos_cluster.vrrp import reasons
 from vyos_cluster.vrrp.grouping import Group
 from vyos_cluster.vrrp.model import Address, ConversionReport, Instance

@@ -17,8 +17,8 @@ from vyos_agent.core.groups import Groups
 from vyos_agent.core.model import Config
 from vyos_agent.core.ownership.group import GroupMachine
 from vyos_agent.core.ownership.summary import Summary
+from vyos_api.agent.node_config import Address
 from vyos_api.lease_timing import LIFETIME_MIN_MS
-from vyos_api.node_config import Address
 from vyos_api.states_and_reasons import Fence
 
 

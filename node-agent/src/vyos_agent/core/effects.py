@@ -11,7 +11,7 @@ from collections.abc import Mapping
 import msgspec
 
 from vyos_agent.core.model import Ending, LinkName
-from vyos_api.node_config import Address, KernelObject
+from vyos_api.agent.node_config import Address, KernelObject
 from vyos_api.states_and_reasons import Reason, State
 
 Objects = Mapping[str, tuple[KernelObject, ...]]

@@ -8,7 +8,7 @@ from collections.abc import Mapping
 import msgspec
 
 from vyos_agent.core.model import NOBODY, Config, LinkName, MemberId
-from vyos_api.node_config import Address, KernelObject, Macvlan
+from vyos_api.agent.node_config import Address, KernelObject, Macvlan
 from vyos_api.states_and_reasons import Arming, Force, Serving, WitnessAnswer
 
 Results = Mapping[str, Mapping[str, bool]]

@@ -19,7 +19,7 @@ from vyos_agent.core.ownership import guards
 from vyos_agent.core.ownership.group import GroupMachine
 from vyos_agent.core.ownership.relocation import Relocated, relocated
 from vyos_agent.core.ownership.summary import Summary
-from vyos_api.node_config import Address, Group
+from vyos_api.agent.node_config import Address, Group
 from vyos_api.states_and_reasons import OWNING, Quorum, Reason, State
 
 FORMER_ADDRESSES_MAX = 4_096

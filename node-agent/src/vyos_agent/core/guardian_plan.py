@@ -10,7 +10,7 @@ from vyos_agent.core import wire
 from vyos_agent.core.effects import Send
 from vyos_agent.core.model import Keyring, LinkName
 from vyos_agent.core.ownership.summary import Releasable
-from vyos_api.node_config import Address
+from vyos_api.agent.node_config import Address
 
 MOVE_MS = 40
 """How much longer than half a dead interval a process may stall ([GUARD-5])."""

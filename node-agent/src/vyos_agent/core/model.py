@@ -1,6 +1,6 @@
 """The basic types of the core: its configuration, the causes of planned moves, and the reasons for dropped frames.
 
-`vyos_agent.edge.config.resolve` creates the configuration from the NodeConfig. Its groups are those of the
+`vyos_agent.daemon.config.resolve` creates the configuration from the NodeConfig. Its groups are those of the
 NodeConfig, so a new field of a group needs no change here.
 """
 
@@ -12,8 +12,8 @@ import functools
 import hashlib
 from typing import NamedTuple, NewType
 
+from vyos_api.agent.node_config import Address, Group, KernelObject, Macvlan
 from vyos_api.lease_timing import is_quiet
-from vyos_api.node_config import Address, Group, KernelObject, Macvlan
 from vyos_api.states_and_reasons import Fence, Quorum
 
 Millis = NewType("Millis", int)

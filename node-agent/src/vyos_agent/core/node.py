@@ -71,7 +71,7 @@ from vyos_agent.core.model import (
 from vyos_agent.core.ownership.handover import RESEND_MS
 from vyos_agent.core.quorum_rule import QuorumRule
 from vyos_agent.core.report import FastTakeoverReport, NodeReport
-from vyos_api.node_config import Address, Group
+from vyos_api.agent.node_config import Address, Group
 from vyos_api.states_and_reasons import Reason, State
 
 SEQUENCE_MAX = wire.LOW_32 - 256

@@ -15,8 +15,8 @@ from vyos_agent.core.model import Config, LinkName, MemberId, member_ids, wire_i
 from vyos_agent.core.ownership import handover
 from vyos_agent.core.ownership.group import GroupMachine
 from vyos_agent.core.quorum_rule import QuorumReport
-from vyos_api.control_protocol import CandidateReport, HandoverReport
-from vyos_api.node_config import Address, Group
+from vyos_api.agent.control_protocol import CandidateReport, HandoverReport
+from vyos_api.agent.node_config import Address, Group
 from vyos_api.states_and_reasons import OWNING, Arming, Liveness, Reason, Serving, State
 
 

@@ -34,7 +34,7 @@ default limit is 1024."""
 RESTART = 113
 """The exit code with which the daemon requests a restart."""
 PRIORITY = 3
-"""Real-time priority above the daemon's own (edge/process/realtime.py), so that a busy daemon cannot block it."""
+"""Real-time priority above the daemon's own (daemon/process/realtime.py), so that a busy daemon cannot block it."""
 DOUBT_S = 0.002
 """Delay before a daemon that seems to hang is checked again. Both processes may have waited for a CPU."""
 REPEAT_S = 0.02

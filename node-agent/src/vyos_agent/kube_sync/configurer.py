@@ -18,7 +18,7 @@ from vyos_agent.kube_sync.http_server import MarkActive
 from vyos_agent.kube_sync.state import Attempts, SharedState, now_ms
 from vyos_agent.kube_sync.status import status_entries
 from vyos_api import names
-from vyos_api.control_protocol import ConfigureAnswer, ConfigureRequest, Refusal, Report
+from vyos_api.agent.control_protocol import ConfigureAnswer, ConfigureRequest, Refusal, Report
 from vyos_api.runtime.log_format import About
 
 logger = logging.getLogger(__name__)

@@ -20,9 +20,9 @@ from vyos_agent import control_client
 from vyos_agent.kube_sync.api.kube_client import Counts
 from vyos_agent.kube_sync.state import SharedState
 from vyos_agent.kube_sync.status import status_entries
-from vyos_api import control_protocol as protocol
 from vyos_api import states_and_reasons
-from vyos_api.node_config import OBJECTS_CHECK
+from vyos_api.agent import control_protocol as protocol
+from vyos_api.agent.node_config import OBJECTS_CHECK
 from vyos_api.states_and_reasons import DeviationKind
 
 logger = logging.getLogger(__name__)

@@ -12,7 +12,7 @@ import time
 from collections.abc import Mapping
 
 from vyos_agent.kube_sync.desired import Config, Keys
-from vyos_api.control_protocol import Report
+from vyos_api.agent.control_protocol import Report
 from vyos_api.runtime.backoff import Backoff
 from vyos_api.states_and_reasons import State
 

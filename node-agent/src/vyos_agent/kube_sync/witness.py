@@ -19,7 +19,7 @@ from vyos_agent.kube_sync.desired import Config
 from vyos_agent.kube_sync.http_server import MarkActive
 from vyos_agent.kube_sync.state import Attempts, SharedState, Signal, now_ms
 from vyos_api import names
-from vyos_api.control_protocol import WitnessQuestion, WitnessQuestions, WitnessReply, WitnessRequest
+from vyos_api.agent.control_protocol import WitnessQuestion, WitnessQuestions, WitnessReply, WitnessRequest
 from vyos_api.runtime.log_format import About
 from vyos_api.runtime.resource_version import is_newer
 from vyos_api.states_and_reasons import Quorum, WitnessAnswer
@@ -32,7 +32,7 @@ GRACE_S = 10.0
 RELEASED_MS = 1_000
 """The duration of a Lease without a holder, as in the leader election of Kubernetes' Go client."""
 ANSWER_MS = 2_500
-"""Time limit for one question. The daemon waits for 3 s (edge/witness.py)."""
+"""Time limit for one question. The daemon waits for 3 s (daemon/witness.py)."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)

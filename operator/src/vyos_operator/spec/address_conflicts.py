@@ -13,7 +13,7 @@ import dataclasses
 from collections.abc import Iterable, Iterator
 from typing import NamedTuple, TypeVar
 
-from vyos_api.node_config import KernelObject, NodeConfig, Route
+from vyos_api.agent.node_config import KernelObject, NodeConfig, Route
 
 K = TypeVar("K")
 

@@ -13,7 +13,7 @@ from collections.abc import Collection, Iterator, Mapping
 
 from msgspec.structs import replace
 
-from vyos_api.node_config import NodeConfig
+from vyos_api.agent.node_config import NodeConfig
 from vyos_operator import manifests
 from vyos_operator.observed import World
 

@@ -14,9 +14,9 @@ from typing import Any
 import msgspec
 
 from vyos_api import placement
+from vyos_api.agent.node_config import NodeConfig
+from vyos_api.agent.node_config_render import render
 from vyos_api.models.v1alpha1 import Spec, VyosCluster, parse
-from vyos_api.node_config import NodeConfig
-from vyos_api.node_config_render import render
 from vyos_api.schema.validation_errors import InvalidObject
 from vyos_operator.spec import address_conflicts, service_checks
 from vyos_operator.spec.address_conflicts import AddressOnNode

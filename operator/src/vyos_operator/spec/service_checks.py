@@ -13,7 +13,7 @@ from typing import NamedTuple
 import msgspec
 
 from vyos_api import limits, service_checks
-from vyos_api.node_config import Check, HttpProbe, NodeConfig
+from vyos_api.agent.node_config import Check, HttpProbe, NodeConfig
 
 INTERVAL_MS, TIMEOUT_MS = 1_000, 1_000
 FALL, RISE = 2, 2

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
 
+from vyos_api.agent.node_config import MACVLAN_TEXT, Address, is_link_local
 from vyos_api.models import services
 from vyos_api.models.services import Unit
 from vyos_api.models.v1alpha1 import Spec
-from vyos_api.node_config import MACVLAN_TEXT, Address, is_link_local
 from vyos_api.schema import cel_rules
 from vyos_operator.status import wording
 

@@ -10,9 +10,9 @@ from __future__ import annotations
 import dataclasses
 from collections.abc import Collection
 
+from vyos_api.agent.node_config import NodeConfig
 from vyos_api.models.status import Status
 from vyos_api.models.v1alpha1 import Spec, VyosCluster
-from vyos_api.node_config import NodeConfig
 from vyos_api.states_and_reasons import AcceptedReason
 from vyos_operator import departures, key_rotation
 from vyos_operator.observed import Finding, World

@@ -12,9 +12,9 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from vyos_api import limits
+from vyos_api.agent.node_config import Group, NodeConfig
 from vyos_api.models.status import Condition, Status
 from vyos_api.models.v1alpha1 import Spec
-from vyos_api.node_config import Group, NodeConfig
 from vyos_api.states_and_reasons import (
     OWNING,
     AcceptedReason,

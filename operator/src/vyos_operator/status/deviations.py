@@ -6,10 +6,10 @@ from collections.abc import Iterable, Mapping
 from typing import NamedTuple
 
 from vyos_api import service_checks
+from vyos_api.agent.node_config import Group
 from vyos_api.host_units import NOT_ALLOWED
 from vyos_api.models.status import Deviation, NodeStatus
 from vyos_api.models.v1alpha1 import Spec
-from vyos_api.node_config import Group
 from vyos_api.states_and_reasons import (
     CONNECTIONS_LOST,
     WITNESS_TEXTS,

@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from vyos_api import service_checks
+from vyos_api.agent.node_config import Group, NodeConfig
 from vyos_api.host_units import NOT_ALLOWED
 from vyos_api.models.status import NodeStatus, Status
 from vyos_api.models.v1alpha1 import Spec
-from vyos_api.node_config import Group, NodeConfig
 from vyos_api.states_and_reasons import CONNECTIONS_LOST, OWNING, UNFIT, DeviationKind, FailoverReason
 from vyos_operator.spec import spec_fields
 from vyos_operator.status import deviations, wording

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
+from vyos_api.agent.node_config import NodeConfig
 from vyos_api.models.status import Status
-from vyos_api.node_config import NodeConfig
 from vyos_api.states_and_reasons import Arming
 from vyos_operator.status.health import Health
 

@@ -9,9 +9,9 @@ import dataclasses
 import itertools
 from collections.abc import Collection, Mapping
 
+from vyos_api.agent.node_config import Group, NodeConfig
 from vyos_api.member_liveness import deaths, is_away, living, misses
 from vyos_api.models.status import GroupStatus, NodeStatus, Status
-from vyos_api.node_config import Group, NodeConfig
 from vyos_api.states_and_reasons import OWNING, DeviationKind, State
 from vyos_operator.observed import Absence
 from vyos_operator.status import agent_pods

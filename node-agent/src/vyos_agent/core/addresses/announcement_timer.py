@@ -1,7 +1,7 @@
 """The schedule of gratuitous ARPs and neighbor advertisements: a burst, then a slow refresh.
 
 The rules are in docs/protocol.md, section 20. The numbers come from `spec.announcements`, whose defaults are in
-`vyos_api.models.announcements`. `edge.lan.announcer` sends the frames.
+`vyos_api.models.announcements`. `daemon.lan.announcer` sends the frames.
 """
 
 from __future__ import annotations

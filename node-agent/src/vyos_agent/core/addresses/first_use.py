@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable
 
 from vyos_agent.core.model import NEVER_MS
-from vyos_api.node_config import Address
+from vyos_api.agent.node_config import Address
 
 ASK_AGAIN_MS, ASK_AGAIN_MAX_MS = 1_000, 10_000
 """How long to wait before asking again for an address that another host has: the first time, and at most. The time

@@ -11,8 +11,8 @@ import collections
 from collections.abc import Mapping
 
 from vyos_agent.core.model import NEVER_MS, Config
+from vyos_api.agent.node_config import Address
 from vyos_api.lease_timing import LIFETIME_MIN_MS, QUIET_LIFETIME_MS, QUIET_RENEWAL_MS, TOP_UP_MS, lifetime_ms
-from vyos_api.node_config import Address
 
 FRAMES_REMEMBERED = 3
 """How many frames count for the lifetime: a peer that lost the two newest ones still judges by the third

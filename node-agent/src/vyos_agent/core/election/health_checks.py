@@ -7,7 +7,7 @@ pass more checks (`onFailure: Demote`), or excludes it from the candidates (`onF
 from __future__ import annotations
 
 from vyos_agent.core.events import Results
-from vyos_api.node_config import OBJECTS_CHECK, Group
+from vyos_api.agent.node_config import OBJECTS_CHECK, Group
 
 
 class CheckResults:

@@ -8,7 +8,7 @@ from vyos_agent.core.election.health_checks import CheckResults
 from vyos_agent.core.election.ranking import Candidate, list_hash
 from vyos_agent.core.events import Examination
 from vyos_agent.core.model import Config, LinkName, MemberId, wire_id
-from vyos_api.node_config import Group
+from vyos_api.agent.node_config import Group
 
 
 class LocalHealth:

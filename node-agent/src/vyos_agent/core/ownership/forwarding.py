@@ -11,7 +11,7 @@ from vyos_agent.core.election.ranking import Claim, strongest
 from vyos_agent.core.election.snapshot import GroupView
 from vyos_agent.core.events import Examination
 from vyos_agent.core.model import NEVER_MS, Handicap, MemberId, Verdict
-from vyos_api.node_config import Group
+from vyos_api.agent.node_config import Group
 from vyos_api.states_and_reasons import OWNING, State
 
 RETRY_MS = 600_000

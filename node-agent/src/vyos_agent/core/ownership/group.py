@@ -42,8 +42,8 @@ from vyos_agent.core.ownership.takeover import OwnerTracker
 from vyos_agent.core.quorum.authority import Authority
 from vyos_agent.core.quorum.ballot import Ballot
 from vyos_agent.core.wire import Handover
+from vyos_api.agent.node_config import Address, Group
 from vyos_api.limits import EPOCH_MAX
-from vyos_api.node_config import Address, Group
 from vyos_api.states_and_reasons import OWNING, Force, Reason, Serving, State
 
 LINK_LOSS_WAIT_MS = 10

@@ -13,7 +13,7 @@ from vyos_agent.core.model import Cause, MemberId, member_ids
 from vyos_agent.core.ownership import handover
 from vyos_agent.core.ownership.group import LINK_LOSS_WAIT_MS, GroupMachine
 from vyos_agent.core.wire import Handover
-from vyos_api.node_config import Address
+from vyos_api.agent.node_config import Address
 from vyos_api.states_and_reasons import OWNING, Reason, State
 
 STEPS_MAX = 6

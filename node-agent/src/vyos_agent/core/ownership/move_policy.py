@@ -15,7 +15,7 @@ from vyos_agent.core.election.snapshot import GroupSnapshot
 from vyos_agent.core.model import UNICAST, MemberId
 from vyos_agent.core.ownership import handover
 from vyos_agent.core.ownership.backoff import FailureBackoff
-from vyos_api.node_config import Group
+from vyos_api.agent.node_config import Group
 from vyos_api.states_and_reasons import Reason, State
 
 MONITORS_KEEPALIVES = 2

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from vyos_api.node_config import Address
+from vyos_api.agent.node_config import Address
 
 
 class PendingConfig:

@@ -13,7 +13,7 @@ from vyos_agent.core.election.ranking import strongest
 from vyos_agent.core.election.snapshot import GroupView
 from vyos_agent.core.model import Config, MemberId
 from vyos_agent.core.ownership import handover
-from vyos_api.node_config import Address
+from vyos_api.agent.node_config import Address
 
 UNNUMBERED_MS = 500
 """How long the other owner may take to load a new configuration that has the generation of the old one. Manifest files

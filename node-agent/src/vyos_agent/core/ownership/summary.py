@@ -10,7 +10,7 @@ import msgspec
 from vyos_agent.core.election.snapshot import GroupSnapshot
 from vyos_agent.core.model import NEVER_MS, GroupId
 from vyos_agent.core.ownership.group import GroupMachine
-from vyos_api.node_config import Address
+from vyos_api.agent.node_config import Address
 from vyos_api.states_and_reasons import OWNING, State
 
 

@@ -9,7 +9,7 @@ import logging
 from vyos_agent import control_client
 from vyos_agent.kube_sync.http_server import MarkActive
 from vyos_agent.kube_sync.state import Attempts, SharedState
-from vyos_api.control_protocol import Report, ReportAnswer, ReportRequest
+from vyos_api.agent.control_protocol import Report, ReportAnswer, ReportRequest
 
 logger = logging.getLogger(__name__)
 

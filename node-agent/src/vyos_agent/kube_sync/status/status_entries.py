@@ -19,7 +19,7 @@ from typing import Any
 import msgspec
 
 from vyos_api import __version__, limits, names
-from vyos_api.control_protocol import (
+from vyos_api.agent.control_protocol import (
     ClusterReport,
     Deviation,
     FastTakeover,

@@ -20,7 +20,7 @@ from vyos_agent.kube_sync.http_server import MarkActive
 from vyos_agent.kube_sync.state import Attempts, SharedState, Signal, now_ms, retry_delays
 from vyos_agent.kube_sync.status import status_entries
 from vyos_api import names
-from vyos_api.control_protocol import ClusterReport, Report
+from vyos_api.agent.control_protocol import ClusterReport, Report
 from vyos_api.runtime.backoff import Backoff
 from vyos_api.runtime.log_format import About
 

@@ -1,0 +1,1 @@
+"""The agent's interfaces: its configuration files and its control socket."""

@@ -1,0 +1,550 @@
+"""Requests to the heartbeat daemon over its control socket, and its answers (docs/control-socket.md).
+
+Each is one line of JSON. Daemon and client may have different versions: unknown fields are ignored, and a field that
+is added later needs a default. States, reasons and kinds are plain strings here, because a newer daemon may have more.
+"""
+
+from __future__ import annotations
+
+from typing import Annotated, Any
+
+import msgspec
+
+from vyos_api.states_and_reasons import WitnessAnswer
+
+TIMEOUT_MS = 30_000
+TIMEOUT_MAX_MS = 60_000
+"""The longest poll. During a poll, the daemon does not notice that the client is gone."""
+
+Natural = Annotated[int, msgspec.Meta(ge=0)]
+Timeout = Annotated[int, msgspec.Meta(ge=0, le=TIMEOUT_MAX_MS)]
+
+
+class Message(msgspec.Struct, frozen=True, rename="camel"):
+    """A JSON object."""
+
+
+class Request(Message, frozen=True, tag_field="op", omit_defaults=True):
+    """A request. The tag of its class is its `op`."""
+
+
+class Answer(Message, frozen=True, kw_only=True):
+    """An answer to an accepted request."""
+
+    ok: bool = True
+
+
+class Failure(Message, frozen=True):
+    """The answer to a request that failed. `error` is for people."""
+
+    error: str = ""
+    ok: bool = False
+
+
+def problem(error: msgspec.ValidationError) -> str:
+    """Return what is wrong with a message. The text begins with the path of the field."""
+    text, _, path = str(error).partition(" - at `$")
+    where = path.strip("`.")
+    return f"{where}: {text}" if where else text
+
+
+# -- report
+
+
+class Count(Message, frozen=True):
+    """The number of ready items and of all items."""
+
+    ready: int
+    all: int
+
+    @property
+    def text(self) -> str:
+        """Return the form used in the status, such as 1/2."""
+        return f"{self.ready}/{self.all}"
+
+
+class Deviation(Message, frozen=True):
+    """A problem of one member. docs/control-socket.md lists the fields of each kind; the others are empty."""
+
+    kind: str
+    """A DeviationKind."""
+    name: str
+    """The affected object: a peer, an interface, an address, a monitor, a health check or a unit."""
+    state: str
+    group: str = ""
+    """The affected group, if the problem concerns only one."""
+    message: str = ""
+    """What is wrong, for people. It may include the fix. Programs must not parse it."""
+    cause: str = ""
+    """Only the cause, if the message includes the fix: an interface, a MAC address, the kernel's error."""
+    since_ms: int = 0
+    """Wall-clock time of its beginning. The daemon sets it when it first reports the deviation."""
+
+    @property
+    def text(self) -> str:
+        """The group, the name and the message in one line."""
+        return ": ".join(filter(None, (self.group, self.name, self.message)))
+
+
+class GroupReport(Message, frozen=True):
+    """The facts of a group that belong in the resource's status. Each change of them causes a write to the API."""
+
+    name: str
+    state: str
+    """This member's own state: Listening, Standby, Owner, ..."""
+    owner: str | None
+    """The owner as this member sees it."""
+    epoch: int | None
+    since_ms: int
+    """Wall-clock time of this member's last change of state."""
+    reason: str | None
+    addresses: tuple[str, ...]
+    """The addresses that the kernel holds."""
+    services: tuple[str, ...]
+    """The host services that run here."""
+    in_sync: bool | None = None
+    """Whether this member has the owner's connections; None without connection sync, and unless it is a standby."""
+    connections_lost: bool = False
+    """Whether this member owns the group, and took it although it was not in sync."""
+    favored: bool = False
+    """Whether the member is preferred for the group's Services, because its Node is Ready and another one is not."""
+    uplinks: tuple[str, ...] | None = None
+    """The addresses that this owner has from the provider; none on a standby. None: the group has no uplinks."""
+
+
+class KeyNumbers(Message, frozen=True):
+    """The numbers of the heartbeat keys, never the keys."""
+
+    send: int
+    accept: tuple[int, ...]
+
+
+class Votes(Message, frozen=True):
+    """The votes that a member can count on to own a group."""
+
+    present: int
+    needed: int
+    witness: str | None
+    """A WitnessState; None: the Kubernetes API has no vote."""
+
+
+class FastTakeover(Message, frozen=True):
+    """The fast takeover of one member."""
+
+    state: str
+    """An Arming."""
+    false_takeovers: int = 0
+    """How often this daemon has declared an owner dead that was alive."""
+    last_false_takeover_ms: int | None = None
+    """The wall-clock time at which it noticed the last of them."""
+    silence_ms: int | None = None
+    """How long the owner was silent then."""
+
+
+class ClusterReport(Message, frozen=True):
+    """One cluster that the daemon serves."""
+
+    cluster: str
+    uid: str
+    generation: int
+    groups: tuple[GroupReport, ...]
+    peers: Count
+    monitors: Count
+    interfaces: Count
+    deviations: tuple[Deviation, ...]
+    keys: KeyNumbers | None = None
+    drops: dict[str, int] = {}
+    """The number of refused frames by reason."""
+    checks: Count | None = None
+    """How many health checks pass; None if there are none."""
+    votes: Votes | None = None
+    """None if the members do not vote."""
+    catching_up: bool = False
+    """Whether this member has just started, and still waits for its first copy of a group's connections."""
+    fast_takeover: FastTakeover | None = None
+    """None without `spec.fastTakeover`."""
+
+    @classmethod
+    def unserved(cls, cluster: str, uid: str) -> ClusterReport:
+        """Return the report of a cluster that the daemon does not serve."""
+        none = Count(0, 0)
+        return cls(cluster, uid, 0, (), none, none, none, ())
+
+
+class Refusal(Message, frozen=True):
+    """A configuration that the daemon refused."""
+
+    cluster: str
+    generation: int
+    message: str
+
+
+class Process(Message, frozen=True):
+    """The daemon's process."""
+
+    memory_locked: bool
+    real_time: bool
+    loop_lag_ms: float
+    """The longest delay of the event loop in the last minute."""
+    loop_late: int
+    """How often the event loop was delayed by 20 ms or more."""
+    collect_ms: float
+    """The longest garbage collection."""
+
+
+class Report(Message, frozen=True):
+    """The whole report of a daemon."""
+
+    revision: int
+    node: str
+    agent_version: str
+    instance: str
+    """Identifies a run of the daemon."""
+    clusters: tuple[ClusterReport, ...]
+    refused: tuple[Refusal, ...]
+    process: Process | None = None
+    weaknesses: tuple[Deviation, ...] = ()
+    """Deviations of the kind Agent. Their `name` is the affected cluster, or empty for all."""
+
+
+class ReportRequest(Request, frozen=True, tag="report"):
+    """Return the report. With `after`, first wait until its revision differs from `after`, or until the timeout."""
+
+    after: Natural | None = None
+    timeout_ms: Timeout = TIMEOUT_MS
+
+
+class ReportAnswer(Answer, frozen=True):
+    """The answer to `report`."""
+
+    report: Report
+
+
+# -- configure, force, restart
+
+
+class ConfigureRequest(Request, frozen=True, tag="configure"):
+    """Serve exactly these clusters. `daemon/config/configure_request.py` validates each of them on its own."""
+
+    clusters: Any = None
+
+
+class ConfigureAnswer(Answer, frozen=True):
+    """The answer to `configure`."""
+
+    refused: tuple[Refusal, ...] = ()
+
+
+class ForceRequest(Request, frozen=True, tag="force"):
+    """Take groups, or hand them over."""
+
+    to: str = ""
+    """Active or Standby."""
+    cluster: str | None = None
+    group: str | None = None
+    insist: bool = False
+    """Move a group even if its target is not in sync."""
+
+
+class ForceAnswer(Answer, frozen=True):
+    """The answer to `force`: the clusters that it concerns."""
+
+    clusters: tuple[str, ...]
+
+
+class RestartRequest(Request, frozen=True, tag="restart"):
+    """Restart the daemon."""
+
+
+class RestartAnswer(Answer, frozen=True):
+    """The answer to `restart`: the instance that ends."""
+
+    instance: str
+
+
+# -- witness
+
+
+class WitnessQuestion(Message, frozen=True):
+    """A cluster's request for the vote of the Kubernetes API (docs/protocol.md, section 26)."""
+
+    cluster: str
+    uid: str
+    request: str
+    """Identifies the question."""
+    grant_ms: int
+    """For how long the vote is requested, a multiple of 1,000. 0: the member gives it back."""
+    generation: int
+    """The configuration of the member that asks."""
+
+
+class WitnessReply(Message, frozen=True):
+    """The answer to a question."""
+
+    request: str
+    answer: WitnessAnswer
+
+
+class WitnessRequest(Request, frozen=True, tag="witness"):
+    """Answer earlier questions. Return the open ones as soon as there are any, or none after the timeout."""
+
+    answers: tuple[WitnessReply, ...] = ()
+    timeout_ms: Timeout = TIMEOUT_MS
+
+
+class WitnessQuestions(Answer, frozen=True):
+    """The answer to `witness`: at most one question for each cluster."""
+
+    questions: tuple[WitnessQuestion, ...]
+
+
+# -- status
+
+
+class CandidateReport(Message, frozen=True):
+    """The ranking criteria of one member, as it reports them."""
+
+    name: str
+    state: str | None
+    """None if nothing is known about the member."""
+    rank: int
+    candidate: bool
+    """Whether it reports that it could take the group."""
+    ready: bool
+    """Whether a handover to it could begin: it is ready, heard directly, and has this member's generation."""
+    monitors: int | None
+    """The number of monitors that it reaches, including undecided ones; None if it has other monitors or checks."""
+    checks: int | None = None
+    """The number of health checks that it passes; None as for `monitors`."""
+    in_sync: bool | None = None
+    """Whether it has the group's connections; None without connection sync."""
+    unserved: int = 0
+    """How many of its failed checks are those of Kubernetes Services. They count less than monitors."""
+    favored: bool = False
+    """Whether the member is preferred for the group's Services, because its Node is Ready and another one is not."""
+    handicap: tuple[int, ...] = ()
+    """Empty unless it is known not to forward. It counts before all other criteria, and the lower one is better."""
+
+
+class HandoverReport(Message, frozen=True):
+    """A planned move that is under way."""
+
+    target: str
+    reason: str
+    given: bool
+    """Whether the owner has given the group to the target. Before that, it has only asked the target."""
+
+
+class CheckStatus(Message, frozen=True):
+    """The result of one health check on this node."""
+
+    passes: bool | None
+    """None while undecided."""
+    problem: str = ""
+
+
+class ConnectionCounts(Message, frozen=True):
+    """The connection sync of one group on this node."""
+
+    entries: int | None = None
+    """How many connections the group has on its owner; None while no copy is made. Some that end during a complete
+    copy are counted until the next one."""
+    lag_ms: int | None = None
+    """How long a change takes into the kernel of this standby, or of the slowest one, plus the way back."""
+    sent: int = 0
+    received: int = 0
+    """Changes of connections since the sync process started."""
+    refused: int = 0
+    """Those of the received ones that could not be used."""
+
+
+class GroupStatus(GroupReport, frozen=True, kw_only=True):
+    """Everything that the daemon knows about a group. The command line and the metrics are derived from it.
+
+    Counters, and other facts that change at rest, belong here and not in GroupReport.
+    """
+
+    members: tuple[str, ...]
+    """In order of preference."""
+    maintenance: tuple[str, ...]
+    failback_ms: int | None
+    """None if autoFailback is off."""
+    resources: tuple[str, ...]
+    """The configured addresses, then the host services."""
+    objects: tuple[str, ...] = ()
+    """The configured virtual MAC addresses, routes and rules."""
+    monitors: dict[str, bool | None]
+    """Whether this node reaches each monitor; None while undecided."""
+    checks: dict[str, CheckStatus] = {}
+    """The health checks by name."""
+    service_state: str | None
+    """The state of the host services here; None if there are none, or if nothing is known yet."""
+    waits: tuple[str, ...]
+    """Why this member makes no first claim, as sentences."""
+    handover: HandoverReport | None
+    candidates: tuple[CandidateReport, ...]
+    """All members, best first."""
+    connections: ConnectionCounts | None = None
+    """None without connection sync."""
+    owner_forwarding: dict[str, bool | None] = {}
+    """Whether the present owner passes each forwarding check, as this standby observes it; None without a result."""
+    settle_ms: int = 0
+    """How long a check with `when: Owner` may need to fail on a new owner. Until then, it counts as passed."""
+    peer_problems: dict[str, str] = {}
+    """Why other members could not carry the connections, for people. A standby knows this only of the owner."""
+
+
+class PeerStatus(Message, frozen=True):
+    """One other member, and the links on which its heartbeats arrived within its dead interval."""
+
+    name: str
+    state: str
+    links: tuple[str, ...]
+
+
+class ClusterStatus(Message, frozen=True):
+    """One cluster as this member sees it."""
+
+    cluster: str
+    generation: int
+    groups: tuple[GroupStatus, ...]
+    peers: tuple[PeerStatus, ...]
+    interfaces: dict[str, bool]
+    monitors: dict[str, bool | None]
+    """Whether this node reaches the monitors of all its groups, by canonical address; None while undecided."""
+    deviations: tuple[Deviation, ...]
+    votes: Votes | None = None
+    """None if the members do not vote."""
+    fast_takeover: FastTakeover | None = None
+    """None without `spec.fastTakeover`."""
+
+
+class StatusRequest(Request, frozen=True, tag="status"):
+    """Return the state of all clusters. `after` and `timeout_ms` are those of `report`."""
+
+    after: Natural | None = None
+    timeout_ms: Timeout = TIMEOUT_MS
+
+
+class StatusAnswer(Answer, frozen=True):
+    """The answer to `status`, a snapshot of one moment."""
+
+    node: str
+    revision: int
+    """The revision of the report."""
+    clusters: tuple[ClusterStatus, ...]
+    refused: tuple[Refusal, ...]
+    weaknesses: tuple[Deviation, ...] = ()
+
+
+# -- history
+
+
+class Move(Message, frozen=True):
+    """One change of ownership in which this member took part."""
+
+    group: str
+    kind: str
+    reason: str
+    outcome: str | None
+    peer: str | None
+    epoch: int
+    at_ms: int
+    steps_ms: dict[str, int]
+
+
+class ClusterHistory(Message, frozen=True):
+    """The last moves of one cluster, newest first."""
+
+    cluster: str
+    since_ms: int
+    groups: tuple[str, ...]
+    moves: tuple[Move, ...]
+
+
+class HistoryRequest(Request, frozen=True, tag="history"):
+    """Return the last moves."""
+
+    cluster: str | None = None
+    group: str | None = None
+
+
+class HistoryAnswer(Answer, frozen=True):
+    """The answer to `history`."""
+
+    node: str
+    clusters: tuple[ClusterHistory, ...]
+
+
+# -- metrics
+
+
+class Transitions(Message, frozen=True):
+    """The number of this member's changes to one state for one reason."""
+
+    group: str
+    state: str
+    reason: str
+    count: int
+
+
+class PeerGaps(Message, frozen=True):
+    """The intervals between the heartbeats of one peer: how many there are between each bound and the previous one, and
+    their sum."""
+
+    counts: tuple[int, ...]
+    sum_ms: int
+
+
+class Gaps(Message, frozen=True):
+    """The intervals between heartbeats."""
+
+    bounds_ms: tuple[int, ...]
+    peers: dict[str, PeerGaps]
+
+
+class Silences(Message, frozen=True):
+    """The times from an echo request to the owner's next reply: how many there are between each bound and the previous
+    one, then above the last bound, and their sum."""
+
+    bounds_ms: tuple[int, ...]
+    counts: tuple[int, ...]
+    sum_ms: float
+
+
+class ClusterMetrics(ClusterStatus, frozen=True, kw_only=True):
+    """The status of one cluster, and its counters.
+
+    The `members`, `resources`, `objects` and `candidates` of its groups are empty. No metric needs them, and they may
+    have megabytes.
+    """
+
+    transitions: tuple[Transitions, ...]
+    drops: dict[str, int]
+    send_errors: dict[str, dict[str, int]]
+    gaps: Gaps
+    silences: Silences | None = None
+
+
+class Metrics(Message, frozen=True):
+    """Counters and current values for monitoring."""
+
+    node: str
+    agent_version: str
+    refused: int
+    """The number of configurations that the daemon refuses."""
+    process: Process
+    clusters: tuple[ClusterMetrics, ...]
+    sync_errors: dict[str, int] = {}
+    """How often connection sync has refused a peer, lost events or ended, by reason."""
+    weaknesses: tuple[Deviation, ...] = ()
+
+
+class MetricsRequest(Request, frozen=True, tag="metrics"):
+    """Return the metrics."""
+
+
+class MetricsAnswer(Answer, frozen=True):
+    """The answer to `metrics`."""
+
+    metrics: Metrics

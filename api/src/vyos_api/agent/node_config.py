@@ -1,0 +1,573 @@
+"""The files that configure a member's heartbeat daemon: NodeConfig, and KeySet with its heartbeat keys.
+
+This is not the users' API (`v1alpha1`): all defaults are filled in, and durations are integer milliseconds. An invalid
+field is a bug or a damaged file, and the error names its path. Unknown fields are ignored, so that an agent can run
+with a newer operator; fields with a default may be missing, so that it can run with an older one.
+
+The heartbeat process imports this module, so it needs no library except msgspec.
+"""
+
+from __future__ import annotations
+
+import dataclasses
+import ipaddress
+import json
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from typing import Annotated, Any, ClassVar, Literal, TypeVar
+
+import msgspec
+from msgspec import Meta
+
+from vyos_api import limits, service_checks
+from vyos_api.agent.control_protocol import problem
+
+VERSION = 1
+"""The version of both files. It changes only if agents that know the previous version could not use the new one."""
+KEY_BYTES = 32
+"""Length of a heartbeat key: one SHA-256 output. RFC 2104 section 3 advises at least the length of the hash."""
+KEY_ID_MAX = 255
+"""The key ID is one byte in the header of a frame."""
+KEYS_MAX = 4
+"""Maximum number of keys. A rotation needs two; the others are for rotations that begin during another one."""
+UID_TEXT = 64
+"""Kubernetes' UIDs have 36 characters. The UID is part of an abstract unix socket's name, which has at most 107."""
+
+Number = Annotated[int, Meta(ge=0, le=2**63 - 1)]
+Positive = Annotated[int, Meta(ge=1, le=2**32 - 1)]
+INTERFACE = rf"^[!-.0-9;-~]{{1,{limits.INTERFACE_NAME}}}$"
+"""Printable ASCII except '/' and ':', which Linux refuses in interface names (dev_valid_name in net/core/dev.c)."""
+Interface = Annotated[str, Meta(pattern=rf"^(?!\.\.?$){INTERFACE[1:]}")]
+
+COMMAND = r"^[a-zA-Z0-9][-a-zA-Z0-9_.]*$"
+"""The name of a file in the hooks directory. It cannot refer to a file outside."""
+HTTP_PATH = r"^/[!-~]*$"
+HTTP_HOST = r"^[-a-zA-Z0-9_.:\[\]]+$"
+"""The path and the Host header of a request. Without spaces and control characters, they cannot inject a header."""
+TcpPort = Annotated[int, Meta(ge=1, le=65_535)]
+MAIN_TABLE = 254
+"""RT_TABLE_MAIN in linux/rtnetlink.h."""
+IPV6_METRIC = 1024
+"""What the kernel makes of the metric 0 for IPv6 (IP6_RT_PRIO_USER)."""
+OBJECTS_CHECK = "kernel objects"
+"""The name of the health check that fails while the kernel refuses a route, a rule or a macvlan. No spec can have this
+name."""
+Mac = Annotated[str, Meta(pattern="^[0-9a-f]{2}(:[0-9a-f]{2}){5}$")]
+VRRP_MACS = {4: "00:00:5e:00:01:", 6: "00:00:5e:00:02:"}
+"""The MAC addresses of VRRP by IP version, without the VRID (RFC 9568 section 7.3)."""
+MACVLAN_TEXT = "virtual MAC"
+"""How the text of a macvlan begins. A deviation has only this text to tell a macvlan from a route or a rule."""
+NAME_BYTES = 15
+"""IFNAMSIZ without its NUL: a longer name of an interface can only be an alternative one."""
+
+
+def is_link_local(address: str) -> bool:
+    """Return whether this is a link-local IPv6 address (fe80::/10), in canonical spelling."""
+    return address.startswith(("fe8", "fe9", "fea", "feb")) and address[4:5] == ":"
+
+
+class ConfigError(ValueError):
+    """An invalid NodeConfig or KeySet. The message begins with the path of the field."""
+
+
+@dataclasses.dataclass(frozen=True, slots=True, order=True)
+class Macvlan:
+    """The interface that has a virtual MAC address on top of a real `interface`."""
+
+    interface: str
+    mac: str
+    of_uplink: bool = dataclasses.field(default=False, compare=False)
+    """Whether it has no shared address. It is then left out on an interface that is no Ethernet, such as ppp0."""
+
+    @property
+    def name(self) -> str:
+        """Its name: eth0v51v4 for a VRID, as in VyOS, and otherwise eth0v3fa2, with the end of the address."""
+        version = next((version for version, start in VRRP_MACS.items() if self.mac.startswith(start)), None)
+        end = f"{int(self.mac[-2:], 16)}v{version}" if version else self.mac[-5:].replace(":", "")
+        return f"{self.interface}v{end}"[-NAME_BYTES:]
+
+    @property
+    def text(self) -> str:
+        """The macvlan in messages."""
+        return f"{MACVLAN_TEXT} {self.mac} on {self.name}"
+
+
+@dataclasses.dataclass(frozen=True, slots=True, order=True)
+class Address:
+    """A shared address. If `interface` is None, it is on the interface whose subnet contains the address."""
+
+    ip: str
+    prefix: int
+    interface: Interface | None = None
+    broadcast: str | None = None
+    mac: Mac | None = None
+    """The virtual MAC address. The kernel then has the address on a macvlan, but the carrier of `interface` counts."""
+
+    @property
+    def version(self) -> int:
+        """The IP version: 4 or 6."""
+        return 6 if ":" in self.ip else 4
+
+    @property
+    def macvlan(self) -> Macvlan | None:
+        """The macvlan for the address, if it has a virtual MAC address and its interface is known."""
+        return Macvlan(self.interface, self.mac) if self.interface and self.mac else None
+
+    @property
+    def device(self) -> str | None:
+        """The name of the interface on which the kernel has the address."""
+        return self.interface if self.macvlan is None else self.macvlan.name
+
+    def clash(self, other: Address, *, same_group: bool = False) -> str:
+        """Return why a node cannot have the virtual MAC addresses of both addresses, or ""."""
+        if self.mac is None or other.mac is None:
+            return ""
+        if self.mac == other.mac and not same_group:
+            if self.interface is None or other.interface is None:
+                return f"both have {self.mac}: change one, or name different interfaces in their addresses"
+            if self.interface == other.interface:
+                return f"both have {self.mac} on {self.interface}: change one, or join the groups"
+        if self.macvlan and other.macvlan and self.macvlan != other.macvlan and self.device == other.device:
+            return f"two virtual MAC addresses would need the interface name {self.device}: set another vrid or address"
+        return ""
+
+    @property
+    def text(self) -> str:
+        """The address in the syntax of VyOS: ADDRESS/PREFIX[/INTERFACE[/BROADCAST]]."""
+        return "/".join(str(p) for p in (self.ip, self.prefix, self.interface, self.broadcast) if p is not None)
+
+    @property
+    def scoped(self) -> str:
+        """What only one group may have: the address, with its interface if it is link-local (fe80::1%eth0)."""
+        return f"{self.ip}%{self.interface}" if self.interface and is_link_local(self.ip) else self.ip
+
+
+@dataclasses.dataclass(frozen=True, slots=True)
+class Uplink:
+    """An interface whose addresses come from the provider, and belong to the group."""
+
+    interface: Interface
+    mac: Mac | None = None
+    """The group's virtual MAC address for IPv4."""
+
+    @property
+    def macvlan(self) -> Macvlan | None:
+        """The macvlan for the DHCP or PPPoE client, if the group has a virtual MAC address."""
+        return Macvlan(self.interface, self.mac, of_uplink=True) if self.mac else None
+
+    @property
+    def names(self) -> tuple[str, ...]:
+        """The names of the interface and of its macvlan."""
+        return (self.interface, self.macvlan.name) if self.macvlan else (self.interface,)
+
+    @property
+    def text(self) -> str:
+        """The uplink in messages."""
+        return f"uplink {self.interface}"
+
+
+class Route(msgspec.Struct, frozen=True, rename="camel", tag_field="kind", tag="route"):
+    """A route, with the fields of `routing.Route`."""
+
+    CURE: ClassVar[str] = "remove one, or give them different metrics or tables"
+
+    to: str
+    via: str | None = None
+    interface: Interface | None = None
+    source: str | None = None
+    metric: Annotated[int, Meta(ge=0, le=2**32 - 1)] = 0
+    table: Positive = MAIN_TABLE
+    type: Literal["unicast", "blackhole", "unreachable", "prohibit"] = "unicast"
+    on_link: bool = False
+    mac: Mac | None = None
+    """The group's virtual MAC address. The route may use the macvlan on `interface` instead."""
+
+    def __post_init__(self) -> None:
+        _check_version(ipaddress.ip_network(self.to).version, self.via, self.source)
+
+    @property
+    def key(self) -> tuple[object, ...]:
+        """What the kernel allows only once."""
+        return self.to, self.table, self.metric
+
+    def clashes(self, other: KernelObject) -> bool:
+        """Return whether the kernel cannot tell this from another object of the same table."""
+        return self.key == other.key
+
+    @property
+    def text(self) -> str:
+        """The route as `ip route` shows it, without its source and flags."""
+        kind, table = self.type != "unicast" and self.type, self.table != MAIN_TABLE and self.table
+        return _words(
+            route=kind or self.to,
+            to=kind and self.to,
+            via=self.via,
+            dev=self.interface,
+            table=table,
+            metric=self.metric,
+        )
+
+
+class RoutingRule(msgspec.Struct, frozen=True, rename="camel", tag_field="kind", tag="rule"):
+    """A rule of policy routing for one IP version, with the fields of `routing.RoutingRule`."""
+
+    CURE: ClassVar[str] = "remove one, or give them different priorities"
+
+    version: Annotated[int, Meta(ge=4, le=6, multiple_of=2)]
+    table: Positive
+    priority: Positive
+    source: str | None = None
+    to: str | None = None
+    mark: Positive | None = None
+    interface: ClassVar[None] = None
+
+    def __post_init__(self) -> None:
+        _check_version(self.version, self.source, self.to)
+
+    @property
+    def key(self) -> tuple[object, ...]:
+        """What identifies the rule."""
+        return msgspec.structs.astuple(self)
+
+    def clashes(self, other: KernelObject) -> bool:
+        """Return whether the kernel cannot tell this from another object of the same table.
+
+        When it adds or removes a rule, a missing field matches any value.
+        """
+        if not isinstance(other, RoutingRule) or (self.version, self.priority) != (other.version, other.priority):
+            return False
+        pairs = (self.source, other.source), (self.to, other.to), (self.mark, other.mark)
+        return all(one == two or None in (one, two) for one, two in pairs)
+
+    @property
+    def text(self) -> str:
+        """The rule as `ip rule` shows it."""
+        anywhere = "0.0.0.0/0" if self.version == 4 else "::/0"
+        rest = _words(to=self.to, fwmark=self.mark, table=self.table, priority=self.priority)
+        return f"rule from {self.source or anywhere} {rest}"
+
+
+KernelObject = Route | RoutingRule
+"""What the owner of a group has in its kernel besides the addresses."""
+
+
+def _check_version(version: int, *networks: str | None) -> None:
+    if any(text is not None and ipaddress.ip_network(text).version != version for text in networks):
+        raise ValueError(f"all its addresses must be IPv{version} addresses")
+
+
+def _words(**values: object) -> str:
+    return " ".join(f"{name} {value}" for name, value in values.items() if value)
+
+
+class ConnectionSync(msgspec.Struct, frozen=True, rename="camel"):
+    """The connection sync of a group, with the fields of `connection_sync.ConnectionSync`."""
+
+    networks: Annotated[tuple[str, ...], Meta(max_length=max(limits.NETWORKS, limits.SERVICES))]
+    interface: Interface | None = None
+
+    def __post_init__(self) -> None:
+        for text in self.networks:
+            ipaddress.ip_network(text)
+
+
+class TcpProbe(msgspec.Struct, frozen=True, rename="camel", tag_field="kind", tag="tcp"):
+    """A connection to a TCP port."""
+
+    address: str
+    port: TcpPort
+
+
+class HttpProbe(msgspec.Struct, frozen=True, rename="camel", tag_field="kind", tag="http"):
+    """A GET request. `expect` is the status code; None accepts 200 to 399."""
+
+    address: str
+    port: TcpPort
+    path: Annotated[str, Meta(pattern=HTTP_PATH, max_length=limits.HTTP_PATH)]
+    host: Annotated[str, Meta(pattern=HTTP_HOST, max_length=limits.NODE_NAME)]
+    tls: bool = False
+    expect: int | None = None
+
+
+class ExecProbe(msgspec.Struct, frozen=True, rename="camel", tag_field="kind", tag="exec"):
+    """An executable in the hooks directory."""
+
+    command: Annotated[str, Meta(pattern=COMMAND, max_length=limits.COMMAND)]
+
+
+class LinkProbe(msgspec.Struct, frozen=True, rename="camel", tag_field="kind", tag="link"):
+    """The carrier of an interface."""
+
+    interface: Interface
+
+
+class UnitProbe(msgspec.Struct, frozen=True, rename="camel", tag_field="kind", tag="unit"):
+    """The state of a systemd unit."""
+
+    name: str
+
+
+class ForwardingProbe(msgspec.Struct, frozen=True, rename="camel", tag_field="kind", tag="forwarding"):
+    """Echo requests that each standby sends through the owner. `size` is that of the IP packet, in bytes."""
+
+    addresses: Annotated[tuple[str, ...], Meta(min_length=1, max_length=limits.FORWARDING_ADDRESSES)]
+    interface: Interface | None = None
+    size: Annotated[int, Meta(ge=limits.PACKET_LEAST, le=limits.PACKET_MOST)] = limits.PACKET_LEAST
+
+    def __post_init__(self) -> None:
+        for text in self.addresses:
+            ipaddress.ip_address(text)
+
+    def gateways(self, shared: Sequence[Address], version: int) -> list[Address]:
+        """Return those of a group's addresses of one IP version that are, or may be, on the LAN of this check."""
+        lan = self.interface or next((address.interface for address in shared), None)
+        return [a for a in shared if a.version == version and (lan is None or a.interface in (lan, None))]
+
+
+Probe = TcpProbe | HttpProbe | ExecProbe | LinkProbe | UnitProbe | ForwardingProbe
+
+
+class Check(msgspec.Struct, frozen=True, rename="camel"):
+    """A health check, with the fields of `health_checks.Check`. The operator also adds checks of its own."""
+
+    name: Annotated[str, Meta(min_length=1, max_length=limits.SERVICE_CHECK_NAME)]
+    probe: Probe
+    interval_ms: Annotated[int, Meta(ge=10, le=86_400_000)]
+    timeout_ms: Annotated[int, Meta(ge=1, le=86_400_000)]
+    fall: Positive
+    rise: Positive
+    on_failure: Literal["Demote", "Release"] = "Demote"
+    when: Literal["Always", "Owner"] = "Always"
+    members: tuple[str, ...] = ()
+    """The members that run it; none: all."""
+
+    @property
+    def of_service(self) -> bool:
+        """Whether a Kubernetes Service has caused this check, and not the administrator."""
+        return self.name.startswith(service_checks.PREFIX)
+
+    def runs_on(self, member: str) -> bool:
+        """Return whether a member runs this check. It counts as passed on the others."""
+        return not self.members or member in self.members
+
+    @property
+    def immediate(self) -> bool:
+        """Whether an event decides it, and not periodic runs. On a new owner, a link may need time to appear."""
+        return isinstance(self.probe, LinkProbe) and self.when == "Always"
+
+    @property
+    def of_forwarding(self) -> bool:
+        """Whether the standbys run it, and its result counts for the owner."""
+        return isinstance(self.probe, ForwardingProbe)
+
+    @property
+    def periodic(self) -> bool:
+        """Whether a member runs it on itself, at each interval."""
+        return not (self.immediate or self.of_forwarding)
+
+
+class Group(msgspec.Struct, frozen=True, rename="camel"):
+    """A group. `members` is in order of preference, and begins with the primary."""
+
+    name: str
+    members: Annotated[tuple[str, ...], Meta(min_length=2, max_length=1 + limits.SECONDARIES)]
+    auto_failback: bool
+    failback_delay_ms: Number
+    addresses: Annotated[tuple[Address, ...], Meta(max_length=limits.SERVICES)]
+    units: tuple[str, ...] = ()
+    monitors: tuple[str, ...] = ()
+    maintenance: tuple[str, ...] = ()
+    checks: Annotated[tuple[Check, ...], Meta(max_length=limits.GROUP_CHECKS)] = ()
+    objects: Annotated[tuple[KernelObject, ...], Meta(max_length=limits.ROUTES + 2 * limits.RULES)] = ()
+    """In the order in which they are added."""
+    connection_sync: ConnectionSync | None = None
+    favored: tuple[str, ...] = ()
+    """The members whose Node is Ready, if the group has Kubernetes Services and another member's Node is not."""
+    uplinks: Annotated[tuple[Uplink, ...], Meta(max_length=limits.UPLINKS)] = ()
+
+    def __post_init__(self) -> None:
+        if len(set(self.members)) != len(self.members):
+            raise ValueError("a member is listed twice")
+        if len({check.name for check in self.checks}) != len(self.checks):
+            raise ValueError("checks: two checks have the same name")
+
+    @property
+    def macvlans(self) -> frozenset[Macvlan]:
+        """What each member needs for the group's virtual MAC addresses."""
+        return macvlans(*self.addresses, *self.uplinks)
+
+    @property
+    def has_objects(self) -> bool:
+        """Whether the group needs anything in the kernel besides its addresses."""
+        return bool(self.objects) or any(address.mac for address in self.addresses)
+
+    @property
+    def forwarding_checks(self) -> list[Check]:
+        """The checks of the kind forwarding, by name. Frames number them in this order."""
+        return sorted((check for check in self.checks if check.of_forwarding), key=lambda check: check.name)
+
+    @property
+    def is_gateway(self) -> bool:
+        """Whether its owner forwards the traffic of clients, as far as the configuration shows."""
+        return bool(self.connection_sync or self.objects or self.uplinks or self.forwarding_checks)
+
+
+def macvlans(*users: Address | Uplink) -> frozenset[Macvlan]:
+    """Return the macvlans that addresses and uplinks need."""
+    return frozenset(macvlan for user in users if (macvlan := user.macvlan))
+
+
+def subnets(addresses: Iterable[Address]) -> tuple[str, ...]:
+    """Return the distinct subnets of shared addresses, except link-local ones, such as ("192.0.2.0/24",)."""
+    routable = (f"{a.ip}/{a.prefix}" for a in addresses if not is_link_local(a.ip))
+    return tuple(dict.fromkeys(str(ipaddress.ip_network(text, strict=False)) for text in routable))
+
+
+def object_texts(addresses: Iterable[Address], objects: Iterable[KernelObject]) -> tuple[str, ...]:
+    """Return the virtual MAC addresses, routes and rules of a group, for people."""
+    macs = (a.macvlan.text if a.macvlan else f"{MACVLAN_TEXT} {a.mac}" for a in addresses if a.mac)
+    return (*dict.fromkeys(macs), *(found.text for found in objects))
+
+
+class Announcements(msgspec.Struct, frozen=True, rename="camel"):
+    """Gratuitous ARP and unsolicited neighbor advertisements."""
+
+    count: Positive = 5
+    interval_ms: Positive = 200
+    refresh_ms: Positive = 60_000
+
+
+class Requirement(msgspec.Struct, frozen=True):
+    """A requirement of a label selector, as in Kubernetes."""
+
+    key: str
+    operator: Literal["In", "NotIn", "Exists", "DoesNotExist"]
+    values: tuple[str, ...] = ()
+
+    def is_met(self, labels: Mapping[str, str]) -> bool:
+        """Return whether an object with these labels meets it."""
+        found = labels.get(self.key) in self.values if self.operator in ("In", "NotIn") else self.key in labels
+        return found == (self.operator in ("In", "Exists"))
+
+
+class NodeConfig(msgspec.Struct, frozen=True, rename="camel", tag_field="version", tag=VERSION):
+    """The configuration of one member for one cluster."""
+
+    cluster: str
+    uid: Annotated[str, Meta(min_length=1, max_length=UID_TEXT)]
+    generation: Number
+    node: str
+    interfaces: Annotated[tuple[Interface, ...], Meta(min_length=1, max_length=limits.INTERFACES)]
+    keepalive_ms: Positive
+    dead_ms: Annotated[int, Meta(le=limits.DEAD_MS_MAX)]
+    monitor_dead_ms: Positive
+    init_dead_ms: Positive
+    mcast_group: str
+    port: Annotated[int, Meta(ge=1, le=65_535)]
+    ttl: Annotated[int, Meta(ge=1, le=255)]
+    announcements: Announcements
+    groups: Annotated[tuple[Group, ...], Meta(max_length=limits.GROUPS)]
+    unicast: bool = False
+    fence: Literal["None", "Lifetime", "Nftables"] = "None"
+    quorum: Literal["None", "Majority", "Witness"] = "None"
+    conflict_policy: Literal["Refuse", "Report"] = "Refuse"
+    nodes: Mapping[str, tuple[str, ...]] = {}
+    """Node addresses of the members, which also receive frames if `unicast` is set."""
+    unicast_addresses: Mapping[str, Mapping[str, str]] = {}
+    """For each interface that carries frames by unicast: the address of each node."""
+    standby: bool = False
+    """Whether the node is cordoned and onCordon is Standby."""
+    namespaces: Mapping[str, tuple[Requirement, ...]] = {}
+    """The namespaceSelector of each group that has one. The operator reads it here while a newer spec is refused."""
+    shared_node_addresses: tuple[str, ...] | msgspec.UnsetType = msgspec.UNSET
+    """Addresses that the members' Nodes report, and that are or were shared. Only the operator reads it."""
+    ignored_chains: tuple[str, ...] = ()
+    fast_takeover_ms: Annotated[int, Meta(ge=0, le=limits.DEAD_MS_MAX)] = 0
+    """`fastTakeover.timeout`; 0: there is no fast takeover."""
+
+    def __post_init__(self) -> None:
+        if self.dead_ms <= 2 * self.keepalive_ms:
+            raise ValueError(f"deadMs: {self.dead_ms} is not more than 2 x keepaliveMs ({self.keepalive_ms})")
+        if len(set(self.interfaces)) != len(self.interfaces):
+            raise ValueError("interfaces: one is named twice")
+        if len({g.name for g in self.groups}) != len(self.groups):
+            raise ValueError("groups: two groups have the same name")
+
+    @property
+    def members(self) -> tuple[str, ...]:
+        """All members of the cluster, sorted. Frames list them in this order."""
+        return tuple(sorted({m for g in self.groups for m in g.members}))
+
+
+class Key(msgspec.Struct, frozen=True):
+    """A heartbeat key. `use` is "send" for exactly one key of a set, and "accept" for the others."""
+
+    id: Annotated[int, Meta(ge=1, le=KEY_ID_MAX)]
+    use: Annotated[str, Meta(pattern="^(send|accept)$")]
+    secret: Annotated[bytes, Meta(min_length=KEY_BYTES, max_length=KEY_BYTES)] = msgspec.field(name="key")
+
+    def __repr__(self) -> str:
+        return f"Key(id={self.id}, use={self.use!r})"
+
+
+class KeySet(msgspec.Struct, frozen=True, tag_field="version", tag=VERSION):
+    """The heartbeat keys of a cluster: one to send with, and others that are accepted during a rotation."""
+
+    uid: str
+    keys: Annotated[tuple[Key, ...], Meta(min_length=1, max_length=KEYS_MAX)]
+
+    def __post_init__(self) -> None:
+        if len({k.id for k in self.keys}) != len(self.keys):
+            raise ValueError("keys: two keys have the same id")
+        if sum(k.use == "send" for k in self.keys) != 1:
+            raise ValueError('keys: exactly one key must have the use "send"')
+
+    @property
+    def send(self) -> Key:
+        """The key that authenticates sent frames."""
+        return next(k for k in self.keys if k.use == "send")
+
+
+File = TypeVar("File", NodeConfig, KeySet)
+
+
+def to_dict(file: NodeConfig | KeySet) -> dict[str, Any]:
+    """Return the JSON form. That of a KeySet contains secrets: write it only to a Secret or to a file of mode 0600."""
+    found: dict[str, Any] = msgspec.to_builtins(file)
+    return found
+
+
+def to_json(file: NodeConfig | KeySet) -> str:
+    """Return JSON with sorted keys, so that a ConfigMap changes only if the configuration does."""
+    return json.dumps(to_dict(file), indent=1, sort_keys=True)
+
+
+def from_json(kind: type[File], text: str | bytes) -> File:
+    """Parse and validate a file. Raises ConfigError, whose message never quotes a key."""
+    try:
+        raw = json.loads(text)
+    except (ValueError, RecursionError):
+        raise ConfigError("the file is not valid JSON") from None
+    return from_dict(kind, raw)
+
+
+def from_dict(kind: type[File], raw: object) -> File:
+    """Validate the JSON form of a file. Raises ConfigError, whose message never quotes a key."""
+    if isinstance(raw, Mapping) and raw.get("version") != VERSION:
+        raise ConfigError(f"version: {raw.get('version')} is not supported (this release reads {VERSION})")
+    try:
+        return msgspec.convert(raw, kind)
+    except msgspec.ValidationError as error:
+        raise ConfigError(problem(error)) from None
+
+
+def unknown_fields(raw: object, known: object, path: str = "") -> Iterator[str]:
+    """Return the paths of the fields that `known`, the JSON form of the validated file, does not have."""
+    if isinstance(raw, Mapping) and isinstance(known, Mapping):
+        for name, value in raw.items():
+            if name in known:
+                yield from unknown_fields(value, known[name], f"{path}{name}.")
+            else:
+                yield f"{path}{name}"
+    elif isinstance(raw, list | tuple) and isinstance(known, list | tuple):
+        for value, other in zip(raw, known, strict=True):
+            yield from unknown_fields(value, other, f"{path.removesuffix('.')}[].")

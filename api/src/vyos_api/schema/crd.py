@@ -1,0 +1,156 @@
+"""Generator of the CustomResourceDefinition from the models.
+
+`python -m vyos_api.schema.crd --print | kubectl apply --server-side -f -` installs the definition.
+
+This module defines only what does not belong to a single field: names, printer columns and the status subresource.
+"""
+
+from __future__ import annotations
+
+import argparse
+from typing import Any
+
+from pydantic import BaseModel
+from pydantic.json_schema import GenerateJsonSchema, JsonSchemaValue
+from pydantic_core import core_schema
+
+from vyos_api import names
+from vyos_api.manifests import yaml_writer
+from vyos_api.models.v1alpha1 import VyosCluster
+from vyos_api.runtime import env_settings
+from vyos_api.schema.durations import Duration
+
+NAME = f"{names.PLURAL}.{names.GROUP}"
+HEADER = "# Generated from api/src/vyos_api by `make generate`; do not edit.\n"
+
+_AVAILABLE = '.status.conditions[?(@.type=="Available")].status'
+_FAILOVER_READY = '.status.conditions[?(@.type=="FailoverReady")]'
+COLUMNS = (
+    ("Owners", "string", ".status.owners", 0, "group=owner"),
+    ("Available", "string", _AVAILABLE, 0, "every group has exactly one owner, seen by every living member"),
+    ("Failover-Ready", "string", f"{_FAILOVER_READY}.status", 0, "each standby could take over"),
+    ("Members", "string", ".status.members", 0, "ready/all"),
+    ("Reason", "string", f"{_FAILOVER_READY}.reason", 1, "the reason of FailoverReady"),
+    ("Keepalive", "string", ".spec.keepaliveInterval", 1, "keepaliveInterval"),
+    ("Dead", "string", ".spec.deadInterval", 1, "deadInterval"),
+    ("Interfaces", "string", ".spec.interfaces", 1, "interfaces that carry heartbeats"),
+    ("Age", "date", ".metadata.creationTimestamp", 0, ""),
+)
+"""Columns of `kubectl get`. Those with priority 1 are shown only with `-o wide`."""
+
+_OBJECT = {
+    "apiVersion": {"type": "string", "description": names.API_VERSION},
+    "kind": {"type": "string", "description": names.KIND},
+    "metadata": {"type": "object"},
+}
+"""Fields that the API server defines. A CRD's schema must not restrict them further."""
+_NOT_KUBERNETES = ("title", "writeOnly", "$defs")
+"""Keywords of JSON schema that a structural schema does not allow."""
+_NO_EFFECT = (("additionalProperties", False), ("format", "password"))
+"""The API server removes unknown fields anyway, and hides nothing."""
+
+
+class _Schema(GenerateJsonSchema):
+    """Pydantic's JSON schema, with defaults as users write them, and without null, which means an absent field."""
+
+    def nullable_schema(self, schema: core_schema.NullableSchema) -> JsonSchemaValue:
+        return self.generate_inner(schema["schema"])
+
+    def encode_default(self, dft: Any) -> Any:
+        if isinstance(dft, Duration):
+            return dft.given
+        return {} if isinstance(dft, BaseModel) else super().encode_default(dft)
+
+
+def schema() -> dict[str, Any]:
+    """Return the structural schema of a VyosCluster."""
+    raw = VyosCluster.model_json_schema(by_alias=True, schema_generator=_Schema, mode="validation")
+    found: dict[str, Any] = _structural(raw, raw["$defs"])
+    found["properties"] |= _OBJECT
+    found["required"] = ["spec"]
+    _drop_defaults(found["properties"]["status"])
+    # With this default, kstatus (Flux, Helm) considers the resource in progress until the operator writes the status
+    found["properties"]["status"]["default"] = {"observedGeneration": 0}
+    return found
+
+
+def definition() -> dict[str, Any]:
+    """Return the CustomResourceDefinition."""
+    columns = [
+        {"name": name, "type": kind, "jsonPath": path, "priority": priority, "description": description}
+        for name, kind, path, priority, description in COLUMNS
+    ]
+    version = {
+        "name": names.VERSION,
+        "served": True,
+        "storage": True,
+        "subresources": {"status": {}},
+        "additionalPrinterColumns": [{k: v for k, v in c.items() if v not in (0, "")} for c in columns],
+        "schema": {"openAPIV3Schema": schema()},
+    }
+    return {
+        "apiVersion": "apiextensions.k8s.io/v1",
+        "kind": "CustomResourceDefinition",
+        "metadata": {"name": NAME},
+        "spec": {
+            "group": names.GROUP,
+            "scope": "Cluster",
+            "names": {
+                "plural": names.PLURAL,
+                "singular": names.KIND.lower(),
+                "kind": names.KIND,
+                "listKind": f"{names.KIND}List",
+                "shortNames": ["vyc"],
+            },
+            "versions": [version],
+        },
+    }
+
+
+def plain() -> str:
+    """Return the manifest for kubectl."""
+    return HEADER + yaml_writer.dump(definition())
+
+
+def main(arguments: list[str] | None = None) -> None:
+    """Print the definition, for `kubectl apply`."""
+    parser = argparse.ArgumentParser(prog="python -m vyos_api.schema.crd", description=main.__doc__)
+    parser.add_argument("--print", action="store_true", required=True, help="print to standard output")
+    parser.parse_args(arguments)
+    with env_settings.readable():
+        print(plain(), end="")
+
+
+def _structural(node: Any, definitions: dict[str, Any]) -> Any:
+    """Resolve references, remove keywords that Kubernetes does not know, and put each description on one line."""
+    if isinstance(node, list):
+        return [_structural(item, definitions) for item in node]
+    if not isinstance(node, dict):
+        return node
+    if "$ref" in node:
+        node = definitions[node["$ref"].rpartition("/")[2]] | {k: v for k, v in node.items() if k != "$ref"}
+    found: dict[str, Any] = {}
+    for key, value in node.items():
+        if key == "properties":
+            found[key] = {name: _structural(inner, definitions) for name, inner in value.items()}
+        elif key == "description":
+            found[key] = " ".join(value.split())
+        elif key in ("default", "enum", "required"):
+            if value is not None:
+                found[key] = value
+        elif key not in _NOT_KUBERNETES and (key, value) not in _NO_EFFECT:
+            found[key] = _structural(value, definitions)
+    return found
+
+
+def _drop_defaults(node: dict[str, Any]) -> None:
+    """Remove all defaults: the status must contain only what a program reported."""
+    for inner in node.get("properties", {}).values():
+        inner.pop("default", None)
+        _drop_defaults(inner)
+    if "items" in node:
+        _drop_defaults(node["items"])
+
+
+if __name__ == "__main__":
+    main()

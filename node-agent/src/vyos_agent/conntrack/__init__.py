@@ -1,0 +1,9 @@
+"""The sync process: copies the tracked connections of each group from its owner's kernel to those of its standbys.
+
+It is a child of the heartbeat daemon, which orders what to do (`vyos_agent.sync_protocol`) and never waits for it.
+docs/protocol.md, section 29, describes the stream.
+"""
+
+from vyos_agent.netlink import lazy_package
+
+lazy_package.defer("pyroute2")  # before any module of this package imports a part of it

@@ -1,0 +1,170 @@
+"""The sync process. It reads orders from its standard input, writes reports to its output, and ends with its input."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import os
+import resource
+import signal
+import sys
+import time
+from collections.abc import Iterable
+from pathlib import Path
+
+import msgspec
+
+from vyos_agent.conntrack import entry, host
+from vyos_agent.conntrack.context import Context
+from vyos_agent.conntrack.expiry import Expiry
+from vyos_agent.conntrack.listener import Listener
+from vyos_agent.conntrack.merge import Merges
+from vyos_agent.conntrack.receiver import Receiver
+from vyos_agent.conntrack.sender import Sender
+from vyos_agent.conntrack.stale_nat import StaleNat
+from vyos_agent.conntrack.stream import PROBLEM_MAX
+from vyos_agent.conntrack.sweeper import Sweeper
+from vyos_agent.conntrack.table import Table
+from vyos_agent.conntrack.writer import Writer
+from vyos_agent.sync_protocol import LINE_MAX, REPORT_S, GroupKey, GroupState, MergeResult, Orders, SyncReport
+from vyos_api.agent.control_protocol import ConnectionCounts
+from vyos_api.states_and_reasons import UNFIT, FailoverReason
+
+HEAP_MAX = 160 << 20
+"""With more, this process ends. Otherwise the container's memory limit would end the daemon, too."""
+REVIEW_S = 5.0
+"""How often the node's settings are read again."""
+FAREWELL_S = 0.2
+"""How long the last connections are sent after the daemon has ended."""
+
+
+class Sync:
+    """All parts of the process."""
+
+    def __init__(self, context: Context) -> None:
+        self._context = context
+        self._expiry = Expiry(context)
+        self._writer = Writer(context, self._expiry)
+        self._merges = Merges(context, self._writer)
+        self._stale_nat = StaleNat(context, self._merges)
+        self._sender, self._sweeper = Sender(context, self._merges, self._copy_again), Sweeper(context)
+        self._listener = Listener(context, self._sender)
+        self._receivers: dict[GroupKey, Receiver] = {}
+        self._unsupported = host.unsupported(context.table)
+        for work in (self._sweeper.run(), self._sender.run(), self._stale_nat.run(), self._report()):
+            context.spawn(work)
+        context.spawn(self._expiry.run(self._sender.pass_on_shortening))
+
+    def follow(self, orders: Orders) -> None:
+        """Apply new orders."""
+        context = self._context
+        context.follow(orders)
+        for part in (self._expiry, self._writer, self._merges, self._listener, self._sender, self._stale_nat):
+            part.follow()
+        owners = {key: g.owner for key, g in context.groups.items() if context.receives(key)}
+        for key, receiver in list(self._receivers.items()):
+            if owners.get(key) == receiver.owner:
+                receiver.follow()
+            else:
+                self._receivers.pop(key).finish()
+        for key in owners.keys() - self._receivers.keys():
+            self._receivers[key] = Receiver(context, self._writer, self._sweeper, self._merges, key)
+        context.changed.set()
+
+    async def finish(self) -> None:
+        """Send the last connections, and clean up the table."""
+        await asyncio.sleep(FAREWELL_S)
+        self._context.listings.daemon_left()
+        await self._stale_nat.delete_lost_snat()
+        await self._expiry.finish()
+
+    def _notice_lost_copies(self) -> None:
+        """A full table evicts copies, and a stray packet gives one the short timeout of its protocol."""
+        context, expired = self._context, self._context.table.read_expired()
+        for ended in entry.usable(expired if self._receivers else ()):
+            key = context.classifier.group(ended.ends)
+            # Broadcasts, and the connections of this node's pods, have entries of their own here.
+            matters = ended.is_lasting and (ended.answered or context.classifier.has_shared_snat(ended.ends))
+            if matters and key in self._receivers and not self._receivers[key].incomplete:
+                self._receivers[key].incomplete = not any(map(context.topology.is_hosted, ended.hosts))
+
+    def _copy_again(self, groups: Iterable[GroupKey | None]) -> None:
+        for key in self._receivers.keys() & groups:
+            self._receivers[key].start_again()
+
+    async def _report(self) -> None:
+        context, review_s = self._context, 0.0
+        while True:
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(REPORT_S):
+                    await context.changed.wait()
+            context.changed.clear()
+            if time.monotonic() >= review_s or self._listener.problems:
+                review_s = time.monotonic() + REVIEW_S
+                context.review()
+                self._unsupported = host.unsupported(context.table)
+                self._listener.follow()
+                self._stale_nat.follow()
+            self._notice_lost_copies()
+            states = tuple(map(self._state, context.groups))
+            report = SyncReport(states, dict(context.errors), context.listings.request, self._expiry.has_copies)
+            context.problems = {g.key: "; ".join(g.problems.values())[:PROBLEM_MAX] for g in report.groups}
+            # This blocks if the daemon hangs. Its groups move then, so the orders are out of date anyway.
+            with contextlib.suppress(BrokenPipeError):
+                sys.stdout.buffer.write(msgspec.json.encode(report) + b"\n")
+                sys.stdout.buffer.flush()
+
+    def _state(self, key: GroupKey) -> GroupState:
+        context, receiver, tally = self._context, self._receivers.get(key), self._sender.tallies.get(key)
+        problems = receiver.problems() if receiver is not None else {}
+        if context.owns(key):
+            problems |= host.owner_lacks(context.settings.of(context.groups[key]), context.groups[key])
+            problems |= self._sender.uncopied.problems(key)
+        if self._unsupported:
+            problems[FailoverReason.KERNEL_UNSUPPORTED] = self._unsupported
+        if why := self._listener.problems.get(context.clusters[key[0]].port):
+            problems[FailoverReason.NOT_RUNNING] = why
+        entries, lag_ms = None if tally is None else max(0, tally), self._sender.lag_ms(key)
+        if receiver is not None:
+            entries = None if receiver.pong is None else receiver.pong.entries
+            lag_ms = None if receiver.lag_s is None else round(receiver.lag_s * 1000)
+        peers = self._sender.problems(key) if context.owns(key) else {}
+        if receiver is not None and receiver.pong is not None:
+            peers[receiver.owner] = receiver.pong.problem[:PROBLEM_MAX]
+        counted = {field: context.counters[key, field] for field in ("sent", "received", "refused")}
+        return GroupState(
+            key,
+            context.groups[key].owner,
+            in_sync=receiver is not None and UNFIT.isdisjoint(problems),
+            problems=problems,
+            counts=ConnectionCounts(entries, lag_ms, **counted),
+            merged=self._merges.results.get(key, MergeResult()),
+            peer_problems=peers,
+        )
+
+
+async def _run() -> None:
+    reader = asyncio.StreamReader(LINE_MAX)
+    await asyncio.get_running_loop().connect_read_pipe(lambda: asyncio.StreamReaderProtocol(reader), sys.stdin)
+    async with asyncio.TaskGroup() as tasks:
+        sync = Sync(Context(Table(), tasks))
+        while (line := await reader.readline()).endswith(b"\n"):
+            sync.follow(msgspec.json.decode(line, type=Orders))
+        await sync.finish()
+        os._exit(0)
+
+
+def main() -> None:
+    """Run until the daemon has ended."""
+    # systemd signals all processes of a service, but the daemon needs this one until it has handed over its groups.
+    for number in (signal.SIGTERM, signal.SIGINT, signal.SIGHUP):
+        signal.signal(number, signal.SIG_IGN)
+    resource.setrlimit(resource.RLIMIT_DATA, (HEAP_MAX, HEAP_MAX))
+    with contextlib.suppress(OSError):
+        Path("/proc/self/comm").write_text("connections")
+        Path("/proc/self/oom_score_adj").write_text("1000")
+    asyncio.run(_run(), debug=False)
+
+
+if __name__ == "__main__":
+    main()

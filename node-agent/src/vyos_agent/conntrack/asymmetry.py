@@ -1,0 +1,90 @@
+"""Notice that replies arrive at this standby, while the requests pass the owner.
+
+The local entry of such a connection has seen a reply, and the owner's has not.
+"""
+
+from __future__ import annotations
+
+import ipaddress
+import time
+from collections.abc import Iterable
+
+from vyos_agent.conntrack.context import Context
+from vyos_agent.conntrack.entry import Entry
+
+SAMPLES_MAX = 32
+WATCH_S = 5.0
+"""How long a connection is watched. A firewall drops a reply that is faster than the copy; TCP retransmits it."""
+HANDSHAKE_S = 0.8
+"""After this time, the copy of a watched SYN no longer presumes a reply, because that would hide a real one."""
+REPORT_S = 300.0
+"""How long the last such connection is reported, unless a group moves. The alert needs 2 minutes."""
+
+
+class Asymmetry:
+    """Watches a sample of the connections of one group that have had no reply on the owner."""
+
+    def __init__(self, context: Context, owner: str) -> None:
+        self._context, self._owner = context, owner
+        self._samples: dict[bytes, tuple[Entry, float]] = {}
+        """By `Entry.key`, each with the time when it was received."""
+        self._suspects: set[bytes] = set()
+        self._exact: set[bytes] = set()
+        """The samples whose copy no longer presumes a reply."""
+        self._message, self._seen_s = "", 0.0
+
+    @property
+    def problem(self) -> str:
+        """The message for the status; "" if there is none."""
+        return self._message if self._seen_s > max(self._context.moved_s, time.monotonic() - REPORT_S) else ""
+
+    def observe(self, entries: Iterable[Entry]) -> None:
+        """Take samples of the owner's entries, and drop those that have got a reply there."""
+        for received in entries:
+            self._exact.discard(received.key)
+            if received.change < 0 or received.answered:
+                self._samples.pop(received.key, None)
+            elif received.change > 0 and len(self._samples) < SAMPLES_MAX:
+                self._samples[received.key] = received, time.monotonic()
+
+    def check(self) -> None:
+        """Compare the samples with the local entries. Call it at each PONG, which follows the owner's events."""
+        now_s = time.monotonic()
+        self._samples = {key: sample for key, sample in self._samples.items() if now_s < sample[1] + WATCH_S}
+        self._exact &= self._samples.keys()
+        for key, (sample, at_s) in self._samples.items():
+            if now_s >= at_s + HANDSHAKE_S and key not in self._exact and self._hides_reply(sample):
+                self._context.table.replace_exactly(sample)
+                self._exact.add(key)
+        # During a move, both members get packets for a moment.
+        suspects = {
+            key
+            for key, (sample, at_s) in self._samples.items()
+            if self._context.was_settled(at_s) and self._has_reply_here(sample)
+        }
+        for key in suspects & self._suspects:
+            client, server = map(ipaddress.ip_address, self._samples[key][0].hosts)
+            self._message = self.problem or (
+                f"replies from {server} to {client} arrive there, but the requests pass {self._owner}, so a stateful "
+                "firewall drops them: put the gateway addresses of both networks into one group, and use them"
+            )
+            self._seen_s = now_s
+        self._suspects = suspects
+
+    def reset(self) -> None:
+        """Drop the samples, because events of the owner were missed."""
+        self._samples.clear()
+
+    def _hides_reply(self, sample: Entry) -> bool:
+        if self._context.classifier.has_shared_snat(sample.ends):  # its replies go to the owner
+            return False
+        local = self._context.table.get(sample, by_reply=True)
+        return local is not None and local.presumes_reply and local.key == sample.key
+
+    def _has_reply_here(self, sample: Entry) -> bool:
+        local, topology = self._context.table.get(sample, by_reply=True), self._context.topology
+        if local is None:
+            return False
+        if not (local.answered or (local.presumes_reply and sample.key in self._exact) or local.is_reverse_of(sample)):
+            return False
+        return not any(topology.is_pod(host) or topology.is_hosted(host) for host in sample.hosts)

@@ -1,0 +1,80 @@
+"""Decide to which group a connection belongs (docs/protocol.md [SYNC-6]). Pure."""
+
+from __future__ import annotations
+
+import ipaddress
+from collections.abc import Iterable
+
+from vyos_agent.conntrack.entry import Ends
+from vyos_agent.sync_protocol import GroupKey, Orders
+
+
+class Prefixes:
+    """Networks, each with the first group that lists it."""
+
+    def __init__(self, networks: Iterable[tuple[str, GroupKey]]) -> None:
+        tables: dict[tuple[int, int], dict[int, GroupKey]] = {}
+        for text, key in networks:
+            network = ipaddress.ip_network(text)
+            shift = network.max_prefixlen - network.prefixlen
+            table = tables.setdefault((network.max_prefixlen // 8, shift), {})
+            table.setdefault(int(network.network_address) >> shift, key)
+        self._tables = {size: [(at[1], tables[at]) for at in sorted(tables) if at[0] == size] for size in (4, 16)}
+        """By the length of an address: the number of host bits and the groups of such networks, longest prefix
+        first."""
+
+    def group(self, address: bytes, shortest: int = 0) -> GroupKey | None:
+        """Return the group of the longest prefix that contains a packed address, and has `shortest` bits or more."""
+        number = int.from_bytes(address, "big")
+        for shift, groups in self._tables.get(len(address), ()):
+            if (key := groups.get(number >> shift)) is not None and len(address) * 8 - shift >= shortest:
+                return key
+        return None
+
+
+class Classifier:
+    """The addresses and networks of all groups of this node."""
+
+    def __init__(self, orders: Orders) -> None:
+        groups = orders.groups.items()
+        self.definitions = [(key, group.addresses, group.networks, bool(group.members)) for key, group in groups]
+        """What the specs contribute."""
+        self.shared = {_packed(text): key for key, group in groups for text in group.addresses}
+        """The group of each shared address."""
+        self.own = frozenset(map(_packed, orders.own)).difference(self.shared)
+        replaced = frozenset(_packed(text) for _, group in groups for text in group.replaced)
+        self.replaced = replaced.difference(self.shared, self.own)
+        """The previous addresses of the uplinks."""
+        peers = frozenset(_packed(text) for cluster in orders.clusters for text in cluster.peers)
+        self.members = self.own | peers.difference(self.shared)
+        self.networks = Prefixes((text, key) for key, group in groups for text in group.networks)
+        self.subnets = Prefixes((text, key) for key, group in groups for text in group.subnets)
+
+    def group(self, ends: Ends) -> GroupKey | None:
+        """Return the group of a connection; None if it has none, or if it could not continue on another member."""
+        source, destination, reply_source, reply_destination = ends
+        shared, of_network = self.shared, self.networks.group
+        if not self.members.isdisjoint(ends) or source in shared or reply_source in shared:
+            return None
+        if self.has_replaced_nat(ends):
+            return None
+        by_nat = shared.get(reply_destination) or shared.get(destination)
+        # 0.0.0.0/0 of one group must not take the connections from the internet to the networks of another.
+        return by_nat or of_network(source, shortest=1) or of_network(destination)
+
+    def may_extend(self, earlier: Classifier) -> bool:
+        """Return whether a group may have connections that it did not have by an earlier classifier."""
+        former_members = map(ipaddress.ip_address, earlier.members - self.members)
+        return self.definitions != earlier.definitions or not all(ip.is_link_local for ip in former_members)
+
+    def has_replaced_nat(self, ends: Ends) -> bool:
+        """Return whether a connection has NAT to or from an address that the provider has taken back."""
+        return ends[3] in self.replaced or (ends[1] in self.replaced and ends[1] != ends[2])
+
+    def has_shared_snat(self, ends: Ends) -> bool:
+        """Return whether a connection has SNAT to a shared address, so that only the owner receives its replies."""
+        return ends[3] in self.shared and ends[3] != ends[0]
+
+
+def _packed(text: str) -> bytes:
+    return ipaddress.ip_address(text).packed

@@ -1,0 +1,99 @@
+"""What all parts of the sync process share."""
+
+from __future__ import annotations
+
+import asyncio
+import collections
+import time
+from collections.abc import Coroutine
+from typing import Any
+
+from vyos_agent.conntrack import host
+from vyos_agent.conntrack.classifier import Classifier
+from vyos_agent.conntrack.listings import Listings
+from vyos_agent.conntrack.table import Table
+from vyos_agent.conntrack.tls import Credentials
+from vyos_agent.conntrack.topology import Topology
+from vyos_agent.netlink.netlink_socket import NetlinkSocket
+from vyos_agent.sync_protocol import ClusterOrder, GroupKey, GroupOrder, Orders
+
+MOVE_S = 1.0
+"""For how long after a move hosts may still send to the previous owner."""
+
+
+class Context:
+    """The daemon's latest orders, this node's kernel, and the counters."""
+
+    def __init__(self, table: Table, tasks: asyncio.TaskGroup) -> None:
+        self.table = table
+        self.settings = host.Settings()
+        self.clusters: dict[str, ClusterOrder] = {}
+        """The clusters with a group that this node sends or receives, by ID."""
+        self.groups: dict[GroupKey, GroupOrder] = {}
+        """Those groups."""
+        self.redefined: set[GroupKey] = set()
+        """Those to which other connections belong than before the latest orders, so that they need a complete copy."""
+        self.reclassified = False
+        """Whether that may be true of any group, for example because another one was edited."""
+        self.credentials: dict[str, Credentials] = {}
+        self.orders = Orders((), ())
+        self.classifier = Classifier(self.orders)
+        self._rtnetlink = NetlinkSocket()
+        self.topology = Topology(self._rtnetlink, self.orders, self.classifier)
+        self.moved_s = 0.0
+        """When the owner of any group last changed, by `time.monotonic`."""
+        self.released_s = 0.0
+        """When this node last ceased to own a group."""
+        self.errors: collections.Counter[str] = collections.Counter()
+        self.counters: collections.Counter[tuple[GroupKey, str]] = collections.Counter()
+        """By group and field of `ConnectionCounts`."""
+        self.problems: dict[GroupKey, str] = {}
+        """What this node has last reported about each group, shortened for its peers."""
+        self.changed = asyncio.Event()
+        """Set when the daemon should get a report at once."""
+        self.listings = Listings(self.changed)
+        self._tasks = tasks
+
+    def follow(self, orders: Orders) -> None:
+        """Replace the orders."""
+        before = {key: (group.addresses, group.networks) for key, group in self.groups.items()}
+        owned = list(filter(self.owns, self.groups))
+        if _ownership(orders) != _ownership(self.orders):
+            self.moved_s = time.monotonic()
+        self.orders, self.groups = orders, {key: group for key, group in orders.groups.items() if group.members}
+        self.redefined = {key for key, g in self.groups.items() if before.get(key) != (g.addresses, g.networks)}
+        self.clusters = {c.id: c for c in orders.clusters if any(g.members for g in c.groups)}
+        if not all(map(self.owns, owned)):
+            self.released_s = time.monotonic()
+        known = {each.keys: each for each in self.credentials.values()}
+        self.credentials = {i: known.get(c.keys) or Credentials(c.keys) for i, c in self.clusters.items()}
+        earlier, self.classifier = self.classifier, Classifier(orders)
+        self.reclassified = self.classifier.may_extend(earlier)
+        self.listings.follow(orders)
+        self.topology = Topology(self._rtnetlink, orders, self.classifier)
+        self.counters = collections.Counter({key: n for key, n in self.counters.items() if key[0] in self.groups})
+
+    def review(self) -> None:
+        """Read the node's settings and routes again."""
+        self.settings = host.Settings(self.settings.nat)
+        self.topology = Topology(self._rtnetlink, self.orders, self.classifier)
+
+    def owns(self, key: GroupKey) -> bool:
+        """Return whether this node owns a group."""
+        return key in self.groups and self.groups[key].owner == self.clusters[key[0]].node
+
+    def receives(self, key: GroupKey | None) -> bool:
+        """Return whether this node is a standby of a group that has an owner."""
+        return key in self.groups and self.groups[key].owner is not None and not self.owns(key)
+
+    def was_settled(self, at_s: float) -> bool:
+        """Return whether the last move was over at a time of `time.monotonic`."""
+        return at_s > self.moved_s + MOVE_S
+
+    def spawn(self, work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
+        """Start a task. An error in it ends the process, and the daemon starts another."""
+        return self._tasks.create_task(work)
+
+
+def _ownership(orders: Orders) -> object:
+    return [(group.owner, group.held) for group in orders.groups.values()]

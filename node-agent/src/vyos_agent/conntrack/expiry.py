@@ -1,0 +1,95 @@
+"""Shorten the copies whose end no owner will report, or they would keep the firewall open for hours ([SYNC-15])."""
+
+from __future__ import annotations
+
+import asyncio
+import collections
+import contextlib
+from collections.abc import Callable
+
+from vyos_agent.conntrack import entry, timeouts
+from vyos_agent.conntrack.classifier import Classifier
+from vyos_agent.conntrack.context import MOVE_S, Context
+from vyos_agent.conntrack.entry import Ends
+from vyos_agent.sync_protocol import GroupKey
+
+UNUSED_S = 540
+"""What an unused copy keeps at least. The rest of 10 minutes is for a merge, and for the search."""
+DEFINITIONS_MAX = 4
+"""For each group: how many of the classifiers of successive orders are kept until the search."""
+
+
+class Expiry:
+    """Searches the table when this node starts, takes a group, loses its owner, or stops copying connections."""
+
+    def __init__(self, context: Context) -> None:
+        self._context = context
+        self._classifier = context.classifier
+        self._receives: dict[GroupKey, bool] = {}
+        self._due: dict[GroupKey, collections.deque[Classifier]] = {}
+        """The groups to search for, each with the classifiers by which its copies may have been written."""
+        self._wake = asyncio.Event()
+
+    @property
+    def has_copies(self) -> bool:
+        """Whether the table may have copies that are not shortened."""
+        return bool(self._due) or any(self._receives.values())
+
+    def follow(self) -> None:
+        """Apply new orders."""
+        context, before = self._context, self._receives
+        self._receives = {key: context.receives(key) for key in context.groups}
+        for key, received in before.items():
+            if received and (key in context.redefined or not context.receives(key)):
+                self.request(key)
+        self._classifier = context.classifier
+        for key in self._receives.keys() - before.keys():  # an earlier process may have left copies
+            self.request(key)
+
+    def request(self, key: GroupKey) -> None:
+        """Shorten the copies of a group soon, unless an owner renews them by then."""
+        classifiers = self._due.setdefault(key, collections.deque(maxlen=DEFINITIONS_MAX))
+        if all(known.definitions != self._classifier.definitions for known in classifiers):
+            classifiers.append(self._classifier)
+        self._wake.set()
+
+    async def run(self, on_shortened: Callable[[], None]) -> None:
+        """Carry out the requests for ever."""
+        context = self._context
+        while await self._wake.wait():
+            while self._wake.is_set():  # the last entries of a move or a merge are more urgent
+                self._wake.clear()
+                await asyncio.sleep(MOVE_S)
+            edited = any(c.definitions != self._classifier.definitions for due in self._due.values() for c in due)
+            if (edited or not all(map(context.receives, self._due))) and await self._shorten(ending=False):
+                on_shortened()
+            if not self._wake.is_set():
+                self._due = {}
+
+    async def finish(self) -> None:
+        """Shorten all copies, because this process ends."""
+        for key in filter(self._context.receives, self._receives):
+            self._due.setdefault(key, collections.deque()).append(self._classifier)
+        if self._due:
+            await self._shorten(ending=True)
+
+    async def _shorten(self, *, ending: bool) -> int:
+        """Search once, and return the number of shortened copies. A kernel without conntrack has none."""
+        context, count = self._context, 0
+        limits_s = {kind: max(UNUSED_S, timeout_s) for kind, timeout_s in timeouts.with_policies().items()}
+        classifiers = {classifier for due in self._due.values() for classifier in due}
+        keys = set(self._due)
+
+        def is_orphan(ends: Ends) -> bool:
+            renewed = not ending and context.receives(context.classifier.group(ends))
+            return not renewed and any(classifier.group(ends) in keys for classifier in classifiers)
+
+        with contextlib.suppress(OSError):
+            async with context.listings.dump() as parts:
+                for part in parts:
+                    copies = [e for e in entry.usable(part) if e.has_timeout_of_copy(limits_s) and is_orphan(e.ends)]
+                    context.table.shorten(copies, limits_s)
+                    count += len(copies)
+                    if not ending:  # otherwise, the streams would write more copies
+                        await asyncio.sleep(0)
+        return count

@@ -1,0 +1,134 @@
+"""Accept the streams of standbys. Only an address of a member gets as far as the handshake."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import errno
+import socket
+
+from vyos_agent.conntrack import stream
+from vyos_agent.conntrack.context import Context
+from vyos_agent.conntrack.entry import Malformed
+from vyos_agent.conntrack.sender import Sender
+from vyos_agent.conntrack.stream import Hello, Kind, Stream
+from vyos_api.states_and_reasons import SyncError
+
+HANDSHAKES_MAX = 64
+"""Connections that have not authenticated yet. A member opens one for each of its 32 groups.
+
+The pods of a member have its address, too. One more connection therefore ends the oldest, if possible a forwarded one.
+"""
+HELLO_MAX = 4096
+BACKLOG = 4096
+"""The default of net.core.somaxconn. If a burst fills the queue, a standby's SYN is dropped."""
+_SAVE_SYN, _SAVED_SYN = 27, 28
+"""Socket options, from linux/tcp.h."""
+
+
+class Listener:
+    """The TCP ports of all clusters."""
+
+    def __init__(self, context: Context, sender: Sender) -> None:
+        self.problems: dict[int, str] = {}
+        """Why a port is not open."""
+        self._context = context
+        self._sender = sender
+        self._sockets: dict[tuple[int, int], socket.socket] = {}
+        self._handshakes: dict[socket.socket, bool] = {}
+        """Oldest first, each with whether it comes straight from a member."""
+
+    def follow(self) -> None:
+        """Listen on exactly the ports of the orders. Call it again from time to time if there are `problems`."""
+        loop = asyncio.get_running_loop()
+        wanted = {(f, c.port) for c in self._context.clusters.values() for f in (socket.AF_INET, socket.AF_INET6)}
+        for where in self._sockets.keys() - wanted:
+            loop.remove_reader(self._sockets[where])
+            self._sockets.pop(where).close()
+        self.problems = {}
+        for family, port in wanted - self._sockets.keys():
+            try:
+                sock = self._sockets[family, port] = _listen(family, port)
+                loop.add_reader(sock, self._accept, sock)
+            except OSError as error:
+                if error.errno != errno.EAFNOSUPPORT:
+                    self.problems[port] = f"cannot listen on TCP port {port} ({error.strerror}): change spec.port"
+
+    def _accept(self, listening: socket.socket) -> None:
+        try:
+            sock, peer = listening.accept()
+        except OSError:  # it was reset already
+            return
+        if not any(peer[0].partition("%")[0] in cluster.peers for cluster in self._context.clusters.values()):
+            self._context.errors[SyncError.STRANGER] += 1
+            sock.close()
+            return
+        self._handshakes[sock] = _is_direct(sock)
+        self._context.spawn(self._serve(sock))
+        if len(self._handshakes) > HANDSHAKES_MAX:
+            evicted = min(self._handshakes, key=self._handshakes.__getitem__)
+            del self._handshakes[evicted]
+            with contextlib.suppress(OSError):
+                evicted.shutdown(socket.SHUT_RDWR)  # its task reads the end, and closes it
+
+    async def _serve(self, sock: socket.socket) -> None:
+        try:
+            async with asyncio.timeout(stream.SILENCE_S):
+                cluster, secured = await self._authenticate(sock)
+        except (OSError, EOFError, Malformed):
+            self._context.errors[SyncError.UNAUTHENTICATED if sock in self._handshakes else SyncError.BUSY] += 1
+            return
+        finally:
+            self._handshakes.pop(sock, None)
+        with contextlib.closing(secured), contextlib.suppress(OSError, EOFError):
+            try:
+                kind, body = await secured.receive(stream.SILENCE_S, HELLO_MAX)
+                if kind != Kind.HELLO:
+                    raise Malformed("the first record must be HELLO")
+                hello = stream.decode(body, Hello)
+                await self._sender.serve((cluster, hello.group), hello, secured)
+            except Malformed:
+                self._context.errors[SyncError.GARBAGE] += 1
+
+    async def _authenticate(self, sock: socket.socket) -> tuple[str, Stream]:
+        with contextlib.ExitStack() as failed:
+            failed.callback(sock.close)
+            sock.setblocking(False)
+            preamble = b""
+            while len(preamble) < stream.PREAMBLE_BYTES:
+                if not (
+                    more := await asyncio.get_running_loop().sock_recv(sock, stream.PREAMBLE_BYTES - len(preamble))
+                ):
+                    raise EOFError
+                preamble += more
+            cluster = preamble.removeprefix(stream.MAGIC).hex()
+            if cluster not in self._context.credentials:
+                raise Malformed("it names no cluster of this node")
+            failed.pop_all()  # from here on, asyncio closes the socket
+        return cluster, await Stream.secure(sock, self._context.credentials[cluster].server)
+
+
+def _is_direct(sock: socket.socket) -> bool:
+    """Return whether the SYN of an accepted connection was not forwarded. With a SYN cookie, that is not known."""
+    try:
+        return (
+            sock.getsockopt(socket.IPPROTO_TCP, _SAVED_SYN, 512)[8 if sock.family == socket.AF_INET else 7]
+            == stream.HOP_LIMIT
+        )
+    except (OSError, IndexError):
+        return False
+
+
+def _listen(family: int, port: int) -> socket.socket:
+    sock = stream.tcp_socket(family)
+    try:
+        sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        if family == socket.AF_INET6:
+            sock.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 1)
+        sock.bind(("", port))
+        sock.setsockopt(socket.IPPROTO_TCP, _SAVE_SYN, 1)
+        sock.listen(BACKLOG)
+    except OSError:
+        sock.close()
+        raise
+    return sock

@@ -1,0 +1,73 @@
+"""List the table only while fast takeover is disarmed (docs/protocol.md [SYNC-17]).
+
+A processor handles no packets while it searches for the next part of a dump, so its kernel can look dead. The search
+passes the entries of all network namespaces and all empty buckets, so smaller parts would not bound its time.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import AsyncIterator, Iterator
+
+from vyos_agent.conntrack import table
+from vyos_agent.sync_protocol import Orders
+
+FRAME_S = 0.02
+"""The time that the daemon's frame gets to reach the other member."""
+
+
+class Listings:
+    """The dumps of this process. Those that overlap share one announcement."""
+
+    def __init__(self, changed: asyncio.Event) -> None:
+        """`changed` makes the process report to the daemon."""
+        self._changed = changed
+        self._active = self._number = 0
+        self._needs_consent = False
+        self._consent = asyncio.Event()
+        """That of the present announcement."""
+
+    @property
+    def request(self) -> int:
+        """The value for `SyncReport.listing`."""
+        return self._number if self._active else 0
+
+    @property
+    def may_begin(self) -> bool:
+        """Whether an announced dump may begin."""
+        return not self._needs_consent or self._consent.is_set()
+
+    def follow(self, orders: Orders) -> None:
+        """Apply new orders."""
+        self._needs_consent = any(cluster.fast_takeover for cluster in orders.clusters)
+        if orders.listing == self._number or not self._needs_consent:
+            asyncio.get_running_loop().call_later(FRAME_S, self._consent.set)
+
+    def daemon_left(self) -> None:
+        """Stop waiting for the daemon. If it still runs, it disarms until this process has ended."""
+        self._needs_consent = False
+
+    @contextlib.contextmanager
+    def announced(self) -> Iterator[None]:
+        """Ask the daemon to disarm until the end of the block."""
+        if not self._active:
+            self._number, self._consent = self._number + 1, asyncio.Event()
+        self._count(1)
+        try:
+            yield
+        finally:
+            self._count(-1)
+
+    @contextlib.asynccontextmanager
+    async def dump(self) -> AsyncIterator[Iterator[list[bytes]]]:
+        """Announce a dump, wait until it may begin, and provide the parts of `table.dump`."""
+        with self.announced(), contextlib.closing(table.dump()) as parts:
+            if not self.may_begin:
+                await self._consent.wait()
+            yield parts
+
+    def _count(self, change: int) -> None:
+        self._active += change
+        if self._needs_consent:
+            self._changed.set()

@@ -1,0 +1,146 @@
+"""Pass the entries of a member that has lost its group to the owner, as after a partition ([SYNC-11]).
+
+Here, the *loser* is that member, and the *winner* the owner.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import dataclasses
+import time
+from collections.abc import Iterable
+
+from vyos_agent.conntrack import entry, table
+from vyos_agent.conntrack.context import Context
+from vyos_agent.conntrack.stream import SILENCE_S, Hello, Kind, Merged, Stream
+from vyos_agent.conntrack.writer import Writer
+from vyos_agent.sync_protocol import MERGE_S, GroupKey, MergeResult
+
+LATE_MAX = 100_000
+"""For all groups, at about 250 bytes each."""
+SETTLE_S = 0.1
+"""How long packets may still reach the loser, until the hosts have followed the winner's announcement."""
+
+
+@dataclasses.dataclass(slots=True)
+class _Late:
+    """What a dump of the loser's table may lack: the last changes, and the entries that went with the addresses."""
+
+    messages: list[bytes] = dataclasses.field(default_factory=list)
+    complete: bool = True
+
+
+class Merges:
+    """Both sides of the merges of all groups."""
+
+    def __init__(self, context: Context, writer: Writer) -> None:
+        self.results: dict[GroupKey, MergeResult] = {}
+        """Of the last merge in which this node was the loser."""
+        self._context, self._writer = context, writer
+        self._late: dict[GroupKey, _Late] = {}
+        self._merged: set[tuple[GroupKey, str]] = set()
+        """The members whose entries this node has got since it took each group."""
+
+    def follow(self) -> None:
+        """Apply new orders."""
+        groups = self._context.groups
+        self.results = {key: result for key, result in self.results.items() if key in groups}
+        self._merged = {(key, member) for key, member in self._merged if self._context.owns(key)}
+        losing = {key for key, group in groups.items() if self._context.owns(key) and group.held != group.addresses}
+        for key in self._late.keys() - losing:
+            if self._context.owns(key) and groups[key].uplinks:
+                self._context.spawn(self._restore(key, self._late[key].messages))
+        self._late = {key: late for key, late in self._late.items() if self.is_due(key) or key in losing}
+
+    def is_due(self, key: GroupKey) -> bool:
+        """Return whether this node still has to pass on its entries of a group."""
+        group = self._context.groups.get(key)
+        return group is not None and group.merge not in (0, self.results.get(key, MergeResult()).merge)
+
+    def remember(self, key: GroupKey, messages: Iterable[bytes]) -> None:
+        """Keep entries or events for a merge that is due, or that the next orders may ask for."""
+        if self.is_due(key) or self._context.owns(key):
+            late, room = (
+                self._late.setdefault(key, _Late()),
+                LATE_MAX - sum(len(x.messages) for x in self._late.values()),
+            )
+            # The event of an entry that has expired has no timeout.
+            entries = [message for message in map(entry.as_dumped, messages) if any(entry.usable([message]))]
+            late.messages += entries[:room]
+            late.complete &= len(entries) <= room
+
+    def events_lost(self) -> None:
+        """Record that the kernel has dropped events that `remember` may have needed."""
+        for key in self._context.groups:
+            if self.is_due(key) or key in self._late:
+                self._late.setdefault(key, _Late()).complete = False
+
+    async def send(self, key: GroupKey, stream: Stream) -> None:
+        """Send the loser's entries of a group. Raises what `Stream` raises."""
+        async with self._context.listings.dump() as parts:
+            for part in parts:
+                await _send(stream, [m for m in part if self._context.classifier.group(entry.ends(m)) == key])
+        await asyncio.sleep(SETTLE_S)
+        late, sent = self._late.get(key, _Late()).messages, 0
+        while batch := late[sent : sent + table.BATCH_MAX]:
+            sent += len(batch)
+            await _send(stream, batch)
+        stream.send(Kind.END)
+
+    def finish(self, key: GroupKey, winner: str, reply: Merged | None) -> None:
+        """Record how the loser's merge has ended. `reply` is None if the winner has not offered one."""
+        if not self.is_due(key):
+            return
+        complete, problem = self._late.pop(key, _Late()).complete, ""
+        if reply is None:
+            problem = f"{winner} runs a release that cannot merge conntrack entries: upgrade it"
+        elif reply.lost:
+            problem = (
+                f"{winner} could not add {reply.lost:,} of the conntrack entries, because it uses the same NAT port or "
+                "its kernel rejects them: give each router its own range of ports"
+            )
+        elif not complete:
+            problem = (
+                "the kernel deleted too many conntrack entries with the address: replace masquerade with `snat to`"
+            )
+        self.results[key] = MergeResult(self._context.groups[key].merge, problem)
+        self._context.changed.set()
+
+    async def receive(self, key: GroupKey, hello: Hello, stream: Stream) -> None:
+        """Merge the entries that a standby offers, if this owner may lack them. Raises what `Stream` raises."""
+        # Later, or a second time, a restarted member would only bring back connections that have ended.
+        lacking = self._context.groups[key].without_copy and time.monotonic() < self._context.moved_s + MERGE_S
+        if not (hello.merge or (hello.started and lacking and (key, hello.member) not in self._merged)):
+            return
+        stream.send(Kind.MERGE)
+        lost = 0
+        async with asyncio.timeout(MERGE_S):
+            while True:
+                kind, body = await stream.receive(SILENCE_S)
+                if not self._context.owns(key):
+                    raise EOFError
+                if kind == Kind.END:
+                    break
+                if kind == Kind.ENTRIES:
+                    entries, errors = self._writer.decode(key, body)
+                    lost += len(errors) + self._writer.merge(entries)
+                    self._context.counters[key, "received"] += len(entries)
+                await asyncio.sleep(0)  # `receive` does not wait while records are queued
+        self._context.counters[key, "refused"] += lost
+        self._merged.add((key, hello.member))
+        stream.send(Kind.MERGED, Merged(lost))
+
+    async def _restore(self, key: GroupKey, messages: list[bytes]) -> None:
+        """Write the entries that went with an uplink's address, if this owner has got the same one again."""
+        while messages and self._context.owns(key):
+            batch, messages = messages[: table.BATCH_MAX], messages[table.BATCH_MAX :]
+            entries, _ = self._writer.decode(key, b"".join(batch))  # it skips those of a replaced address
+            self._writer.merge(entries)
+            await asyncio.sleep(0)
+
+
+async def _send(stream: Stream, messages: list[bytes]) -> None:
+    stream.send(Kind.ENTRIES, b"".join(messages))  # even if it is empty, so that the winner goes on waiting
+    async with asyncio.timeout(SILENCE_S):
+        await stream.drain()
+    await asyncio.sleep(0)  # `drain` does not wait while the socket keeps up

@@ -1,0 +1,115 @@
+"""Read from the kernel whether this node has NAT, and to which addresses it translates sources.
+
+Every Kubernetes node has chains for NAT, so only the rules show whether the gateway's own firewall is loaded. Rules are
+searched, not decoded, because there may be thousands. The numbers are those of linux/netfilter/nf_tables.h.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import dataclasses
+import ipaddress
+import re
+import socket
+from collections.abc import Collection, Iterator
+from pathlib import Path
+
+from pyroute2.netlink import NETLINK_NETFILTER, NLM_F_DUMP
+
+from vyos_agent.netlink.netlink_socket import HEADER, NetlinkSocket, split
+from vyos_agent.netlink.nft_messages import (
+    EVENT_GROUP,
+    GET_CHAIN,
+    GET_RULE,
+    NEW_RULE,
+    generation,
+    message,
+    pack,
+    unpack,
+)
+
+_TABLE, _RULE_CHAIN, _CHAIN_NAME, _CHAIN_HOOK, _CHAIN_TYPE = 1, 2, 3, 4, 7
+_POSTROUTING = pack({1: 4})
+"""How NFTA_CHAIN_HOOK begins for that hook."""
+_SNAT = pack({1: "nat"}), pack({1: "SNAT"})
+"""The name of nft's expression, and that of iptables' target."""
+_MASQUERADE = pack({1: "masq"}), pack({1: "MASQUERADE"})
+_JUMP = re.compile(b"(?:%b|%b)....([^\0]+\0)" % (pack({1: -3}), pack({1: -4})), re.DOTALL)
+"""The verdict NFT_JUMP or NFT_GOTO, and the attribute with the name of the chain."""
+
+
+@dataclasses.dataclass(frozen=True, slots=True)
+class Nat:
+    """The NAT of this node."""
+
+    enabled: bool
+    """Whether it has a chain for NAT. Without one, the kernel ignores the translation in an entry."""
+    rules: bytes = b""
+    """Its rules for source NAT, encoded. Those of iptables-legacy and those behind a map are missing."""
+    generation: bytes = b""
+    """Of the ruleset that `rules` are from."""
+
+    def translates_to(self, address: str) -> bool:
+        """Return whether a rule for source NAT names this address."""
+        return ipaddress.ip_address(address).packed in self.rules
+
+
+def read(known: Nat | None = None) -> Nat:
+    """Return the NAT of this node, which is `known` if nothing has changed. A kernel that does not answer has none."""
+    with contextlib.suppress(OSError), contextlib.closing(NetlinkSocket(NETLINK_NETFILTER)) as netlink:
+        current = generation(netlink)
+        if known is not None and known.generation == current:  # listing the chains of kube-proxy takes 10 ms or more
+            return known
+        of_nat = pack({_CHAIN_TYPE: "nat"})
+        if chains := [chain for chain in netlink.dump(message(GET_CHAIN, NLM_F_DUMP, family=0)) if of_nat in chain]:
+            rules = (rule for chain in chains for rule in _rules_after_routing(netlink, chain))
+            return Nat(True, b"".join(rule for rule in rules if any(name in rule for name in _SNAT)), current)
+    return Nat(_has_legacy_table())
+
+
+def subscribe() -> socket.socket:
+    """Return a non-blocking socket that gets the changes of the ruleset, for `adds_nat`. Raises OSError."""
+    sock = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW | socket.SOCK_NONBLOCK, NETLINK_NETFILTER)
+    sock.bind((0, EVENT_GROUP))
+    return sock
+
+
+def adds_nat(events: bytes, operands: Collection[bytes]) -> bool:
+    """Return whether a datagram of `subscribe` has a new NAT rule with one of these packed addresses or interfaces."""
+    rules = (event.data for event in split(events) if event.kind == NEW_RULE)
+    nat_rules = (rule for rule in rules if any(name in rule for name in (*_SNAT, *_MASQUERADE)))
+    return any(operand in rule for rule in nat_rules for operand in operands)
+
+
+def service_endpoints(addresses: Collection[bytes]) -> set[bytes]:
+    """Return those of these packed addresses that kube-proxy has as endpoints, unless it uses iptables-legacy."""
+    rules, ipvs = b"", ""
+    with contextlib.suppress(OSError), contextlib.closing(NetlinkSocket(NETLINK_NETFILTER)) as netlink:
+        for table, chain in (("nat", b"KUBE-SEP-"), ("kube-proxy", b"endpoint-")):
+            listed = netlink.dump(message(GET_RULE, NLM_F_DUMP, {_TABLE: table}, family=0))
+            rules += b"".join(rule for rule in listed if chain in rule)
+    with contextlib.suppress(OSError):
+        ipvs = Path("/proc/net/ip_vs").read_text().lower().replace(":", "").replace("[", "")
+    return {address for address in addresses if address in rules or f"-> {address.hex()}" in ipvs}
+
+
+def _rules_after_routing(netlink: NetlinkSocket, chain: bytes) -> Iterator[bytes]:
+    """Yield the rules of a base chain for postrouting and of the chains that it calls, which excludes Services."""
+    family, found = chain[HEADER.size], dict(unpack(chain))
+    waiting = [found[_CHAIN_NAME]] if found.get(_CHAIN_HOOK, b"").startswith(_POSTROUTING) else []
+    known = set(waiting)
+    while waiting:
+        wanted = {_TABLE: found[_TABLE], _RULE_CHAIN: waiting.pop()}
+        for rule in netlink.dump(message(GET_RULE, NLM_F_DUMP, wanted, family=family)):
+            called = set(_JUMP.findall(rule)) - known
+            known |= called
+            waiting += called
+            yield rule
+
+
+def _has_legacy_table() -> bool:
+    for tables in ("ip_tables_names", "ip6_tables_names"):
+        with contextlib.suppress(OSError):
+            if "nat" in Path("/proc/net", tables).read_text().split():
+                return True
+    return False

@@ -1,0 +1,254 @@
+"""The standby's side: connect to the owner of one group, and write its entries straight into the kernel."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import errno
+import itertools
+import os
+import socket
+import ssl
+import time
+
+from vyos_agent.conntrack import entry, host, stream
+from vyos_agent.conntrack.asymmetry import Asymmetry
+from vyos_agent.conntrack.context import Context
+from vyos_agent.conntrack.entry import Malformed
+from vyos_agent.conntrack.merge import Merges
+from vyos_agent.conntrack.stream import Hello, Kind, Merged, Ping, Pong, Stream
+from vyos_agent.conntrack.sweeper import Marks, Sweeper
+from vyos_agent.conntrack.writer import Writer
+from vyos_agent.sync_protocol import GroupKey, Path
+from vyos_api.runtime.backoff import Backoff
+from vyos_api.states_and_reasons import FailoverReason, SyncError
+
+PING_S = 0.5
+LAG_MAX_S = 1.0
+"""A copy that is further behind is not in sync."""
+RETRY_MS, RETRY_MAX_MS = 10, 1_000
+"""The first attempt often fails, because a new owner's sync process learns of the move a moment later."""
+PATIENCE_S, EXPLAIN_AGAIN_S = 2.0, 30.0
+"""After how long the reason for failed attempts is reported, and how long it stays. The owner's sync process may still
+be starting, and each new reason is a write to the status."""
+REFUSED_SHARE = 100
+"""A copy is not in sync if more than one in this many of its entries could not be used, and more than one in all."""
+CAUSES = {
+    errno.ENOMEM: "its conntrack table is full",
+    errno.EBADMSG: "they cannot be decoded",
+    errno.ENOBUFS: "too many connections pass both routers",
+}
+COPYING = "it is waiting for a complete copy"
+
+
+class Receiver:
+    """The copy of one group from one owner. `finish` ends it."""
+
+    def __init__(self, context: Context, writer: Writer, sweeper: Sweeper, merges: Merges, key: GroupKey) -> None:
+        self.owner = context.groups[key].owner or ""
+        self.pong: Pong | None = None
+        """The owner's latest answer."""
+        self.incomplete = False
+        """Whether copies may have been lost since the last BEGIN ([SYNC-14])."""
+        self._context = context
+        self._writer, self._sweeper, self._merges = writer, sweeper, merges
+        self._asymmetry = Asymmetry(context, self.owner)
+        self._key = key
+        self._stream: Stream | None = None
+        self._missing = COPYING
+        """Why the copy is incomplete; "" if it is complete."""
+        self._finishing = False
+        self._marks: Marks | None = None
+        self._lag_s = 0.0
+        self._ping_s: float | None = None
+        """When the unanswered PING was sent."""
+        self._refused = self._refused_before = self._error = 0
+        """The entries that were skipped since the last BEGIN and, until END, before it; and why."""
+        self._task = context.spawn(self._run())
+
+    @property
+    def lag_s(self) -> float | None:
+        """How long a change takes from the owner into this kernel; None: there is no stream."""
+        if self._stream is None:
+            return None
+        return max(self._lag_s, 0.0 if self._ping_s is None else time.monotonic() - self._ping_s)
+
+    def problems(self) -> dict[str, str]:
+        """Return why this node could not carry the connections, by FailoverReason."""
+        problems: dict[str, str] = {}
+        if self.pong is not None:
+            group = self._context.groups[self._key]
+            problems |= host.compare(self._context.settings.of(group), self.pong.host, group)
+        if refused := max(self._refused, self._refused_before):
+            why = CAUSES.get(self._error) or os.strerror(self._error)
+            cure = f"compare its table size, firewall and modules for NAT and helpers with those of {self.owner}"
+            problems[FailoverReason.ENTRIES_REFUSED] = f"it skips conntrack entries ({why}): {cure}"
+            if refused * REFUSED_SHARE > max(REFUSED_SHARE, (self.pong and self.pong.entries) or 0):
+                problems[FailoverReason.NOT_IN_SYNC] = "it skips too many conntrack entries"
+        if asymmetry := self._asymmetry.problem:
+            problems[FailoverReason.ASYMMETRIC_PATH] = asymmetry
+        if self._missing:
+            problems[FailoverReason.NOT_IN_SYNC] = self._missing
+        elif (self.lag_s or 0) > LAG_MAX_S:
+            problems[FailoverReason.NOT_IN_SYNC] = f"its copy is more than {LAG_MAX_S:g} s behind {self.owner}"
+        return problems
+
+    def follow(self) -> None:
+        """Apply new orders with the same owner."""
+        self.incomplete |= self._context.reclassified
+        # Orders can be skipped, so this node may have owned the group since the last ones.
+        if self._key in self._context.redefined or (self._merges.is_due(self._key) and not self._missing):
+            self.start_again()
+        elif self._stream is not None:
+            self._stream.close_unless(self._context.credentials[self._key[0]].trusted)
+
+    def start_again(self) -> None:
+        """End the stream, so that another one begins with a complete copy."""
+        if self._stream is not None:
+            self._stream.close()
+
+    def finish(self) -> None:
+        """Take only the last connections of this owner, because the group has moved, and then end."""
+        self._finishing = True
+        self._cancel_sweep()
+        asyncio.get_running_loop().call_later(stream.LINGER_S if self._stream is not None else 0, self._task.cancel)
+
+    async def _run(self) -> None:
+        backoff, attempts, explain_s = Backoff(RETRY_MS, RETRY_MAX_MS), itertools.count(), time.monotonic() + PATIENCE_S
+        while not self._finishing:
+            paths = self._context.groups[self._key].paths
+            why = await self._attempt(paths[next(attempts) % len(paths)]) if paths else self._no_path()
+            if not self._missing:
+                backoff.worked()
+                explain_s = time.monotonic() + PATIENCE_S
+                self._set_missing(COPYING)
+            elif time.monotonic() >= explain_s:
+                explain_s = time.monotonic() + EXPLAIN_AGAIN_S
+                self._set_missing(why)
+            await asyncio.sleep(backoff.failed() / 1000)
+
+    def _no_path(self) -> str:
+        return f"no heartbeat of {self.owner} has arrived on an interface that connectionSync may use"
+
+    async def _attempt(self, path: Path) -> str:
+        """Receive over one stream until it ends. Returns why it has ended, and the fix."""
+        cluster, group = self._context.clusters[self._key[0]], self._context.groups[self._key]
+        try:
+            async with asyncio.timeout(stream.SILENCE_S):
+                secured = await _connect(path, cluster.port, cluster.id, self._context.credentials[cluster.id].client)
+        except ssl.SSLError as error:
+            self._context.errors[SyncError.UNAUTHENTICATED] += 1
+            return f"{self.owner} does not prove that it has the heartbeat key ({error.reason}): see the key rotation"
+        except OSError as error:
+            why = os.strerror(error.errno) if error.errno else "no answer"
+            cure = f"allow TCP port {cluster.port} between the members, unless its sync process is just starting"
+            return f"it cannot connect to {self.owner} ({why}): {cure}"
+        self._stream, self._ping_s, self._lag_s = secured, None, 0.0
+        offers = self._merges.is_due(self._key), group.without_copy
+        secured.send(Kind.HELLO, Hello(group.name, cluster.node, self.owner, group.epoch, *offers, entry.LIFETIME_S))
+        pinging = self._context.spawn(self._ping(secured))
+        try:
+            await self._receive(secured)
+        except Malformed as error:
+            self._context.errors[SyncError.GARBAGE] += 1
+            return f"{self.owner} sends invalid data ({error}): run the same release on all members"
+        except (OSError, EOFError):
+            pass
+        finally:
+            self._stream = self.pong = None
+            self._cancel_sweep()
+            self._asymmetry.reset()
+            pinging.cancel()
+            secured.close()
+        return f"{self.owner} ends the stream: see its log, and its metric vyos_cluster_connection_sync_errors_total"
+
+    async def _ping(self, secured: Stream) -> None:
+        while True:
+            if self._ping_s is None:
+                self._ping_s = time.monotonic()
+                problem, incomplete = self._context.problems.get(self._key, ""), self.incomplete or self._refused > 0
+                secured.send(Kind.PING, Ping(round(self._lag_s * 1000), problem, incomplete))
+            await asyncio.sleep(PING_S)
+
+    async def _receive(self, secured: Stream) -> None:
+        kind, body = await self._merge(secured)
+        whole = False  # whether no change was missed since the last BEGIN
+        while True:
+            if kind == Kind.ENTRIES:
+                self._write(body)
+                await asyncio.sleep(0)  # `receive` does not wait while records are queued
+            elif kind == Kind.PONG and self._ping_s is not None:
+                self.pong, self._lag_s, self._ping_s = stream.decode(body, Pong), time.monotonic() - self._ping_s, None
+                if not self._finishing:
+                    self._asymmetry.check()
+            elif kind == Kind.BEGIN and not self._finishing:
+                self._cancel_sweep()
+                self._marks, whole = Marks(), True
+                # The last packets that reach a former owner give its copies their short timeouts again.
+                self.incomplete = time.monotonic() < self._context.released_s + stream.LINGER_S
+                self._refused_before, self._refused = self._refused, 0
+                self._set_missing(self._missing and COPYING)
+            elif kind == Kind.END and whole and self._marks is not None:
+                self._writer.retain(self._key, self._marks.has)
+                self._sweeper.request(self._key, self._marks)
+                self._refused_before = 0
+                self._set_missing("")
+            elif kind == Kind.LOST:
+                whole = False
+                self._asymmetry.reset()
+                self._set_missing(COPYING)
+            kind, body = await secured.receive(stream.SILENCE_S)
+
+    async def _merge(self, secured: Stream) -> tuple[int, bytes]:
+        """Pass this node's entries to the owner if it asks for them ([SYNC-11]). Returns the last record read."""
+        due = self._merges.is_due(self._key)
+        kind, body = await secured.receive(stream.SILENCE_S)
+        if kind == Kind.MERGE:
+            await self._merges.send(self._key, secured)
+            while kind != Kind.MERGED:
+                kind, body = await secured.receive(stream.SILENCE_S)
+            self._ping_s = None  # the owner has ignored it
+        if due:
+            self._merges.finish(self._key, self.owner, stream.decode(body, Merged) if kind == Kind.MERGED else None)
+        return kind, body
+
+    def _write(self, body: bytes) -> None:
+        entries, errors = self._writer.decode(self._key, body)
+        self._context.counters[self._key, "received"] += len(entries) + len(errors)
+        if self._marks is not None and not self._marks.valid:
+            self._marks = None
+        if self._marks is not None:
+            for received in entries:
+                self._marks.add(received.key)
+        if not self._finishing:
+            errors += self._writer.copy(self._key, entries)
+            self._asymmetry.observe(entries)
+        elif self._context.owns(self._key):
+            self._context.counters[self._key, "refused"] += self._writer.merge(entries)
+        elif self._key in self._context.groups and self._context.groups[self._key].owner is None:
+            # This node may be the next owner. Any other one gets these entries, too, and passes them on.
+            errors += self._writer.copy(self._key, [received for received in entries if received.change >= 0])
+        self._context.counters[self._key, "refused"] += len(errors)
+        self._refused, self._error = self._refused + len(errors), errors[-1] if errors else self._error
+
+    def _set_missing(self, why: str) -> None:
+        if why != self._missing:
+            self._missing = why
+            self._context.changed.set()
+
+    def _cancel_sweep(self) -> None:
+        if self._marks is not None:
+            self._marks.valid, self._marks = False, None
+
+
+async def _connect(path: Path, port: int, cluster: str, context: ssl.SSLContext) -> Stream:
+    """Connect from the address of this node's heartbeats, which is never a shared one. Raises OSError."""
+    loop, v6 = asyncio.get_running_loop(), ":" in path.address
+    scope = (0, path.index) if v6 else ()
+    with contextlib.ExitStack() as failed:
+        sock = failed.enter_context(stream.tcp_socket(socket.AF_INET6 if v6 else socket.AF_INET))
+        sock.bind((path.source, 0, *scope))
+        await loop.sock_connect(sock, (path.address, port, *scope))
+        await loop.sock_sendall(sock, stream.MAGIC + bytes.fromhex(cluster))
+        failed.pop_all()  # from here on, asyncio closes the socket
+    return await Stream.secure(sock, context)

@@ -1,0 +1,317 @@
+"""The owner's side: read the kernel's events and dumps, and send each entry to the standbys of its group."""
+
+from __future__ import annotations
+
+import asyncio
+import collections
+import contextlib
+import dataclasses
+import time
+from collections.abc import Callable, Collection, Iterable
+
+from vyos_agent.conntrack import entry, table
+from vyos_agent.conntrack.context import Context
+from vyos_agent.conntrack.entry import Malformed
+from vyos_agent.conntrack.merge import Merges
+from vyos_agent.conntrack.schedule import Schedule
+from vyos_agent.conntrack.stream import BODY_MAX, LINGER_S, Hello, Kind, Ping, Pong, Stream, decode
+from vyos_agent.conntrack.uncopied import Uncopied
+from vyos_agent.sync_protocol import GroupKey
+from vyos_api.states_and_reasons import SyncError
+
+BATCH_S = 0.01
+"""How long events are collected. A connection whose handshake takes less may not survive a loss of power."""
+UNDUMPED_MAX = 10_000
+"""How many connections that begin during a complete copy are counted before the next one. Bounds their memory."""
+PAUSE_S = 0.2
+"""The least time between two complete copies, however often standbys ask for one."""
+STALL_S = 2.0
+"""How long a complete copy waits for one standby. The changes for all others wait, too."""
+UNSENT_MAX, ALL_UNSENT_MAX = 8 << 20, 24 << 20
+"""The bytes that may wait for one standby, and for all. The first is 2 s of 20,000 changes in a second."""
+QUIET_S = 10.0
+"""A standby that sends no PING for this long is gone."""
+PINGS_MAX = 100
+"""In QUIET_S. A standby sends 20."""
+
+
+@dataclasses.dataclass(slots=True, eq=False)
+class _Standby:
+    key: GroupKey
+    member: str
+    stream: Stream
+    short_lived: bool
+    """Whether its copies would not last from one hourly copy to the next."""
+    incomplete: bool = False
+    lag_ms: int = 0
+    problem: str = ""
+    waits: bool = True
+    """For a complete copy."""
+    released: bool = False
+    """Whether this node has ceased to own the group since the stream began."""
+
+
+class Sender:
+    """The streams of all groups that this node owns."""
+
+    def __init__(
+        self, context: Context, merges: Merges, on_deleted: Callable[[Iterable[GroupKey | None]], None]
+    ) -> None:
+        """`on_deleted(groups)` is called when another program may have deleted copies that this node has received."""
+        self._on_deleted = on_deleted
+        self.tallies: dict[GroupKey, int] = {}
+        """The number of entries of each group that has a stream, by the last complete copy and the events since."""
+        self.uncopied = Uncopied(context)
+        self._context, self._merges = context, merges
+        self._standbys: dict[GroupKey, dict[str, _Standby]] = {}
+        self._wake = asyncio.Event()
+        self._schedule = Schedule(context)
+        self._pause_s = 0.0
+
+    def follow(self) -> None:
+        """Apply new orders."""
+        context = self._context
+        self._select_events()
+        self._schedule.follow()
+        for standby in self._all():
+            if standby.key not in context.groups or standby.member not in context.groups[standby.key].members:
+                standby.stream.close()
+                continue
+            standby.stream.close_unless(context.credentials[standby.key[0]].trusted)
+            standby.waits |= standby.key in context.redefined and not standby.released
+            if not (standby.released or context.owns(standby.key)):
+                standby.released, standby.waits = True, False
+                asyncio.get_running_loop().call_later(LINGER_S, standby.stream.close)
+        self._wake.set()
+
+    async def serve(self, key: GroupKey, hello: Hello, stream: Stream) -> None:
+        """Send a group's entries over a stream, until that ends. Raises what `Stream` raises."""
+        group = self._context.groups.get(key)
+        if group is None or not self._context.owns(key) or hello.owner != group.owner or hello.epoch > group.epoch:
+            return
+        if hello.member not in group.members:
+            return
+        await self._merges.receive(key, hello, stream)
+        standby = _Standby(key, hello.member, stream, short_lived=hello.lifetime_s < 2 * entry.PASS_S)
+        others = self._standbys.setdefault(key, {})
+        if hello.member in others:
+            others[hello.member].stream.close()
+        others[hello.member] = standby
+        self._wake.set()
+        try:
+            await self._answer_pings(standby)
+        finally:
+            self._forget(standby)
+
+    def lag_ms(self, key: GroupKey) -> int | None:
+        """Return the longest lag that a standby of a group has reported; None: none has a stream."""
+        return max((standby.lag_ms for standby in self._standbys.get(key, {}).values()), default=None)
+
+    def problems(self, key: GroupKey) -> dict[str, str]:
+        """Return what each other member of a group reports, "" for nothing, or that it has no stream."""
+        cluster, standbys = self._context.clusters[key[0]], self._standbys.get(key, {})
+        absent = f"its sync process is not connected to {cluster.node}: allow TCP port {cluster.port}, or see its log"
+        others = (member for member in self._context.groups[key].members if member != cluster.node)
+        return {member: standbys[member].problem if member in standbys else absent for member in others}
+
+    async def run(self) -> None:
+        """Send events and complete copies for ever."""
+        loop, events, listings = asyncio.get_running_loop(), self._context.table.events, self._context.listings
+        while True:
+            if time.monotonic() >= self._schedule.check_s:
+                self._check()
+            if self._waiting() and time.monotonic() >= self._pause_s:
+                with listings.announced():
+                    while not listings.may_begin:
+                        await self._send_batch()
+                    await self._copy(self._waiting())
+                self._pause_s = time.monotonic() + PAUSE_S
+            elif not (await self._send_batch() or self._waiting()):
+                self._wake.clear()
+                loop.add_reader(events, self._wake.set)
+                with contextlib.suppress(TimeoutError):
+                    async with asyncio.timeout(self._schedule.check_s - time.monotonic()):
+                        await self._wake.wait()
+                loop.remove_reader(events)
+
+    def pass_on_shortening(self) -> None:
+        """Send the new timeouts to the standbys of release 0.1, which would keep the long ones after a takeover."""
+        self._await_copies(standby for standby in self._all() if standby.short_lived)
+        self._wake.set()
+
+    async def _send_batch(self) -> bool:
+        """Send the events, and collect the next ones. Returns whether there were any."""
+        events = self._read_events()
+        self._send_events(events)
+        await asyncio.sleep(0 if len(events) == table.EVENTS_MAX else BATCH_S)
+        return bool(events)
+
+    def _check(self) -> None:
+        self.uncopied.forget_ended()
+        missing = self._schedule.missing()
+        self._send_events(self._read_all_events())
+        for_all = self._schedule.check(missing)
+        self._await_copies(standby for standby in self._all() if for_all or standby.short_lived or standby.incomplete)
+
+    def _waiting(self) -> list[_Standby]:
+        return [standby for standby in self._all() if standby.waits]
+
+    def _all(self) -> list[_Standby]:
+        return [standby for members in self._standbys.values() for standby in members.values()]
+
+    def _forget(self, standby: _Standby) -> None:
+        if self._standbys.get(standby.key, {}).get(standby.member) is standby:
+            del self._standbys[standby.key][standby.member]
+            if not self._standbys[standby.key]:
+                del self._standbys[standby.key]
+                self.tallies.pop(standby.key, None)
+            self._select_events()
+
+    def _select_events(self) -> None:
+        """Even an owner without a standby needs the events, because it may be in a partition, and lose."""
+        needed = (self._context.owns(key) or self._merges.is_due(key) for key in self._context.groups)
+        self._context.table.want_events(wanted=bool(self._standbys) or any(needed))
+
+    def _disconnect(self, standby: _Standby) -> None:
+        self._context.errors[SyncError.SLOW] += 1
+        standby.stream.close()
+        self._forget(standby)
+
+    async def _answer_pings(self, standby: _Standby) -> None:
+        times_s: collections.deque[float] = collections.deque(maxlen=PINGS_MAX)
+        while True:
+            kind, body = await standby.stream.receive(QUIET_S, body_max=1024)
+            times_s.append(time.monotonic())
+            if len(times_s) == PINGS_MAX and times_s[-1] - times_s[0] < QUIET_S:
+                raise Malformed("too many records")
+            if kind == Kind.PING:
+                ping = decode(body, Ping)
+                standby.lag_ms, standby.problem, standby.incomplete = ping.lag_ms, ping.problem, ping.incomplete
+                tally, group = self.tallies.get(standby.key), self._context.groups.get(standby.key)
+                if group is not None:  # a PING may still be queued when the group is removed
+                    entries = None if tally is None else max(0, tally)
+                    problem = self._context.problems.get(standby.key, "")
+                    self._send(standby, Kind.PONG, Pong(entries, self._context.settings.of(group), problem))
+
+    def _await_copies(self, standbys: Iterable[_Standby]) -> None:
+        for standby in standbys:
+            standby.waits = not standby.released
+
+    async def _copy(self, standbys: Collection[_Standby]) -> None:
+        """Send all entries to these standbys, and the events meanwhile to all."""
+        if all(standby.waits or standby.released for standby in self._all()):
+            self._schedule.begin_copy()
+        for standby in standbys:
+            standby.waits = False
+            self._send(standby, Kind.BEGIN)
+        tallies, begun_s = dict.fromkeys(self._standbys, 0), time.monotonic()
+        undumped: dict[bytes, bytes] = {}  # new entries, which the dump misses if it has passed their place
+        async with self._context.listings.dump() as parts:
+            while True:
+                # The kernel has read the next part already. Events that are newer must follow it, or they would be
+                # undone. Those that are older may follow it, too, because the newer ones come after them.
+                events = self._read_all_events()
+                if len(undumped) < UNDUMPED_MAX:
+                    undumped |= {entry.original(each): each for each in events if entry.change(each) > 0}
+                if (part := next(parts, None)) is not None:
+                    self._send_entries(standbys, self._sort(part, tallies, dumped=True))
+                if undumped:
+                    for each in (*(part or ()), *(event for event in events if entry.change(event) < 0)):
+                        undumped.pop(entry.original(each), None)
+                self._send_events(events)
+                if part is None:
+                    break
+                await self._drain(standbys)
+        self._sort(list(undumped.values()), tallies, dumped=True)
+        self.uncopied.forget_before(begun_s)
+        self.tallies |= {key: tally for key, tally in tallies.items() if key in self._standbys}
+        for standby in standbys:
+            self._send(standby, Kind.END)
+
+    async def _drain(self, standbys: Iterable[_Standby]) -> None:
+        await asyncio.sleep(0)
+        for standby in standbys:
+            try:
+                if standby.stream.unsent_bytes:
+                    async with asyncio.timeout(STALL_S):
+                        await standby.stream.drain()
+            except TimeoutError:
+                self._disconnect(standby)
+            except OSError:
+                standby.stream.close()
+
+    def _read_all_events(self) -> list[bytes]:
+        events = self._read_events()
+        while len(events) % table.EVENTS_MAX == 0 and (more := events and self._read_events()):
+            events += more
+        return events
+
+    def _read_events(self) -> list[bytes]:
+        owned = list(map(self._context.owns, self._context.groups))
+        try:
+            events = self._context.table.read_events()
+        except table.EventsLost:
+            self._on_deleted(() if any(owned) else self._context.groups)
+            self._context.errors[SyncError.EVENTS_LOST] += 1
+            self._merges.events_lost()
+            self._await_copies(self._all())
+            for standby in self._all():
+                self._send(standby, Kind.LOST)
+            return []
+        if not all(owned):
+            self._on_deleted(
+                {self._context.classifier.group(entry.ends(e)) for e in events if entry.is_deleted_by_program(e)}
+            )
+        return events
+
+    def _send_events(self, events: list[bytes]) -> None:
+        if not events:
+            return
+        self._schedule.observe(events)
+        by_group = self._sort(events + self._context.table.masters(events), self.tallies, dumped=False)
+        for key, messages in by_group.items():
+            owns, orphans = self._context.owns(key), self._deleted_with_address(messages)
+            if orphans or not owns:
+                by_group[key] = [m for m in messages if entry.change(m) >= 0 or (owns and m not in orphans)]
+                self._merges.remember(key, [*(() if owns else by_group[key]), *orphans])
+        self._send_entries(self._all(), by_group)
+
+    def _deleted_with_address(self, events: list[bytes]) -> set[bytes]:
+        """Return the deletions of entries that had SNAT to a shared address that is gone.
+
+        The kernel deletes masqueraded entries with their address or link, before this process learns of the move.
+        """
+        snat = {event: entry.ends(event)[3] for event in events if entry.change(event) < 0}
+        shared = self._context.classifier.shared.keys() & snat.values()
+        gone = {address for address in shared if not self._context.topology.is_active(address)}
+        return {event for event, address in snat.items() if address in gone}
+
+    def _sort(
+        self, messages: list[bytes], tallies: dict[GroupKey, int], *, dumped: bool
+    ) -> dict[GroupKey, list[bytes]]:
+        """Return the messages by group, and count them. `dumped`: they are entries of a dump, and not events."""
+        context, by_group = self._context, collections.defaultdict[GroupKey | None, list[bytes]](list)
+        for message in messages:
+            by_group[context.classifier.group(entry.ends(message))].append(message)
+        for key, of_group in by_group.items():
+            if key in tallies:
+                tallies[key] += len(of_group) if dumped else sum(map(entry.change, of_group))
+            if dumped and key in tallies and context.owns(key):
+                self._schedule.sample(of_group)
+            if key not in context.groups or not (dumped or context.owns(key)):
+                self.uncopied.observe(of_group)
+        return {key: of_group for key, of_group in by_group.items() if key in context.groups}
+
+    def _send_entries(self, standbys: Iterable[_Standby], found: dict[GroupKey, list[bytes]]) -> None:
+        step = BODY_MAX // 1024  # no message is longer than 1 KiB
+        for standby in standbys:
+            messages = found.get(standby.key, [])
+            for begin in range(0, len(messages), step):
+                self._send(standby, Kind.ENTRIES, b"".join(messages[begin : begin + step]))
+            self._context.counters[standby.key, "sent"] += len(messages)
+
+    def _send(self, standby: _Standby, kind: Kind, body: bytes | Pong = b"") -> None:
+        standby.stream.send(kind, body)
+        streams = sum(map(len, self._standbys.values())) or 1
+        if standby.stream.unsent_bytes > min(UNSENT_MAX, ALL_UNSENT_MAX // streams):
+            self._disconnect(standby)

@@ -1,0 +1,162 @@
+"""Delete the conntrack entries whose NAT a move or a boot has made wrong (docs/protocol.md [SYNC-13]).
+
+The kernel chooses the NAT of a flow at its first packet, and each packet keeps the entry alive. A flow that never
+pauses would therefore stay dead. Without the entry, its next packet gets the right NAT.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import socket
+from collections.abc import AsyncIterator, Callable
+
+from vyos_agent.conntrack import entry, nat
+from vyos_agent.conntrack.context import MOVE_S, Context
+from vyos_agent.conntrack.entry import Ends, Entry
+from vyos_agent.conntrack.merge import Merges
+from vyos_agent.daemon.kernel.routing import route_lookup
+from vyos_agent.netlink.netlink_socket import RECEIVE_BYTES
+
+REPLY_S = 1.0
+"""How long a flow has to get a reply. Deleting its entry earlier would make the firewall drop that reply."""
+ROUTE_S = 0.1
+"""How long the client of an uplink has to add its route after the address."""
+SUSPECTS_MAX = 10_000
+"""How many entries wait for that time together. Bounds their memory."""
+
+
+class StaleNat:
+    """Searches the table after each change of the shared addresses, the groups' routes or the rules for SNAT."""
+
+    def __init__(self, context: Context, merges: Merges) -> None:
+        self._context, self._merges = context, merges
+        self._inputs: object = None
+        self._wake = asyncio.Event()
+        self._shared = context.classifier.shared
+        self._removed: set[bytes] = set()
+        """The addresses that an edit has taken from a group since the last search."""
+        loop, routes, rules = asyncio.get_running_loop(), route_lookup.subscribe(), nat.subscribe()
+        loop.add_reader(routes, self._read_changes, routes, bool)
+        loop.add_reader(rules, self._read_changes, rules, self._adds_nat)
+
+    def follow(self) -> None:
+        """Apply new orders or settings."""
+        rules, groups = self._context.settings.nat, self._context.orders.groups
+        before, self._shared = self._shared, self._context.classifier.shared
+        self._removed |= {address for address, key in before.items() if key in groups}
+        self._removed -= self._shared.keys()
+        inputs = rules.enabled, [(a, a in g.held, rules.translates_to(a)) for g in groups.values() for a in g.addresses]
+        if inputs != self._inputs:
+            self._inputs = inputs
+            self._wake.set()
+
+    async def run(self) -> None:
+        """Search after each change, for ever."""
+        while await self._wake.wait():
+            # A dump blocks, and the last entries of a move are more urgent, unless their address is gone anyway.
+            await asyncio.sleep(ROUTE_S if self._removed & self._context.classifier.replaced else MOVE_S)
+            self._wake.clear()
+            await self.delete_lost_snat()
+            await self._delete_removed_snat()
+            await self._delete_missing_nat()
+
+    async def delete_lost_snat(self) -> None:
+        """Delete the entries that give this node's and its pods' traffic a shared address that is elsewhere now."""
+        context = self._context
+        absent = {address for address in context.classifier.shared if not context.topology.route(address).local}
+
+        def is_stale(ends: Ends) -> bool:
+            source, snat = ends[0], ends[3]
+            is_ours = snat in absent and (source in context.classifier.own or context.topology.is_hosted(source))
+            return is_ours and not context.topology.route(snat).local  # it may have come back during the search
+
+        if absent:
+            async for messages in self._search(is_stale):
+                for message in messages:
+                    if key := context.classifier.group(entry.ends(message)):
+                        self._merges.remember(key, [message])
+                context.table.delete(entry.usable(messages))
+
+    async def _delete_removed_snat(self) -> None:
+        """A TCP connection could not go on with another address, so its entry stays in case the edit is undone.
+
+        A provider undoes nothing, so all entries with the previous address of an uplink are deleted ([UPLINK-3]).
+        """
+        removed, self._removed = self._removed, set()
+
+        def is_replaced(ends: Ends) -> bool:
+            return self._context.classifier.has_replaced_nat(ends)
+
+        if removed:
+            async for messages in self._search(lambda ends: ends[3] in removed or is_replaced(ends)):
+                stale = (e for e in entry.usable(messages) if e.protocol != socket.IPPROTO_TCP or is_replaced(e.ends))
+                self._context.table.delete(stale)
+
+    async def _delete_missing_nat(self) -> None:
+        """Delete the entries that were made before this owner had its addresses, routes and rules."""
+        context, suspects = self._context, list[Entry]()
+        if not (context.settings.nat.enabled and any(group.held for group in context.orders.groups.values())):
+            return
+        async for messages in self._search(lambda ends: not context.classifier.has_shared_snat(ends)):
+            suspects += filter(self._lacks_nat, entry.usable(messages))
+            if len(suspects) >= SUSPECTS_MAX:
+                await self._delete_after_wait(suspects)
+                suspects = []
+        await self._delete_after_wait(suspects)
+
+    async def _delete_after_wait(self, suspects: list[Entry]) -> None:
+        await asyncio.sleep(REPLY_S if suspects else 0)
+        current = filter(None, (self._context.table.get(suspect, by_reply=True) for suspect in suspects))
+        self._context.table.delete(filter(self._lacks_nat, current), loud=True)
+
+    def _lacks_nat(self, local: Entry) -> bool:
+        context, (source, destination, reply_source, reply_destination) = self._context, local.ends
+        classifier, topology = context.classifier, context.topology
+        if local.answered:
+            return local.protocol != socket.IPPROTO_TCP and self._leaves_without_snat(
+                source, reply_source, reply_destination
+            )
+        if local.is_unused_copy(context.settings.timeouts_s):
+            return False
+        key = classifier.group(local.ends) or classifier.shared.get(destination) or classifier.subnets.group(source)
+        held = key is not None and bool(context.orders.groups[key].held) and source not in classifier.own
+        return held or topology.route(reply_source).of_group
+
+    def _has_egress_address(self) -> bool:
+        """Return whether this node owns a group with SNAT on its only network, so that the LAN is also the uplink."""
+        rules = self._context.settings.nat
+        return any(
+            sum((":" in subnet) == (":" in address) for subnet in group.subnets) == 1 and rules.translates_to(address)
+            for group in self._context.orders.groups.values()
+            for address in (group.held if group.has_routes else ())
+        )
+
+    def _leaves_without_snat(self, source: bytes, peer: bytes, sent_from: bytes) -> bool:
+        """Return whether a flow of this node or its pods, which passed another owner, now takes the uplink."""
+        classifier, topology, rules = self._context.classifier, self._context.topology, self._context.settings.nat.rules
+        if not (source in classifier.own or topology.is_hosted(source)):
+            return False
+        # A rule with masquerade names no address, so IPv4 is assumed to need NAT.
+        needs_nat = len(peer) == 4 or any(len(address) == 16 and address in rules for address in classifier.shared)
+        route = topology.route(peer)
+        if not (needs_nat and route.of_group):
+            return False
+        return route.interface != topology.route(sent_from).interface or self._has_egress_address()
+
+    def _adds_nat(self, events: bytes) -> bool:
+        uplinks = (name.encode() for group in self._context.orders.groups.values() for name in group.uplinks)
+        return nat.adds_nat(events, [*self._shared, *uplinks])
+
+    def _read_changes(self, sock: socket.socket, matters: Callable[[bytes], bool]) -> None:
+        with contextlib.suppress(OSError):  # the queue has overflowed; `follow` still notices a lasting change
+            if matters(sock.recv(RECEIVE_BYTES)):
+                self._wake.set()
+
+    async def _search(self, matches: Callable[[Ends], bool]) -> AsyncIterator[list[bytes]]:
+        """Yield the matching entries in parts. A kernel without conntrack has none."""
+        with contextlib.suppress(OSError):
+            async with self._context.listings.dump() as parts:
+                for part in parts:
+                    yield [message for message in part if matches(entry.ends(message))]
+                    await asyncio.sleep(0)  # the streams must not wait for a large table

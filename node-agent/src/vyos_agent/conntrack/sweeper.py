@@ -1,0 +1,78 @@
+"""Delete the entries of a group that its owner's complete copy did not contain: their end was missed."""
+
+from __future__ import annotations
+
+import asyncio
+import mmap
+import secrets
+import time
+
+from vyos_agent.conntrack import entry, timeouts
+from vyos_agent.conntrack.context import Context
+from vyos_agent.conntrack.entry import Entry, Timeouts
+from vyos_agent.conntrack.stream import LINGER_S
+from vyos_agent.sync_protocol import GroupKey
+
+MARK_BITS = 1 << 24
+"""With 200,000 entries, one in 80 of those to delete is mistaken for a marked one, and stays until the next sweep."""
+GATHER_S = 0.1
+"""The copies of several groups end together, and then share one dump."""
+
+
+class Marks:
+    """The connections that an owner has named since the beginning of a complete copy, in 2 MiB for any number."""
+
+    def __init__(self) -> None:
+        self.valid = True
+        self._bits = mmap.mmap(-1, MARK_BITS // 8, mmap.MAP_PRIVATE)  # unused pages take no memory
+        self._salt = secrets.token_bytes(8)
+
+    def add(self, key: bytes) -> None:
+        """Mark a connection."""
+        bit = hash(self._salt + key) % MARK_BITS
+        self._bits[bit >> 3] |= 1 << (bit & 7)
+
+    def has(self, key: bytes) -> bool:
+        """Return whether a connection is marked."""
+        bit = hash(self._salt + key) % MARK_BITS
+        return bool(self._bits[bit >> 3] & 1 << (bit & 7))
+
+
+class Sweeper:
+    """Sweeps for all groups."""
+
+    def __init__(self, context: Context) -> None:
+        self._context = context
+        self._pending: dict[GroupKey, Marks] = {}
+        self._wake = asyncio.Event()
+
+    def request(self, key: GroupKey, marks: Marks) -> None:
+        """Sweep soon. The caller goes on marking until `marks.valid` is false, or sets it to false to cancel."""
+        self._pending[key] = marks
+        self._wake.set()
+
+    async def run(self) -> None:
+        """Carry out the requests for ever."""
+        while await self._wake.wait():
+            # The first copy of a new owner may lack the last entries of the previous one, which are still on their way.
+            await asyncio.sleep(max(GATHER_S, self._context.moved_s + LINGER_S - time.monotonic()))
+            self._wake.clear()
+            groups, self._pending = self._pending, {}
+            timeouts_s = timeouts.with_policies()
+            async with self._context.listings.dump() as parts:
+                for part in parts:
+                    self._context.table.delete(e for e in entry.usable(part) if self._is_stale(e, groups, timeouts_s))
+                    await asyncio.sleep(0)
+            for marks in groups.values():
+                marks.valid = False
+
+    def _is_stale(self, local: Entry, groups: dict[GroupKey, Marks], timeouts_s: Timeouts) -> bool:
+        classifier = self._context.classifier
+        key = classifier.group(local.ends)
+        if key not in groups or not groups[key].valid or groups[key].has(local.key):
+            return False
+        if local.is_unused_copy(timeouts_s):
+            return True
+        # This node may carry any other connection itself ([SYNC-9]), and even these: the kernel has the address of a
+        # new owner before this process has its orders.
+        return classifier.has_shared_snat(local.ends) and not self._context.topology.route(local.ends[3]).local

@@ -1,0 +1,45 @@
+"""Read the timeouts that packets can give to the entries of this node. An entry with a longer one is a copy."""
+
+from __future__ import annotations
+
+import socket
+from pathlib import Path
+
+from vyos_agent.conntrack import timeout_policies
+from vyos_agent.conntrack.entry import OTHER_PROTOCOLS, Timeouts
+
+_SYSCTL_NAMES = {
+    socket.IPPROTO_TCP: "tcp",
+    socket.IPPROTO_UDP: "udp",
+    socket.IPPROTO_UDPLITE: "udp",
+    socket.IPPROTO_ICMP: "icmp",
+    socket.IPPROTO_ICMPV6: "icmpv6",
+    socket.IPPROTO_GRE: "gre",
+    socket.IPPROTO_SCTP: "sctp",
+    33: "dccp",
+    OTHER_PROTOCOLS: "generic",
+}
+
+
+def of_sysctls() -> Timeouts:
+    """Return the defaults. A kernel without conntrack has none."""
+    timeouts_s: dict[tuple[int, bool], int] = {}
+    for protocol, name in _SYSCTL_NAMES.items():
+        for path in Path("/proc/sys/net/netfilter").glob(f"nf_conntrack_{name}_timeout*"):
+            only_established = path.name.endswith(("_stream", "_established"))
+            _extend(timeouts_s, protocol, int(path.read_text()), only_established=only_established)
+    return timeouts_s
+
+
+def with_policies() -> Timeouts:
+    """Return the longest of the defaults and the firewall's timeout policies. An entry does not show its policy."""
+    timeouts_s = dict(of_sysctls())
+    for protocol, state, timeout_s in timeout_policies.read():
+        only_established = (protocol, state) == (socket.IPPROTO_TCP, timeout_policies.TCP_ESTABLISHED)
+        _extend(timeouts_s, protocol, timeout_s, only_established=only_established)
+    return timeouts_s
+
+
+def _extend(timeouts_s: dict[tuple[int, bool], int], protocol: int, timeout_s: int, *, only_established: bool) -> None:
+    for kind in ((protocol, True), (protocol, only_established)):
+        timeouts_s[kind] = max(timeouts_s.get(kind, 0), timeout_s)

@@ -1,0 +1,88 @@
+"""Where a host is, according to this node's routes. A conntrack entry names addresses, but no interface."""
+
+from __future__ import annotations
+
+import functools
+import ipaddress
+
+from vyos_agent.conntrack.classifier import Classifier
+from vyos_agent.daemon.kernel.routing import route_lookup
+from vyos_agent.netlink.netlink_socket import NetlinkSocket
+from vyos_agent.sync_protocol import GroupKey, Orders
+
+POD_INTERFACES = (
+    *("antrea", "cali", "cbr", "cilium", "cni", "flannel", "kube-", "lxc", "ovn", "tun-", "tunl0", "veth"),
+    *("vxlan.cali", "vxlan-v6.cali", "weave", "wg-v6.cali", "wireguard.cali"),
+)
+"""How the names of the interfaces of the common network plugins begin."""
+TUNNELS = ("flannel", "tun", "vxlan", "wg", "wireguard", "ppp")
+"""The same for interfaces that lead to other machines, even if a route has no next hop."""
+
+
+class Topology:
+    """This node's networks under one set of orders. All addresses are packed."""
+
+    def __init__(self, netlink: NetlinkSocket, orders: Orders, classifier: Classifier) -> None:
+        self._netlink, self._orders, self._classifier = netlink, orders, classifier
+        self._uplinks = {name for group in orders.groups.values() for name in group.uplinks}
+
+    def route(self, address: bytes) -> route_lookup.RouteMatch:
+        """Look up the route to an address. One that a client has added on an uplink moves with the group, too."""
+        route = route_lookup.match(self._netlink, address)
+        return route._replace(of_group=True) if route.interface in self._uplinks and not route.local else route
+
+    def is_active(self, address: bytes) -> bool:
+        """Return whether this node has an address, on an interface that is up."""
+        route = self.route(address)
+        return route.local and route_lookup.is_up(route.interface)
+
+    def is_hosted(self, address: bytes) -> bool:
+        """Return whether a host's traffic passes this node whoever the owner is, as that of its pods and guests."""
+        if self._classifier.subnets.group(address):
+            return False
+        route = self.route(address)
+        attached = not route.next_hop or route.next_hop in self._classifier.own  # Cilium names the node itself
+        private = route.interface not in self._shared_interfaces and not route.interface.startswith(TUNNELS)
+        return bool(route.interface) and route.specific and attached and private and not route.of_group
+
+    def is_pod(self, address: bytes) -> bool:
+        """Return whether the route to an address is one of a network plugin."""
+        if self._classifier.subnets.group(address):
+            return False
+        route = self.route(address)
+        of_plugin = route.interface.startswith(POD_INTERFACES) and route.interface not in self._shared_interfaces
+        return route.specific and (of_plugin or route.next_hop in self._classifier.members)
+
+    def groups_toward(self, address: bytes) -> list[GroupKey]:
+        """Return the groups with an address on the interface that leads to a host, unless by a default route."""
+        if ipaddress.ip_address(address).is_link_local:  # its packets are never forwarded
+            return []
+        route = self.route(address)
+        return self._shared_interfaces.get(route.interface, []) if route.specific else []
+
+    @functools.cached_property
+    def listed(self) -> set[tuple[GroupKey, int]]:
+        """The groups, and lengths of addresses, for which the user has listed a network that is behind the group."""
+        return {
+            (key, network.max_prefixlen // 8)
+            for key, group in self._orders.groups.items()
+            for network in map(ipaddress.ip_network, group.networks if group.networks != group.subnets else ())
+            if key in self.groups_toward(network[network.num_addresses // 2].packed)
+            or any(network.overlaps(ipaddress.ip_network(subnet)) for subnet in group.subnets)
+        }
+
+    @functools.cached_property
+    def _shared_interfaces(self) -> dict[str, list[GroupKey]]:
+        """The interfaces to networks that all members are on, and the groups that have an address there."""
+        groups: dict[str, list[GroupKey]] = {name: [] for c in self._orders.clusters for name in c.interfaces}
+        for key, group in self._orders.groups.items():
+            routes = (
+                self.route(ip.packed) for ip in map(ipaddress.ip_address, group.addresses) if not ip.is_link_local
+            )
+            for name in {
+                *group.interfaces,
+                *group.uplinks,
+                *(r.interface for r in routes if r.specific and not r.next_hop),
+            }:
+                groups.setdefault(name, []).append(key)
+        return groups

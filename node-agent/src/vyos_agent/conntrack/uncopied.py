@@ -1,0 +1,194 @@
+"""Find the connections of clients that would not survive a move because they are not copied, and say why."""
+
+from __future__ import annotations
+
+import dataclasses
+import functools
+import ipaddress
+import time
+from collections.abc import Callable, Iterable
+from typing import NamedTuple
+
+from vyos_agent.conntrack import entry, nat
+from vyos_agent.conntrack.context import Context
+from vyos_agent.conntrack.entry import Ends
+from vyos_agent.sync_protocol import GroupKey
+from vyos_api.states_and_reasons import FailoverReason
+
+EXAMPLES_MAX = 1_000
+"""How many connections are remembered for each group and reason. The report ends with the last of them."""
+RECOUNT_S = 30.0
+"""How long a message stays as it is, because each new message is a write to the status."""
+
+Cause = tuple[GroupKey, FailoverReason]
+
+
+class _Example(NamedTuple):
+    cause: bytes
+    """The address that the message names."""
+    target: bytes
+    """The destination after DNAT; empty without DNAT."""
+    seen_s: float
+    message: bytes
+
+
+@dataclasses.dataclass(slots=True)
+class _Finding:
+    examples: dict[bytes, _Example] = dataclasses.field(default_factory=dict)
+    """By the original tuple."""
+    message: str = ""
+    recount_s: float = 0.0
+
+
+class Uncopied:
+    """Those connections on this node, by the group of their client. Pods and Services do not count."""
+
+    def __init__(self, context: Context) -> None:
+        self._context = context
+        self._findings: dict[Cause, _Finding] = {}
+        self._is_endpoint = {b"": False}
+        """For the targets of the examples: whether kube-proxy leads there. Only its rules tell a Service whose pods
+        have hostNetwork from hairpin NAT, and reading them takes too long to do it for each connection."""
+
+    def observe(self, messages: Iterable[bytes]) -> None:
+        """Examine events or dumped entries that belong to no group that this node sends."""
+        # A verdict needs several route lookups, and a busy pod must not delay the copy.
+        now_s, judge = time.monotonic(), functools.cache(self._judge)
+        for message in messages:
+            original, ends = entry.original(message), entry.ends(message)
+            if entry.change(message) < 0:
+                for finding in self._findings.values():
+                    finding.examples.pop(original, None)
+            elif (verdict := judge(ends)) and self._is_evidence(verdict[1], message):
+                key, reason, cause = verdict
+                examples = self._findings.setdefault((key, reason), _Finding()).examples
+                target = ends[2] if ends[2] != ends[1] else b""
+                if (len(examples) < EXAMPLES_MAX or original in examples) and not self._is_endpoint.get(target):
+                    examples[original] = _Example(cause, target, now_s, message)
+
+    def forget_before(self, dump_s: float) -> None:
+        """Forget what a dump that began at this time has not shown."""
+        self._retain(lambda example: example.seen_s >= dump_s)
+
+    def forget_ended(self) -> None:
+        """Look up the examples, because the end of an old entry may cause no event."""
+        self._retain(lambda example: self._context.table.has(example.message))
+
+    def _retain(self, is_current: Callable[[_Example], bool]) -> None:
+        for finding in self._findings.values():
+            finding.examples = {name: kept for name, kept in finding.examples.items() if is_current(kept)}
+        self._findings = {cause: finding for cause, finding in self._findings.items() if finding.examples}
+
+    def problems(self, key: GroupKey) -> dict[str, str]:
+        """Return the messages for a group that this node owns, by FailoverReason."""
+        problems: dict[str, str] = {}
+        for (group, reason), finding in self._findings.items():
+            if group != key:
+                continue
+            self._drop_services(finding)
+            addresses = [example.cause for example in finding.examples.values() if self._applies(reason, example.cause)]
+            if addresses and time.monotonic() >= finding.recount_s:
+                finding.message = self._explain(key, reason, addresses[0], len(addresses))
+                finding.recount_s = time.monotonic() + RECOUNT_S
+            problems |= {reason: finding.message} if addresses else {}
+        return problems
+
+    def _drop_services(self, finding: _Finding) -> None:
+        if unknown := {example.target for example in finding.examples.values()} - self._is_endpoint.keys():
+            if len(self._is_endpoint) > EXAMPLES_MAX:
+                self._is_endpoint = {b"": False}
+            endpoints = nat.service_endpoints(unknown)
+            self._is_endpoint |= {target: target in endpoints for target in unknown}
+        finding.examples = {n: kept for n, kept in finding.examples.items() if not self._is_endpoint.get(kept.target)}
+
+    def _judge(self, ends: Ends) -> tuple[GroupKey, FailoverReason, bytes] | None:
+        """Return the group of the client, the reason, and the address that causes it; None if there is no problem."""
+        context, classifier = self._context, self._context.classifier
+        source, destination, reply_source, reply_destination = ends
+        if any(host in classifier.members or host in classifier.shared for host in (source, reply_source)):
+            return None
+        client, key = source, self._client_group(source)
+        if key is None:
+            client, key = reply_source, self._client_group(reply_source)
+        if key is None or not context.owns(key) or classifier.has_replaced_nat(ends):
+            return None
+        nat_address = reply_destination if reply_destination != source else destination
+        if nat_address in classifier.own:
+            reason, cause = FailoverReason.OWN_ADDRESS, nat_address
+        elif nat_address in classifier.shared and classifier.shared[nat_address] not in context.groups:
+            reason, cause = FailoverReason.NAT_NOT_SYNCED, nat_address
+        elif reply_destination in classifier.shared:
+            reason, cause = FailoverReason.ASYMMETRIC_PATH, nat_address
+        elif classifier.group(ends) is None:
+            reason, cause = FailoverReason.UNLISTED_NETWORK, client
+        else:
+            return None
+        return (key, reason, cause) if self._applies(reason, cause) and not self._is_of_kubernetes(ends) else None
+
+    def _is_evidence(self, reason: FailoverReason, message: bytes) -> bool:
+        if reason == FailoverReason.ASYMMETRIC_PATH:  # any other entry may be a copy, or a rest of the last move
+            return entry.change(message) > 0 and self._context.was_settled(time.monotonic())
+        if reason == FailoverReason.UNLISTED_NETWORK:  # a broadcast has an entry, too
+            return any(local.answered for local in entry.usable([message]))
+        return True
+
+    def _applies(self, reason: FailoverReason, address: bytes) -> bool:
+        """Return whether an address is a cause under the present orders."""
+        context, key = self._context, self._context.classifier.shared.get(address)
+        match reason:
+            case FailoverReason.OWN_ADDRESS:
+                return address in context.classifier.own
+            case FailoverReason.NAT_NOT_SYNCED:
+                return key is not None and key not in context.groups
+            case FailoverReason.ASYMMETRIC_PATH:
+                return key is not None and not context.owns(key)
+        return context.classifier.networks.group(address) is None
+
+    def _client_group(self, host: bytes) -> GroupKey | None:
+        """Return the group with connection sync that serves a host, unless the user has left that host out."""
+        context = self._context
+        if key := context.classifier.networks.group(host):
+            return key
+        nearby = [key] if (key := context.classifier.subnets.group(host)) else context.topology.groups_toward(host)
+        return next(
+            (key for key in nearby if key in context.groups and (key, len(host)) not in context.topology.listed), None
+        )
+
+    def _is_of_kubernetes(self, ends: Ends) -> bool:
+        source, destination, reply_source, reply_destination = ends
+        classifier, topology = self._context.classifier, self._context.topology
+        if topology.is_pod(source) or topology.is_pod(reply_source):
+            return True
+        if topology.is_hosted(source) and not classifier.networks.group(source, shortest=1):
+            return True
+        # A port forward leads from a shared address to a LAN. A ClusterIP or a NodePort does not, nor does the
+        # connection to a pod whose route has gone with it.
+        on_lan = classifier.networks.group(reply_source, shortest=1) or topology.groups_toward(reply_source)
+        if destination != reply_source and not (destination in classifier.shared and on_lan):
+            return True
+        # Without an overlay, the next hop to a pod is its node, on the client's own network.
+        route = topology.route(reply_source)
+        masqueraded = reply_destination in classifier.own
+        return (
+            masqueraded
+            and route.specific
+            and bool(route.next_hop)
+            and route.interface == topology.route(source).interface
+        )
+
+    def _explain(self, key: GroupKey, reason: FailoverReason, packed: bytes, count: int) -> str:
+        group, address = self._context.groups[key], ipaddress.ip_address(packed)
+        amount = (
+            "1 connection is" if count == 1 else f"{'at least ' * (count == EXAMPLES_MAX)}{count:,} connections are"
+        )
+        if reason == FailoverReason.UNLISTED_NETWORK:
+            return f"{amount} not copied, for hosts such as {address}: list all clients in connectionSync.networks"
+        amount += " translated to"
+        if reason == FailoverReason.OWN_ADDRESS:
+            subnets = [subnet for subnet in map(ipaddress.ip_network, group.subnets) if address in subnet]
+            hints = (f"use `snat to {a}`" for a in group.addresses for s in subnets if ipaddress.ip_address(a) in s)
+            hint = next(hints, "add an address of that network to the group, and use `snat to`; or see uplinks")
+            return f"{amount} {group.owner}'s own address {address}: {hint}"
+        other = self._context.classifier.shared[packed][1]
+        has = "no connectionSync" if reason == FailoverReason.NAT_NOT_SYNCED else "another owner"
+        return f"{amount} {address}, whose group {other} has {has}: move that address to group {group.name}"

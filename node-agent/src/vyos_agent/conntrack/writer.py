@@ -1,0 +1,176 @@
+"""Write the entries of another member into the kernel, and decide which one stays if a local entry is in the way."""
+
+from __future__ import annotations
+
+import errno
+import socket
+import time
+from collections.abc import Callable, Collection
+
+from vyos_agent.conntrack import entry
+from vyos_agent.conntrack.context import Context
+from vyos_agent.conntrack.entry import Entry, Malformed
+from vyos_agent.conntrack.expiry import Expiry
+from vyos_agent.sync_protocol import MERGE_S, GroupKey
+
+DEFERRED_MAX = 20_000
+"""For all groups, at about 1.3 KiB each. Pods get only half, so that a tenant cannot displace the clients."""
+
+
+class Writer:
+    """Writes for all groups. Each list of errors has an error number for every entry that could not be used."""
+
+    def __init__(self, context: Context, expiry: Expiry) -> None:
+        self._context, self._expiry = context, expiry
+        self._deferred: dict[GroupKey, dict[bytes, Entry]] = {}
+        """By `Entry.key`: the copies that would disturb this standby's own traffic. A takeover writes them."""
+
+    def follow(self) -> None:
+        """Apply new orders."""
+        for key in list(self._deferred):
+            if self._context.owns(key):
+                # This node must now do the NAT of the previous owner. Where that did none, its own NAT stays.
+                deferred = self._deferred.pop(key).values()
+                self._context.table.replace((copy for copy in deferred if copy.has_nat), loud=True)
+                self.merge([copy for copy in deferred if not copy.has_nat])
+            elif key not in self._context.groups:
+                del self._deferred[key]
+
+    def decode(self, key: GroupKey, body: bytes) -> tuple[Collection[Entry], list[int]]:
+        """Return the last state of each connection of a group in a record ENTRIES, and errors.
+
+        Raises Malformed only if the record cannot be split into messages ([SYNC-10]).
+        """
+        entries, errors = dict[bytes, Entry](), list[int]()
+        for message in entry.split(body):
+            try:
+                received = Entry(message)
+            except Malformed:
+                errors.append(errno.EBADMSG)
+                continue
+            # This node knows its own addresses best. Its own connections may pass through the owner.
+            if self._context.classifier.group(received.ends) == key:
+                if (earlier := entries.pop(received.key, None)) is not None:
+                    received.follow(earlier)
+                entries[received.key] = received
+        if entries and not self._context.receives(key):
+            self._expiry.request(key)
+        return entries.values(), errors
+
+    # -- on a standby
+
+    def copy(self, key: GroupKey, entries: Collection[Entry]) -> list[int]:
+        """Write the owner's entries, and leave the connections that this node carries ([SYNC-9]). Returns errors."""
+        table, deferred = self._context.table, self._deferred.setdefault(key, {})
+        hosted = set(filter(self._context.topology.is_hosted, {host for e in entries for host in e.hosts}))
+        writable, replacing, errors = list[Entry](), list[Entry](), list[int]()
+        for received in entries:
+            if self._is_stray(received, deferred.get(received.key)):
+                continue
+            if (earlier := deferred.pop(received.key, None)) is not None:
+                received.follow(earlier)
+            if hosted and not hosted.isdisjoint(received.hosts):
+                errors += self._defer(key, received) if received.change >= 0 else ()
+            elif received.change >= 0 or self._may_delete(received):
+                writable.append(received)
+        for received in self._write(key, writable):
+            if self._is_stray(received, local := table.get(received)):
+                continue
+            if self._may_carry(local) or self._may_carry(table.get(received, by_reply=True)):
+                errors += self._defer(key, received)
+            else:
+                replacing.append(received)
+        return errors + table.replace(replacing)
+
+    def retain(self, key: GroupKey, exists: Callable[[bytes], bool]) -> None:
+        """Forget the deferred copies of the connections that have ended. `exists` gets an `Entry.key`."""
+        self._deferred[key] = {name: copy for name, copy in self._deferred.get(key, {}).items() if exists(name)}
+
+    def _write(self, key: GroupKey, entries: list[Entry]) -> list[Entry]:
+        """Write as `Table.write` does. That takes two entries which have one tuple each for the copy ([UPLINK-5])."""
+        context = self._context
+        if not context.groups[key].uplinks or time.monotonic() > context.released_s + MERGE_S:
+            return context.table.write(entries)
+        matching, blocked = list[Entry](), list[Entry]()
+        for received in entries:
+            local = context.table.get(received) if received.change == 0 else None
+            (blocked if local is not None and local.reply != received.reply else matching).append(received)
+        return blocked + context.table.write(matching)
+
+    def _may_delete(self, ended: Entry) -> bool:
+        context = self._context
+        return context.classifier.has_shared_snat(ended.ends) or not self._may_carry(
+            context.table.get(ended, by_reply=True)
+        )
+
+    def _may_carry(self, local: Entry | None) -> bool:
+        """Return whether this standby may need a local entry for traffic that passes it."""
+        return local is not None and not (
+            self._context.classifier.has_shared_snat(local.ends) or local.is_closed or self._is_unused(local)
+        )
+
+    def _defer(self, key: GroupKey, received: Entry) -> list[int]:
+        count = sum(map(len, self._deferred.values()))
+        if count >= DEFERRED_MAX // 2 and any(map(self._context.topology.is_pod, received.hosts)):
+            return []
+        if count >= DEFERRED_MAX:
+            return [errno.ENOBUFS]
+        received.change = 0  # so that its next event may update the local entry
+        self._deferred[key][received.key] = received
+        return []
+
+    # -- on an owner
+
+    def merge(self, entries: Collection[Entry]) -> int:
+        """Add a previous owner's entries to the local ones ([SYNC-8], [SYNC-12]). Returns how many are lost."""
+        table, updates, replacing, lost = self._context.table, list[Entry](), list[Entry](), 0
+        for received in (received for received in entries if received.change >= 0):
+            local = table.get(received)
+            if local is not None and (local.original, local.reply) == (received.original, received.reply):
+                updates += self._merged_state(received, local)
+            elif local is None or self._supersedes(received, local):
+                if self._is_port_free(received):
+                    replacing.append(received)
+                else:
+                    lost += received.answered and not (received.is_closed or self._is_unused(received))
+        table.update(updates, loud=True)
+        return lost + len(table.replace(replacing, loud=True))
+
+    def _merged_state(self, received: Entry, local: Entry) -> list[Entry]:
+        """Return the state to write, if any, for a connection that both members have with the same NAT."""
+        if self._is_unused(received):
+            return []
+        if received.is_ahead_of(local) or self._is_unused(local):
+            return [received]
+        # The TCP windows have moved on while the traffic passed the other member. Writing turns their check off.
+        return [local] if local.checks_windows else []
+
+    def _supersedes(self, received: Entry, local: Entry) -> bool:
+        """Return whether a received entry replaces the local one of the same connection, which has another NAT."""
+        has_snat = self._context.classifier.has_shared_snat
+        if has_snat(received.ends) and not has_snat(local.ends):
+            return True
+        if self._is_stray(received, local):
+            return False
+        outdated = self._is_unused(local) and not self._is_unused(received)
+        # A UDP flow is assured after 2 s, so the entry that a packet has just created here is behind.
+        older = received.is_ahead_of(local) and not (local.answered and local.protocol == socket.IPPROTO_TCP)
+        return local.is_closed or outdated or (older and not received.is_closed)
+
+    def _is_port_free(self, received: Entry) -> bool:
+        rival = self._context.table.get(received, by_reply=True)
+        # A reply that arrives before its entry looks like a new connection in the other direction.
+        return rival is None or rival.is_closed or (rival.is_reverse_of(received) and not rival.answered)
+
+    def _is_stray(self, received: Entry, known: Entry | None) -> bool:
+        """Return whether an entry stems from a packet that reached the sender after it had lost its uplink.
+
+        Its kernel has deleted the masqueraded entry with the address, and the packet has taken another route.
+        """
+        has_snat = self._context.classifier.has_shared_snat
+        if known is None or known.is_closed or not has_snat(known.ends):
+            return False
+        return not (received.answered or has_snat(received.ends))
+
+    def _is_unused(self, candidate: Entry) -> bool:
+        return candidate.is_unused_copy(self._context.settings.timeouts_s)

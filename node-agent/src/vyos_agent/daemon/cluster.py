@@ -1,0 +1,420 @@
+"""Run one cluster on this node: connect its core to the heartbeat sockets, the guardian and the followers.
+
+This module makes no decisions; the core does. Everything here runs in the event loop's thread.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import dataclasses
+import logging
+import secrets
+from collections.abc import Callable
+
+import msgspec
+
+from vyos_agent.core.effects import AskWitness, Decided, Effect, Persist, Send, Stopped
+from vyos_agent.core.events import (
+    Aligned,
+    Configured,
+    Datagram,
+    Event,
+    Forced,
+    Hinted,
+    Stopping,
+    Unprepared,
+    WitnessAnswered,
+)
+from vyos_agent.core.lifecycle import RELEASE_LIMIT_MS, STOP_LIMIT_MS
+from vyos_agent.core.model import Ending
+from vyos_agent.core.node import Node
+from vyos_agent.daemon.components.addresses import AddressFollower
+from vyos_agent.daemon.components.component import Change, Follower, Notice, PeerAddress
+from vyos_agent.daemon.components.connections import ConnectionFollower
+from vyos_agent.daemon.components.fast_takeover import FastTakeoverFollower
+from vyos_agent.daemon.components.fence import FenceFollower
+from vyos_agent.daemon.components.gateway import GatewayFollower
+from vyos_agent.daemon.components.health import HealthFollower
+from vyos_agent.daemon.components.hooks import HookFollower
+from vyos_agent.daemon.components.journal import Journal
+from vyos_agent.daemon.components.lan import LanFollower
+from vyos_agent.daemon.components.routing import RoutingFollower
+from vyos_agent.daemon.components.services import ServiceFollower
+from vyos_agent.daemon.config.configure_request import DesiredCluster
+from vyos_agent.daemon.gateway.inspector import Inspector
+from vyos_agent.daemon.gateway.uplinks import Uplinks
+from vyos_agent.daemon.health.checks import Checks
+from vyos_agent.daemon.health.monitors import Monitors
+from vyos_agent.daemon.host.hooks import Executor, Hooks
+from vyos_agent.daemon.host.services import HostServices
+from vyos_agent.daemon.host.sync_process import SyncProcess
+from vyos_agent.daemon.kernel import rtnetlink
+from vyos_agent.daemon.kernel.addresses.address_worker import AddressWorker
+from vyos_agent.daemon.kernel.addresses.node_addresses import NodeAddresses
+from vyos_agent.daemon.kernel.addresses.prepared_release import PreparedRelease
+from vyos_agent.daemon.kernel.links.link_monitor import Links
+from vyos_agent.daemon.kernel.nftables.ruleset import Ruleset
+from vyos_agent.daemon.kernel.rtnetlink import Link
+from vyos_agent.daemon.lan.announcer import Announcer
+from vyos_agent.daemon.lan.prober import Prober
+from vyos_agent.daemon.process import cluster_lock
+from vyos_agent.daemon.process.clock import now
+from vyos_agent.daemon.process.timer_wheel import TimerWheel
+from vyos_agent.daemon.runner import Runner
+from vyos_agent.daemon.state_store import StateStore
+from vyos_agent.daemon.telemetry import counters, status
+from vyos_agent.daemon.telemetry.report import ClusterReporter
+from vyos_agent.daemon.transport.link_state import LinkStates
+from vyos_agent.daemon.transport.staged_heartbeats import StagedHeartbeats
+from vyos_agent.daemon.transport.unicast import Unicast
+from vyos_agent.daemon.witness import WitnessQueue
+from vyos_agent.guardian.plan import ReleasePlans
+from vyos_api.agent import control_protocol
+from vyos_api.runtime.log_format import About
+from vyos_api.states_and_reasons import Force
+
+logger = logging.getLogger(__name__)
+
+COMPLAIN_MS = 60_000
+"""Shortest interval between two log lines about followers that fail to observe."""
+STOP_S = (STOP_LIMIT_MS + RELEASE_LIMIT_MS) / 1000 + 1
+"""Limit for leaving a cluster. The core's own limits are shorter (core/lifecycle.py)."""
+
+
+@dataclasses.dataclass(frozen=True, slots=True)
+class SharedResources:
+    """The daemon's shared resources; there is one of each."""
+
+    plans: ReleasePlans
+    timers: TimerWheel
+    worker: AddressWorker
+    links: Links
+    addresses: NodeAddresses
+    ruleset: Ruleset
+    announcer: Announcer
+    state: StateStore
+    monitors: Monitors
+    checks: Checks
+    services: HostServices
+    unicast: Unicast
+    prober: Prober
+    hooks: Hooks
+    executor: Executor
+    """Runs programs on the host."""
+    witness: WitnessQueue
+    sync: SyncProcess
+    inspector: Inspector
+
+
+class Cluster:
+    """One cluster that this node serves. Call `start` once, then `update` and `link_changed`, and `stop` at the end.
+
+    It is the `Member` of its followers, and the `Ports` of its runner.
+    """
+
+    def __init__(
+        self,
+        desired: DesiredCluster,
+        shared: SharedResources,
+        *,
+        on_change: Callable[[], None],
+        on_crash: Callable[[Cluster, Exception], None],
+        on_end: Callable[[Cluster, Ending], None],
+    ) -> None:
+        """`on_end` is called when the core's node ends although `stop` was not called."""
+        self.desired = desired
+        self.since_ms = now()
+        """When this object was created."""
+        self._shared = shared
+        self._on_change, self._on_crash, self._on_end = on_change, on_crash, on_end
+        self._lock = cluster_lock.lock(desired.config.cluster)
+        self._heartbeats = StagedHeartbeats(desired, shared.links, shared.addresses, shared.unicast, self.turn)
+        self._link_states = LinkStates(shared.links, shared.addresses, self._heartbeats, self.turn)
+        self._release = PreparedRelease(shared.plans, desired.config.cluster)
+        self._services = ServiceFollower(self, shared.services)
+        uplinks = Uplinks(shared.links, shared.addresses)
+        self._connections = ConnectionFollower(self, shared.sync, shared.links, uplinks)
+        self._journal = Journal(self)
+        self._fast_takeover = FastTakeoverFollower(self, shared.links)
+        self._followers: list[Follower] = [
+            # The fence is first, so that a new address answers at once.
+            FenceFollower(self, shared.executor, shared.ruleset, shared.links.get),
+            AddressFollower(self, shared.worker, shared.addresses, self._release),
+            RoutingFollower(self, shared.links, shared.addresses, shared.worker.check_objects),
+            LanFollower(self, shared.prober, shared.announcer),
+            HealthFollower(self, shared.monitors, shared.checks, shared.links, self._link_states.scope),
+            GatewayFollower(self, shared.inspector),
+            HookFollower(self, shared.hooks),
+            self._services,
+            self._connections,
+            self._journal,
+            self._fast_takeover,
+        ]
+        self._runner: Runner | None = None
+        self._reporter = ClusterReporter(lambda name: shared.links.get(name) is not None, now, uplinks.texts)
+        self._report: control_protocol.ClusterReport | None = None
+        self._revision = self._complain_ms = 0
+        self._phase_ms: int | None = None
+        self._gone = asyncio.Event()
+
+    # -- lifecycle
+
+    async def start(self) -> None:
+        """Open the sockets and begin to listen. Missing interfaces are joined when they appear."""
+        desired, state = self.desired, self._shared.state
+        # Reading the disk may take seconds, and this thread sends the heartbeats of other clusters.
+        epochs = await asyncio.to_thread(state.epochs, desired.core.cluster_id)
+        await self._shared.addresses.read()
+        await self._heartbeats.begin(desired, state.endpoints(desired.core.cluster_id))
+        events = self._configure()
+        node = Node(self._heartbeats.core, incarnation=secrets.randbits(64) or 1, epochs=epochs, now=now())
+        self._runner = Runner(node, self, self._shared.timers)
+        self._heartbeats.listen()
+        self.turn(Hinted(desired.claims), *events)
+
+    async def update(self, desired: DesiredCluster) -> None:
+        """Apply a new configuration of this cluster, or new claims from its status."""
+        if desired.claims:
+            self.turn(Hinted(desired.claims))
+        if dataclasses.replace(desired, claims=self.desired.claims) == self.desired:
+            return
+        await self._shared.addresses.read()
+        # Open the new endpoints before the core uses them; the former ones are closed later.
+        await self._heartbeats.apply(desired)
+        self.desired = desired  # not before, so that a failed update can be repeated
+        self.turn(*self._configure(), Configured(self._heartbeats.core))
+        self._heartbeats.current.settle()
+        self.deviations_changed()
+        self._log.info("generation %d applied", desired.core.generation)
+
+    async def stop(self) -> None:
+        """Release everything, notify the other members, and end. Takes at most STOP_S."""
+        self.turn(Stopping())
+        if self._runner is not None and not self._runner.over:
+            try:
+                async with asyncio.timeout(STOP_S):
+                    await self._gone.wait()
+            except TimeoutError:
+                self._log.error("did not leave in %g s; ending it", STOP_S)
+        await self.close()
+
+    async def close(self, *, keep: bool = False) -> None:
+        """End immediately: remove the remaining addresses and stop the remaining services.
+
+        `keep` leaves addresses, services and fence to the next incarnation, which adopts them. They expire without it.
+        """
+        if self._runner is not None:
+            self._runner.end()
+            self._runner = None
+        self._release.close()
+        self._shared.witness.forget(self.desired.uid)
+        self._link_states.close()
+        followers, self._followers = self._followers, []
+        with contextlib.closing(self._lock):
+            # Together, so that neither an error nor a slow host service keeps the addresses in the kernel.
+            closing = [*(follower.close(keep=keep) for follower in followers), self._heartbeats.close()]
+            for error in await asyncio.gather(*closing, return_exceptions=True):
+                if error is not None:
+                    raise error
+
+    def _configure(self) -> list[Event]:
+        """Apply the configuration outside the core. Returns what the core must know with it."""
+        for edit in self.desired.deferred:
+            self._log.warning("deferred an edit of group %s", edit.text)
+        self._save_endpoints()
+        events = [event for follower in self._followers for event in follower.configure()]
+        return [*self._link_states.events(self.desired), *events, self._unprepared()]
+
+    def _unprepared(self) -> Unprepared:
+        return Unprepared(frozenset(group for follower in self._followers for group in follower.unprepared()))
+
+    def _save_endpoints(self) -> None:
+        self._shared.state.save_endpoints(self.desired.core.cluster_id, self._heartbeats.endpoints)
+
+    @property
+    def _log(self) -> About:
+        return About(logger, self.desired.config.cluster)
+
+    # -- queries and commands
+
+    def report(self) -> control_protocol.ClusterReport | None:
+        """Return this cluster's part of the daemon's report without counters, or None if it is not running."""
+        if self._runner is None:
+            return None
+        if self._report is None:
+            deviations = [*self._link_states.deviations(), *(d for f in self._followers for d in f.deviations())]
+            deviations += self.desired.deferred
+            config, keyring = self.desired.config, self.desired.core.keyring
+            built = self._reporter.build(config, keyring, self.node.report(), deviations)
+            self._report = msgspec.structs.replace(built, catching_up=self._connections.catching_up)
+        return self._report
+
+    @property
+    def drops(self) -> dict[str, int]:
+        """The number of refused frames by reason."""
+        return {} if self._runner is None else {drop.value: n for drop, n in sorted(self.node.drops.items())}
+
+    def status(self) -> control_protocol.ClusterStatus | None:
+        """Return the report and what explains it, or None if the cluster is not running."""
+        reported = self.report()
+        if reported is None:
+            return None
+        return status.cluster(self.desired.config, reported, self.node.report(), self._connections.states())
+
+    def metrics(self) -> control_protocol.ClusterMetrics | None:
+        """Return this cluster's part of the daemon's metrics, or None if it is not running."""
+        snapshot = self.status()
+        if snapshot is None:
+            return None
+        errors, gaps = self._heartbeats.errors, self.node.gaps()
+        silences = self._fast_takeover.silences()
+        return counters.cluster(snapshot, self._journal.transitions, self.drops, errors, gaps, silences)
+
+    def history(self) -> control_protocol.ClusterHistory:
+        """Return this member's changes of ownership since the cluster was started here."""
+        return self._journal.history()
+
+    def force(self, command: Force, group: str | None) -> bool:
+        """Apply an administrator's command. Returns whether it applies to a group of this member."""
+        mine = [g.name for g in self.desired.core.my_groups]
+        if not mine or group not in (None, *mine):
+            return False
+        About(logger, f"{self.desired.config.cluster}/{group or '*'}").info("%s requested", command.value)
+        self.turn(Forced(command, group))
+        return True
+
+    def lacking_copies(self, command: Force, group: str | None) -> list[str]:
+        """Return a sentence for each group whose connections this command would lose."""
+        found = self.status()
+        return [] if found is None else list(status.lacking_copies(found, self.desired.core.me, command, group))
+
+    def align(self, phase_ms: int | None) -> None:
+        """Set when periodic frames are due (`TimerWheel.phases`)."""
+        if phase_ms != self._phase_ms:
+            self._phase_ms = phase_ms
+            self.turn(Aligned(phase_ms))
+
+    def link_changed(self, name: str, link: Link | None) -> None:
+        """Handle an interface that appeared, disappeared or changed."""
+        if self._runner is not None:
+            self._heartbeats.link_changed(name, link)
+            self._link_states.update()
+            self.deviations_changed()  # an interface that is down may have been missing before
+            self.notify(Change.INTERFACES)
+
+    def addresses_changed(self) -> None:
+        """Handle a change of the node's own addresses."""
+        self._heartbeats.addresses_changed()
+        self._link_states.review()
+        self.notify(Change.NODE_ADDRESSES)
+
+    # -- for the followers (`Member` describes these methods)
+
+    @property
+    def node(self) -> Node:
+        assert self._runner is not None, "the cluster is not running"
+        return self._runner.node
+
+    def may_hold(self, at_ms: int) -> bool:
+        runner = self._runner  # read once, because the address worker calls this while the cluster may end
+        return runner is not None and runner.node.may_hold(at_ms) and not self._release.done
+
+    def peer_addresses(self) -> list[PeerAddress]:
+        sources = {} if self._runner is None else self._runner.node.sources()
+        return [
+            PeerAddress(member, link, found[link], self._heartbeats.current.source_for(link, found[link]))
+            for link in (*self.desired.config.interfaces, *[None] * self.desired.config.unicast)
+            for member, found in sources.items()
+            if link in found
+        ]
+
+    def turn(self, *events: Event) -> None:
+        if self._runner is not None:
+            self._runner.turn(*events)
+
+    def notify(self, notice: Notice) -> None:
+        for follower in self._followers:
+            try:
+                follower.observe(notice)
+            except Exception:
+                if now() >= self._complain_ms:
+                    self._complain_ms = now() + COMPLAIN_MS
+                    self._log.exception("internal error in reporting; the addresses are not affected")
+
+    def deviations_changed(self) -> None:
+        self._report = None
+        self._on_change()
+
+    def preparation_changed(self) -> None:
+        self.turn(self._unprepared())
+
+    def crashed(self, error: Exception) -> None:
+        self._on_crash(self, error)
+
+    # -- for the runner (`Ports` describes these methods)
+
+    def drain(self, at_ms: int) -> tuple[Datagram, ...]:
+        return self._heartbeats.drain(at_ms)
+
+    def released(self) -> bool:
+        released = self._release.begin_turn()
+        if released:
+            self._log.warning("the guardian has released the addresses, because this process did not run")
+        return released
+
+    def send(self, frame: Send) -> bool:
+        if not frame.proof:  # such a frame reaches only some of the members
+            self._prepare_guardian(frame)
+        accepted = self._heartbeats.send(frame.datagrams)
+        self._link_states.sent()
+        if accepted or self.node.alone:
+            self._services.units.renew()
+        return accepted
+
+    def perform(self, effect: Effect, at_ms: int) -> None:
+        match effect:
+            case Decided():
+                self.notify(effect)
+            case Persist(epochs):
+                self._shared.state.save_epochs(self.desired.core.cluster_id, self.desired.config.cluster, epochs)
+            case AskWitness(request, grant_ms, generation):
+                name, uid = self.desired.config.cluster, self.desired.uid
+                question = control_protocol.WitnessQuestion(name, uid, request, grant_ms, generation)
+                self._shared.witness.ask(question, lambda answer: self.turn(WitnessAnswered(request, answer)))
+            case Stopped(ending):
+                self._release.cancel()
+                self._gone.set()
+                if ending is not Ending.LEFT:
+                    self._on_end(self, ending)
+            case _:
+                for follower in self._followers:
+                    follower.perform(effect, at_ms)
+
+    def end_turn(self, at_ms: int) -> None:
+        node = self.node
+        self._release.end_turn(node.run_by_ms)
+        self._heartbeats.current.defer(node.frames_can_wait(at_ms))
+        if self._heartbeats.changing and node.former_links_unused:
+            self._heartbeats.forget()
+            self._save_endpoints()
+            self.turn(Configured(self._heartbeats.core))
+        if node.revision != self._revision:
+            self._revision = node.revision
+            self.deviations_changed()
+            self.notify(Change.REPORT)
+
+    def _prepare_guardian(self, frame: Send) -> None:
+        """Replace what the guardian does if this process dies."""
+        leave = self.node.leave(frame)
+        if leave is None:
+            self._release.cancel()
+            return
+        kept = [
+            rtnetlink.place(v, self._shared.links.get(name)) for v in leave.kept for name in {v.interface, v.device}
+        ]
+        kept_groups = (g for g in self.desired.core.groups if g.uplinks and any(a in leave.kept for a in g.addresses))
+        uplinks = (self._shared.links.get(name) for g in kept_groups for uplink in g.uplinks for name in uplink.names)
+        self._release.keep_uplinks({link.index for link in uplinks if link})
+        calls = self._services.units.prepared_end(leave.groups)
+        self._release.prepare(self._heartbeats.prepared(leave.datagrams), kept, calls, leave.groups)

@@ -1,0 +1,103 @@
+"""Pass addresses, routes and rules to the address worker, and report the addresses that this node cannot hold."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+
+from vyos_agent.core.effects import Effect, Hold
+from vyos_agent.core.events import Held, Occupied
+from vyos_agent.daemon.components.component import Change, Follower, Member, Notice
+from vyos_agent.daemon.kernel.addresses import kube_proxy
+from vyos_agent.daemon.kernel.addresses.address_worker import AddressScope, AddressWorker
+from vyos_agent.daemon.kernel.addresses.node_addresses import NodeAddresses
+from vyos_agent.daemon.kernel.addresses.prepared_release import PreparedRelease
+from vyos_agent.daemon.kernel.routing.objects import MemberPath
+from vyos_api.agent.control_protocol import Deviation
+from vyos_api.agent.node_config import Address, Macvlan, is_link_local
+from vyos_api.states_and_reasons import AddressProblem, DeviationKind, State
+
+
+class AddressFollower(Follower):
+    """The shared addresses of one cluster in the kernel."""
+
+    def __init__(
+        self, member: Member, worker: AddressWorker, node_addresses: NodeAddresses, release: PreparedRelease
+    ) -> None:
+        self._member = member
+        self._worker = worker
+        self._node_addresses = node_addresses
+        self._failed: frozenset[Address] = frozenset()
+        self._lifetimes_ms: Mapping[Address, int] = {}
+        """Of the last Hold."""
+        self._occupied: dict[Address, str] = {}
+        """Shared addresses that the administrator has set permanently on this node, and the interface of each."""
+        self._scope = AddressScope(member.desired.config.cluster, self._named(), member.may_hold, self._held, release)
+        worker.open(self._scope)
+
+    def configure(self) -> list[Occupied]:
+        self._failed = frozenset()
+        core = self._member.desired.core
+        self._worker.rescope(self._scope, self._named(), core.macvlans, core.objects)
+        return [self._find_occupied()]
+
+    def perform(self, effect: Effect, at_ms: int) -> None:
+        if isinstance(effect, Hold):
+            if effect.objects:
+                self._protect()
+            self._lifetimes_ms = effect.lifetimes_ms
+            self._hold_uplinks()
+            self._worker.hold(self._scope, effect.lifetimes_ms, at_ms, effect.objects)
+
+    def observe(self, notice: Notice) -> None:
+        if notice is Change.NODE_ADDRESSES:
+            before, event = self._occupied, self._find_occupied()
+            if before != self._occupied:
+                self._member.turn(event)
+        elif notice is Change.REPORT:
+            self._hold_uplinks()
+            if any(group.objects for group in self._member.desired.core.groups):
+                self._protect()
+
+    def deviations(self) -> Iterator[Deviation]:
+        for address in self._failed:
+            yield Deviation(DeviationKind.ADDRESS, address.text, AddressProblem.FAILED)
+        for address in (a for a in self._member.desired.core.addresses if a.interface is None):
+            yield Deviation(DeviationKind.ADDRESS, f"{address.ip}/{address.prefix}", AddressProblem.NO_INTERFACE)
+        for address, interface in self._occupied.items():
+            cure = "remove it there, or take it out of the cluster"
+            if interface == kube_proxy.INTERFACE:
+                cure = "set strictARP in kube-proxy, then restart this agent"
+            message = f"{interface} has it permanently: {cure}"
+            yield Deviation(
+                DeviationKind.ADDRESS, address.text, AddressProblem.OCCUPIED, message=message, cause=interface
+            )
+
+    async def close(self, *, keep: bool) -> None:
+        self._worker.close(self._scope, keep=keep)
+
+    def _hold_uplinks(self) -> None:
+        """An owner keeps its uplinks even while an edit leaves it without an address: they would lose their routes."""
+        uplinks: dict[Macvlan, bool] = {}
+        for group in (group for group in self._member.desired.core.groups if group.uplinks):
+            owns = any((g.name, g.state) == (group.name, State.OWNER) for g in self._member.node.report().groups)
+            lifetimes_ms = [self._lifetimes_ms[address] for address in group.addresses if address in self._lifetimes_ms]
+            if owns or lifetimes_ms:  # a lifetime of 0: a restarted daemon may still adopt the group
+                uplinks |= {uplink.macvlan: owns or any(lifetimes_ms) for uplink in group.uplinks if uplink.macvlan}
+        self._worker.hold_uplinks(self._scope, uplinks)
+
+    def _protect(self) -> None:
+        routed = (each for each in self._member.peer_addresses() if not is_link_local(each.address))
+        self._worker.protect(self._scope, frozenset(MemberPath(p.member, p.address, p.source) for p in routed))
+
+    def _named(self) -> frozenset[Address]:
+        return frozenset(address for group in self._member.desired.core.groups for address in group.addresses)
+
+    def _find_occupied(self) -> Occupied:
+        self._occupied = {a: name for a in sorted(self._named()) if (name := self._node_addresses.permanent_on(a))}
+        return Occupied(frozenset(address.scoped for address in self._occupied))
+
+    def _held(self, held: Held) -> None:
+        # A refused address is no longer asked for, so it counts as failed until it is held or the spec changes.
+        self._failed = self._failed.union(held.failed) - held.addresses
+        self._member.notify(held)
+        self._member.turn(held)

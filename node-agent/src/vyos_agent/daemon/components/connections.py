@@ -1,0 +1,239 @@
+"""Order the sync process to copy the connections of each group from its owner, and report what it achieves."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Iterator, Sequence
+from typing import NamedTuple
+
+import msgspec
+
+from vyos_agent.core.effects import Decided
+from vyos_agent.core.events import Event, InSync, Listing
+from vyos_agent.core.report import GroupReport
+from vyos_agent.daemon.components.component import Change, Follower, Member, Notice, PeerAddress
+from vyos_agent.daemon.gateway import profile
+from vyos_agent.daemon.gateway.uplinks import AddressHistory, Uplinks, ips
+from vyos_agent.daemon.host.sync_process import SyncProcess
+from vyos_agent.daemon.kernel.links.link_monitor import Links
+from vyos_agent.daemon.process.clock import now
+from vyos_agent.sync_protocol import MERGE_S, ClusterOrder, GroupOrder, GroupState, Path
+from vyos_api.agent.control_protocol import Deviation
+from vyos_api.agent.node_config import Group, subnets
+from vyos_api.runtime.log_format import About
+from vyos_api.states_and_reasons import (
+    CONNECTIONS_LOST,
+    OWNING,
+    DeviationKind,
+    FailoverReason,
+    Reason,
+    connections_outcome,
+)
+
+logger = logging.getLogger(__name__)
+
+CATCH_UP_S = 60.0
+"""How long a member that has just started is not ready while it lacks the connections. A rollout waits for it."""
+LOSS_REPORT_MS = 60_000
+"""How long a failed merge is reported: long enough for an Event, and too short for the alert."""
+LATE = f"it could not pass its conntrack entries to the owner within {MERGE_S:g} s: see the condition FailoverReady"
+
+
+class _Merge(NamedTuple):
+    """This member has lost a group, and has yet to pass its entries to the owner (docs/protocol.md [SYNC-11])."""
+
+    until_ms: int
+    """It also identifies the request."""
+    contested: bool
+    """Whether there were two owners. Otherwise, the next owner reports whether it lacks connections."""
+
+
+class ConnectionFollower(Follower):
+    """The connection sync of one cluster."""
+
+    def __init__(self, member: Member, process: SyncProcess, links: Links, uplinks: Uplinks) -> None:
+        self.catching_up = any(group.connection_sync is not None for group in member.desired.core.my_groups)
+        """Whether this member has just started, and still waits for its first copy of a group's connections."""
+        self._member = member
+        self._process = process
+        self._links = links
+        self._uplinks = uplinks
+        self._histories: dict[str, AddressHistory] = {}
+        self._id = member.desired.core.cluster_id.hex()
+        self._owners: dict[str, str | None] = {}
+        """For each group whose connections this member sends or receives."""
+        self._in_sync: frozenset[str] = frozenset()
+        self._listing = False
+        self._lost: frozenset[str] = frozenset()
+        self._deviations: list[Deviation] = []
+        self._merges: dict[str, _Merge] = {}
+        self._failed_merges: dict[str, tuple[int, str]] = {}
+        """By group: until when the failure is reported, and why it has failed."""
+        self._limit = asyncio.get_running_loop().call_later(CATCH_UP_S, self._caught_up) if self.catching_up else None
+        process.listeners.add(self._review)
+
+    def configure(self) -> list[Event]:
+        self._listing = self._must_disarm()
+        return [Listing(self._listing)]
+
+    def observe(self, notice: Notice) -> None:
+        if isinstance(notice, Change):
+            self._order()
+            self._review()
+        elif isinstance(notice, Decided) and notice.group in self._owners:
+            if notice.after in OWNING:
+                self._merges.pop(notice.group, None)
+            elif notice.before in OWNING and notice.reason is not Reason.HANDED_OVER:
+                self._merges[notice.group] = _Merge(now() + round(MERGE_S * 1000), notice.reason is Reason.SETTLED)
+
+    def deviations(self) -> list[Deviation]:
+        return self._deviations
+
+    def states(self) -> dict[str, GroupState]:
+        """Return the latest report on each group that has connection sync."""
+        return {name: self._state(name) or GroupState((self._id, name), owner) for name, owner in self._owners.items()}
+
+    async def close(self, *, keep: bool) -> None:
+        if self._limit is not None:
+            self._limit.cancel()
+        self._owners = {}
+        self._process.listeners.discard(self._review)
+        self._process.forget(self._id)
+
+    def _order(self) -> None:
+        desired, peers = self._member.desired, self._member.peer_addresses()
+        wanted = any(group.is_gateway for group in desired.core.groups)
+        self._histories = {
+            g.name: self._histories.get(g.name, AddressHistory()) for g in desired.core.groups if g.uplinks
+        }
+        reports = {group.name: group for group in self._member.node.report().groups} if wanted else {}
+        groups = tuple(self._group(group, reports.get(group.name), peers) for group in desired.core.groups)
+        self._owners = {group.name: group.owner for group in groups if group.members}
+        keys = tuple(key.secret for key in sorted(desired.keys.keys, key=lambda key: key.use != "send"))
+        order = ClusterOrder(
+            self._id,
+            desired.core.me,
+            desired.config.port,
+            keys,
+            tuple(p.address for p in peers),
+            groups,
+            desired.config.interfaces,
+            bool(desired.config.fast_takeover_ms),
+        )
+        self._process.order(desired.config.cluster, order)
+        before, self._lost = self._lost, frozenset(name for name, group in reports.items() if group.connections_lost)
+        for name in self._lost - before:
+            self._log(name).warning("connections may be lost, because this member was not in sync")
+
+    def _group(self, group: Group, report: GroupReport | None, peers: Sequence[PeerAddress]) -> GroupOrder:
+        sync = group.connection_sync
+        order = GroupOrder(
+            group.name,
+            tuple(address.ip for address in group.addresses),
+            sync.networks if sync else (),
+            subnets=subnets(group.addresses),
+            interfaces=tuple(sorted({name for a in group.addresses for name in (a.interface, a.device) if name})),
+            held=tuple(address.ip for address in report.addresses) if report else (),
+            has_routes=report is not None and bool(group.objects),
+        )
+        if group.uplinks and report is not None:
+            order = self._with_uplinks(order, group, report)
+        if sync is None or report is None:  # a member that was removed from the group has a report while it owns it
+            return order
+        owner = self._member.desired.core.me if report.state in OWNING else report.owner
+        paths = tuple(
+            Path(peer.address, peer.source, link.index if (link := self._links.get(peer.interface)) else 0)
+            for peer in peers
+            if peer.member == owner and peer.source is not None and sync.interface in (None, peer.interface)
+        )
+        merge = self._merges[group.name].until_ms if group.name in self._merges else 0
+        lacking = report.connections_lost or report.reason is Reason.FIRST_CLAIM
+        return msgspec.structs.replace(
+            order,
+            members=group.members,
+            owner=owner,
+            epoch=report.epoch,
+            paths=paths,
+            merge=merge,
+            without_copy=lacking if report.state in OWNING else self.catching_up,
+        )
+
+    def _with_uplinks(self, order: GroupOrder, group: Group, report: GroupReport) -> GroupOrder:
+        """Add the addresses that the owner has from the provider ([UPLINK-2])."""
+        history, held = self._histories[group.name], {}
+        if report.state in OWNING:
+            held = self._uplinks.addresses(group)
+        of_owner = profile.decode(report.profiles.get(report.owner or "", b""))
+        history.update(group, of_owner.uplink_addresses if of_owner else held)
+        return msgspec.structs.replace(
+            order,
+            addresses=order.addresses + history.current,
+            held=order.held + ips(held),
+            replaced=history.replaced,
+            uplinks=tuple(name for uplink in group.uplinks for name in uplink.names),
+            has_routes=True,
+        )
+
+    def _state(self, name: str) -> GroupState | None:
+        """Return the process's report on a group, unless that refers to a former owner."""
+        state = self._process.states.get((self._id, name))
+        return state if state is not None and state.owner == self._owners[name] else None
+
+    def _end_merges(self) -> None:
+        self._failed_merges = {name: failure for name, failure in self._failed_merges.items() if now() < failure[0]}
+        for name, merge in list(self._merges.items()):
+            state = self._process.states.get((self._id, name))
+            problem = state.merged.problem if state and state.merged.merge == merge.until_ms else LATE
+            if problem != LATE or now() >= merge.until_ms:
+                del self._merges[name]
+                self._order()
+                if problem and merge.contested:
+                    self._failed_merges[name] = now() + LOSS_REPORT_MS, problem
+
+    def _must_disarm(self) -> bool:
+        """Even a cluster without connection sync shares the kernel that is listed (docs/protocol.md [SYNC-17])."""
+        return self._process.listing and bool(self._member.desired.config.fast_takeover_ms)
+
+    def _review(self) -> None:
+        if self._listing != self._must_disarm():
+            self._listing = not self._listing
+            self._member.turn(Listing(self._listing))
+        self._end_merges()
+        in_sync = frozenset(name for name in self._owners if (state := self._state(name)) and state.in_sync)
+        before, self._deviations = self._deviations, list(self._find_deviations())
+        if before != self._deviations:
+            self._member.deviations_changed()
+        for each in (each for each in self._deviations if each not in before and each.group):
+            self._log(each.group).log(
+                logging.INFO if each.state == FailoverReason.NOT_IN_SYNC else logging.WARNING,
+                "connections %s: %s",
+                connections_outcome(each.state),
+                each.message,
+            )
+        for name in in_sync - self._in_sync:
+            self._log(name).info("in sync with %s", self._owners[name])
+        me = self._member.desired.core.me
+        if self.catching_up and all(name in in_sync or owner == me for name, owner in self._owners.items()):
+            self._caught_up()
+        if in_sync != self._in_sync:
+            self._in_sync = in_sync
+            self._member.turn(InSync(in_sync))
+
+    def _caught_up(self) -> None:
+        self.catching_up = False
+        self._member.deviations_changed()
+
+    def _find_deviations(self) -> Iterator[Deviation]:
+        kind = DeviationKind.CONNECTIONS
+        if self._owners and self._process.problem:
+            yield Deviation(kind, "", FailoverReason.NOT_RUNNING, message=self._process.problem)
+        for group in self._member.desired.core.groups:
+            state = self._state(group.name) if group.name in self._owners else None
+            for reason, message in state.problems.items() if state else ():
+                yield Deviation(kind, "", reason, group.name, message)
+        for name, (_, problem) in self._failed_merges.items():
+            yield Deviation(kind, "", CONNECTIONS_LOST, name, problem)
+
+    def _log(self, group: str) -> About:
+        return About(logger, f"{self._member.desired.config.cluster}/{group}")

@@ -1,0 +1,84 @@
+"""Ping the owner that the core names, and record how long its kernel is silent."""
+
+from __future__ import annotations
+
+import bisect
+import logging
+
+from vyos_agent.core.events import EchoesChanged
+from vyos_agent.core.report import FastTakeoverReport
+from vyos_agent.daemon.components.component import Change, Follower, Member, Notice
+from vyos_agent.daemon.health.owner_pings import OwnerPings
+from vyos_agent.daemon.health.ping_thread import PingThread
+from vyos_agent.daemon.kernel.links.link_monitor import Links
+from vyos_api.agent.control_protocol import Silences
+from vyos_api.runtime.log_format import About
+from vyos_api.states_and_reasons import Arming
+
+logger = logging.getLogger(__name__)
+
+BOUNDS_MS = (1, 2, 5, 10, 20, 30, 50, 100, 150, 200, 300, 500, 1_000, 3_000)
+"""Upper bounds of the histogram: the common timeouts, and half of each."""
+
+
+class FastTakeoverFollower(Follower):
+    """The pings of one cluster."""
+
+    def __init__(self, member: Member, links: Links) -> None:
+        self._member, self._links = member, links
+        self._thread: PingThread | None = None
+        self._settings: tuple[str, int, tuple[str, ...]] | None = None
+        """The owner, the timeout and the interfaces with which the thread was started."""
+        self._logged = FastTakeoverReport(Arming.NOT_STANDBY, None, None)
+        self._counts, self._sum_ms = [0] * (len(BOUNDS_MS) + 1), 0.0
+
+    def observe(self, notice: Notice) -> None:
+        config = self._member.desired.config
+        if not isinstance(notice, Change) or not (config.fast_takeover_ms or self._thread):
+            return
+        report = self._member.node.fast_takeover()
+        self._log_changes(report)
+        # Addresses do not restart the pings: that of a direct cable may vanish when the owner loses power.
+        settings = (report.pinged, config.fast_takeover_ms, config.interfaces) if report.pinged else None
+        if settings == self._settings:
+            self._update_addresses(report.pinged)
+            return
+        if self._thread is not None:
+            self._thread.stop()
+        self._settings, self._thread = settings, PingThread() if settings else None
+        self._update_addresses(report.pinged)
+        if self._thread is not None:
+            pings = OwnerPings(self._thread, config.fast_takeover_ms, self._record_silence)
+            self._thread.start(pings.steps(), self._member.turn)
+        self._member.turn(EchoesChanged(Arming.STARTING))
+
+    def silences(self) -> Silences | None:
+        """Return the histogram since the cluster was started here; None without `spec.fastTakeover`."""
+        enabled = self._member.desired.config.fast_takeover_ms
+        return Silences(BOUNDS_MS, tuple(self._counts), self._sum_ms) if enabled else None
+
+    async def close(self, *, keep: bool) -> None:
+        if self._thread is not None:
+            self._thread.stop()
+
+    def _update_addresses(self, owner: str | None) -> None:
+        if self._thread is not None:
+            self._thread.addresses = {
+                peer.interface: (link.index, peer.source, peer.address)
+                for peer in self._member.peer_addresses()
+                if peer.member == owner and peer.interface and peer.source and (link := self._links.get(peer.interface))
+            }
+
+    def _record_silence(self, silence_ms: float) -> None:
+        self._counts[bisect.bisect_left(BOUNDS_MS, silence_ms)] += 1
+        self._sum_ms += silence_ms
+
+    def _log_changes(self, report: FastTakeoverReport) -> None:
+        before, self._logged = self._logged, report
+        log = About(logger, self._member.desired.config.cluster)
+        if report.false_takeover is not None and report.false_takeover != before.false_takeover:
+            self._record_silence(report.false_takeover.silence_ms)
+            text = "false takeover: the owner was silent for %d ms, but is alive; raise fastTakeover.timeout"
+            log.warning(text, report.false_takeover.silence_ms)
+        if report.state is not before.state:
+            log.info("fast takeover: %s. %s", report.state, report.state.text)

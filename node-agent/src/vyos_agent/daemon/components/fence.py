@@ -1,0 +1,271 @@
+"""Fence expired owners with nftables (`fence: Nftables`): the kernel drops packets for addresses whose lease has ended.
+
+Each cluster has one table of the netdev family, the only one that sees IPv4, IPv6 and ARP. It drops incoming packets
+for a shared address unless the address is in a set of live ones. Elements of that set time out with millisecond
+precision and are renewed by packets instead of transactions: this process sends a marked packet to the address, and an
+egress rule updates the set and drops the packet. A renewal takes 4 microseconds and does not change the ruleset's
+generation. Transactions every 10 ms would prevent other users of nftables from listing a large ruleset: `nft list
+ruleset` with 3,000 chains did not finish within 30 s.
+
+A virtual MAC address is fenced as a whole, on the real interface, which all frames of its macvlan pass.
+
+The nft program loads the rules of `daemon.kernel.nftables.fence_rules`. A daemon in a container runs the host's nft.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import errno
+import hashlib
+import ipaddress
+import logging
+import socket
+import struct
+from collections.abc import Callable, Iterable
+
+from vyos_agent.core.effects import Effect, Hold, RenewFence
+from vyos_agent.core.model import Config
+from vyos_agent.daemon.components.component import Change, Follower, Member, Notice
+from vyos_agent.daemon.host import hooks
+from vyos_agent.daemon.host.hooks import Executor
+from vyos_agent.daemon.kernel.nftables import fence_rules
+from vyos_agent.daemon.kernel.nftables.fence_rules import MARK, PROTOCOL, Wanted
+from vyos_agent.daemon.kernel.nftables.ruleset import PREFIX, Ruleset, Tables, TableState
+from vyos_agent.daemon.kernel.rtnetlink import Link, packed
+from vyos_agent.daemon.lan import announcer
+from vyos_agent.daemon.process.clock import now
+from vyos_api.agent.control_protocol import Deviation
+from vyos_api.agent.node_config import Address
+from vyos_api.runtime.log_format import About
+from vyos_api.states_and_reasons import DeviationKind
+from vyos_api.states_and_reasons import Fence as FenceKind
+
+logger = logging.getLogger(__name__)
+
+NFT = "/usr/sbin/nft"
+NFT_S = 10.0
+SO_MARK = 36
+NOWHERE = b"\x02\x00\x00\x00\x00\x00"
+"""A hardware address that no host has."""
+STALL_MS = 100
+"""How late a renewal may be, if the intervals allow it. The timeouts of set elements are as precise as the kernel's
+ticks (4 ms at 250 Hz)."""
+AGAIN_S, REMOVED_AGAIN_S = 30.0, 1.0
+"""The delays before another attempt: if nft has failed, and if its table was removed at once."""
+REMOVED = "another program has removed the table"
+
+
+def life_ms(*, dead_ms: int, keepalive_ms: int) -> int:
+    """Return how long an address answers without a renewal: until a member that missed the owner's last two frames may
+    take over, but always longer than a keepalive interval."""
+    return max(dead_ms - 2 * keepalive_ms, keepalive_ms + min(keepalive_ms, STALL_MS))
+
+
+FOREIGN = Wanted(frozenset(), frozenset(), 0)
+"""The contents of a table that an earlier run or a saved ruleset has left. Nothing renews it, so it would drop the
+packets for the addresses for good."""
+
+
+class FenceFollower(Follower):
+    """Keeps the fence in step with the configuration, and opens it for the addresses that the core holds."""
+
+    def __init__(
+        self,
+        member: Member,
+        executor: Executor,
+        ruleset: Ruleset,
+        find_link: Callable[[str | None], Link | None],
+    ) -> None:
+        self._member = member
+        name = member.desired.config.cluster
+        self._fence = Fence(name, executor, ruleset, find_link, member.deviations_changed)
+
+    def configure(self) -> tuple[()]:
+        self._fence.configure(self._member.desired.core)
+        return ()
+
+    def perform(self, effect: Effect, at_ms: int) -> None:
+        if isinstance(effect, Hold):
+            self._fence.renew(filter(effect.lifetimes_ms.get, effect.lifetimes_ms))
+        elif isinstance(effect, RenewFence):
+            self._fence.renew(effect.addresses)
+
+    def observe(self, notice: Notice) -> None:
+        if notice is Change.INTERFACES:
+            self.configure()
+
+    def deviations(self) -> list[Deviation]:
+        problem = self._fence.problem
+        return [Deviation(DeviationKind.FENCE, "", "Failed", message=problem)] if problem else []
+
+    async def close(self, *, keep: bool) -> None:
+        await self._fence.close(keep=keep)
+
+
+class Fence:
+    """The fence of one cluster. Call `configure` when the configuration or an interface changes, and `renew` with each
+    Hold and RenewFence."""
+
+    def __init__(
+        self,
+        name: str,
+        executor: Executor,
+        ruleset: Ruleset,
+        find_link: Callable[[str | None], Link | None],
+        on_change: Callable[[], None],
+        clock: Callable[[], int] = now,
+    ) -> None:
+        self.problem = ""
+        """Why the fence is missing although it is configured; "" if it is not missing."""
+        self._name = name
+        self._table = f"{PREFIX}cluster-{hashlib.sha256(name.encode()).hexdigest()[:12]}"
+        self._executor = executor
+        self._ruleset = ruleset
+        self._find_link = find_link
+        self._on_change = on_change
+        self._clock = clock
+        self._wanted: Wanted | None = None
+        self._known: TableState | None = ruleset.latest.get(self._table)
+        """The table as it was after it was last loaded or removed."""
+        self._loaded = None if self._known is None else FOREIGN
+        self._keepalive_ms = 0
+        self._renewed_ms: dict[Address, int] = {}
+        self._sock: socket.socket | None = None
+        self._task: asyncio.Task[None] | None = None
+        self._moved = asyncio.Event()
+        ruleset.listeners.add(self._tables_changed)
+
+    def configure(self, core: Config) -> None:
+        """Fence the addresses of this member's groups, or remove the fence if it is not configured."""
+        mine = [v for v in core.addresses if v.interface is not None]
+        self._keepalive_ms = core.keepalive_ms
+        life = life_ms(dead_ms=core.dead_ms, keepalive_ms=core.keepalive_ms)
+        links = frozenset(link for address in mine if (link := self._find_link(address.interface)) is not None)
+        found = frozenset((link.index, link.name) for link in links)
+        self._wanted = Wanted(frozenset(mine), found, life) if core.fence is FenceKind.NFTABLES and mine else None
+        if self._wanted != self._loaded or self._task is not None:
+            self._begin()
+
+    def renew(self, addresses: Iterable[Address]) -> None:
+        """Let these addresses answer for one more lifetime. Never blocks."""
+        if self._wanted is None:
+            return
+        at_ms = self._clock()
+        for address in addresses:
+            self._renewed_ms[address] = at_ms
+            self._send(address)
+
+    async def close(self, *, keep: bool = False) -> None:
+        """Remove the table, unless `keep`: it then fences the addresses that are left to the next incarnation."""
+        self._ruleset.listeners.discard(self._tables_changed)
+        self._wanted = self._loaded if keep else None
+        self._moved.set()
+        task = self._task
+        if task is None and self._loaded != self._wanted:
+            task = asyncio.get_running_loop().create_task(self._work())
+        if task is not None:
+            await asyncio.wait([task], timeout=NFT_S)
+            task.cancel()
+            await asyncio.gather(task, return_exceptions=True)
+        if self._sock is not None:
+            self._sock.close()
+            self._sock = None
+
+    def _tables_changed(self, tables: Tables) -> None:
+        """Restore the table if a firewall has changed it, and remove a saved copy that is no longer wanted."""
+        if self._task is None and tables.get(self._table) != self._known:
+            About(logger, self._name).warning("another program has changed the table of the fence: correcting it")
+            self._loaded = FOREIGN
+            self._begin()
+
+    def _begin(self) -> None:
+        self._moved.set()
+        if self._task is None:
+            self._task = asyncio.get_running_loop().create_task(self._work(), name=f"fence of {self._name}")
+
+    async def _work(self) -> None:
+        """Apply the latest configuration to the kernel, and retry after failures."""
+        while self._wanted != self._loaded:
+            self._moved.clear()
+            wanted, began_ms = self._wanted, self._clock()
+            text = fence_rules.unquotable(wanted) or await self._load(wanted)
+            if not text:
+                self._loaded = wanted
+                # The new table does not contain these renewals. An owner renews in each keepalive interval, so an older
+                # renewal means that this member has lost the address.
+                since_ms = max(began_ms, self._clock() - self._keepalive_ms)
+                for address in [address for address, at_ms in self._renewed_ms.items() if at_ms >= since_ms]:
+                    self._send(address)
+                About(logger, self._name).info("fence %s", "is up" if wanted else "is removed")
+            self._set_problem(f"nft: {text}" if text and wanted is not None else "")
+            if text and wanted is None:
+                break  # the host is shutting down or has no nft: nothing can be removed
+            if text:
+                with contextlib.suppress(TimeoutError):
+                    async with asyncio.timeout(REMOVED_AGAIN_S if text == REMOVED else AGAIN_S):
+                        await self._moved.wait()
+        self._task = None
+
+    async def _load(self, wanted: Wanted | None) -> str:
+        """Replace the table. Returns what went wrong, or "" for success."""
+        try:
+            if self._sock is None:  # without it, no address in the table could be renewed
+                self._sock = open_socket()
+            problem = await self._executor.run([NFT, self._text(wanted)], {"PATH": hooks.PATH}, NFT_S)
+            if problem:
+                return problem
+            self._known = (await self._ruleset.tables()).get(self._table)
+            return REMOVED if self._known is None and wanted is not None else ""
+        except OSError as error:
+            return error.strerror or str(error)
+
+    def _set_problem(self, problem: str) -> None:
+        if problem != self.problem:
+            if problem:
+                About(logger, self._name).error("no fence: %s; trying again", problem)
+            self.problem = problem
+            self._on_change()
+
+    def _send(self, address: Address) -> None:
+        link = self._find_link(address.interface)
+        loaded = self._loaded
+        if (
+            link is None
+            or loaded is None
+            or address not in loaded.addresses
+            or (link.index, link.name) not in loaded.links
+        ):
+            return  # no rule exists yet; a new table contains the live addresses from the start
+        assert self._sock is not None, "it is opened before a table is loaded"
+        try:
+            source = packed(address.mac) if address.mac else link.mac
+            self._sock.sendto(frame(address.ip, source), (link.name, 0))
+        except OSError as error:
+            if error.errno not in (errno.ENOBUFS, errno.ENETDOWN, errno.ENXIO, errno.ENODEV):
+                raise  # ENOBUFS: the rule has dropped the packet, as intended
+
+    def _text(self, wanted: Wanted | None) -> str:
+        """Return one transaction that replaces the table and includes the addresses that are live now."""
+        if wanted is None:
+            return fence_rules.removal(self._table)
+        at_ms = self._clock()
+        left_ms = {v: wanted.life_ms - (at_ms - renewed_ms) for v, renewed_ms in self._renewed_ms.items()}
+        return fence_rules.replacement(self._table, wanted, left_ms, self._find_link)
+
+
+def open_socket() -> socket.socket:
+    """Open the socket whose packets renew the fence. Raises OSError."""
+    sock = socket.socket(socket.AF_PACKET, socket.SOCK_RAW | socket.SOCK_NONBLOCK | socket.SOCK_CLOEXEC, 0)
+    sock.setsockopt(socket.SOL_SOCKET, SO_MARK, MARK)
+    return sock
+
+
+def frame(address: str, mac: bytes) -> bytes:
+    """Build an Ethernet frame with an empty IP packet to this address."""
+    ip = ipaddress.ip_address(address)
+    if ip.version == 4:
+        head = struct.pack("!BBHHHBBH4s4s", 0x45, 0, 20, 0, 0, 1, PROTOCOL, 0, bytes(4), ip.packed)
+        return NOWHERE + mac + struct.pack("!H", 0x0800) + head
+    head = struct.pack("!IHBB16s16s", 6 << 28, 0, PROTOCOL, 1, bytes(16), ip.packed)
+    return NOWHERE + mac + struct.pack("!H", announcer.ETH_P_IPV6) + head

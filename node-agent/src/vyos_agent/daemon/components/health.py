@@ -1,0 +1,101 @@
+"""Run the monitors and health checks of this member's groups, and report their results to the core."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable, Iterator
+
+from vyos_agent.core.effects import Decided
+from vyos_agent.core.events import Checked, Monitored, Results
+from vyos_agent.daemon.components.component import Change, Follower, Member, Notice
+from vyos_agent.daemon.health import probes
+from vyos_agent.daemon.health.checks import Checks, ClusterChecks, Problems
+from vyos_agent.daemon.health.monitors import Monitors
+from vyos_agent.daemon.kernel.links.link_monitor import Links
+from vyos_api.agent.control_protocol import Deviation
+from vyos_api.agent.node_config import Check, LinkProbe
+from vyos_api.runtime.log_format import About
+from vyos_api.states_and_reasons import OWNING, DeviationKind
+
+logger = logging.getLogger(__name__)
+
+
+class HealthFollower(Follower):
+    """The monitors and health checks of one cluster."""
+
+    def __init__(
+        self, member: Member, monitors: Monitors, checks: Checks, links: Links, scope: Callable[[], int]
+    ) -> None:
+        """`scope()` returns the index of the interface for link-local monitors."""
+        self._member = member
+        self._scope = scope
+        self._monitors = monitors.open(member.desired.config.cluster, lambda found: member.turn(Monitored(found)))
+        self._all_checks = checks
+        self._checks: ClusterChecks | None = None
+        """Opened for the first check, because checks need a thread."""
+        self._results: Results = {}
+        self._problems: Problems = {}
+        self._links = links
+        self._carriers: dict[tuple[str, str], str] = {}
+        """What is wrong with each check of a link, by group and name; "" if it passes."""
+        self._owned: set[str] = set()
+
+    def configure(self) -> list[Checked]:
+        config, targets = self._member.desired.config, self._member.desired.core.monitors
+        self._monitors.set(targets, interval_ms=config.keepalive_ms, dead_ms=config.monitor_dead_ms, scope=self._scope)
+        if self._checks is None and any(check.periodic for group in config.groups for check in group.checks):
+            self._checks = self._all_checks.open(config.cluster, self._checked)
+        if self._checks is not None:
+            self._checks.set(config, frozenset(self._owned))
+        self._read_carriers()
+        return [self._all_results()] if any(group.checks for group in config.groups) else []
+
+    def observe(self, notice: Notice) -> None:
+        if notice is Change.INTERFACES and self._read_carriers():
+            self._member.turn(self._all_results())
+        if isinstance(notice, Decided) and (owns := notice.after in OWNING) != (notice.before in OWNING):
+            (self._owned.add if owns else self._owned.discard)(notice.group)
+            if self._checks is not None:
+                self._checks.own(notice.group, owns=owns)
+
+    def deviations(self) -> Iterator[Deviation]:
+        for group, checks in self._problems.items():
+            for check, why in checks.items():
+                yield Deviation(DeviationKind.CHECK, check, "Failed", group, why)
+        for (group, check), why in self._carriers.items():
+            if why:
+                yield Deviation(DeviationKind.CHECK, check, "Failed", group, why)
+
+    async def close(self, *, keep: bool) -> None:
+        self._monitors.close()
+        if self._checks is not None:
+            self._checks.close()
+
+    def _checked(self, results: Results, problems: Problems) -> None:
+        self._results, self._problems = results, problems
+        self._member.turn(self._all_results())
+
+    def _configured(self) -> Iterator[tuple[str, Check]]:
+        config = self._member.desired.config
+        return ((g.name, check) for g in config.groups if config.node in g.members for check in g.checks)
+
+    def _read_carriers(self) -> bool:
+        """Judge the checks of links. Returns whether a result has changed."""
+        config = self._member.desired.config
+        before, self._carriers = self._carriers, {}
+        for group, check in self._configured():
+            if isinstance(check.probe, LinkProbe) and check.immediate and check.runs_on(config.node):
+                why = self._carriers[group, check.name] = probes.link(check.probe, self._links.get)
+                log = About(logger, f"{config.cluster}/{group}")
+                if why and why != before.get((group, check.name)):
+                    log.warning("check %s fails: %s", check.name, why)
+                elif not why and before.get((group, check.name)):
+                    log.info("check %s passes again", check.name)
+        return self._carriers != before
+
+    def _all_results(self) -> Checked:
+        results = {group: dict(found) for group, found in self._results.items()}
+        for group, check in self._configured():
+            if check.immediate or not check.runs_on(self._member.desired.config.node):
+                results.setdefault(group, {})[check.name] = not self._carriers.get((group, check.name))
+        return Checked(results)

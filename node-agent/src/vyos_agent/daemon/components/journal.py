@@ -1,0 +1,52 @@
+"""Record the decisions of a cluster: in the log, in the counters of the metrics, and in the history of moves."""
+
+from __future__ import annotations
+
+import logging
+
+from vyos_agent.core.effects import Decided
+from vyos_agent.core.events import Held
+from vyos_agent.daemon.components.component import Announced, Follower, Member, Notice, Verified
+from vyos_agent.daemon.process.clock import now, wall_ms
+from vyos_agent.daemon.telemetry.counters import TransitionCounter
+from vyos_agent.daemon.telemetry.history import History, MoveContext
+from vyos_api.agent.control_protocol import ClusterHistory
+from vyos_api.runtime.log_format import About
+
+logger = logging.getLogger(__name__)
+
+
+class Journal(Follower):
+    """What has happened to the groups of one cluster since it was started here."""
+
+    def __init__(self, member: Member) -> None:
+        self._member = member
+        self._since_ms = wall_ms()
+        self._history = History()
+        self.transitions = TransitionCounter()
+
+    def observe(self, notice: Notice) -> None:
+        match notice:
+            case Decided():
+                self._decided(notice)
+            case Held():
+                self._history.held(notice.addresses, now())
+            case Announced(addresses):
+                self._history.announced(addresses, now())
+            case Verified(address, owner):
+                self._history.verified(address, owner, now())
+
+    def history(self) -> ClusterHistory:
+        """Return this member's changes of ownership."""
+        config = self._member.desired.config
+        groups = {group.name for group in self._member.desired.core.my_groups} | self._history.groups
+        return ClusterHistory(config.cluster, self._since_ms, tuple(sorted(groups)), self._history.report())
+
+    def _decided(self, d: Decided) -> None:
+        desired = self._member.desired
+        facts = [d.reason.value, f"epoch {d.epoch}", *([d.peer] if d.peer else [])]
+        log = About(logger, f"{desired.config.cluster}/{d.group}", epoch=d.epoch, peer=d.peer, reason=d.reason)
+        log.info("%s -> %s (%s)", d.before, d.after, ", ".join(facts))
+        self.transitions.decided(d)
+        heard_ms = None if d.peer is None else self._member.node.last_heard_ms(d.peer)
+        self._history.decided(d, MoveContext(now(), wall_ms(), desired.core.addresses_of(d.group), heard_ms))

@@ -1,0 +1,121 @@
+"""Announce the addresses on the LAN, and find out whether other hosts answer for them."""
+
+from __future__ import annotations
+
+import asyncio
+import dataclasses
+import functools
+import logging
+from collections.abc import Collection, Iterator, Mapping
+
+from vyos_agent.core.effects import Announce, AskLan, Decided, Effect
+from vyos_agent.core.events import Held, LanAnswered
+from vyos_agent.daemon.components.component import Announced, Change, Conflict, Follower, Member, Notice, Verified
+from vyos_agent.daemon.lan.announcer import Announcer
+from vyos_agent.daemon.lan.prober import Prober
+from vyos_agent.daemon.lan.verifier import Verifier
+from vyos_agent.daemon.process.clock import now
+from vyos_api.agent.control_protocol import Deviation
+from vyos_api.agent.node_config import Address, Macvlan, macvlans
+from vyos_api.runtime.log_format import About
+from vyos_api.states_and_reasons import AWAY, AddressProblem, DeviationKind, Reason, State
+
+logger = logging.getLogger(__name__)
+
+TEACH_S = 1.0
+"""How often an owner sends a frame from each virtual MAC address, as VRRP does by default. That repairs the entry of a
+switch that has forgotten it, or has learned it from a former owner."""
+
+
+class LanFollower(Follower):
+    """ARP and neighbor discovery for one cluster."""
+
+    def __init__(self, member: Member, prober: Prober, announcer: Announcer) -> None:
+        self._member = member
+        self._announcer = announcer
+        self._in_use: dict[Address, bytes] = {}
+        """Shared addresses that other hosts had at the latest check of the LAN, and the first MAC found for each."""
+        self._sources: Mapping[str, Mapping[str | None, str]] = {}
+        self._without_macvlan: Collection[Macvlan] = ()
+        self._timer: asyncio.TimerHandle | None = None
+        self._verifier = Verifier(
+            prober,
+            self._announce,
+            member.desired.config.cluster,
+            beacon=lambda name, interface: self._sources.get(name, {}).get(interface),
+            on_change=member.deviations_changed,
+            on_conflict=lambda address, mac: member.notify(Conflict(address, mac)),
+            on_verified=lambda address, owner: member.notify(Verified(address, owner)),
+            on_stolen=self._teach_now,
+        )
+
+    def perform(self, effect: Effect, at_ms: int) -> None:
+        # The clock is read again, because the process may have been stopped since the turn began ([LEASE-5]).
+        if isinstance(effect, Announce) and self._member.may_hold(now()):
+            self._member.notify(Announced([a for a in effect.addresses if self._announce(a)]))
+        elif isinstance(effect, AskLan):
+            self._verifier.ask(effect.addresses, functools.partial(self._answered, effect.addresses))
+
+    def observe(self, notice: Notice) -> None:
+        core = self._member.desired.core
+        if notice is Change.REPORT:
+            self._sources = self._member.node.sources()
+            self._verifier.update(core, self._member.node)
+        elif isinstance(notice, Held):
+            self._without_macvlan = notice.without_macvlan
+            if self._timer is None and any(address.mac for address in notice.addresses):
+                self._timer = asyncio.get_running_loop().call_later(TEACH_S, self._teach)
+        elif isinstance(notice, Decided) and notice.reason is Reason.FIRST_CLAIM and not core.asks_first:
+            self._verifier.first_claim(core.addresses_of(notice.group))
+
+    def deviations(self) -> Iterator[Deviation]:
+        for address, mac in self._in_use.items():
+            cure = "remove it there, or take it out of the cluster"
+            if unheard := [peer.name for peer in self._member.node.report().peers if peer.state in AWAY]:
+                cure = f"if that is {' or '.join(unheard)}, repair the heartbeats; otherwise {cure}"
+            message = f"{mac.hex(':')} has it: {cure}"
+            yield Deviation(
+                DeviationKind.ADDRESS, address.text, AddressProblem.IN_USE, message=message, cause=mac.hex(":")
+            )
+        for text, state in self._verifier.answers.items():
+            macs = (a.mac for group in self._member.desired.core.groups for a in group.addresses if a.scoped == text)
+            yield Deviation(DeviationKind.ANSWER, text, state, cause=next(macs, None) or "")
+
+    async def close(self, *, keep: bool) -> None:
+        self._verifier.close()
+        if self._timer is not None:
+            self._timer.cancel()
+
+    def _announce(self, address: Address) -> bool:
+        real = address.macvlan in self._without_macvlan
+        return self._announcer.announce(dataclasses.replace(address, mac=None) if real else address)
+
+    def _teach_now(self) -> None:
+        """Repair the switches, which have just learned the port of another holder from its reply to a probe."""
+        if self._timer is not None:
+            self._timer.cancel()
+            self._timer = asyncio.get_running_loop().call_later(0, self._teach)  # once for all replies that are read
+
+    def _teach(self) -> None:
+        uplinks = {group.name: group.uplinks for group in self._member.desired.core.groups}
+        groups = (group for group in self._member.node.report().groups if group.addresses)
+        held = [(g.state, macvlan) for g in groups for macvlan in macvlans(*g.addresses, *uplinks.get(g.name, ()))]
+        self._timer = asyncio.get_running_loop().call_later(TEACH_S, self._teach) if held else None
+        for state, macvlan in set(held):
+            if (
+                state in (State.OWNER, State.ASKING)
+                and macvlan not in self._without_macvlan
+                and self._member.may_hold(now())
+            ):
+                self._announcer.teach_switches(macvlan)
+
+    def _answered(self, asked: tuple[Address, ...], strangers: Mapping[Address, bytes]) -> None:
+        known = self._in_use
+        self._in_use = {address: mac for address, mac in known.items() if address not in asked}
+        for address, mac in strangers.items():
+            self._in_use[address] = known.get(address, mac)
+            if address not in known:
+                about = About(logger, self._member.desired.config.cluster)
+                about.warning("%s has %s, so it is not added here", mac.hex(":"), address.ip)
+                self._member.notify(Conflict(address, mac))
+        self._member.turn(LanAnswered(frozenset(asked), frozenset(strangers)))

@@ -1,0 +1,166 @@
+"""Report the routes, rules and macvlans that the kernel refuses, and let the address worker try them again.
+
+A refusal counts as a failed check, so a better member gets the group. The former owner cannot try again, and would get
+the group back only to fail again. It therefore keeps the refusal until something has changed that may cure it, or until
+a back-off ends. A standby has the macvlans too, and sees most routes of other programs that are in the way, so those
+are always current.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import dataclasses
+import ipaddress
+import logging
+from collections.abc import Callable, Iterator, Mapping
+
+from vyos_agent.core.events import Held, Refused
+from vyos_agent.daemon.components.component import Change, Follower, Member, Notice
+from vyos_agent.daemon.kernel.addresses.node_addresses import NodeAddresses
+from vyos_agent.daemon.kernel.links.link_monitor import Links
+from vyos_agent.daemon.kernel.routing.objects import Refusals
+from vyos_agent.daemon.process.clock import now
+from vyos_api.agent.control_protocol import Deviation
+from vyos_api.agent.node_config import Group, KernelObject, Macvlan, Route
+from vyos_api.runtime.log_format import About
+from vyos_api.states_and_reasons import DeviationKind
+
+logger = logging.getLogger(__name__)
+
+GRACE_MS = 2_000
+"""How long a refusal must last before it counts. A host service of the group may still be creating the interface."""
+RETRY_S = 2.0
+REVIEW_S = 10.0
+"""How often the objects are checked without a cause. The kernel sends no event when a setting for ARP changes, and
+those for the routes of other programs are too many to read."""
+BACKOFF_MS, BACKOFF_MAX_MS = 30_000, 3_600_000
+"""How long a previous owner remembers its first refusal, and the limit of the doubling. Each attempt can interrupt the
+clients for GRACE_MS and a move."""
+
+
+@dataclasses.dataclass(frozen=True, slots=True)
+class _Refusal:
+    reasons: dict[KernelObject | Macvlan, str]
+    circumstances: object
+    """What the kernel's answer may depend on."""
+
+
+@dataclasses.dataclass(slots=True)
+class _Backoff:
+    """How long a group's refusal is remembered."""
+
+    delay_ms: int = BACKOFF_MS
+    observed_ms: int = 0
+    """When the kernel last refused an object."""
+
+    def observe(self) -> None:
+        if now() > self.observed_ms + self.delay_ms + BACKOFF_MAX_MS:  # not the same fault
+            self.delay_ms = BACKOFF_MS
+        self.observed_ms = now()
+
+    def expire(self) -> bool:
+        """Return whether the delay is over, and double the next one if so."""
+        is_over = now() >= self.observed_ms + self.delay_ms
+        if is_over:
+            self.delay_ms = min(2 * self.delay_ms, BACKOFF_MAX_MS)
+        return is_over
+
+
+class RoutingFollower(Follower):
+    """The refused kernel objects of one cluster."""
+
+    def __init__(self, member: Member, links: Links, addresses: NodeAddresses, try_again: Callable[[], None]) -> None:
+        self._member = member
+        self._links = links
+        self._addresses = addresses
+        self._try_again = try_again
+        self._latest: Refusals = {}
+        self._macvlans: Mapping[Macvlan, str] = {}
+        self._conflicts: Mapping[KernelObject, str] = {}
+        self._since_ms: dict[str, int] = {}
+        """For each group that has a refused object now."""
+        self._refusals: dict[str, _Refusal] = {}
+        """Those that count, by group."""
+        self._backoffs: dict[str, _Backoff] = {}
+        self._retry_timer: asyncio.TimerHandle | None = None
+        self._review_timer: asyncio.TimerHandle | None = None
+
+    def configure(self) -> list[Refused]:
+        groups = self._member.desired.core.groups
+        self._backoffs = {group.name: self._backoffs[group.name] for group in groups if group.name in self._backoffs}
+        if self._review_timer is None:
+            self._review_later()
+        return [Refused(frozenset(self._refusals))] if self._judge() else []
+
+    def observe(self, notice: Notice) -> None:
+        if isinstance(notice, Held):
+            self._latest, self._macvlans, self._conflicts = notice.refused, notice.without_macvlan, notice.conflicts
+            refused = (g.name for g in self._member.desired.core.groups if self._present(g))
+            self._since_ms = {name: self._since_ms.get(name, now()) for name in refused}
+            if self._since_ms and self._retry_timer is None:
+                self._retry_timer = asyncio.get_running_loop().call_later(RETRY_S, self._retry)
+        if isinstance(notice, Held) or notice in (Change.INTERFACES, Change.NODE_ADDRESSES):
+            self._report()
+
+    def deviations(self) -> Iterator[Deviation]:
+        for group, refusal in self._refusals.items():
+            for found, why in refusal.reasons.items():
+                yield Deviation(DeviationKind.ROUTING, found.text, "Refused", group, why)
+
+    async def close(self, *, keep: bool) -> None:
+        for timer in filter(None, (self._retry_timer, self._review_timer)):
+            timer.cancel()
+
+    def _review_later(self) -> None:
+        wanted = any(group.has_objects for group in self._member.desired.core.my_groups)
+        self._review_timer = asyncio.get_running_loop().call_later(REVIEW_S, self._review) if wanted else None
+
+    def _review(self) -> None:
+        self._try_again()
+        self._review_later()
+        self._report()
+
+    def _retry(self) -> None:
+        self._retry_timer = asyncio.get_running_loop().call_later(RETRY_S, self._retry) if self._since_ms else None
+        self._try_again()
+        self._report()
+
+    def _report(self) -> None:
+        if self._judge():
+            self._member.turn(Refused(frozenset(self._refusals)))
+
+    def _judge(self) -> bool:
+        """Decide which refusals count. Returns whether they have changed."""
+        if not (self._since_ms or self._refusals):
+            return False
+        before, self._refusals = self._refusals, {}
+        for group in self._member.desired.core.groups:
+            name, known = group.name, before.get(group.name)
+            reasons = self._present(group)
+            backoff = self._backoffs.setdefault(name, _Backoff())
+            if reasons:
+                backoff.observe()
+            untried = name not in self._latest
+            if known and untried and known.circumstances == self._circumstances(group) and not backoff.expire():
+                reasons |= {found: why for found, why in known.reasons.items() if not isinstance(found, Macvlan)}
+            if reasons and (known is not None or now() >= self._since_ms.get(name, now()) + GRACE_MS - 1):
+                self._refusals[name] = _Refusal(reasons, self._circumstances(group))
+                for found in reasons.keys() - (known.reasons if known else {}).keys():
+                    log = About(logger, f"{self._member.desired.config.cluster}/{name}")
+                    log.warning("cannot add %s: %s; trying again", found.text, reasons[found])
+        return self._refusals != before
+
+    def _present(self, group: Group) -> dict[KernelObject | Macvlan, str]:
+        """Return the group's refusals in the address worker's latest answer."""
+        found: dict[KernelObject | Macvlan, str] = {m: why for m, why in self._macvlans.items() if m in group.macvlans}
+        refused = {**self._conflicts, **self._latest.get(group.name, {})}
+        found.update((each, why) for each, why in refused.items() if each in group.objects)
+        return found
+
+    def _circumstances(self, group: Group) -> object:
+        """Return the group's configuration, interfaces and conflicts, and the own addresses beside its next routers."""
+        names = [each.interface for each in (*group.addresses, *group.objects)]
+        routers = [ipaddress.ip_address(o.via) for o in group.objects if isinstance(o, Route) and o.via]
+        beside = {e for e in self._addresses.entries if any(router in e.network for router in routers)}
+        conflicts = self._conflicts.keys() & group.objects
+        return group.addresses, group.objects, [self._links.get(name) for name in names], conflicts, beside

@@ -1,0 +1,39 @@
+"""Run the host services that the core asks for, and report the units that are not allowed on this node."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from vyos_agent.core.effects import Effect, Serve
+from vyos_agent.core.events import Served
+from vyos_agent.daemon.components.component import Follower, Member
+from vyos_agent.daemon.host.services import HostServices
+from vyos_api import host_units
+from vyos_api.agent.control_protocol import Deviation
+from vyos_api.states_and_reasons import DeviationKind
+
+
+class ServiceFollower(Follower):
+    """The host services of one cluster."""
+
+    def __init__(self, member: Member, services: HostServices) -> None:
+        self._member = member
+        name = member.desired.config.cluster
+        self.units = services.open(name, member.turn, member.crashed, member.deviations_changed)
+        """Their leases depend on the frames, so the cluster renews them itself."""
+
+    def configure(self) -> list[Served]:
+        return self.units.configure(self._member.desired.core)
+
+    def perform(self, effect: Effect, at_ms: int) -> None:
+        if isinstance(effect, Serve):
+            self.units.serve(effect.running)
+
+    def deviations(self) -> Iterator[Deviation]:
+        for group, units in self.units.refused.items():
+            for unit, why in units.items():
+                message = f"{why}: {host_units.CURE}"
+                yield Deviation(DeviationKind.SERVICE, unit, host_units.NOT_ALLOWED, group, message, cause=why)
+
+    async def close(self, *, keep: bool) -> None:
+        await self.units.close(keep=keep)

@@ -1,0 +1,275 @@
+"""Read the `configure` request, entry by entry, so that an invalid entry does not affect others."""
+
+from __future__ import annotations
+
+import dataclasses
+import functools
+import itertools
+import logging
+from collections.abc import Collection, Iterable, Mapping
+from typing import Annotated, Any, TypeVar
+
+import msgspec
+
+from vyos_agent.core.events import Hint
+from vyos_agent.core.model import Config
+from vyos_agent.daemon.config import resolve as configs
+from vyos_api import names
+from vyos_api.agent import control_protocol, node_config
+from vyos_api.agent.node_config import Address, ConfigError, File, Group, KeySet, NodeConfig
+from vyos_api.limits import EPOCH_MAX, NODE_ADDRESSES
+
+logger = logging.getLogger(__name__)
+
+T = TypeVar("T")
+FIELD_TEXT = 200
+"""How many characters of an unknown field's name are logged."""
+
+
+class InvalidClusters(ValueError):
+    """An invalid request. The client gets the message."""
+
+
+class Identity(msgspec.Struct, frozen=True):
+    """The fields that are read in a configuration that is invalid, or that has no keys."""
+
+    uid: str
+    cluster: str = ""
+    generation: int = 0
+
+
+class StatusClaim(msgspec.Struct, frozen=True):
+    """A group's owner and epoch in the status."""
+
+    epoch: Annotated[int, msgspec.Meta(ge=0, le=EPOCH_MAX)]
+    owner: Annotated[str, msgspec.Meta(min_length=1)]
+
+
+class Entry(msgspec.Struct, frozen=True):
+    """One of the request's `clusters`. `config` and `keys` are read separately, so that newer fields are logged."""
+
+    config: Any = None
+    keys: Any = None
+    claims: dict[str, StatusClaim] | None = None
+
+
+@dataclasses.dataclass(frozen=True, slots=True)
+class DesiredCluster:
+    """One cluster to serve, validated."""
+
+    config: NodeConfig
+    keys: KeySet
+    core: Config
+    claims: Mapping[str, Hint]
+    """The epoch and owner of each group, from the cluster's status."""
+    sought: frozenset[str] = frozenset()
+    """Addresses without a configured interface; `core` has the interface that was found."""
+    deferred: tuple[control_protocol.Deviation, ...] = ()
+    """Where `config` and `core` differ from the written configuration (`kernel/deferred_edits.py`)."""
+
+    @property
+    def uid(self) -> str:
+        """The UID of the VyosCluster. A cluster that is created again under the same name has another."""
+        return self.config.uid
+
+    @property
+    def from_file(self) -> bool:
+        """Whether the configuration is from a file, and not from Kubernetes."""
+        return self.config.uid == names.FILE_UID
+
+
+class AppliedGroups(msgspec.Struct, frozen=True):
+    """The groups of the configuration that was last applied. Both forms are equal unless an edit is deferred."""
+
+    written: tuple[Group, ...] = ()
+    in_use: tuple[Group, ...] = ()
+
+
+@dataclasses.dataclass(frozen=True, slots=True)
+class Refusal:
+    """Why a cluster does not run as configured. `cluster` and `uid` are empty if they could not be read."""
+
+    cluster: str
+    uid: str
+    generation: int
+    message: str
+
+    @property
+    def report(self) -> control_protocol.Refusal:
+        """The refusal as the daemon reports it."""
+        return control_protocol.Refusal(self.cluster, self.generation, self.message)
+
+
+def refusal(desired: DesiredCluster, message: str) -> Refusal:
+    """Refuse a cluster that was read successfully."""
+    return Refusal(desired.config.cluster, desired.uid, desired.config.generation, message)
+
+
+@dataclasses.dataclass(frozen=True, slots=True)
+class DesiredClusters:
+    """The complete set of clusters to serve."""
+
+    clusters: tuple[DesiredCluster, ...]
+    refused: tuple[Refusal, ...]
+    unchanged: frozenset[Identity] = frozenset()
+    """The clusters that stay as they are, because there is no complete configuration for them yet."""
+    from_file: bool = False
+    """Whether these are from a file, and not from Kubernetes. Neither source removes the clusters of the other."""
+
+    def keeps(self, running: DesiredCluster) -> bool:
+        """Return whether a running cluster stays as it is, unless `clusters` has one of its name."""
+        named = any(each.cluster == running.config.cluster for each in self.unchanged)
+        return named or running.from_file != self.from_file
+
+
+def read(raw: object, node: str, running: Collection[str] = ()) -> DesiredClusters:
+    """Read the `clusters` of a request. Raises InvalidClusters if they are not a list of objects.
+
+    Of two clusters that conflict, one whose name is in `running` is accepted, and otherwise the first.
+    """
+    if not isinstance(raw, list) or not all(isinstance(entry, Mapping) for entry in raw):
+        raise InvalidClusters("clusters: must be a list of objects")
+    clusters: list[DesiredCluster] = []
+    refused: list[Refusal] = []
+    unchanged: set[Identity] = set()
+    for fields in sorted(raw, key=lambda fields: _identity(fields.get("config")).cluster not in running):
+        try:
+            entry = _convert(fields, Entry)
+            if entry.keys is None:
+                unchanged.add(_convert(entry.config, Identity))
+                continue
+            claims = {group: Hint(claim.epoch, claim.owner) for group, claim in (entry.claims or {}).items()}
+            desired = validate(_file(NodeConfig, entry.config), _file(KeySet, entry.keys), claims, node)
+            for other in clusters:
+                apart(desired, other)
+            clusters.append(desired)
+        except ConfigError as error:
+            refused.append(_refusal(fields.get("config"), str(error)))
+    return DesiredClusters(tuple(clusters), tuple(refused), frozenset(unchanged))
+
+
+def validate(config: NodeConfig, keys: KeySet, claims: Mapping[str, Hint], node: str) -> DesiredCluster:
+    """Validate one cluster's configuration and keys. Raises ConfigError."""
+    if config.node != node:
+        raise ConfigError(f"node: this is for {config.node!r}, and this node is {node!r}")
+    core = configs.resolve(config, keys)
+    return DesiredCluster(config, keys, core, claims, configs.sought(config))
+
+
+def apart(new: DesiredCluster, other: DesiredCluster) -> None:
+    """Check that two clusters are different and share no address or other kernel object. Raises ConfigError."""
+    if new.core.cluster_id == other.core.cluster_id:
+        raise ConfigError(f"cluster: {new.config.cluster} is listed twice")
+    taken = {address.scoped for group in other.core.groups for address in group.addresses}
+    for i, group in enumerate(new.core.groups):
+        for j, address in enumerate(group.addresses):
+            if address.scoped in taken:
+                path = f"groups[{i}].addresses[{j}]"
+                raise ConfigError(
+                    f"{path}: {address.scoped} belongs to cluster {other.config.cluster} here; remove one"
+                )
+    for path, sender, holder in (("unicastAddresses", new, other), ("groups", other, new)):
+        for target in (ip for nodes in sender.config.unicast_addresses.values() for ip in nodes.values()):
+            if target in shared_ips([holder]):
+                raise ConfigError(
+                    f"{path}: {target} is a shared address of cluster {holder.config.cluster}, and cluster "
+                    f"{sender.config.cluster} sends heartbeats to it; change one"
+                )
+    for mine, theirs in itertools.product(_with_mac(new.core), _with_mac(other.core)):
+        if why := mine.clash(theirs):
+            raise ConfigError(f"groups: a virtual MAC conflicts with one of cluster {other.config.cluster} here: {why}")
+    their_uplinks = {uplink.text for group in other.core.my_groups for uplink in group.uplinks}
+    for text in their_uplinks.intersection(uplink.text for group in new.core.my_groups for uplink in group.uplinks):
+        raise ConfigError(f"groups: {text} belongs to cluster {other.config.cluster} here; remove one")
+    pairs = itertools.product(new.core.objects, other.core.objects)
+    for found in (mine for mine, theirs in pairs if mine.table == theirs.table and mine.clashes(theirs)):
+        raise ConfigError(f"groups: {found.text} belongs to cluster {other.config.cluster} here; {found.CURE}")
+
+
+def shared_ips(clusters: Iterable[DesiredCluster]) -> set[str]:
+    """Return the shared addresses of these clusters, without prefix length and interface."""
+    return {address.ip for desired in clusters for group in desired.core.groups for address in group.addresses}
+
+
+def node_targets(running: Iterable[DesiredCluster]) -> dict[str, str]:
+    """Return the node addresses that these clusters use for heartbeats, and the name of a cluster for each."""
+    return {ip: desired.config.cluster for desired in running for ips in desired.config.nodes.values() for ip in ips}
+
+
+def check_shares_no_target(new: DesiredCluster, targets: Mapping[str, str]) -> None:
+    """Raise ConfigError if a cluster shares one of the `node_targets` of another one."""
+    for ip in sorted(shared_ips([new]) & targets.keys()):
+        if targets[ip] != new.config.cluster:
+            raise ConfigError(f"groups: cluster {targets[ip]} sends heartbeats to {ip}; share another address")
+
+
+def without_targets(desired: DesiredCluster, shared: set[str], previous: DesiredCluster | None) -> DesiredCluster:
+    """Return a cluster without shared node addresses. A member that has one, or has none, keeps its previous ones.
+
+    The operator does the same, but it does not know clusters from files, and may be of an earlier release.
+    """
+    nodes, known = dict(desired.config.nodes), previous.config.nodes if previous else {}
+    for member in desired.config.members if desired.config.unicast else ():
+        if member not in nodes or shared.intersection(nodes[member]):
+            candidates = dict.fromkeys((*nodes.pop(member, ()), *known.get(member, ())))
+            if own := tuple(ip for ip in candidates if ip not in shared):
+                nodes[member] = own[:NODE_ADDRESSES]
+    if nodes == desired.config.nodes:
+        return desired
+    return dataclasses.replace(desired, config=msgspec.structs.replace(desired.config, nodes=nodes))
+
+
+def _with_mac(config: Config) -> Iterable[Address]:
+    """Return one address for each virtual MAC address and interface of this member."""
+    return {(address.interface, address.mac): address for address in config.addresses if address.mac}.values()
+
+
+def shares(new: DesiredCluster, other: DesiredCluster) -> bool:
+    """Return whether two clusters are the same, or share a part of a group."""
+
+    def used(desired: DesiredCluster) -> set[object]:
+        return {
+            name
+            for group in desired.core.groups
+            for name in (
+                *(address.scoped for address in group.addresses),
+                *group.units,
+                *group.macvlans,
+                *(uplink.text for uplink in group.uplinks),
+                *(o.key for o in group.objects),
+            )
+        }
+
+    return new.core.cluster_id == other.core.cluster_id or not used(new).isdisjoint(used(other))
+
+
+def _convert(raw: object, shape: type[T]) -> T:
+    try:
+        return msgspec.convert(raw, shape)
+    except msgspec.ValidationError as error:
+        raise ConfigError(control_protocol.problem(error)) from None
+
+
+def _file(kind: type[File], raw: object) -> File:
+    found = node_config.from_dict(kind, raw)
+    for field in node_config.unknown_fields(raw, node_config.to_dict(found)):
+        _log_unknown(field[:FIELD_TEXT])
+    return found
+
+
+@functools.lru_cache(maxsize=64)
+def _log_unknown(field: str) -> None:
+    """Log the name of an unknown field, once."""
+    logger.warning("%s: is ignored, because this release does not know it (the operator is newer)", field)
+
+
+def _identity(config: object) -> Identity:
+    try:
+        return msgspec.convert(config, Identity)
+    except msgspec.ValidationError:
+        return Identity(uid="")
+
+
+def _refusal(config: object, message: str) -> Refusal:
+    identity = _identity(config)
+    return Refusal(identity.cluster, identity.uid, identity.generation, message)

@@ -1,0 +1,53 @@
+"""Read the manifest of a router without Kubernetes, in a separate process.
+
+The API's models (pydantic and YAML) need more memory than the whole daemon, but only briefly. The process runs
+daemon/config/standalone_config.py; this module passes its answer on.
+"""
+
+from __future__ import annotations
+
+import json
+import logging
+import subprocess
+import sys
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+
+from vyos_agent.daemon.config import configure_request
+from vyos_agent.daemon.config.configure_request import DesiredCluster
+
+logger = logging.getLogger(__name__)
+
+READ_S = 60.0
+"""Limit for reading; Python starts in 0.5 s on an idle router, and much more slowly on a busy one."""
+
+
+class FileError(ValueError):
+    """A manifest that cannot be used; the message has one line for each invalid field."""
+
+
+def load(path: Path, node: str, peers: Mapping[str, Sequence[str]]) -> DesiredCluster:
+    """Return the manifest's cluster as configured for this node. Blocks. Raises FileError.
+
+    `peers` contains the other members' node addresses, which unicast needs and a manifest does not contain.
+    """
+    question = {"path": str(path), "node": node, "peers": {name: list(found) for name, found in peers.items()}}
+    command = [sys.executable, "-m", "vyos_agent.daemon.config.standalone_config"]
+    try:
+        done = subprocess.run(
+            command, input=json.dumps(question).encode(), stdout=subprocess.PIPE, timeout=READ_S, check=False
+        )
+    except (OSError, subprocess.TimeoutExpired) as error:
+        raise FileError(f"{path}: cannot be read: {type(error).__name__} of the process that reads it") from None
+    try:
+        answer = json.loads(done.stdout)
+    except ValueError:
+        raise FileError(f"{path}: cannot be read: the process that reads it ended with {done.returncode}") from None
+    if "error" in answer:
+        raise FileError(str(answer["error"]))
+    for warning in answer.get("warnings", ()):
+        logger.warning("%s: %s", path, warning)
+    found = configure_request.read([answer], node)
+    if found.refused:
+        raise FileError(f"{path}: {found.refused[0].message}")
+    return found.clusters[0]

@@ -1,0 +1,86 @@
+"""Configure a router without Kubernetes from a manifest file.
+
+The daemon runs this module as a separate process (daemon/config/manifest_reader.py) and never imports it, because the
+API's models need more memory than the whole daemon.
+"""
+
+from __future__ import annotations
+
+import json
+import sys
+from collections.abc import Callable, Mapping, Sequence
+from pathlib import Path
+
+from vyos_agent.daemon.config import configure_request
+from vyos_agent.daemon.config.configure_request import DesiredCluster
+from vyos_agent.daemon.config.manifest_reader import FileError
+from vyos_api.agent import node_config, node_config_render
+from vyos_api.agent.node_config import ConfigError, Key, KeySet
+from vyos_api.keys import heartbeat_key
+from vyos_api.manifests import manifest_file
+
+KEY_ID = 1
+"""The ID of the operator's first key, so that routers with and without Kubernetes can form one cluster."""
+
+
+def load(
+    path: Path,
+    node: str,
+    peers: Mapping[str, Sequence[str]] | None = None,
+    warn: Callable[[str], None] = lambda text: None,
+) -> DesiredCluster:
+    """Return the manifest's cluster as configured for this node. Raises FileError.
+
+    A node that the manifest does not name also gets a configuration, because a former member needs one to hand over its
+    groups.
+
+    `peers` contains the other members' node addresses, which unicast needs and a manifest does not contain.
+    """
+    try:
+        text = path.read_text(encoding="utf-8")
+    except (OSError, UnicodeDecodeError) as error:
+        raise FileError(f"{path}: cannot be read: {getattr(error, 'strerror', None) or 'it is not UTF-8'}") from None
+    try:
+        found = manifest_file.read(text)
+        for warning in found.warnings:
+            warn(warning)
+        config = node_config_render.render(found.cluster, node, peers, departing=(node,))
+        unknown = [m for m in config.members if m != node and m not in config.nodes] if config.unicast else []
+        if unknown:
+            text = f"where {', '.join(unknown)} can be reached is not known; give --peer {unknown[0]}=ADDRESS"
+            if peers and peers.get(unknown[0]):
+                text = f"--peer {unknown[0]}={peers[unknown[0]][0]} is a shared address; give that member's own address"
+            raise FileError(_lines(path, [f"spec.unicast: {text}"]))
+        if config.quorum == "Witness":
+            text = "Witness needs the Kubernetes API, which a file cannot name; use Majority or None"
+            raise FileError(_lines(path, [f"spec.quorum: {text}"]))
+        key_set = KeySet(config.uid, (Key(KEY_ID, "send", heartbeat_key.heartbeat_key(found.secret, config.cluster)),))
+        return configure_request.validate(config, key_set, {}, node)
+    except FileError:
+        raise
+    except (manifest_file.ManifestError, ConfigError, ValueError) as error:
+        raise FileError(_lines(path, str(error).splitlines())) from None
+
+
+def _lines(path: Path, problems: list[str]) -> str:
+    return "\n".join(f"{path}: {problem}" for problem in problems)
+
+
+def main() -> None:
+    """Read the arguments of `load` from stdin, and write an entry of a `configure` request, or an error, to stdout.
+
+    Keys never appear on the command line.
+    """
+    question = json.load(sys.stdin)
+    warnings: list[str] = []
+    try:
+        found = load(Path(question["path"]), question["node"], question["peers"], warnings.append)
+    except FileError as error:
+        json.dump({"error": str(error)}, sys.stdout)
+        return
+    config, key_set = node_config.to_dict(found.config), node_config.to_dict(found.keys)
+    json.dump({"config": config, "keys": key_set, "warnings": warnings}, sys.stdout)
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,92 @@
+"""Answer the requests on the control socket by calling the daemon."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable
+
+import msgspec
+
+from vyos_agent.daemon.config import configure_request
+from vyos_agent.daemon.control.server import Handlers, RequestError
+from vyos_agent.daemon.daemon import Daemon
+from vyos_api.agent import control_protocol as protocol
+from vyos_api.states_and_reasons import Force
+
+
+def handlers(daemon: Daemon, *, file: str | None, restart: Callable[[], Awaitable[None]]) -> Handlers:
+    """Return the handlers. `file` is the manifest, if the configuration comes from one; `restart` restarts the
+    daemon."""
+    in_order = asyncio.Lock()
+
+    async def configure(request: protocol.ConfigureRequest) -> protocol.ConfigureAnswer:
+        if file is not None:
+            raise RequestError(f"this daemon is configured by {file}; edit that and send SIGHUP")
+        try:
+            async with in_order:  # in a thread, because reading hundreds of clusters would delay heartbeats
+                desired = await asyncio.to_thread(
+                    configure_request.read, request.clusters, daemon.node, daemon.cluster_names
+                )
+        except configure_request.InvalidClusters as error:
+            raise RequestError(str(error)) from None
+        return protocol.ConfigureAnswer(tuple(refusal.report for refusal in await daemon.configure(desired)))
+
+    async def report(request: protocol.ReportRequest) -> protocol.ReportAnswer:
+        return protocol.ReportAnswer(await daemon.report(request.after, request.timeout_ms / 1000))
+
+    async def status(request: protocol.StatusRequest) -> protocol.StatusAnswer:
+        return await daemon.status(request.after, request.timeout_ms / 1000)
+
+    async def history(request: protocol.HistoryRequest) -> protocol.HistoryAnswer:
+        cluster, group = request.cluster, request.group
+        found = tuple(_of_group(c, group) for c in daemon.history(cluster) if group in (None, *c.groups))
+        if not found and (cluster, group) != (None, None):
+            raise RequestError(_nowhere(daemon, cluster, group))
+        return protocol.HistoryAnswer(daemon.node, found)
+
+    async def metrics(request: protocol.MetricsRequest) -> protocol.MetricsAnswer:
+        return protocol.MetricsAnswer(daemon.metrics())
+
+    async def force(request: protocol.ForceRequest) -> protocol.ForceAnswer:
+        commands = [command.value for command in Force]
+        if request.to not in commands:
+            raise RequestError(f"to: must be {' or '.join(commands)}")
+        if not request.insist and (why := await daemon.await_copies(Force(request.to), request.cluster, request.group)):
+            raise RequestError(f"{'; '.join(why)}. Nothing has moved: try again later, or lose them with --insist")
+        concerned = daemon.force(Force(request.to), request.cluster, request.group)
+        if not concerned:
+            raise RequestError(_nowhere(daemon, request.cluster, request.group))
+        return protocol.ForceAnswer(tuple(concerned))
+
+    async def witness(request: protocol.WitnessRequest) -> protocol.WitnessQuestions:
+        for reply in request.answers:
+            daemon.witness.answer(reply.request, reply.answer)
+        return protocol.WitnessQuestions(await daemon.witness.questions(request.timeout_ms / 1000))
+
+    async def begin_restart(request: protocol.RestartRequest) -> protocol.RestartAnswer:
+        await restart()
+        return protocol.RestartAnswer(daemon.instance)
+
+    return {
+        protocol.ConfigureRequest: configure,
+        protocol.ReportRequest: report,
+        protocol.StatusRequest: status,
+        protocol.HistoryRequest: history,
+        protocol.MetricsRequest: metrics,
+        protocol.ForceRequest: force,
+        protocol.RestartRequest: begin_restart,
+        protocol.WitnessRequest: witness,
+    }
+
+
+def _of_group(cluster: protocol.ClusterHistory, group: str | None) -> protocol.ClusterHistory:
+    if group is None:
+        return cluster
+    moves = tuple(move for move in cluster.moves if move.group == group)
+    return msgspec.structs.replace(cluster, groups=(group,), moves=moves)
+
+
+def _nowhere(daemon: Daemon, cluster: str | None, group: str | None) -> str:
+    known = ", ".join(f"{c.cluster}/{g}" for c in daemon.history(None) for g in c.groups)
+    what = "/".join(filter(None, (cluster, group))) or "any group"
+    return f"{daemon.node} is not a member of {what}{f'; its groups are {known}' if known else ''}"

@@ -1,0 +1,151 @@
+"""Serve the daemon's control socket: one JSON object per line in each direction (docs/control-socket.md).
+
+Connections, line lengths and poll times are limited.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import logging
+import os
+import socket
+import stat
+from collections.abc import Awaitable, Callable, Mapping
+from pathlib import Path
+from typing import Any
+
+import msgspec
+
+from vyos_agent.control_client import REQUEST_MAX
+from vyos_api.agent import control_protocol as protocol
+
+logger = logging.getLogger(__name__)
+
+CONNECTIONS_MAX = 16
+"""Documented in docs/control-socket.md."""
+PRIVATE, GROUP = 0o600, 0o660
+
+Handlers = Mapping[type[protocol.Request], Callable[[Any], Awaitable[protocol.Answer]]]
+"""Handler functions by the type of request that they answer."""
+
+
+class RequestError(Exception):
+    """A request that failed. The client gets the message."""
+
+
+class InUse(Exception):
+    """Another daemon listens on the socket."""
+
+
+class ControlServer:
+    """Listens on a unix socket and passes each request to its handler."""
+
+    def __init__(self, path: Path, handlers: Handlers, gid: int | None = None) -> None:
+        self._path = path
+        self._handlers = handlers
+        self._gid = gid
+        self._server: asyncio.Server | None = None
+        self._clients: set[asyncio.Task[None]] = set()
+
+    async def start(self) -> None:
+        """Start listening. Raises OSError or InUse."""
+        self._path.parent.mkdir(parents=True, exist_ok=True)
+        _clear(self._path)
+        sock = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM | socket.SOCK_NONBLOCK | socket.SOCK_CLOEXEC)
+        try:
+            before = os.umask(0o777 & ~PRIVATE)
+            try:
+                sock.bind(str(self._path))
+            finally:
+                os.umask(before)
+            if self._gid is not None:
+                os.chown(self._path, -1, self._gid)
+                self._path.chmod(GROUP)
+            self._server = await asyncio.start_unix_server(self._connected, sock=sock, limit=REQUEST_MAX)
+        except OSError:
+            sock.close()
+            raise
+
+    async def stop(self) -> None:
+        """Close every connection and remove the socket."""
+        if self._server is None:
+            return
+        self._server.close()
+        for client in self._clients:
+            client.cancel()
+        await asyncio.gather(*self._clients, return_exceptions=True)
+        self._path.unlink(missing_ok=True)
+
+    async def _connected(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        task = asyncio.current_task()
+        assert task is not None
+        self._clients.add(task)
+        try:
+            if len(self._clients) > CONNECTIONS_MAX:
+                await _write(writer, protocol.Failure(f"at most {CONNECTIONS_MAX} connections are served at once"))
+                return
+            while (line := await _line(reader)) is not None:
+                await _write(writer, await answer(self._handlers, line))
+        except (ConnectionError, asyncio.CancelledError):
+            pass  # the client has disconnected, or the daemon is stopping
+        except asyncio.LimitOverrunError:
+            with contextlib.suppress(ConnectionError):
+                await _write(writer, protocol.Failure(f"a request has at most {REQUEST_MAX} bytes; closing"))
+        finally:
+            self._clients.discard(task)
+            writer.close()
+
+
+async def answer(handlers: Handlers, line: bytes) -> protocol.Answer | protocol.Failure:
+    """Answer a request, even if it is invalid."""
+    try:
+        request = msgspec.json.decode(line)
+    except (ValueError, RecursionError):
+        return protocol.Failure("the line is not JSON")
+    if not isinstance(request, dict):
+        return protocol.Failure("a request is a JSON object with an op")
+    known = {str(kind.__struct_config__.tag): kind for kind in handlers}
+    op = request.get("op")
+    if not isinstance(op, str) or op not in known:
+        return protocol.Failure(f"unknown op; known are: {', '.join(sorted(known))}")
+    try:
+        return await handlers[known[op]](msgspec.convert(request, known[op]))
+    except msgspec.ValidationError as error:
+        return protocol.Failure(protocol.problem(error))
+    except RequestError as error:
+        return protocol.Failure(str(error))
+    except Exception:
+        logger.exception("control: %s failed", op)
+        return protocol.Failure("internal error; see the daemon's log")
+
+
+async def _line(reader: asyncio.StreamReader) -> bytes | None:
+    """Return the next line, or None at the end. Raises LimitOverrunError."""
+    try:
+        return await reader.readuntil(b"\n")
+    except asyncio.IncompleteReadError:
+        return None
+
+
+async def _write(writer: asyncio.StreamWriter, message: protocol.Answer | protocol.Failure) -> None:
+    writer.write(msgspec.json.encode(message) + b"\n")
+    await writer.drain()
+
+
+def _clear(path: Path) -> None:
+    """Remove a socket that an earlier process left. Anything else at this path is an error."""
+    try:
+        mode = path.lstat().st_mode
+    except FileNotFoundError:
+        return
+    if not stat.S_ISSOCK(mode):
+        raise FileExistsError(f"{path} exists and is not a socket")
+    with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as probe:
+        probe.settimeout(1)
+        try:
+            probe.connect(str(path))
+        except OSError:
+            path.unlink(missing_ok=True)
+            return
+    raise InUse(f"another daemon listens on {path}; stop it, or give this one another --control")

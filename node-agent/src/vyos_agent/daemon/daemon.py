@@ -1,0 +1,480 @@
+"""Serve a set of clusters, and report on all of them.
+
+`configure` takes the complete set: clusters that are missing from it are stopped, new ones are started, and unchanged
+ones are not interrupted. A cluster whose new configuration is refused keeps the former one. Each cluster has a
+`Supervisor`, and the daemon calls a cluster only through it, so that an error in one does not affect the others.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import dataclasses
+import logging
+import uuid
+from collections.abc import Callable, Collection, Coroutine, Iterable, Sequence
+from pathlib import Path
+from typing import Any, TypeVar
+
+import msgspec
+
+from vyos_agent.core.ownership.handover import PREPARE_LIMIT_MS
+from vyos_agent.daemon.cluster import Cluster, SharedResources
+from vyos_agent.daemon.config import configure_request
+from vyos_agent.daemon.config.configure_request import DesiredCluster, DesiredClusters, Refusal
+from vyos_agent.daemon.gateway.inspector import Inspector
+from vyos_agent.daemon.health.checks import Checks
+from vyos_agent.daemon.health.monitors import Monitors
+from vyos_agent.daemon.host.child_process import ChildProcesses
+from vyos_agent.daemon.host.hooks import Hooks
+from vyos_agent.daemon.host.services import HostServices
+from vyos_agent.daemon.host.sync_process import SyncProcess
+from vyos_agent.daemon.kernel.addresses.address_worker import AddressWorker
+from vyos_agent.daemon.kernel.addresses.interface_lookup import Finder
+from vyos_agent.daemon.kernel.addresses.node_addresses import NodeAddresses
+from vyos_agent.daemon.kernel.links.link_monitor import Links
+from vyos_agent.daemon.kernel.nftables.ruleset import Ruleset
+from vyos_agent.daemon.kernel.routing import objects
+from vyos_agent.daemon.kernel.rtnetlink import Link
+from vyos_agent.daemon.lan.announcer import Announcer
+from vyos_agent.daemon.lan.prober import Prober
+from vyos_agent.daemon.process.clock import now
+from vyos_agent.daemon.process.object_locks import ObjectLocks
+from vyos_agent.daemon.process.realtime import ProcessTuning
+from vyos_agent.daemon.process.timer_wheel import TimerWheel
+from vyos_agent.daemon.self_check import Weaknesses
+from vyos_agent.daemon.state_store import StateStore
+from vyos_agent.daemon.supervisor import DaemonPorts, Supervisor
+from vyos_agent.daemon.telemetry.revision import ReportRevision
+from vyos_agent.daemon.transport.link_state import watched
+from vyos_agent.daemon.transport.unicast import Unicast
+from vyos_agent.daemon.witness import WitnessQueue
+from vyos_agent.guardian.plan import PLANS_MAX, ReleasePlans
+from vyos_api import __version__
+from vyos_api.agent import control_protocol as protocol
+from vyos_api.agent.node_config import ConfigError
+from vyos_api.runtime.log_format import About
+from vyos_api.states_and_reasons import Force
+
+logger = logging.getLogger(__name__)
+
+CLUSTERS_MAX = PLANS_MAX
+"""The guardian has a plan for each cluster."""
+CONFIRM_S = 30.0
+"""How long the daemon in a new pod waits for kube-sync before it serves the clusters in its state directory."""
+COPIES_POLL_S = 0.05
+"""How often a command that waits for copies of the connections looks for them."""
+
+T = TypeVar("T")
+
+
+class Daemon:
+    """The clusters of this process. Call `start` once, `configure` for each change, and `stop` once."""
+
+    def __init__(
+        self,
+        node: str,
+        state: StateStore,
+        *,
+        keep_configs: bool = True,
+        services: HostServices | None = None,
+        hooks: Path | None = None,
+        plans: ReleasePlans | None = None,
+    ) -> None:
+        """`keep_configs`: whether the state directory keeps the configurations for the next start. A daemon that keeps
+        none reads a manifest on the router itself, and so runs programs as its own children.
+
+        `services` decides which host services clusters may use. `hooks` is the directory of the hooks. `plans` is the
+        memory that this process shares with its guardian.
+        """
+        self.node = node
+        self.broken: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+        """Completed with the error if the process cannot continue."""
+        self.tuning = ProcessTuning()
+        self.witness = WitnessQueue()
+        self._state = state
+        self._weaknesses = Weaknesses(state, self.tuning)
+        self._saved: tuple[DesiredCluster, ...] = ()
+        """The clusters in the state directory, until kube-sync confirms them."""
+        self._keep_configs = keep_configs
+        self.instance = str(uuid.uuid4())
+        """Identifies this run of the daemon."""
+        self._supervisors: dict[bytes, Supervisor] = {}
+        self._leaving: dict[bytes, asyncio.Task[None]] = {}
+        """Those of `_supervisors` that are stopping, which takes seconds if a host service stops slowly."""
+        self._refused: tuple[Refusal, ...] = ()
+        """Entries of the latest request that reached no supervisor."""
+        self._lock = asyncio.Lock()
+        self._tasks: set[asyncio.Task[None]] = set()
+        self._swept = False
+        self._object_locks = ObjectLocks()
+        self._worker = AddressWorker(asyncio.get_running_loop(), on_crash=self._break)
+        self._links = Links(
+            on_link=self._link_changed,
+            on_address=self._address_moved,
+            on_routing=self._worker.check_objects,
+            on_subnet_route=self._worker.check,
+        )
+        services = services or HostServices()
+        executor = services if keep_configs else ChildProcesses()
+        programs = Hooks(hooks, executor)
+        addresses = NodeAddresses(self._links)
+        self._shared = SharedResources(
+            plans=plans or ReleasePlans(),
+            timers=TimerWheel(self.tuning.record_lag),
+            worker=self._worker,
+            links=self._links,
+            addresses=addresses,
+            ruleset=Ruleset(self._links.run),
+            announcer=Announcer(self._links.get),
+            state=state,
+            monitors=Monitors(),
+            checks=Checks(programs, services.connection, self._links.get),
+            services=services,
+            unicast=Unicast(),
+            prober=Prober(self._links.get),
+            hooks=programs,
+            executor=executor,
+            witness=self.witness,
+            sync=SyncProcess(addresses),
+            inspector=Inspector(self._links, addresses),
+        )
+        self._finder = Finder()
+        self._shared.addresses.listeners.add(self._addresses_changed)
+        self._report_revision = ReportRevision(self._shown)
+        self._ports = DaemonPorts(
+            spawn=self._spawn,
+            no_room=self._no_room,
+            started=self._align,
+            applied=self._save,
+            changed=self._report_revision.compare_soon,
+        )
+
+    # -- lifecycle
+
+    def start(self) -> None:
+        """Start watching interfaces and addresses. Raises OSError."""
+        self._state.start()
+        self._links.start()
+        self._shared.ruleset.start()
+        self._worker.start()
+        self._shared.hooks.start()
+
+    def watch_weaknesses(self) -> None:
+        """Begin to report the weaknesses of this process."""
+        changed = self._report_revision.compare_soon
+        self._spawn(self._weaknesses.watch(lambda: [each.desired.config for each in self._running()], changed))
+
+    async def resume(self, pod: str | None = None) -> None:
+        """Serve the clusters in the state directory until they are configured again.
+
+        `pod`: the UID of this pod, if the API server has created it. A new pod may belong to a new installation, so it
+        serves only the clusters that kube-sync confirms, unless that takes too long.
+        """
+        wanted = []
+        for saved in self._state.clusters():
+            try:
+                wanted.append(configure_request.validate(saved.config, saved.keys, {}, self.node))
+            except ConfigError as error:
+                About(logger, saved.config.cluster).error("its saved state is ignored: %s", error)
+        if pod is not None and self._state.is_new_pod(pod):
+            self._saved = tuple(wanted)
+            self._spawn(self._resume_unconfirmed())
+        else:
+            await self.configure(DesiredClusters(tuple(wanted), ()))
+
+    async def _resume_unconfirmed(self) -> None:
+        await asyncio.sleep(CONFIRM_S)
+        if self._saved:
+            logger.warning("kube-sync has sent nothing for %.0f s: serving the saved clusters", CONFIRM_S)
+            await self.configure(DesiredClusters(self._saved, ()))
+
+    def _with_saved(self, request: DesiredClusters) -> DesiredClusters:
+        """Add the saved clusters that the first request confirms but does not configure, and forget the others."""
+        saved, self._saved = self._saved, ()
+        known = {each.uid for each in request.unchanged} | {each.uid for each in request.refused}
+        listed = {each.uid for each in request.clusters}
+        for desired in (each for each in saved if each.uid not in known | listed):
+            self._state.forget(desired.core.cluster_id)
+        confirmed = (each for each in saved if each.uid in known - listed)
+        return dataclasses.replace(request, clusters=(*request.clusters, *confirmed))
+
+    def takes_file(self, desired: DesiredCluster) -> bool:
+        """Return whether the manifest of a cluster still applies: Kubernetes has never configured it here."""
+        cluster_id = desired.core.cluster_id
+        if cluster_id in self._supervisors and not self._supervisors[cluster_id].desired.from_file:
+            self._state.retire_manifest(cluster_id)
+        return not self._state.is_manifest_retired(cluster_id)
+
+    async def stop(self) -> None:
+        """Leave all clusters and end every thread, within a bounded time."""
+        async with self._lock:
+            await asyncio.gather(*self._leaving.values(), *(each.stop() for each in self._staying().values()))
+            self._supervisors.clear()
+        for task in self._tasks:
+            task.cancel()
+        await asyncio.gather(*self._tasks, return_exceptions=True)
+        self._shared.monitors.close()
+        await self._shared.checks.close()
+        self._shared.unicast.close()
+        self._shared.prober.close()
+        self._shared.inspector.close()
+        await self._shared.sync.close()
+        await self._shared.hooks.close()
+        await self._shared.services.close()
+        await self._shared.addresses.close()
+        await self._shared.ruleset.close()
+        await self._links.close()
+        await asyncio.to_thread(self._worker.stop)
+        self._object_locks.hold(())
+        await asyncio.to_thread(self._state.stop)
+        self._shared.announcer.close()
+        self.broken.cancel()
+
+    # -- the set of clusters
+
+    async def configure(self, request: DesiredClusters) -> tuple[Refusal, ...]:
+        """Serve exactly these clusters. Returns those that were refused, or that do not run as requested."""
+        async with self._lock:
+            request = self._with_saved(request)
+            former = {i: each.desired for i, each in self._supervisors.items()}
+            self._finder.keep({desired.config.cluster for desired in (*request.clusters, *former.values())})
+            unchanged = {i: former[i] for i in self._staying() if request.keeps(former[i])}
+            wanted = unchanged | {desired.core.cluster_id: desired for desired in await self._located(request.clusters)}
+            previous_targets = configure_request.node_targets(former.values())
+            shared = configure_request.shared_ips((*wanted.values(), *former.values())) - previous_targets.keys()
+            wanted = {i: configure_request.without_targets(new, shared, former.get(i)) for i, new in wanted.items()}
+            targets = configure_request.node_targets(wanted.values())
+            gone = self._staying().keys() - wanted.keys()
+            spared = {i: former[i] for i in gone if _may_concern(request.refused, former[i])}
+            self._leaving |= {i: self._spawn(self._leave(i)) for i in gone - spared.keys()}
+            await self._make_room(wanted.values())
+            await self._track(wanted.values())
+            refused, kept = list(request.refused), spared | unchanged
+            for cluster_id, desired in wanted.items():
+                try:
+                    self._object_locks.check(desired.core)
+                    configure_request.check_shares_no_target(desired, targets)
+                    for other in (other for i, other in kept.items() if i != cluster_id):
+                        configure_request.apart(desired, other)
+                except ConfigError as error:
+                    refused.append(configure_request.refusal(desired, str(error)))
+                    continue
+                if cluster_id not in self._supervisors:
+                    self._supervisors[cluster_id] = Supervisor(desired, self._shared, self._ports)
+                elif former[cluster_id].from_file and not desired.from_file:
+                    About(logger, desired.config.cluster).info("Kubernetes has taken over: the file no longer applies")
+                    self._state.retire_manifest(cluster_id)
+                await self._supervisors[cluster_id].configure(desired)
+            await self._track()
+            self._align()
+            await self._sweep()
+            self._refused = tuple(refused)
+            for refusal in self._refusals():
+                About(logger, refusal.cluster or "?").error("refused: %s", refusal.message)
+            self._report_revision.compare_soon()
+            return self._refusals()
+
+    async def _sweep(self) -> None:
+        """After the first configuration, remove the kernel objects that no cluster names. They have no lifetime."""
+        if not self._swept:
+            self._swept = True
+            await self._links.run(lambda: objects.sweep(self._object_locks.is_locked))
+
+    @property
+    def cluster_names(self) -> frozenset[str]:
+        """The names of the clusters that are being served."""
+        return frozenset(supervisor.desired.config.cluster for supervisor in self._staying().values())
+
+    def _staying(self) -> dict[bytes, Supervisor]:
+        return {i: each for i, each in self._supervisors.items() if i not in self._leaving}
+
+    def _running(self) -> list[Supervisor]:
+        return [each for each in self._supervisors.values() if each.cluster is not None]
+
+    def _no_room(self) -> str:
+        if len(self._running()) < CLUSTERS_MAX:
+            return ""
+        return f"this node already serves {CLUSTERS_MAX} clusters, which is the maximum: use another node"
+
+    def _align(self) -> None:
+        """Let clusters with the same keepalive interval send their frames together."""
+        running = self._running()
+        phases_ms = self._shared.timers.phases([each.desired.core.keepalive_ms for each in running])
+        for each, phase_ms in zip(running, phases_ms, strict=True):
+            each.call(Cluster.align, phase_ms)
+
+    def _save(self, desired: DesiredCluster) -> None:
+        if self._keep_configs and not desired.from_file:
+            self._state.save(desired.core.cluster_id, desired.config, desired.keys)
+
+    async def _leave(self, cluster_id: bytes) -> None:
+        supervisor = self._supervisors[cluster_id]
+        await supervisor.stop()
+        del self._supervisors[cluster_id], self._leaving[cluster_id]
+        self._state.forget(cluster_id)
+        About(logger, supervisor.desired.config.cluster).info("no longer served on this node")
+        self._spawn(self._track_remaining())
+        self._report_revision.compare_soon()
+
+    async def _make_room(self, wanted: Collection[DesiredCluster]) -> None:
+        """Wait until this node has left the clusters that conflict with these (`configure_request.shares`)."""
+        in_the_way = [
+            task
+            for i, task in self._leaving.items()
+            if any(configure_request.shares(new, old) for old in self._supervisors[i].configurations for new in wanted)
+        ]
+        if in_the_way:
+            await asyncio.wait(in_the_way)  # if this is cancelled, the tasks continue, unlike with `gather`
+
+    async def _track(self, coming: Iterable[DesiredCluster] = ()) -> None:
+        """Prepare the interfaces, ports and locks of all clusters, also stopping ones, and of these configurations."""
+        found = [*coming, *(desired for each in self._supervisors.values() for desired in each.configurations)]
+        self._object_locks.hold(desired.core for desired in found)
+        saved = [each for desired in found for each in self._state.endpoints(desired.core.cluster_id)]
+        names = {name for desired in found for name in watched(desired)}
+        for desired in found:  # a cluster that starts may have to keep the interfaces of its previous run
+            previous = dataclasses.replace(desired.core, groups=self._state.groups(desired.core.cluster_id).in_use)
+            names |= watched(dataclasses.replace(desired, core=previous))
+        await self._links.want(names.union(*(each.interfaces for each in saved)))
+        await self._shared.ruleset.untrack({desired.config.port for desired in found} | {each.port for each in saved})
+
+    async def _track_remaining(self) -> None:
+        async with self._lock:
+            await self._track()
+
+    # -- addresses without an interface
+
+    async def _located(self, wanted: Sequence[DesiredCluster]) -> list[DesiredCluster]:
+        if not any(desired.sought for desired in wanted):
+            return list(wanted)
+        await self._shared.addresses.read()
+        subnets = self._shared.addresses.subnets()
+        return [self._finder.locate(desired, subnets) for desired in wanted]
+
+    async def _locate_again(self) -> None:
+        """Find the interfaces of shared addresses again after the node's own addresses changed."""
+        async with self._lock:
+            supervisors = self._staying().values()
+            located = await self._located([each.desired for each in supervisors])
+            await self._track(located)
+            for each, desired in zip(supervisors, located, strict=True):
+                if desired.core != each.desired.core:
+                    await each.configure(desired)
+
+    # -- events of the kernel
+
+    def _link_changed(self, name: str, link: Link | None) -> None:
+        for each in self._supervisors.values():
+            each.call(Cluster.link_changed, name, link)
+
+    def _addresses_changed(self) -> None:
+        for each in self._supervisors.values():
+            each.call(Cluster.addresses_changed)
+        if any(each.desired.sought for each in self._supervisors.values()):
+            self._spawn(self._locate_again())
+
+    def _address_moved(self, index: int | None, port: int) -> None:
+        if port and port == self._worker.port:
+            self._links.ignore(port)
+            return
+        self._shared.addresses.moved()
+        self._worker.check(index)
+
+    def _break(self, error: Exception) -> None:
+        if not self.broken.done():
+            self.broken.set_exception(error)
+
+    def _spawn(self, work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
+        task = asyncio.get_running_loop().create_task(work)
+        self._tasks.add(task)
+        task.add_done_callback(self._ended)
+        return task
+
+    def _ended(self, task: asyncio.Task[None]) -> None:
+        self._tasks.discard(task)
+        error = None if task.cancelled() else task.exception()
+        if isinstance(error, Exception):
+            self._break(error)
+
+    # -- reports
+
+    async def report(self, after: int | None, timeout_s: float) -> protocol.Report:
+        """Return the report as soon as its revision differs from `after`, or after the timeout."""
+        await self._report_revision.wait(after, timeout_s)
+        return protocol.Report(
+            revision=self._report_revision.revision,
+            node=self.node,
+            agent_version=__version__,
+            instance=self.instance,
+            clusters=self._query("report", _report_with_drops),
+            refused=tuple(refusal.report for refusal in self._refusals()),
+            process=self.tuning.report(),
+            weaknesses=self._weaknesses.found,
+        )
+
+    def _shown(self) -> object:
+        """Return the part of the report whose changes create a new revision: everything except the counters."""
+        return self._query("revision", Cluster.report), self._refusals(), self._weaknesses.found
+
+    async def status(self, after: int | None, timeout_s: float) -> protocol.StatusAnswer:
+        """Return the state of all clusters and what explains it. Waits like `report`."""
+        await self._report_revision.wait(after, timeout_s)
+        return protocol.StatusAnswer(
+            node=self.node,
+            revision=self._report_revision.revision,
+            clusters=self._query("status", Cluster.status),
+            refused=tuple(refusal.report for refusal in self._refusals()),
+            weaknesses=self._weaknesses.found,
+        )
+
+    def history(self, cluster: str | None) -> tuple[protocol.ClusterHistory, ...]:
+        """Return this node's changes of ownership, by cluster."""
+        return self._query("history", Cluster.history, cluster)
+
+    def metrics(self) -> protocol.Metrics:
+        """Return counters and gauges for monitoring. Never waits."""
+        return protocol.Metrics(
+            node=self.node,
+            agent_version=__version__,
+            refused=len(self._refusals()),
+            process=self.tuning.report(),
+            clusters=self._query("metrics", Cluster.metrics),
+            sync_errors=self._shared.sync.errors,
+            weaknesses=self._weaknesses.found,
+        )
+
+    async def await_copies(self, command: Force, cluster: str | None, group: str | None) -> list[str]:
+        """Wait until the targets of a command are in sync, as long as a planned move may. Returns why some are not."""
+        end_ms = now() + PREPARE_LIMIT_MS
+        while True:
+            found = (each.call(Cluster.lacking_copies, command, group) or () for each in self._named(cluster))
+            reasons = [reason for each in found for reason in each]
+            if not reasons or now() >= end_ms:
+                return reasons
+            await asyncio.sleep(COPIES_POLL_S)
+
+    def force(self, command: Force, cluster: str | None, group: str | None) -> list[str]:
+        """Apply an administrator's command. Returns the clusters it applies to; the report shows the outcome."""
+        forced = (each for each in self._named(cluster) if each.call(Cluster.force, command, group))
+        return [each.desired.config.cluster for each in forced]
+
+    def _refusals(self) -> tuple[Refusal, ...]:
+        return (*self._refused, *filter(None, (each.refusal for each in self._staying().values())))
+
+    def _query(self, name: str, read: Callable[[Cluster], T | None], cluster: str | None = None) -> tuple[T, ...]:
+        return tuple(found for each in self._named(cluster) if (found := each.query(name, read)) is not None)
+
+    def _named(self, name: str | None) -> list[Supervisor]:
+        found = [each for each in self._supervisors.values() if name in (None, each.desired.config.cluster)]
+        return sorted(found, key=lambda each: each.desired.config.cluster)
+
+
+def _report_with_drops(cluster: Cluster) -> protocol.ClusterReport | None:
+    report = cluster.report()
+    return None if report is None else msgspec.structs.replace(report, drops=cluster.drops)
+
+
+def _may_concern(refused: Iterable[Refusal], desired: DesiredCluster) -> bool:
+    """Return whether a refused entry belongs, or may belong, to this cluster, which then stays as it is."""
+    config = desired.config
+    return any(r.uid == config.uid or r.cluster == config.cluster or not (r.uid or r.cluster) for r in refused)

@@ -1,0 +1,159 @@
+"""Act as a client of the owner: send echo requests to its MAC address, and wait for the replies.
+
+A packet socket bypasses this node's routes and firewall, so that their faults are not blamed on the owner.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import ipaddress
+import itertools
+import secrets
+import socket
+import struct
+from collections.abc import Mapping, Sequence
+from typing import NamedTuple
+
+from vyos_agent.daemon.kernel.addresses.node_addresses import NodeAddresses
+from vyos_agent.daemon.kernel.links.link_monitor import Links
+from vyos_agent.daemon.kernel.rtnetlink import IpAddress, Link
+from vyos_agent.daemon.lan.announcer import ETH_P_IPV6, checksum
+from vyos_agent.daemon.lan.listener import READS_MAX, close_later
+from vyos_agent.netlink import socket_filter
+from vyos_agent.netlink.socket_filter import JEQ, LD_B, LD_W
+from vyos_api.agent.node_config import Address, ForwardingProbe, is_link_local
+
+WAITS = (0.25, 0.25, 0.5)
+"""The share of the timeout that follows each request of a run. A reply to an earlier request still counts."""
+TTL, DONT_FRAGMENT = 64, 0x4000
+_ECHO = struct.Struct("!BxHHH4s8s")
+"""Type, checksum, identifier, sequence number, a tag for the socket's filter, and a random token for each request."""
+_TAG = b"VYCF"
+
+
+class _Family(NamedTuple):
+    ethertype: int
+    header_bytes: int
+    request_type: int
+    reply_type: int
+
+
+_FAMILIES = {4: _Family(0x0800, 20, 8, 0), 6: _Family(ETH_P_IPV6, 40, 128, 129)}
+
+
+class _Path(NamedTuple):
+    """The first hop of the requests of one IP version."""
+
+    link: Link
+    source: IpAddress
+    gateway: IpAddress
+    mac: bytes
+
+
+class Inconclusive(Exception):
+    """A run says nothing about the owner. The message has the cause and the fix."""
+
+
+class OwnerSilent(Inconclusive):
+    """Not even the owner has replied, so the fault may be in this node's own connection to the LAN."""
+
+
+class Client:
+    """Runs one forwarding check, in the event loop's thread."""
+
+    def __init__(self, links: Links, addresses: NodeAddresses) -> None:
+        self._links, self._addresses = links, addresses
+        self._sockets: dict[int, socket.socket] = {}
+        self._identifiers = itertools.count(secrets.randbits(16))
+        self._pending: dict[bytes, asyncio.Event] = {}
+        """What the reply to each request of this run sets, by token."""
+
+    async def run(self, probe: ForwardingProbe, macs: Mapping[Address, bytes], timeout_s: float) -> bool:
+        """Return whether any address replies. `macs`: the owner's, for each shared address. Raises Inconclusive."""
+        targets = [ipaddress.ip_address(text) for text in probe.addresses]
+        paths = {target.version: self._path(probe, macs, target.version) for target in targets}
+        forwarded, of_owner = asyncio.Event(), list[tuple[_Path, asyncio.Event]]()
+        self._pending.clear()
+        for attempt, share in enumerate(WAITS):
+            for target in targets:
+                self._send(paths[target.version], target, probe.size, forwarded)
+            for path in paths.values() if attempt else ():
+                of_owner.append((path, replied := asyncio.Event()))
+                self._send(path, path.gateway, probe.size, replied)
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(share * timeout_s):
+                    return await forwarded.wait()
+        for path in (path for path, replied in of_owner if not replied.is_set()):
+            hint = "check the switch ports and VLANs of both, and that the owner accepts echo requests"
+            raise OwnerSilent(f"the owner does not reply at {path.gateway} on {path.link.name}: {hint}")
+        return forwarded.is_set()
+
+    def close(self) -> None:
+        """Close the sockets."""
+        for sock in self._sockets.values():
+            asyncio.get_running_loop().remove_reader(sock)
+            close_later(sock)
+        self._sockets.clear()
+
+    def _path(self, probe: ForwardingProbe, macs: Mapping[Address, bytes], version: int) -> _Path:
+        gateways = [gateway for gateway in probe.gateways(list(macs), version) if gateway.interface]
+        link = self._links.get(gateways[0].interface) if gateways else None
+        if link is None or not link.on_ethernet:
+            raise Inconclusive("its LAN is down, missing or no Ethernet: connect it, or set forwarding.interface")
+        if not macs[gateways[0]]:
+            raise Inconclusive(f"the owner has no interface for {gateways[0].ip}: compare the manifests of both")
+        for gateway in gateways:
+            if (source := self._source(link, gateway, gateways)) is not None:
+                return _Path(link, source, ipaddress.ip_address(gateway.ip), macs[gateway])
+        hint = "add one, or select the clients' LAN with forwarding.interface"
+        raise Inconclusive(f"{link.name} has no address of its own in the network of {gateways[0].ip}: {hint}")
+
+    def _source(self, link: Link, gateway: Address, gateways: Sequence[Address]) -> IpAddress | None:
+        """Return an own address such as a client has. The owner may rightly drop packets from any other one."""
+        shared = ipaddress.ip_address(gateway.ip)
+        own = [e for e in self._addresses.entries if e.index == link.index and e.ip.version == shared.version]
+        any_network = all(is_link_local(address.ip) for address in gateways)
+        usable = [e for e in own if not e.ip.is_link_local and (any_network or shared in e.network)]
+        return min(usable, key=lambda e: (e.deprecated, e.address.startswith("fd"))).ip if usable else None
+
+    def _send(self, path: _Path, target: IpAddress, size: int, replied: asyncio.Event) -> None:
+        token, ethertype = secrets.token_bytes(8), _FAMILIES[target.version].ethertype
+        self._pending[token] = replied
+        # With a new identifier, the request is a new connection, which the firewall and NAT must handle.
+        packet = _request(path.source, target, next(self._identifiers) & 0xFFFF, token, size)
+        try:
+            sock = self._sockets.get(target.version) or self._open(target.version)
+            sock.bind((path.link.name, ethertype))  # again, because the interface may have been replaced
+            sock.sendto(packet, (path.link.name, ethertype, 0, 0, path.mac))
+        except OSError as error:
+            hint = "check the interface, its MTU and forwarding.size"
+            raise Inconclusive(f"it cannot send {size} bytes on {path.link.name} ({error.strerror}): {hint}") from None
+
+    def _open(self, version: int) -> socket.socket:
+        _, at, _, reply_type = _FAMILIES[version]
+        sock = self._sockets[version] = socket.socket(socket.AF_PACKET, socket.SOCK_DGRAM | socket.SOCK_NONBLOCK, 0)
+        asyncio.get_running_loop().add_reader(sock, self._receive, sock, at)
+        replies = [(LD_B, at), (JEQ, reply_type), (LD_W, at + 8), (JEQ, int.from_bytes(_TAG))]
+        socket_filter.attach(sock, socket_filter.program(replies))
+        return sock
+
+    def _receive(self, sock: socket.socket, at: int) -> None:
+        with contextlib.suppress(OSError):
+            for _ in range(READS_MAX):
+                if (replied := self._pending.get(sock.recv(at + _ECHO.size)[-8:])) is not None:
+                    replied.set()
+
+
+def _request(source: IpAddress, target: IpAddress, identifier: int, token: bytes, size: int) -> bytes:
+    """Build an IP packet of `size` bytes. Its padding is zeros, which do not change the checksum."""
+    family, addresses = _FAMILIES[target.version], source.packed + target.packed
+    length = size - family.header_bytes
+    if target.version == 4:
+        start = struct.pack("!BxHxxHBB", 0x45, size, DONT_FRAGMENT, TTL, socket.IPPROTO_ICMP)
+        header, pseudo_header = start + checksum(start + addresses).to_bytes(2) + addresses, b""
+    else:
+        header = struct.pack("!IHBB", 6 << 28, length, socket.IPPROTO_ICMPV6, TTL) + addresses
+        pseudo_header = addresses + struct.pack("!II", length, socket.IPPROTO_ICMPV6)
+    total = checksum(pseudo_header + _ECHO.pack(family.request_type, 0, identifier, 1, _TAG, token))
+    return header + _ECHO.pack(family.request_type, total, identifier, 1, _TAG, token).ljust(length, b"\0")

@@ -1,0 +1,235 @@
+"""Examine one gateway on this node: inspect the node, compare it with the other members, and test the owner."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import logging
+from collections.abc import Callable, Iterator, Mapping
+
+import msgspec
+
+from vyos_agent.core.events import Examination
+from vyos_agent.core.model import MemberId, wire_id
+from vyos_agent.core.report import GroupReport
+from vyos_agent.daemon.gateway import profile
+from vyos_agent.daemon.gateway.forwarding_check import ForwardingCheck
+from vyos_agent.daemon.gateway.inspector import Inspector
+from vyos_agent.daemon.gateway.profile import Inspection, Problem, Profile
+from vyos_agent.daemon.process.clock import now
+from vyos_api.agent.control_protocol import Deviation
+from vyos_api.agent.node_config import ForwardingProbe, Group, NodeConfig
+from vyos_api.runtime.log_format import About
+from vyos_api.states_and_reasons import OWNING, DeviationKind, FailoverReason, State
+
+logger = logging.getLogger(__name__)
+
+REST_S, ALERT_S = 5.0, 1.0
+"""The time between two inspections: at rest, and for ALERT_MS after a change of any member's profile."""
+ALERT_MS = 20_000
+GRACE_MS = {
+    FailoverReason.NOT_FORWARDING: 5_000,
+    FailoverReason.VIRTUAL_MAC_UNMATCHED: 5_000,
+    FailoverReason.UPLINK_OVERLAPS: 0,
+    FailoverReason.UPLINK_DOWN: 5_000,
+    FailoverReason.UPLINK_IN_USE: 12_000,  # the client of a previous owner may still be stopping
+    FailoverReason.NO_UPLINK_ADDRESS: 15_000,
+    FailoverReason.NEXT_HOP_UNREACHABLE: 12_000,  # each member probes twice meanwhile
+    # An administrator has 15 s to change all routers.
+    FailoverReason.CONFIGURATION_DIFFERS: 17_000,
+    FailoverReason.NO_NAT: 17_000,
+    FailoverReason.MTU_DIFFERS: 17_000,
+    FailoverReason.RULESET_DIFFERS: 17_000,
+}
+"""How long a problem must last until it is reported, and until it counts against an owner."""
+_LACKS = frozenset({FailoverReason.NO_NAT, FailoverReason.NOT_FORWARDING})
+"""What remains true of this member while the other one is down."""
+_UNKNOWN = Inspection(Profile())
+"""The result after an internal error."""
+
+
+class Examiner:
+    """One group. Call `update` with each new report of the core, and `close` at the end."""
+
+    def __init__(self, inspector: Inspector, config: NodeConfig, group: Group, on_change: Callable[[], None]) -> None:
+        """`on_change` is called when `examination` or `deviations` may have changed, but not by `update`."""
+        self._inspector, self._config, self._group, self._on_change = inspector, config, group, on_change
+        self._report: GroupReport | None = None
+        self._results: Mapping[str, bool | None] = {}
+        self._mine: Inspection | None = None
+        self._peers: dict[str, Profile] = {}
+        """The last profile of each. It outlasts a restart of that member."""
+        self._problems: dict[Problem, int] = {}
+        """Since when each has lasted."""
+        self._differed: bool | None = None
+        """Whether this standby's settings differed from another member's after it had failed a forwarding check."""
+        self._others_failed = False
+        """Whether another owner has failed since then."""
+        self._repairs = 0
+        self._claim = "", 0
+        """The owner and the epoch that `_checks` test."""
+        self._checks: dict[ForwardingCheck, asyncio.Task[None]] = {}
+        self._checked: object = None
+        self._handed_over_for: set[str] = set()
+        """During a handover: the checks that fail on this owner. It must have replied to a standby for that."""
+        self._alert_until_ms = 0
+        self._wake = asyncio.Event()
+        self._task = asyncio.get_running_loop().create_task(self._repeat(), name="inspection")
+
+    def configure(self, config: NodeConfig, group: Group) -> None:
+        """Apply a new configuration of the same group."""
+        self._config, self._group = config, group
+        self._peers = {name: peer for name, peer in self._peers.items() if name in group.members}
+        self.inspect_soon()
+
+    def inspect_soon(self) -> None:
+        """Inspect this node now, and often for a while."""
+        self._alert_until_ms = now() + ALERT_MS
+        self._wake.set()
+
+    def update(self, report: GroupReport, results: Mapping[str, bool | None]) -> None:
+        """Follow the core. `results`: of this member's checks in the group."""
+        before, self._report, self._results = self._report, report, results
+        peers = report.profiles.keys() & self._group.members
+        if before is None or _relevant(before) != _relevant(report) or not peers <= self._peers.keys():
+            for name in peers:
+                if (decoded := profile.decode(report.profiles[name])) is not None:
+                    self._peers[name] = decoded
+            self._compare()
+            self.inspect_soon()
+        self._start_checks(report)
+
+    def close(self) -> None:
+        """Stop inspecting and checking."""
+        for task in (self._task, *self._checks.values()):
+            task.cancel()
+
+    def examination(self) -> Examination | None:
+        """Return what the core must know, or None before the first inspection."""
+        if self._mine is None:
+            return None
+        mine, (owner, epoch) = self._mine.profile, self._claim
+        if mine.ruleset and any(peer.ruleset not in (None, mine.ruleset) for peer in self._peers.values()):
+            mine = msgspec.structs.replace(mine, sketch=profile.sketch(self._mine.firewall))
+        exempt = {check.name: True for check in self._group.forwarding_checks if owner and not check.runs_on(owner)}
+        return Examination(
+            profile=msgspec.msgpack.encode(mine),
+            # A standby ranks lower at once, which harms nobody, and may prevent a failback.
+            unfit=any(problem.unfit for problem in (self._lasting() if self._owns else self._problems)),
+            repairs=self._repairs,
+            owner=MemberId(wire_id(owner)),
+            epoch=epoch,
+            results=exempt | {check.spec.name: check.passes for check in self._checks},
+            passed_late=any(check.passed_late for check in self._checks),
+        )
+
+    def deviations(self) -> Iterator[Deviation]:
+        """Yield the problems that have lasted, and the forwarding checks that have failed or cannot be run."""
+        kind, group, me = DeviationKind.GATEWAY, self._group.name, self._config.node
+        if self._mine is _UNKNOWN:
+            yield Deviation(kind, "", FailoverReason.OTHER, group, f"{me} cannot examine itself: see its agent's log")
+        for problem in {(problem.reason, problem.name): problem for problem in self._lasting()}.values():
+            yield Deviation(kind, problem.name, problem.reason, group, problem.message)
+        for running in (check for check in self._checks if check.obstacle):
+            message = f"{me} cannot test {self._claim[0]}, because {running.obstacle}"
+            yield Deviation(kind, running.spec.name, FailoverReason.FORWARDING_UNKNOWN, group, message)
+        for check in (check for check in self._group.checks if check.name in self._failed):
+            assert isinstance(check.probe, ForwardingProbe)
+            fails = self._results.get(check.name) is False
+            cause = f"no reply from {' or '.join(check.probe.addresses[:2])} through {me}"
+            hint = "check the provider, and the firewall, NAT and routes of this owner"
+            if not (self._owns and fails):
+                cause += " when it was last tested"
+                hint = "repair it unless the provider was down, and run vyos-cluster drill"
+            yield Deviation(kind, check.name, FailoverReason.FORWARDING_FAILED, group, f"{cause}: {hint}", cause)
+            if fails:
+                yield Deviation(DeviationKind.CHECK, check.name, "Failed", group, cause)
+
+    @property
+    def _owns(self) -> bool:
+        return self._report is not None and self._report.state in OWNING
+
+    @property
+    def _failed(self) -> frozenset[str]:
+        configured = frozenset(check.name for check in self._group.forwarding_checks)
+        return configured.intersection(self._report.failed_forwarding if self._report else ())
+
+    def _lasting(self) -> Iterator[Problem]:
+        checks = self._group.forwarding_checks
+        forwards = self._owns and bool(checks) and all(self._results.get(check.name) for check in checks)
+        for problem, since_ms in self._problems.items():
+            needless = forwards and problem.reason is FailoverReason.NO_NAT  # then the standby's rule is the mistake
+            if now() - since_ms >= GRACE_MS[problem.reason] and not needless:
+                yield problem
+
+    async def _repeat(self) -> None:
+        while True:
+            self._wake.clear()
+            try:
+                await self._inspect()
+            except Exception:  # an unforeseen rule of the firewall must not keep this member from being ready
+                About(logger, f"{self._config.cluster}/{self._group.name}").exception("cannot examine the gateway")
+                self._mine = _UNKNOWN
+            self._on_change()
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(ALERT_S if now() < self._alert_until_ms else REST_S):
+                    await self._wake.wait()
+
+    async def _inspect(self) -> None:
+        failed, before = bool(self._failed) and not self._owns, self._mine
+        mine = self._mine = await self._inspector.inspect(self._group, self._config, owns=self._owns)
+        if before is None or before.profile != mine.profile:
+            self._alert_until_ms = now() + ALERT_MS
+        lacked = any(problem.unfit for problem in self._problems)
+        self._compare()
+        if not failed or before is None:
+            self._differed, self._others_failed = None, False
+        elif self._differed is None:  # what has changed until now is the fault itself
+            self._differed = any(peer.settings != mine.profile.settings for peer in self._peers.values())
+        else:
+            cured = lacked and not any(problem.unfit for problem in self._problems)
+            self._notice_repair(changed=before.profile.settings != mine.profile.settings, cured=cured)
+
+    def _notice_repair(self, *, changed: bool, cured: bool) -> None:
+        """Count a repair ([GATEWAY-5]). `changed`: the settings have. `cured`: this member is no longer unfit."""
+        owner_fails = any(check.passes is False for check in self._checks)
+        self._others_failed |= owner_fails
+        # The next hop also returns at the end of an outage. And settings with which another member passes are no cause.
+        self._repairs += (cured and not self._others_failed) or (changed and (self._differed or owner_fails))
+
+    def _compare(self) -> None:
+        """Compare a standby with the owner, and any other member with all."""
+        if self._mine is None or self._report is None:
+            return
+        group, me, owner = self._group, self._config.node, self._report.owner
+        problems = list(profile.own_problems(group, me, self._mine, self._config.port))
+        for peer in [owner] if owner in self._peers else sorted(self._peers):
+            compared = profile.compare(group, me, self._mine, peer, self._peers[peer])
+            problems += (problem for problem in compared if peer in self._report.profiles or problem.reason in _LACKS)
+        since_ms = {problem._replace(message=""): at_ms for problem, at_ms in self._problems.items()}
+        self._problems = {problem: since_ms.get(problem._replace(message=""), now()) for problem in problems}
+
+    def _start_checks(self, report: GroupReport) -> None:
+        owner = report.owner if report.state is State.STANDBY and report.owner in self._peers else ""
+        specs = [check for check in self._group.forwarding_checks if owner and check.runs_on(owner)]
+        macs = self._peers[owner].macs(self._group) if specs else {}
+        checked = owner, report.epoch, specs, macs
+        if checked != self._checked:
+            for task in self._checks.values():
+                task.cancel()
+            self._checked, self._claim, self._checks = checked, (owner, report.epoch), {}
+            for spec in specs:
+                check = ForwardingCheck(spec, lan_works=spec.name in self._handed_over_for)
+                runs = check.repeat(self._inspector.client(), macs, self._on_change)
+                self._checks[check] = asyncio.get_running_loop().create_task(runs, name=f"check {check.spec.name}")
+        for check in self._checks if self._group.uplinks else ():
+            addresses = self._peers[owner].uplink_addresses.values()
+            check.set_dialing(dialing=not any(len(packed) == 4 for of_uplink in addresses for packed in of_uplink))
+        if report.state is State.GIVING:
+            self._handed_over_for = {name for name, passes in self._results.items() if passes is False}
+        elif report.state is not State.YIELDING:
+            self._handed_over_for = set()
+
+
+def _relevant(report: GroupReport) -> object:
+    return report.owner, report.state in OWNING, report.profiles, report.failed_forwarding

@@ -1,0 +1,248 @@
+"""What the members of a gateway tell each other about themselves, and the problems that a comparison shows. Pure."""
+
+from __future__ import annotations
+
+import dataclasses
+import enum
+import fnmatch
+import ipaddress
+import zlib
+from collections.abc import Iterator, Mapping
+from typing import NamedTuple
+
+import msgspec
+
+from vyos_agent.daemon.kernel.nftables.firewall import Firewall, digest
+from vyos_api.agent.node_config import Address, Group, Route
+from vyos_api.states_and_reasons import FailoverReason
+
+INTERFACES_MAX, INTERFACES_BESIDE_UPLINKS = 40, 24
+"""With these, 32 next hops and a sketch, a profile fits into one part of a frame."""
+ROWS, COLUMNS = 6, 16
+"""The shape of a sketch. If three chains differ, each other one is named by mistake with a chance of 1 in 30,000."""
+NAMED_MAX = 3
+"""How many chains a message names. The status has room for 256 characters."""
+
+UplinkAddresses = dict[int, tuple[bytes, ...]]
+"""Packed addresses, by `key(uplink.interface, IP version)`."""
+
+
+class NextHop(enum.IntEnum):
+    """The result of probing a next hop. Frames contain these numbers."""
+
+    UNKNOWN = 0
+    REPLIES = 1
+    SILENT = 2
+    UNRESOLVED = 3
+    """It does not reply to the owner's kernel either."""
+
+
+class Interface(msgspec.Struct, frozen=True, array_like=True):
+    """An interface of a group, for one IP version."""
+
+    forwards: bool
+    mtu: int
+    mac: bytes
+    """To which clients send while this member is the owner."""
+
+
+class Profile(msgspec.Struct, frozen=True, array_like=True):
+    """One member of one group. Frames contain it as MessagePack, so only append fields, with defaults."""
+
+    interfaces: dict[int, Interface] = {}
+    """By the keys of `interfaces`."""
+    next_hops: dict[int, int] = {}
+    """The NextHop of each `key(route.via, route.interface)`."""
+    nat: bool | None = None
+    """Whether it has source NAT for the group. None, here and in `ruleset`: it cannot read its ruleset."""
+    ruleset: bytes | None = None
+    """The digest of the whole."""
+    sketch: bytes = b""
+    """The result of `sketch`, while another member has another ruleset."""
+    configuration: int = 0
+    """The result of `configuration`; 0: unknown."""
+    uplinks: dict[int, Interface] = {}
+    """By the keys of `uplinks`. They are no `settings`, because a client may create them."""
+    uplink_addresses: UplinkAddresses = {}
+    """Of an owner."""
+
+    @property
+    def settings(self) -> object:
+        """What an administrator sets, and should be equal on all members."""
+        return {key: (link.forwards, link.mtu) for key, link in self.interfaces.items()}, self.ruleset
+
+    def macs(self, group: Group) -> dict[Address, bytes]:
+        """Return this member's MAC address for each shared address; empty if it lacks the interface."""
+        known = {use: link.mac for key, use in interfaces(group).items() if (link := self.interfaces.get(key))}
+        return {a: known.get(Use(a.interface or "", a.device or "", a.version), b"") for a in group.addresses}
+
+
+class Use(NamedTuple):
+    """How a group uses an interface of this node."""
+
+    interface: str
+    device: str
+    """Its macvlan, or else the same."""
+    version: int
+
+
+@dataclasses.dataclass(frozen=True, slots=True)
+class Inspection:
+    """This node's profile, and what only this node needs of the details."""
+
+    profile: Profile
+    firewall: Firewall = dataclasses.field(default_factory=Firewall)
+    next_hops: Mapping[int, str] = dataclasses.field(default_factory=dict)
+    """Such as "203.0.113.1 on eth1", by the keys of the profile."""
+    uplink_problems: tuple[Problem, ...] = ()
+
+
+class Problem(NamedTuple):
+    """Why this member may not forward as another one does."""
+
+    reason: FailoverReason
+    name: str
+    """The affected interface, next hop or other member."""
+    message: str
+    unfit: bool = False
+    """Whether it ranks this member lower."""
+
+
+def decode(encoded: bytes) -> Profile | None:
+    """Return the profile in another member's frame, or None if it is missing or invalid."""
+    try:
+        return msgspec.msgpack.decode(encoded, type=Profile)
+    except msgspec.DecodeError:
+        return None
+
+
+def key(*names: object) -> int:
+    """Return the 32 bits that stand for something in a profile."""
+    return zlib.crc32(" ".join(str(name) for name in names if name).encode())
+
+
+def configuration(group: Group) -> int:
+    """Return the key of what all members of a group must agree on. Without Kubernetes, each reads its own file."""
+    parts = [key(address.ip, address.prefix, address.mac) for address in group.addresses]
+    parts += (key(o.to, o.table, o.via if isinstance(o, Route) else o.source) for o in group.objects)
+    parts += (key(check.name) for check in group.checks if not check.of_service)
+    parts += uplinks(group)
+    return key(*sorted(parts), *sorted(group.monitors), group.connection_sync is not None)
+
+
+def interfaces(group: Group) -> dict[int, Use]:
+    """Return the interfaces of a group. The key is from the first address, because their names may differ by node."""
+    keys: dict[Use, int] = {}
+    for address in (address for address in group.addresses if address.interface):
+        keys.setdefault(Use(address.interface or "", address.device or "", address.version), key(address.scoped))
+    for route in (route for route in group.objects if isinstance(route, Route)):
+        version = 6 if ":" in route.to else 4
+        if route.interface and all((use.interface, use.version) != (route.interface, version) for use in keys):
+            keys[Use(route.interface, route.interface, version)] = key(route.interface, version)
+    most = INTERFACES_BESIDE_UPLINKS if group.uplinks else INTERFACES_MAX
+    return {number: use for use, number in list(keys.items())[:most]}
+
+
+def uplinks(group: Group) -> dict[int, Use]:
+    """Return the uplinks of a group, by a key of their names."""
+    return {key(uplink.text): Use(uplink.interface, uplink.names[-1], 4) for uplink in group.uplinks}
+
+
+def has_nat(firewall: Firewall, group: Group) -> bool:
+    """Return whether a rule for source NAT names an interface of the group, or else one of its addresses or subnets."""
+    names = [name for use in (interfaces(group) | uplinks(group)).values() for name in (use.interface, use.device)]
+    shared = [ipaddress.ip_interface((address.ip, address.prefix)) for address in group.addresses]
+    # nft compares only the bytes of a prefix.
+    addresses = {ip.packed.rstrip(b"\0") for address in shared for ip in (address.ip, address.network.network_address)}
+    for rule in (rule for rules in firewall.rules.values() for rule in rules if rule.source_nat):
+        is_hairpin = any(name == "ct" for name, _ in rule.expressions)
+        if any(fnmatch.filter(names, pattern) for pattern in rule.interfaces):
+            return True
+        if not (rule.interfaces or is_hairpin) and any(value.rstrip(b"\0") in addresses for value in rule.constants):
+            return True
+    return False
+
+
+def sketch(firewall: Firewall) -> bytes:
+    """Return 192 bytes from which another member can tell which of its chains differ, however many there are.
+
+    As in a Bloom filter, each chain belongs to one cell of each row. A cell is the XOR of two bytes of their digests.
+    """
+    cells = bytearray(2 * ROWS * COLUMNS)
+    for name, value in firewall.digests.items():
+        for at in _cells(name):
+            cells[at] ^= value[0]
+            cells[at + 1] ^= value[1]
+    return bytes(cells)
+
+
+def _cells(name: str) -> list[int]:
+    return [2 * (row * COLUMNS + byte % COLUMNS) for row, byte in enumerate(digest(name)[:ROWS])]
+
+
+def compare(group: Group, me: str, mine: Inspection, peer: str, theirs: Profile) -> Iterator[Problem]:
+    """Yield what this member lacks of another one, and how the two differ. Both word a difference alike."""
+    both = " and ".join(sorted((me, peer)))
+    if theirs.configuration not in (0, configuration(group)):
+        message = f"{both} run different addresses, routes, uplinks, checks or connectionSync: apply the same manifest"
+        yield Problem(FailoverReason.CONFIGURATION_DIFFERS, peer, message)
+    for number, use in uplinks(group).items():
+        other = theirs.uplinks.get(number)
+        if other and other.mac and use.device != use.interface and number not in mine.profile.uplinks:
+            message = f"{me} lacks the uplink {use.interface}, which {peer} has: give it the same name on both"
+            yield Problem(FailoverReason.UPLINK_DOWN, use.interface, message, unfit=True)
+    my_links, their_links = mine.profile.interfaces | mine.profile.uplinks, theirs.interfaces | theirs.uplinks
+    for number, use in (interfaces(group) | uplinks(group)).items():
+        own, other = my_links.get(number), their_links.get(number)
+        if own and other and other.forwards and not own.forwards:
+            sysctl = f"net.ipv4.conf.{use.device.replace('.', '/')}" if use.version == 4 else "net.ipv6.conf.all"
+            message = f"{me} does not forward on {use.device}, as {peer} does: set {sysctl}.forwarding to 1"
+            yield Problem(FailoverReason.NOT_FORWARDING, use.device, message, unfit=True)
+        if own and other and own.mtu < other.mtu:
+            message = f"the MTU of {use.interface} is {own.mtu} on {me} and {other.mtu} on {peer}: set the same on both"
+            yield Problem(FailoverReason.MTU_DIFFERS, use.interface, message)
+    if theirs.nat and mine.profile.nat is False:
+        message = f"{me} has no rule for source NAT: load the same firewall as on {peer}"
+        yield Problem(FailoverReason.NO_NAT, "", message, unfit=True)
+    for number, state in mine.profile.next_hops.items():
+        if state in (NextHop.SILENT, NextHop.UNRESOLVED) and theirs.next_hops.get(number) == NextHop.REPLIES:
+            next_hop, hint = mine.next_hops[number], f"check the cable, the switch port and the VLAN of {me}"
+            message = f"the next hop {next_hop} replies to {peer}, but not to {me}: {hint}"
+            yield Problem(FailoverReason.NEXT_HOP_UNREACHABLE, next_hop, message, unfit=True)
+    if theirs.sketch and mine.profile.ruleset not in (None, theirs.ruleset):
+        cells = sketch(mine.firewall)
+        unequal = {at for at in range(0, len(cells), 2) if cells[at : at + 2] != theirs.sketch[at : at + 2]}
+        # A chain that only the other member has is in that one's report.
+        if chains := [name for name in mine.firewall.digests if unequal.issuperset(_cells(name))]:
+            hint = "load the same, or see spec.ignoredChains"
+            message = f"the rulesets of {both} differ in {_listed(chains)}: {hint}"
+            yield Problem(FailoverReason.RULESET_DIFFERS, peer, message)
+
+
+def own_problems(group: Group, me: str, mine: Inspection, heartbeat_port: int) -> Iterator[Problem]:
+    """Yield the problems that need no comparison."""
+    yield from mine.uplink_problems
+    for number, state in mine.profile.next_hops.items():
+        if state == NextHop.UNRESOLVED:
+            next_hop, hint = mine.next_hops[number], "check the route's via, the interface, its VLAN and the provider"
+            message = f"the owner, {me}, cannot resolve the next hop {next_hop}: {hint}"
+            yield Problem(FailoverReason.NEXT_HOP_UNREACHABLE, next_hop, message)
+    on_ethernet = {
+        use.interface for n, use in uplinks(group).items() if (link := mine.profile.uplinks.get(n)) and link.mac
+    }
+    for macvlan in sorted(m for m in group.macvlans if not m.of_uplink or m.interface in on_ethernet):
+        chains = []
+        for chain, rules in mine.firewall.rules.items():
+            # Heartbeats do use the parent interface.
+            named = {name for r in rules if heartbeat_port.to_bytes(2) not in r.constants for name in r.interfaces}
+            of_parent = (m.name for m in group.macvlans if m.interface == macvlan.interface)
+            if macvlan.interface in named and not any(fnmatch.fnmatchcase(m, p) for m in of_parent for p in named):
+                chains.append(chain)
+        if chains:
+            message = f'rules for {macvlan.interface} miss {macvlan.name} on {me}: write "{macvlan.interface}*" in '
+            yield Problem(FailoverReason.VIRTUAL_MAC_UNMATCHED, macvlan.interface, message + _listed(chains))
+
+
+def _listed(names: list[str]) -> str:
+    more = f" and {len(names) - NAMED_MAX} more" if len(names) > NAMED_MAX else ""
+    return ", ".join(sorted(names)[:NAMED_MAX]) + more

@@ -1,0 +1,111 @@
+"""The addresses that the provider has given a group's uplinks (docs/protocol.md, section 32)."""
+
+from __future__ import annotations
+
+import collections
+import ipaddress
+from collections.abc import Iterator
+
+from vyos_agent.daemon.gateway import profile
+from vyos_agent.daemon.gateway.profile import Problem, UplinkAddresses
+from vyos_agent.daemon.kernel.addresses.node_addresses import NodeAddresses
+from vyos_agent.daemon.kernel.links.link_monitor import Links
+from vyos_agent.daemon.kernel.rtnetlink import ARPHRD_ETHER, Entry
+from vyos_api import limits
+from vyos_api.agent.node_config import Group, Uplink, subnets
+from vyos_api.states_and_reasons import FailoverReason
+
+
+class Uplinks:
+    """The uplinks of this node, by the daemon's tables of links and addresses. No method blocks."""
+
+    def __init__(self, links: Links, addresses: NodeAddresses) -> None:
+        self._links, self._addresses = links, addresses
+
+    def addresses(self, group: Group) -> UplinkAddresses:
+        """Return the addresses that this node has on the uplinks of a group."""
+        addresses: UplinkAddresses = {}
+        for uplink, entry in self._assigned(group):
+            key = profile.key(uplink.interface, entry.ip.version)
+            addresses[key] = (*addresses.get(key, ()), entry.ip.packed)
+        return addresses
+
+    def texts(self, group: Group) -> tuple[str, ...]:
+        """Return the same addresses as ADDRESS/PREFIX/INTERFACE."""
+        return tuple(f"{entry.address}/{entry.prefix}/{uplink.interface}" for uplink, entry in self._assigned(group))
+
+    def problems(self, group: Group, me: str, *, owns: bool) -> Iterator[Problem]:
+        """Yield what is wrong with this member's uplinks. One that the client creates, such as ppp0, may be missing."""
+        # An IPv6 address may come from a router advertisement, although the client has no lease.
+        version = min((address.version for address in group.addresses), default=4)
+        if owns and group.uplinks and all(entry.ip.version != version for _, entry in self._assigned(group)):
+            names = " or ".join(self.device(uplink) for uplink in group.uplinks)
+            hint = "see the journal of the DHCP or PPP client there, and check its interface and the provider"
+            if not any(self._links.get(uplink.interface) for uplink in group.uplinks):
+                hint = "the interface does not exist; check its name, or the journal of the client that creates it"
+            message = f"the owner, {me}, has no IPv{version} address on {names}: {hint}"
+            yield Problem(FailoverReason.NO_UPLINK_ADDRESS, "", message)
+        for uplink, entry in self._assigned(group) if owns else ():
+            lans = map(ipaddress.ip_network, subnets(a for a in group.addresses if a.interface != uplink.interface))
+            for lan in filter(entry.network.overlaps, lans):
+                message = f"the provider's network {entry.network} on {me} overlaps {lan}: renumber one of them"
+                yield Problem(FailoverReason.UPLINK_OVERLAPS, uplink.interface, message)
+        for uplink in group.uplinks:
+            name, link, device = uplink.interface, self._links.get(uplink.interface), self.device(uplink)
+            # Without a virtual MAC, the client's unit may be what sets the interface up.
+            if link and link.type == ARPHRD_ETHER and not link.up and (link.details.enabled or uplink.mac):
+                message = f"the uplink {name} of {me} is down: set it up, and check its cable"
+                yield Problem(FailoverReason.UPLINK_DOWN, name, message, unfit=True)
+            if device != name and (own := self._on(name)):
+                hint = f"turn off DHCP and IPv6 on {name}, and run the client on {device}"
+                message = f"{me} has {own[0].address} on {name}, so the provider sees its real MAC address: {hint}"
+                yield Problem(FailoverReason.UPLINK_IN_USE, name, message)
+            elif not owns and (own := [entry for entry in self._on(device) if entry.ip.version == 4]):
+                hint = "only the group's host service may add it, and must remove it when it stops"
+                message = f"the standby {me} has {own[0].address} on {device}: {hint}"
+                yield Problem(FailoverReason.UPLINK_IN_USE, name, message)
+
+    def device(self, uplink: Uplink) -> str:
+        """Return the name of an uplink's macvlan, or its own name if it has none."""
+        return uplink.macvlan.name if uplink.macvlan and self._links.get(uplink.macvlan.name) else uplink.interface
+
+    def _assigned(self, group: Group) -> list[tuple[Uplink, Entry]]:
+        shared = {address.ip for address in group.addresses}  # kernels before 5.18 do not mark them
+        entries = ((uplink, entry) for uplink in group.uplinks for name in uplink.names for entry in self._on(name))
+        usable = [(uplink, e) for uplink, e in entries if not e.ip.is_link_local and e.address not in shared]
+        return sorted(usable, key=lambda pair: pair[1].ip.version)[: limits.UPLINK_ADDRESSES]
+
+    def _on(self, interface: str) -> list[Entry]:
+        link = self._links.get(interface)
+        return [entry for entry in self._addresses.entries if link is not None and entry.index == link.index]
+
+
+class AddressHistory:
+    """The uplink addresses of one group over time. An address counts until another one replaces it ([UPLINK-2])."""
+
+    def __init__(self) -> None:
+        self._latest: UplinkAddresses = {}
+        self._replaced = collections.deque[str](maxlen=2 * limits.UPLINK_ADDRESSES)
+
+    def update(self, group: Group, of_owner: UplinkAddresses) -> None:
+        """Record the addresses that the owner has now."""
+        keys = [profile.key(uplink.interface, version) for uplink in group.uplinks for version in (4, 6)]
+        before = {key: self._latest.get(key, ()) for key in keys}
+        self._latest = {key: of_owner.get(key) or before[key] for key in keys}
+        self._replaced.extend(ip for ip in ips(before) if ip not in self.current)
+
+    @property
+    def current(self) -> tuple[str, ...]:
+        """The group's addresses, also while a new owner has yet to get them."""
+        return ips(self._latest)
+
+    @property
+    def replaced(self) -> tuple[str, ...]:
+        """The last addresses that the provider has taken back."""
+        return tuple(ip for ip in self._replaced if ip not in self.current)
+
+
+def ips(addresses: UplinkAddresses) -> tuple[str, ...]:
+    """Return addresses as text, sorted."""
+    packed = {address for of_uplink in addresses.values() for address in of_uplink if len(address) in (4, 16)}
+    return tuple(str(ipaddress.ip_address(address)) for address in sorted(packed))

@@ -1,0 +1,187 @@
+"""Run the health checks of all clusters in a separate thread with its own event loop.
+
+Heartbeats never wait for a check. The heartbeat thread only passes on configurations and ownership, and receives
+changed verdicts. It also starts executables and asks for units, without blocking, because its event loop has the
+connection to systemd. The core decides what a verdict means for a group.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import functools
+import threading
+from collections.abc import Callable, Coroutine, Mapping
+from typing import Any
+
+from vyos_agent.core.events import Results
+from vyos_agent.daemon.health import probes
+from vyos_agent.daemon.health.scheduled_check import Probe, ScheduledCheck
+from vyos_agent.daemon.host.hooks import Call, Hooks
+from vyos_agent.daemon.host.systemd import Systemd
+from vyos_agent.daemon.kernel.rtnetlink import Link
+from vyos_agent.daemon.process import realtime
+from vyos_api.agent.node_config import Check, ExecProbe, HttpProbe, LinkProbe, NodeConfig, TcpProbe, UnitProbe
+
+SPREAD_S = 1.0
+"""The first runs are spread over this time, or over one interval if that is shorter."""
+JOIN_S = 5.0
+
+Key = tuple[str, str]
+"""The names of a group and of its check."""
+Problems = Mapping[str, Mapping[str, str]]
+"""Why checks fail, by group and check."""
+
+
+class Checks:
+    """The checks of all clusters. There is one per daemon; use it in the heartbeat thread."""
+
+    def __init__(self, hooks: Hooks, systemd: Callable[[], Systemd], links: Callable[[str], Link | None]) -> None:
+        self.hooks = hooks
+        self.systemd = systemd
+        self.links = links
+        self.heartbeats = asyncio.get_running_loop()
+        self._loop: asyncio.AbstractEventLoop | None = None
+        self._thread = threading.Thread(target=self._work, name="checks", daemon=True)
+        self._started: asyncio.Future[None] | None = None
+
+    def open(self, cluster: str, answer: Callable[[Results, Problems], None]) -> ClusterChecks:
+        """Add a cluster. `answer` is called with all results when one changes."""
+        return ClusterChecks(self, cluster, answer)
+
+    def post(self, action: Callable[..., None], *arguments: Any) -> None:
+        """Call a function in the thread of the checks. The first call starts the thread."""
+        if self._loop is None:
+            self._loop = asyncio.new_event_loop()
+            # Starting a thread blocks the caller until the new one gets a processor.
+            self._started = self.heartbeats.run_in_executor(None, self._thread.start)
+        self._loop.call_soon_threadsafe(action, *arguments)
+
+    async def close(self) -> None:
+        """End the thread, after all clusters are closed."""
+        if self._loop is not None and self._started is not None:
+            await self._started
+            self._loop.call_soon_threadsafe(self._loop.stop)
+            await asyncio.to_thread(self._thread.join, JOIN_S)
+
+    def _work(self) -> None:
+        loop = self._loop
+        assert loop is not None
+        realtime.use_worker_priority()
+        try:
+            loop.run_forever()
+            loop.run_until_complete(_cancel_all())
+        finally:
+            loop.close()
+
+
+class ClusterChecks:
+    """The checks of one cluster on this node."""
+
+    def __init__(self, checks: Checks, cluster: str, answer: Callable[[Results, Problems], None]) -> None:
+        self._checks = checks
+        self._cluster = cluster
+        self._answer: Callable[[Results, Problems], None] | None = answer
+        self._scheduled: dict[Key, ScheduledCheck] = {}
+        """Used only in the thread of the checks."""
+
+    # -- called in the heartbeat thread
+
+    def set(self, config: NodeConfig, owned: frozenset[str] = frozenset()) -> None:
+        """Run exactly this member's periodic checks. Those that remain keep their verdicts.
+
+        `owned`: the groups that this member owns, for checks that run only on the owner.
+        """
+        mine = [group for group in config.groups if config.node in group.members]
+        wanted = {(g.name, c.name): c for g in mine for c in g.checks if c.runs_on(config.node) and c.periodic}
+        self._checks.post(self._set, wanted, config.node, owned)
+
+    def own(self, group: str, *, owns: bool) -> None:
+        """Record whether this member owns a group."""
+        self._checks.post(self._own, group, owns)
+
+    def close(self) -> None:
+        """End all checks, and report nothing afterwards."""
+        self._answer = None
+        self._checks.post(self._set, {}, "", frozenset())
+
+    def _deliver(self, results: Results, problems: Problems) -> None:
+        if self._answer is not None:
+            self._answer(results, problems)
+
+    # -- called in the thread of the checks
+
+    def _set(self, wanted: Mapping[Key, Check], node: str, owned: frozenset[str]) -> None:
+        for key in [key for key in self._scheduled if key not in wanted]:
+            self._scheduled.pop(key).stop()
+        for place, (key, spec) in enumerate(wanted.items()):
+            found = self._scheduled.get(key)
+            if found is not None and found.spec == spec:
+                continue
+            if found is None:
+                found = self._scheduled[key] = ScheduledCheck(f"{self._cluster}/{key[0]}", spec, self._report)
+                found.own(owns=key[0] in owned)
+            first_s = min(SPREAD_S, spec.interval_ms / 1000) * place / len(wanted)
+            found.start(spec, self._probe(key[0], spec, node), first_s)
+        self._report()
+
+    def _own(self, group: str, owns: bool) -> None:
+        for (name, _), check in self._scheduled.items():
+            if name == group:
+                check.own(owns=owns)
+
+    def _probe(self, group: str, spec: Check, node: str) -> Probe:
+        limit_s = spec.timeout_ms / 1000
+        match spec.probe:
+            case TcpProbe():
+                return functools.partial(_limited, functools.partial(probes.tcp, spec.probe), limit_s)
+            case HttpProbe():
+                return functools.partial(_limited, functools.partial(probes.http, spec.probe), limit_s)
+            case ExecProbe(command):
+                call = Call("check", self._cluster, group, {"NODE": node, "CHECK": spec.name})
+                return functools.partial(self._in_heartbeat_thread, self._checks.hooks.check, command, limit_s, call)
+            case UnitProbe():
+                ask = functools.partial(self._in_heartbeat_thread, self._unit, spec.probe)
+                return functools.partial(_limited, ask, limit_s)
+            case LinkProbe():
+                return functools.partial(self._in_heartbeat_thread, self._link, spec.probe)
+            case _:
+                raise AssertionError(f"check {spec.name} is not periodic")
+
+    async def _in_heartbeat_thread(
+        self, run: Callable[..., Coroutine[Any, Any, str | None]], *arguments: Any
+    ) -> str | None:
+        return await asyncio.wrap_future(asyncio.run_coroutine_threadsafe(run(*arguments), self._checks.heartbeats))
+
+    async def _unit(self, probe: UnitProbe) -> str:
+        return await probes.unit(probe, self._checks.systemd())
+
+    async def _link(self, probe: LinkProbe) -> str:
+        return probes.link(probe, self._checks.links)
+
+    def _report(self) -> None:
+        results: dict[str, dict[str, bool]] = {}
+        problems: dict[str, dict[str, str]] = {}
+        for (group, name), check in self._scheduled.items():
+            if check.passes is not None:
+                results.setdefault(group, {})[name] = check.passes
+            if check.passes is False:
+                problems.setdefault(group, {})[name] = check.problem
+        with contextlib.suppress(RuntimeError):  # the daemon has ended
+            self._checks.heartbeats.call_soon_threadsafe(self._deliver, results, problems)
+
+
+async def _cancel_all() -> None:
+    left = asyncio.all_tasks() - {asyncio.current_task()}
+    for task in left:
+        task.cancel()
+    await asyncio.gather(*left, return_exceptions=True)
+
+
+async def _limited(probe: Callable[[], Any], limit_s: float) -> str | None:
+    try:
+        async with asyncio.timeout(limit_s):
+            found: str | None = await probe()
+            return found
+    except TimeoutError:
+        return f"no answer in {limit_s:g} s"

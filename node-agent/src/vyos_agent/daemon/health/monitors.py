@@ -1,0 +1,265 @@
+"""Ping each monitored address once per keepalive interval, and judge whether it is reachable.
+
+An address is undecided until its first reply, or until it has been pinged for `monitorDeadInterval` without one. It is
+unreachable when `monitorDeadInterval` has passed since the oldest unanswered request. If this process was paused, that
+time starts again. The core decides what this means for a group.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import heapq
+import ipaddress
+import itertools
+import logging
+from collections.abc import Callable, Iterable, Iterator, Mapping
+
+from vyos_agent.daemon.health.icmp import Pinger, Reply
+from vyos_agent.daemon.kernel.rtnetlink import IpAddress
+from vyos_agent.daemon.process.clock import now
+from vyos_api.runtime.log_format import About
+
+logger = logging.getLogger(__name__)
+
+GRAIN_MS = 50
+"""Requests due within this time are sent together, which saves wake-ups with hundreds of monitors."""
+SPREAD_MS = 1_000
+"""The first requests are spread over this time, or over one interval if that is shorter."""
+LATE_MS = 1_000
+"""A wake-up delayed by more than this means that the process was paused."""
+NEVER_MS = 2**62
+
+
+class Target:
+    """One monitored address of one cluster."""
+
+    def __init__(self, ip: IpAddress, number: int, watch: ClusterMonitors) -> None:
+        self.ip = ip
+        self.text = str(ip)
+        self.number = number
+        self.watch = watch
+        self.verdict: bool | None = None
+        self.sequence = 0
+        self.next_ms = 0
+        """When the next request is due."""
+        self.unanswered_ms: int | None = None
+        """When the oldest request without a later reply was sent."""
+        self.answered = 0
+        """The latest sequence number that was answered."""
+        self.queued_ms = NEVER_MS
+        """Identifies the valid entry of this target in the queue."""
+
+    def due_ms(self) -> int:
+        """Return when this target must be processed next."""
+        silent_ms = self.unanswered_ms
+        if silent_ms is None or self.verdict is False:
+            return self.next_ms
+        return min(self.next_ms, silent_ms + self.watch.dead_ms)
+
+    def asked(self, at_ms: int) -> None:
+        """Record a request. The silence counts from the first unanswered one."""
+        self.sequence += 1
+        self.next_ms = at_ms + self.watch.interval_ms
+        if self.unanswered_ms is None:
+            self.unanswered_ms = at_ms
+
+    def heard(self, sequence: int) -> bool:
+        """Process a reply. Returns whether it changes the verdict."""
+        behind = (self.sequence - sequence) & 0xFFFF
+        if behind >= self.sequence - self.answered:
+            return False  # answered already, or never sent
+        self.answered = self.sequence - behind
+        self.unanswered_ms = None
+        changed = self.verdict is not True
+        self.verdict = True
+        return changed
+
+    def slept(self, at_ms: int) -> None:
+        """Restart the time without a reply, after the process was paused."""
+        if self.unanswered_ms is not None:
+            self.unanswered_ms = at_ms
+
+    def judge(self, at_ms: int) -> bool:
+        """Return whether missing replies change the verdict now."""
+        if self.unanswered_ms is None or at_ms - self.unanswered_ms < self.watch.dead_ms or self.verdict is False:
+            return False
+        self.verdict = False
+        return True
+
+
+class ClusterMonitors:
+    """The monitors of one cluster. `set` replaces them; targets that remain keep their verdict."""
+
+    def __init__(self, monitors: Monitors, name: str, answer: Callable[[Mapping[str, bool]], None]) -> None:
+        self.name = name
+        self.interval_ms = self.dead_ms = 0
+        self.scope: Callable[[], int] = _no_scope
+        self.targets: dict[str, Target] = {}
+        self._monitors = monitors
+        self._answer = answer
+
+    def set(self, addresses: Iterable[str], *, interval_ms: int, dead_ms: int, scope: Callable[[], int]) -> None:
+        """Monitor exactly these addresses. `scope()` returns the interface of the link-local ones."""
+        self.interval_ms, self.dead_ms, self.scope = interval_ms, dead_ms, scope
+        self._monitors.set(self, dict.fromkeys(addresses))
+
+    def close(self) -> None:
+        """Stop monitoring. The cluster gets no further verdicts."""
+        self._answer = _nobody
+        self._monitors.set(self, {})
+
+    @property
+    def verdicts(self) -> dict[str, bool]:
+        """The verdicts by address; an undecided address is missing."""
+        return {text: t.verdict for text, t in self.targets.items() if t.verdict is not None}
+
+    def report(self) -> None:
+        """Pass all verdicts to the cluster, not only those that changed."""
+        self._answer(self.verdicts)
+
+
+class Monitors:
+    """Monitors the addresses of all clusters. Use it in the event loop's thread; nothing here blocks."""
+
+    def __init__(self, pinger: Pinger | None = None, clock: Callable[[], int] = now) -> None:
+        self._pinger = pinger or Pinger()
+        self._clock = clock
+        self._loop = asyncio.get_running_loop()
+        self._targets: dict[int, Target] = {}
+        self._numbers = itertools.count(1)
+        self._queue: list[tuple[int, int]] = []
+        self._grain_ms = GRAIN_MS
+        self._timer: asyncio.TimerHandle | None = None
+        self._armed_ms = NEVER_MS
+        self._readers: set[int] = set()
+        self._logged: set[str] = set()
+
+    def open(self, name: str, answer: Callable[[Mapping[str, bool]], None]) -> ClusterMonitors:
+        """Add a cluster. `answer` is called with all verdicts when one changes."""
+        return ClusterMonitors(self, name, answer)
+
+    def close(self) -> None:
+        """Stop all monitoring and close the sockets."""
+        self._disarm()
+        self._targets.clear()
+        for fd in self._readers:
+            self._loop.remove_reader(fd)
+        self._readers.clear()
+        self._pinger.close()
+
+    def set(self, watch: ClusterMonitors, addresses: Mapping[str, None]) -> None:
+        """Set the targets of one cluster."""
+        for text in [t for t in watch.targets if t not in addresses]:
+            del self._targets[watch.targets.pop(text).number]
+        at_ms = self._clock()
+        for place, text in enumerate(addresses):
+            target = watch.targets.get(text)
+            if target is None:
+                target = watch.targets[text] = Target(ipaddress.ip_address(text), next(self._numbers), watch)
+                target.next_ms = at_ms + min(SPREAD_MS, watch.interval_ms) * place // len(addresses)
+                self._targets[target.number] = target
+            target.next_ms = min(target.next_ms, at_ms + watch.interval_ms)
+            self._queue_up(target)
+        self._grain_ms = min([GRAIN_MS, *(t.watch.interval_ms // 2 for t in self._targets.values())])
+        self._arm(0)
+
+    # -- timer
+
+    def _ring(self) -> None:
+        self._timer = None
+        at_ms = self._clock()
+        changed = self._read()  # read the replies before judging
+        if at_ms - self._armed_ms > LATE_MS:
+            for target in self._targets.values():
+                target.slept(at_ms)
+        for target in self._due(at_ms):
+            if target.judge(at_ms):
+                changed[target.watch] = None
+                About(logger, target.watch.name).warning("monitor %s does not answer", target.ip)
+            if target.next_ms <= at_ms:
+                self._ask(target, at_ms)
+            self._queue_up(target)
+        self._arm(at_ms + self._grain_ms)
+        for watch in changed:
+            watch.report()
+
+    def _queue_up(self, target: Target) -> None:
+        due_ms = target.due_ms()
+        if due_ms < target.queued_ms:
+            target.queued_ms = due_ms
+            heapq.heappush(self._queue, (due_ms, target.number))
+
+    def _due(self, at_ms: int) -> Iterator[Target]:
+        """Yield the targets to process now, and drop queue entries that a reply has made invalid."""
+        while self._queue and self._queue[0][0] <= at_ms:
+            queued_ms, number = heapq.heappop(self._queue)
+            target = self._targets.get(number)
+            if target is None or target.queued_ms != queued_ms:
+                continue
+            target.queued_ms = NEVER_MS
+            if target.due_ms() <= at_ms:
+                yield target
+            else:
+                self._queue_up(target)
+
+    def _arm(self, earliest_ms: int) -> None:
+        due_ms = max(earliest_ms, self._queue[0][0]) if self._targets else NEVER_MS
+        if self._timer is not None and self._armed_ms == due_ms:
+            return
+        self._disarm()
+        if due_ms < NEVER_MS:
+            self._armed_ms = due_ms
+            self._timer = self._loop.call_at(due_ms / 1000, self._ring)
+
+    def _disarm(self) -> None:
+        if self._timer is not None:
+            self._timer.cancel()
+            self._timer = None
+
+    # -- sockets
+
+    def _ask(self, target: Target, at_ms: int) -> None:
+        target.asked(at_ms)
+        try:
+            fd = self._pinger.open(target.ip.version)
+        except OSError as error:
+            self._log_once(f"monitors: no ICMP socket for IPv{target.ip.version}: {error.strerror}")
+            return
+        if fd is not None:
+            self._readers.add(fd)
+            self._loop.add_reader(fd, self._readable)
+        self._pinger.send(target.ip, target.text, target.number, target.sequence, target.watch.scope())
+
+    def _readable(self) -> None:
+        for watch in self._read():
+            watch.report()
+
+    def _read(self) -> dict[ClusterMonitors, None]:
+        changed: dict[ClusterMonitors, None] = {}
+        for reply in self._pinger.drain():
+            target = self._of(reply)
+            if target is None:
+                continue
+            dead = target.verdict is False
+            if target.heard(reply.sequence):
+                changed[target.watch] = None
+                if dead:
+                    About(logger, target.watch.name).info("monitor %s answers again", target.ip)
+        return changed
+
+    def _of(self, reply: Reply) -> Target | None:
+        target = self._targets.get(reply.number)
+        return target if target is not None and reply.source == target.ip.packed else None
+
+    def _log_once(self, text: str) -> None:
+        if text not in self._logged:
+            self._logged.add(text)
+            logger.error(text)
+
+
+def _no_scope() -> int:
+    return 0
+
+
+def _nobody(verdicts: Mapping[str, bool]) -> None:
+    pass

@@ -1,0 +1,161 @@
+"""The sockets and the thread that carry out `owner_pings`. The event loop would need half as much CPU time again."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import logging
+import secrets
+import socket
+import threading
+import time
+from collections.abc import Callable, Iterator, Mapping, Set
+from typing import NamedTuple
+
+from vyos_agent.core.events import EchoesChanged, Event
+from vyos_agent.daemon.health import icmp
+from vyos_agent.daemon.health.owner_pings import Step
+from vyos_agent.daemon.kernel.links.lower_devices import lower_devices
+from vyos_agent.daemon.process import realtime
+from vyos_agent.daemon.transport.datagrams import SO_TIMESTAMPNS_NEW, SPACE, STAMP
+from vyos_agent.guardian.process import prioritize
+from vyos_agent.netlink import socket_filter
+from vyos_agent.netlink.socket_filter import JEQ, LD_B, LD_W
+from vyos_api.states_and_reasons import Arming
+
+logger = logging.getLogger(__name__)
+
+SO_BINDTOIFINDEX = 62
+ETHERTYPES = {4: 0x0800, 6: 0x86DD}
+REPLIES_MAX = 64
+"""How many replies are read from a socket at a time."""
+
+
+class _Link(NamedTuple):
+    sender: socket.socket
+    receiver: socket.socket
+    """A packet socket. It gets replies before this node's firewall, so a mistake there cannot displace the owner."""
+    request: bytes
+    secret: bytes
+
+
+class PingThread:
+    """The `EchoLinks` to one owner. Only the thread uses the sockets."""
+
+    def __init__(self) -> None:
+        self.addresses: Mapping[str, tuple[int, str, str]] = {}
+        """By interface: its index, this node's address and the owner's. The event loop replaces it as a whole."""
+        self._opened: Mapping[str, tuple[int, str, str]] = {}
+        self._identifier = secrets.randbelow(0xFFFF) + 1
+        self._links: dict[str, _Link] = {}
+        self._sockets = contextlib.ExitStack()
+        self._sent_ns = 0
+        self._stopped = False
+        self._processed = threading.Semaphore(0)
+
+    def start(self, steps: Iterator[Step], turn: Callable[[Event], None]) -> None:
+        """Begin to take these steps. `turn` gets their events in the event loop's thread, but none after `stop`."""
+        loop = asyncio.get_running_loop()
+
+        def process(event: Event) -> None:
+            if not self._stopped:
+                turn(event)
+            self._processed.release()
+
+        def report(event: Event) -> None:
+            with contextlib.suppress(RuntimeError):  # the loop is closed
+                loop.call_soon_threadsafe(process, event)
+                self._processed.acquire()
+
+        thread = threading.Thread(target=self._run, args=(steps, report), name="pings", daemon=True)
+        loop.run_in_executor(None, thread.start)  # it blocks until the new thread gets a processor
+
+    def stop(self) -> None:
+        """Let the thread end after its present step."""
+        self._stopped = True
+        self._processed.release()
+
+    def is_outdated(self) -> bool:
+        """Return whether `addresses` has changed since `reopen`."""
+        return self._opened != self.addresses
+
+    def reopen(self) -> dict[str, Set[object]]:
+        """Open a socket for each of `addresses`. Returns the physical devices of the links for which that worked."""
+        self._sockets.close()
+        devices: dict[str, Set[object]] = {}
+        self._opened = self.addresses
+        for link, (index, source, owner) in self._opened.items():
+            with contextlib.suppress(OSError):  # the interface or its address is gone
+                self._links[link] = self._open(index, source, owner)
+                devices[link] = lower_devices(index)
+        return devices
+
+    def send(self, link: str) -> bool:
+        """Send an echo request without blocking. Returns whether the kernel has accepted it."""
+        sender, _, request, _ = self._links[link]
+        self._sent_ns = time.time_ns()
+        try:
+            return bool(sender.send(request))
+        except OSError:
+            return False
+
+    def reply_ms(self, link: str) -> float | None:
+        """Return the round trip by the kernel's timestamp; 0: only late replies have arrived; None: none has."""
+        _, receiver, _, secret = self._links[link]
+        late_ms = None
+        for _ in range(REPLIES_MAX):
+            try:
+                reply, control, _, _ = receiver.recvmsg(icmp.PAYLOAD_MAX, SPACE)
+            except BlockingIOError:
+                break
+            except OSError:  # the interface was down; replies may be queued behind it
+                continue
+            if secret in reply:
+                seconds, nanoseconds = STAMP.unpack_from(control[0][2])
+                round_trip_ns: int = seconds * 10**9 + nanoseconds - self._sent_ns
+                if round_trip_ns >= 0:
+                    return round_trip_ns / 1e6
+                late_ms = 0.0
+        return late_ms
+
+    def _run(self, steps: Iterator[Step], report: Callable[[Event], None]) -> None:
+        realtime.use_worker_priority()
+        try:
+            while not self._stopped:
+                step = next(steps)
+                if isinstance(step, float):
+                    time.sleep(step / 1000)
+                else:
+                    report(step)
+        except Exception:
+            logger.exception("internal error in the pings of the fast takeover; the dead interval applies")
+            report(EchoesChanged(Arming.NO_ECHO_REPLY))
+        finally:
+            self._sockets.close()
+
+    def _open(self, index: int, source: str, owner: str) -> _Link:
+        version, secret = 6 if ":" in owner else 4, secrets.token_bytes(8)
+        if version == 4:
+            sender = self._socket(socket.AF_INET, socket.SOCK_RAW, socket.IPPROTO_ICMP)
+        else:
+            sender = self._socket(socket.AF_INET6, socket.SOCK_RAW, socket.IPPROTO_ICMPV6)
+        prioritize(sender)
+        socket_filter.attach(sender, socket_filter.NOTHING)
+        sender.setsockopt(socket.SOL_SOCKET, SO_BINDTOIFINDEX, index)
+        sender.bind((source, 0))
+        sender.connect((owner, 0))
+        receiver = self._socket(socket.AF_PACKET, socket.SOCK_DGRAM, 0)
+        socket_filter.attach(receiver, _reply_filter(version, secret))
+        receiver.setsockopt(socket.SOL_SOCKET, SO_TIMESTAMPNS_NEW, 1)
+        receiver.bind((socket.if_indextoname(index), ETHERTYPES[version]))
+        return _Link(sender, receiver, icmp.echo_request(version, self._identifier, 0, secret), secret)
+
+    def _socket(self, family: int, kind: int, protocol: int) -> socket.socket:
+        return self._sockets.enter_context(socket.socket(family, kind | socket.SOCK_NONBLOCK, protocol))
+
+
+def _reply_filter(version: int, secret: bytes) -> bytes:
+    """Accept the replies to one request by its secret, because NAT may change the identifier. They have no options."""
+    icmp_at, kind = (20, icmp.ECHO_REPLY) if version == 4 else (40, icmp.ECHO_REPLY_V6)
+    checks = [(LD_B, icmp_at), (JEQ, kind)]
+    return socket_filter.program([*checks, (LD_W, icmp_at + icmp.ECHO.size), (JEQ, int.from_bytes(secret[:4]))])

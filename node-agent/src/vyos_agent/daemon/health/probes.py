@@ -1,0 +1,121 @@
+"""One run of a check. The caller limits its time, and this module the bytes that it reads.
+
+Servers are not trusted, so no answer may cause an unexpected exception or use much memory.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import functools
+import os
+import re
+import socket
+import ssl
+from collections.abc import Callable
+
+from vyos_agent.daemon.host.systemd import Systemd, SystemdRefused, SystemdUnreachable
+from vyos_agent.daemon.kernel.rtnetlink import Link
+from vyos_api.agent.node_config import HttpProbe, LinkProbe, TcpProbe, UnitProbe
+
+LINE_MAX = 1024
+"""Longest status line."""
+REST_MAX, REST_S = 65_536, 0.1
+"""How much of an answer is read after the status line, and for how long. The check does not need the rest, but some
+servers log an error if the client does not read it."""
+STATUS = re.compile(rb"HTTP/1\.[01] ([1-5][0-9][0-9])[ \r\n]")
+
+
+async def tcp(probe: TcpProbe) -> str:
+    """Connect to a port. Returns what went wrong, or "" for success."""
+    loop = asyncio.get_running_loop()
+    family = socket.AF_INET6 if ":" in probe.address else socket.AF_INET
+    with socket.socket(family, socket.SOCK_STREAM | socket.SOCK_NONBLOCK | socket.SOCK_CLOEXEC) as sock:
+        try:
+            await loop.sock_connect(sock, (probe.address, probe.port))
+        except OSError as error:
+            return f"port {probe.port}: {_text(error)}"
+    return ""
+
+
+async def http(probe: HttpProbe) -> str:
+    """Send a GET request, and compare the status code. Returns what went wrong, or "" for success."""
+    try:
+        tls, name = (_unverified(), _server_name(probe.host)) if probe.tls else (None, None)
+        reader, writer = await asyncio.open_connection(
+            probe.address, probe.port, limit=LINE_MAX, ssl=tls, server_hostname=name
+        )
+    except (OSError, ValueError) as error:  # ValueError: a host name that TLS cannot send
+        return f"port {probe.port}: {_text(error)}"
+    try:
+        lines = f"GET {probe.path} HTTP/1.1", f"Host: {probe.host}", "User-Agent: vyos-cluster", "Connection: close"
+        writer.write("\r\n".join((*lines, "", "")).encode("ascii"))
+        found = STATUS.match(await reader.readline())
+        if found is None:
+            return f"port {probe.port}: the answer is not HTTP"
+        await _read_rest(reader)
+    except ValueError:  # the first line is too long
+        return f"port {probe.port}: the answer is not HTTP"
+    except OSError as error:
+        return f"port {probe.port}: {_text(error)}"
+    finally:
+        writer.transport.abort()
+    status = int(found[1])
+    if status == probe.expect or (probe.expect is None and 200 <= status < 400):
+        return ""
+    return f"status {status}, not {probe.expect or '200 to 399'}"
+
+
+def link(probe: LinkProbe, links: Callable[[str], Link | None]) -> str:
+    """Look up an interface. Returns what is wrong with it, or "" if it has a carrier."""
+    found = links(probe.interface)
+    if found is None:
+        return f"{probe.interface} does not exist"
+    return "" if found.up else f"{probe.interface} is down"
+
+
+async def unit(probe: UnitProbe, systemd: Systemd) -> str:
+    """Ask systemd for the state of a unit. Returns what is wrong with it, or "" if it is active."""
+    try:
+        await systemd.tried()
+        row = await systemd.state(probe.name, watch=False)
+    except (SystemdRefused, SystemdUnreachable) as error:
+        return f"cannot ask systemd: {error}"
+    if row.active in ("active", "reloading"):
+        return ""
+    return f"{probe.name} does not exist" if row.load == "not-found" else f"{probe.name} is {row.active}"
+
+
+def _text(error: OSError | ValueError) -> str:
+    """Return the cause of an error. asyncio's messages only repeat the address."""
+    if isinstance(error, ssl.SSLError) or not isinstance(error, OSError) or error.errno is None:
+        return str(error)
+    return os.strerror(error.errno)
+
+
+async def _read_rest(reader: asyncio.StreamReader) -> None:
+    left = REST_MAX
+    with contextlib.suppress(OSError):  # includes TimeoutError
+        async with asyncio.timeout(REST_S):
+            while left > 0 and (data := await reader.read(left)):
+                left -= len(data)
+
+
+def _server_name(host: str) -> str:
+    """Return the name for TLS: without a port, and without the brackets of an IPv6 address.
+
+    Raises ValueError for a name that TLS cannot send. asyncio would do so only after it has opened a socket.
+    """
+    if host.startswith("["):
+        return host[1:].partition("]")[0]
+    name = host.partition(":")[0] if host.count(":") == 1 else host
+    name.encode("idna")
+    return name
+
+
+@functools.cache
+def _unverified() -> ssl.SSLContext:
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)  # without loading certificates, which takes time
+    context.check_hostname = False
+    context.verify_mode = ssl.CERT_NONE
+    return context

@@ -1,0 +1,124 @@
+"""Run one health check periodically, and keep its verdict. Everything here runs in the thread of the checks."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Awaitable, Callable
+
+from vyos_agent.core.ownership.backoff import FailureBackoff
+from vyos_agent.daemon.health.verdict import CheckVerdict
+from vyos_agent.daemon.process.clock import now
+from vyos_api.agent.node_config import Check
+from vyos_api.runtime.log_format import About
+
+logger = logging.getLogger(__name__)
+
+GRACE_S = 1.0
+"""Time for a run to end after its time limit. One that needs longer counts as failed, and delays the next one."""
+
+Probe = Callable[[], Awaitable[str | None]]
+"""One run of a check. Returns what went wrong, "" for success, or None if it could not be run."""
+
+
+class ScheduledCheck:
+    """One check of one group on this node."""
+
+    def __init__(self, name: str, spec: Check, on_change: Callable[[], None]) -> None:
+        """`name` is CLUSTER/GROUP, for the log."""
+        self.spec = spec
+        self.problem = ""
+        """Why the check fails; "" if it does not."""
+        self._result = ""
+        """The result of the latest run."""
+        self._name = name
+        self._on_change = on_change
+        self._verdict = CheckVerdict(spec.fall, spec.rise)
+        self._owned = asyncio.Event()
+        self._backoff = FailureBackoff()
+        self._broken = False
+        self._task: asyncio.Task[None] | None = None
+
+    @property
+    def passes(self) -> bool | None:
+        """Whether the check passes, or None if there is no verdict yet."""
+        return self._verdict.passes
+
+    def start(self, spec: Check, probe: Probe, first_s: float) -> None:
+        """Run the check periodically, first after `first_s`. A check that has run before keeps its verdict."""
+        self.stop()
+        self.spec = spec
+        self._verdict.fall, self._verdict.rise = spec.fall, spec.rise
+        if spec.when == "Owner" and not self._owned.is_set() and self.passes is None:
+            self._verdict.assume()
+        self._task = asyncio.get_running_loop().create_task(self._repeat(probe, first_s), name=f"check {spec.name}")
+
+    def stop(self) -> None:
+        """Stop the check, and cancel a run that is in progress."""
+        if self._task is not None:
+            self._task.cancel()
+            self._task = None
+
+    def own(self, *, owns: bool) -> None:
+        """Record whether this member owns the group."""
+        (self._owned.set if owns else self._owned.clear)()
+
+    async def _repeat(self, probe: Probe, first_s: float) -> None:
+        loop = asyncio.get_running_loop()
+        await asyncio.sleep(first_s)
+        while True:
+            if self.spec.when == "Owner" and not self._owned.is_set():
+                await self._rest()
+            began = loop.time()
+            await self._run(probe)
+            await asyncio.sleep(max(0.0, began + self.spec.interval_ms / 1000 - loop.time()))
+
+    async def _rest(self) -> None:
+        """Wait until this member owns the group. A check that does not run counts as passed.
+
+        If it has failed on this node, it counts as passed only after a backoff. Otherwise, the group could return
+        immediately and fail again.
+        """
+        if self.passes is False:
+            self._backoff.fail(now())
+            try:
+                async with asyncio.timeout((self._backoff.until_ms - now()) / 1000):
+                    await self._owned.wait()
+                return
+            except TimeoutError:
+                pass
+        if self._verdict.assume():
+            self.problem = ""
+            self._on_change()
+        await self._owned.wait()
+
+    async def _run(self, probe: Probe) -> None:
+        """Run the check once."""
+        running = asyncio.ensure_future(probe())
+        limit_s = self.spec.timeout_ms / 1000
+        try:
+            while not (await asyncio.wait({running}, timeout=limit_s + GRACE_S))[0]:
+                self._record(f"no result in {limit_s:g} s")
+            self._record(running.result())
+        except Exception:
+            if not self._broken:
+                self._broken = True
+                About(logger, self._name).exception("check %s cannot be run", self.spec.name)
+        finally:
+            running.cancel()
+
+    def _record(self, problem: str | None) -> None:
+        """Process the result of a run. A failed check reports another cause after two runs in a row with it."""
+        if problem is None:
+            return
+        repeated, self._result = problem == self._result, problem
+        # A cause that differs in each run is not reported, because each report is a write to the status.
+        new_cause = repeated and self.passes is False and problem not in ("", self.problem)
+        if not (self._verdict.record(not problem, now()) or new_cause):
+            return
+        before, self.problem = self.problem, problem
+        if problem:
+            About(logger, self._name).warning("check %s fails: %s", self.spec.name, problem)
+        elif before:
+            About(logger, self._name).info("check %s passes again", self.spec.name)
+        self._on_change()

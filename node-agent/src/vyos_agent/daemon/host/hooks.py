@@ -1,0 +1,215 @@
+"""Run the administrator's executables when a group is acquired or released and when an address conflicts.
+
+They are in one directory and have the following names. All are optional.
+
+    before-acquire   runs before the group's addresses are added, which wait for it at most BEFORE_S
+    acquire          runs when the kernel has the group's addresses, and again whenever one had to be added again
+    release          runs when the group has been released, or a planned move is cancelled after before-acquire
+    standby          runs when this member starts as a standby of the group
+    conflict         runs when another host on the LAN answers for one of the group's addresses
+
+Each is run as `PATH EVENT CLUSTER GROUP`, without a shell, with a minimal environment and the details in VYOS_CLUSTER_*
+variables. The hooks of one group run one at a time, in the order of the events, and are killed at their time limit.
+Output goes to the log; the exit code has no effect. A daemon in a container has the host's systemd run them, because
+the container has none of the host's programs.
+
+The directory is read in a separate thread: a disk may take seconds, and nothing else must wait for it.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import concurrent.futures
+import dataclasses
+import logging
+import stat
+from collections.abc import Callable, Mapping
+from pathlib import Path
+from typing import Protocol
+
+from vyos_agent.daemon.process import realtime
+from vyos_api.runtime.log_format import About
+from vyos_api.states_and_reasons import HookEvent
+
+logger = logging.getLogger(__name__)
+
+BEFORE_S = 2.0
+"""The longest time that addresses wait for a hook. In a takeover, they are unreachable until then."""
+HOOK_S = 10.0
+SCAN_S = 5.0
+"""How often the directory is checked for a new or removed before-acquire hook."""
+QUEUE_MAX = 16
+"""Events that may wait for each group; when more arrive, the oldest is dropped."""
+PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
+
+
+@dataclasses.dataclass(frozen=True, slots=True)
+class Call:
+    """One run of an executable."""
+
+    event: str
+    """A `HookEvent`, or "check" for a health check."""
+    cluster: str
+    group: str
+    facts: Mapping[str, str] = dataclasses.field(default_factory=dict)
+    """Additional environment variables, without the prefix VYOS_CLUSTER_."""
+
+    def argv(self, path: Path) -> list[str]:
+        """Return the command line."""
+        return [str(path), self.event, self.cluster, self.group]
+
+    def environment(self) -> dict[str, str]:
+        """Return the whole environment of the executable."""
+        facts = {"EVENT": str(self.event), "CLUSTER": self.cluster, "GROUP": self.group, **self.facts}
+        return {"PATH": PATH, **{f"VYOS_CLUSTER_{name}": value for name, value in facts.items()}}
+
+
+class Executor(Protocol):
+    """Runs an executable and kills it at its time limit."""
+
+    async def run(self, argv: list[str], environment: dict[str, str], limit_s: float) -> str:
+        """Run an executable. Returns what went wrong, or "" for success; its failure raises no exception."""
+
+    async def run_quietly(self, argv: list[str], environment: dict[str, str], limit_s: float) -> str | None:
+        """Do the same without any output. Returns None if the executable could not be tried, and thus did not fail."""
+
+
+class Hooks:
+    """Runs the hooks of all clusters, in order for each group. There is one per daemon."""
+
+    def __init__(self, directory: Path | None, executor: Executor) -> None:
+        """Without a `directory`, no hook is run."""
+        self._directory = directory
+        self._executor = executor
+        self._reader = concurrent.futures.ThreadPoolExecutor(1, "hooks", realtime.use_worker_priority)
+        self._queues: dict[tuple[str, str], asyncio.Queue[tuple[Call, asyncio.Future[None]]]] = {}
+        self._tasks: dict[tuple[str, str], asyncio.Task[None]] = {}
+        self._reported: set[str] = set()
+        self._scanning: asyncio.Task[None] | None = None
+        self.delays_addresses = False
+        """Whether the latest scan found a before-acquire hook."""
+        self.listeners: list[Callable[[], None]] = []
+        """Called when `delays_addresses` has changed."""
+
+    def start(self) -> None:
+        """Check every SCAN_S whether there is a before-acquire hook."""
+        if self._directory is not None:
+            self._scanning = asyncio.get_running_loop().create_task(self._scan_forever(), name="hooks")
+
+    async def scan(self) -> None:
+        """Update `delays_addresses`."""
+        found = await self._find(HookEvent.BEFORE_ACQUIRE) is not None
+        if found != self.delays_addresses:
+            state = "found: new addresses wait for it" if found else "removed: new addresses wait for no hook"
+            logger.info("hook %s %s", HookEvent.BEFORE_ACQUIRE, state)
+            self.delays_addresses = found
+            for listener in tuple(self.listeners):
+                listener()
+
+    def call(self, call: Call) -> asyncio.Future[None]:
+        """Run a hook after the earlier ones of its group. The future completes when it has ended or does not exist."""
+        done: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+        if self._directory is None:
+            done.set_result(None)
+            return done
+        key = (call.cluster, call.group)
+        queue = self._queues.get(key)
+        if queue is None:
+            queue = self._queues[key] = asyncio.Queue()
+            self._tasks[key] = asyncio.get_running_loop().create_task(self._work(key, queue), name=f"hooks of {key}")
+        if queue.qsize() >= QUEUE_MAX:
+            lost, waiter = queue.get_nowait()
+            About(logger, f"{lost.cluster}/{lost.group}").error("hook %s skipped: too many are waiting", lost.event)
+            _end(waiter)
+        queue.put_nowait((call, done))
+        return done
+
+    async def check(self, command: str, limit_s: float, call: Call) -> str | None:
+        """Run an executable from the directory for a health check, without waiting for hooks.
+
+        Returns what went wrong, "" for success, or None if it could not be tried.
+        """
+        if self._directory is None:
+            return f"{command}: this daemon has no directory of hooks (--hooks)"
+        path = await self._find(command)
+        if path is None:
+            return f"{command}: not in {self._directory}, or not allowed to run (see the agent's log)"
+        problem = await self._executor.run_quietly(call.argv(path), call.environment(), limit_s)
+        return f"{command}: {problem}" if problem else problem
+
+    async def close(self) -> None:
+        """Run the waiting hooks, for at most HOOK_S."""
+        if self._scanning is not None:
+            self._scanning.cancel()
+        tasks = list(self._tasks.values())
+        if tasks:
+            await asyncio.wait(tasks, timeout=HOOK_S)
+        for task in tasks:
+            task.cancel()
+        await asyncio.gather(*tasks, return_exceptions=True)
+        self._reader.shutdown(wait=False, cancel_futures=True)
+
+    async def _find(self, name: str) -> Path | None:
+        return await asyncio.get_running_loop().run_in_executor(self._reader, self._path, name)
+
+    async def _scan_forever(self) -> None:
+        while True:
+            await self.scan()
+            await asyncio.sleep(SCAN_S)
+
+    async def _work(self, key: tuple[str, str], queue: asyncio.Queue[tuple[Call, asyncio.Future[None]]]) -> None:
+        while not queue.empty():
+            call, done = queue.get_nowait()
+            try:
+                await self._run(call)
+            except Exception:
+                About(logger, f"{call.cluster}/{call.group}").exception("hook %s cannot be run", call.event)
+            finally:
+                _end(done)
+        del self._queues[key], self._tasks[key]
+
+    async def _run(self, call: Call) -> None:
+        path = await self._find(call.event)
+        if path is None:
+            return
+        began = asyncio.get_running_loop().time()
+        limit_s = BEFORE_S if call.event == HookEvent.BEFORE_ACQUIRE else HOOK_S
+        text = await self._executor.run(call.argv(path), call.environment(), limit_s)
+        took_ms = int((asyncio.get_running_loop().time() - began) * 1000)
+        level = logging.WARNING if text else logging.INFO
+        About(logger, f"{call.cluster}/{call.group}").log(
+            level, "hook %s: %s (%d ms)", call.event, text or "done", took_ms
+        )
+
+    def _path(self, name: str) -> Path | None:
+        """Return the executable if only root can change it. May block on a slow disk."""
+        if self._directory is None:
+            return None
+        path = self._directory / name
+        try:
+            problem = next((p for found in (self._directory, path) if (p := _unsafe(found))), None)
+        except OSError:
+            return None
+        if problem is None:
+            return path
+        if problem not in self._reported:
+            self._reported.add(problem)
+            logger.error("hook not run: %s", problem)
+        return None
+
+
+def _unsafe(path: Path) -> str | None:
+    """Return why root must not run this file, or None if it may. Raises OSError if the file does not exist."""
+    status = path.stat()
+    if status.st_uid != 0:
+        return f"{path} does not belong to root"
+    if status.st_mode & (stat.S_IWGRP | stat.S_IWOTH):
+        return f"{path} is writable by users other than root"
+    if not status.st_mode & stat.S_IXUSR:
+        return f"{path} is not executable"
+    return None
+
+
+def _end(waiter: asyncio.Future[None]) -> None:
+    if not waiter.done():
+        waiter.set_result(None)

@@ -1,0 +1,85 @@
+"""Run an executable on the host as a transient unit of its systemd, for a daemon in a container."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import secrets
+
+from dbus_fast import Variant
+
+from vyos_agent.daemon.host.systemd import Properties, Systemd, SystemdRefused, SystemdUnreachable
+
+LOOK_S = 0.02
+LOOK_MAX_S = 0.5
+"""Longest interval at which the unit's state is checked; it increases from LOOK_S."""
+USEC = 1_000_000
+KILL_S = 1.0
+"""Time for the unit to end after SIGTERM, before systemd sends SIGKILL."""
+SLACK_S = 5.0
+"""Additional time for a busy host."""
+QUIET: Properties = {
+    "StandardOutput": Variant("s", "null"),
+    "StandardError": Variant("s", "null"),
+    "LogLevelMax": Variant("i", 2),
+}
+"""Properties of a unit that runs frequently: no output, and no log lines from systemd below "critical"."""
+
+
+async def run(systemd: Systemd, argv: list[str], environment: dict[str, str], limit_s: float) -> str:
+    """Run an executable, and return what went wrong, or "" for success.
+
+    Its output is in the host's journal, under the unit's name.
+    """
+    try:
+        return await _run(systemd, "hook", argv, _properties(argv, environment, limit_s), limit_s)
+    except SystemdUnreachable as error:
+        return f"systemd cannot be reached: {error}"
+
+
+async def run_quietly(systemd: Systemd, argv: list[str], environment: dict[str, str], limit_s: float) -> str | None:
+    """Run an executable without output or log lines. Returns None if systemd cannot be reached."""
+    try:
+        return await _run(systemd, "check", argv, _properties(argv, environment, limit_s) | QUIET, limit_s)
+    except SystemdUnreachable:
+        return None
+
+
+async def _run(systemd: Systemd, purpose: str, argv: list[str], properties: Properties, limit_s: float) -> str:
+    unit = f"vyos-cluster-{purpose}-{os.path.basename(argv[0])}-{secrets.token_hex(8)}.service"
+    try:
+        async with asyncio.timeout(limit_s + KILL_S + SLACK_S):
+            await systemd.tried()  # at the first request, there may be no connection yet
+            await systemd.start_transient(unit, properties)
+            return await _end(systemd, unit, limit_s)
+    except TimeoutError:
+        return f"{unit} does not end"
+    except SystemdRefused as error:
+        return f"systemd refuses: {error}"
+
+
+async def _end(systemd: Systemd, unit: str, limit_s: float) -> str:
+    wait_s = LOOK_S
+    while not (row := await systemd.state(unit, watch=False)).at_rest:
+        await asyncio.sleep(wait_s)
+        wait_s = min(LOOK_MAX_S, 1.5 * wait_s)
+    if row.active != "failed":
+        return ""
+    try:
+        result, status = await systemd.result(unit)
+    finally:
+        await systemd.reset_failed(unit)  # otherwise systemd would keep the failed unit
+    if result == "timeout":
+        return f"killed: it did not end in {limit_s:g} s"
+    return f"exit code {status}" if result == "exit-code" else f"{result}, status {status}"
+
+
+def _properties(argv: list[str], environment: dict[str, str], limit_s: float) -> dict[str, Variant]:
+    return {
+        "Description": Variant("s", f"Hook of the heartbeat daemon: {' '.join(argv)}"),
+        "Type": Variant("s", "oneshot"),
+        "ExecStartEx": Variant("a(sasas)", [[argv[0], argv, ["no-env-expand"]]]),
+        "Environment": Variant("as", [f"{name}={value}" for name, value in environment.items()]),
+        "TimeoutStartUSec": Variant("t", int(limit_s * USEC)),
+        "TimeoutStopUSec": Variant("t", int(KILL_S * USEC)),
+    }

@@ -1,0 +1,245 @@
+"""Run the host services of all clusters: one connection to systemd, and one task per group.
+
+systemd is contacted only when a host service or an executable on the host needs it. The core receives the results as
+Served events. Everything runs in the event loop's thread, and only `close` waits.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import functools
+import logging
+from collections.abc import Callable, Collection, Mapping
+
+from vyos_agent.core.events import Served
+from vyos_agent.core.model import Config
+from vyos_agent.daemon.host import host_command, service_lease, systemd
+from vyos_agent.daemon.host.systemd import Systemd
+from vyos_agent.daemon.host.units import Times, UnitGroup
+from vyos_agent.daemon.process.clock import now
+from vyos_agent.guardian.plan import Calls
+from vyos_api.host_units import HostUnits
+from vyos_api.runtime.log_format import About
+from vyos_api.states_and_reasons import Serving
+
+logger = logging.getLogger(__name__)
+
+CLOSE_S = 4.0
+"""How long a stopping cluster waits for its services. Their lease stops those that still run then."""
+
+
+class ClusterServices:
+    """The host services of one cluster."""
+
+    def __init__(
+        self,
+        services: HostServices,
+        name: str,
+        answer: Callable[[Served], None],
+        on_crash: Callable[[Exception], None],
+        on_change: Callable[[], None],
+    ) -> None:
+        self.name = name
+        self.on_crash = on_crash
+        self._on_change = on_change
+        self._refused: dict[str, Mapping[str, str]] = {}
+        self._services = services
+        self._answer = answer
+        self._units: Mapping[str, tuple[str, ...]] = {}
+        self._running: Mapping[str, tuple[str, ...]] = {}
+        """The latest request of the core."""
+        self._life_ms = self._keepalive_ms = 0
+        self._groups: dict[str, UnitGroup] = {}
+        self.closed = False
+
+    def configure(self, config: Config) -> list[Served]:
+        """Set the units of each group, and how long they may run without this process.
+
+        Returns the new states for the core: services of a group that this member joins may run since boot.
+        """
+        self._units = {g.name: g.units for g in config.my_groups if g.units}
+        self._life_ms = service_lease.life_ms(dead_ms=config.dead_ms, keepalive_ms=config.keepalive_ms)
+        self._keepalive_ms = config.keepalive_ms
+        # A lease must not last longer than the new keepalive interval allows.
+        for name, group in list(self._groups.items()):
+            own = self._units.get(name, ())
+            group.adjust(own, self._life_ms, {unit for units in self._units.values() for unit in units} - {*own})
+            self._forget_removed(name)
+        # If this member joins a group, the core repeats no request: it wants none of the services before and after.
+        joined = self._running.keys() & self._units.keys() - self._groups.keys()
+        for name in joined:
+            self._serve(name, self._running[name])
+        return [Served(name, Serving.STOPPING, "") for name in joined]
+
+    def serve(self, running: Mapping[str, tuple[str, ...]]) -> None:
+        """Run exactly these units of each group. The core gets a report for every group."""
+        self._running = running
+        for name, wanted in running.items():
+            self._serve(name, wanted)
+
+    def _serve(self, name: str, wanted: tuple[str, ...]) -> None:
+        if name not in self._groups:
+            if not (wanted or self._units.get(name)):  # this member has no host services of the group
+                asyncio.get_running_loop().call_soon(self.report, name, Serving.STOPPED, "")
+                return
+            self._groups[name] = self._services.start_group(self, name)
+        self._groups[name].serve(wanted, self._units.get(name, ()), self._life_ms)
+
+    def renew(self) -> None:
+        """Renew the leases after a frame was sent."""
+        for group in self._groups.values():
+            group.lease.renew(now(), self._keepalive_ms)
+
+    def prepared_end(self, groups: Collection[str]) -> Calls:
+        """Return how the guardian ends the leases of these groups."""
+        if not self._groups:
+            return "", ()
+        leases = [group.lease.unit for name, group in self._groups.items() if name in groups]
+        return self._services.prepared_kills(tuple(unit for unit in leases if unit is not None))
+
+    def hint(self) -> None:
+        """Check all units soon."""
+        for group in self._groups.values():
+            group.hint()
+
+    def report(self, name: str, state: Serving, message: str) -> None:
+        """Report a group's state to the core."""
+        if not self.closed:
+            self._answer(Served(name, state, message))
+            self._forget_removed(name)
+
+    def _forget_removed(self, name: str) -> None:
+        """Forget a removed group when its services have stopped. If it is added again, its state is reported again."""
+        group = self._groups.get(name)
+        if group is not None and name not in self._units and group.rested.is_set():
+            del self._groups[name]
+            group.task.cancel()
+
+    @property
+    def refused(self) -> Mapping[str, Mapping[str, str]]:
+        """The units that may not be started or stopped here, by group, with the reason."""
+        return {group: units for group, units in self._refused.items() if units and group in self._units}
+
+    def refuse(self, group: str, units: Mapping[str, str]) -> None:
+        """Set the refused units of a group."""
+        self._refused[group] = units
+        self._on_change()
+
+    async def close(self, *, keep: bool = False) -> None:
+        """Stop all services, within at most CLOSE_S, and report nothing afterwards.
+
+        With `keep`, they run until their lease ends, unless the next incarnation continues it ([ADOPT-6]).
+        """
+        self.closed = True
+        groups = list(self._groups.values())
+        stopping = [] if keep else groups
+        for group in stopping:
+            group.stop()
+        try:
+            async with asyncio.timeout(CLOSE_S):
+                for group in stopping:
+                    await group.rested.wait()
+        except TimeoutError:
+            About(logger, self.name).error("its host services do not stop in %g s; their lease ends them", CLOSE_S)
+        for group in groups:
+            group.task.cancel()
+        await asyncio.gather(*(group.task for group in groups), return_exceptions=True)
+        self._groups.clear()
+        self._services.forget(self)
+
+
+class HostServices:
+    """The host services of all clusters. There is one per daemon."""
+
+    def __init__(
+        self,
+        *,
+        address: str | None = None,
+        times: Times | None = None,
+        allowed: HostUnits | None = None,
+    ) -> None:
+        """`allowed` are the units that clusters may use. The other parameters are for tests."""
+        self._allowed = allowed or HostUnits()
+        self._address = address
+        self._times = times
+        self._systemd: Systemd | None = None
+        self._clusters: list[ClusterServices] = []
+        self._lost: str | None = None
+
+    def open(
+        self,
+        name: str,
+        answer: Callable[[Served], None],
+        on_crash: Callable[[Exception], None],
+        on_change: Callable[[], None] = lambda: None,
+    ) -> ClusterServices:
+        """Add a cluster. `on_change` is called when the refused units change."""
+        cluster = ClusterServices(self, name, answer, on_crash, on_change)
+        self._clusters.append(cluster)
+        return cluster
+
+    def forget(self, cluster: ClusterServices) -> None:
+        """Remove a cluster."""
+        self._clusters.remove(cluster)
+
+    def prepared_kills(self, units: tuple[str, ...]) -> Calls:
+        """Return how another process kills these units."""
+        if not units:
+            return "", ()
+        return systemd.socket_path(self._address or systemd.address()), systemd.prepared_kills(units)
+
+    async def close(self) -> None:
+        """Close the connection, after all clusters are closed."""
+        if self._systemd is not None:
+            await self._systemd.close()
+
+    async def run(self, argv: list[str], environment: dict[str, str], limit_s: float) -> str:
+        """Run an executable on the host (`hooks.Executor`)."""
+        return await host_command.run(self.connection(), argv, environment, limit_s)
+
+    async def run_quietly(self, argv: list[str], environment: dict[str, str], limit_s: float) -> str | None:
+        """Run an executable on the host without output (`hooks.Executor`)."""
+        return await host_command.run_quietly(self.connection(), argv, environment, limit_s)
+
+    def start_group(self, cluster: ClusterServices, group: str) -> UnitGroup:
+        """Start the task of a group."""
+        connection = self._unconnected() if self._allowed.none else self.connection()
+        started = UnitGroup(
+            f"{cluster.name}/{group}",
+            connection,
+            service_lease.ServiceLease(connection, cluster.name, group),
+            functools.partial(cluster.report, group),
+            self._times or Times(),
+            self._allowed,
+            functools.partial(cluster.refuse, group),
+        )
+        started.task.add_done_callback(functools.partial(_ended, cluster))
+        return started
+
+    def connection(self) -> Systemd:
+        """Return the connection to systemd, which the first call opens."""
+        if self._systemd is None:
+            self._systemd = self._unconnected()
+            self._systemd.start()
+        return self._systemd
+
+    def _unconnected(self) -> Systemd:
+        return Systemd(self._address or systemd.address(), self._hint, self._link)
+
+    def _hint(self) -> None:
+        for cluster in self._clusters:
+            cluster.hint()
+
+    def _link(self, lost: str | None) -> None:
+        if lost is None:
+            logger.info("host services: connected to systemd")
+            self._hint()
+        elif lost != self._lost:
+            logger.warning("host services: no connection to systemd: %s; trying again", lost)
+        self._lost = lost
+
+
+def _ended(cluster: ClusterServices, task: asyncio.Task[None]) -> None:
+    error = None if task.cancelled() else task.exception()
+    if isinstance(error, Exception) and not cluster.closed:
+        cluster.on_crash(error)

@@ -1,0 +1,192 @@
+"""Run the sync process (`vyos_agent.conntrack`) while a group needs it, and start it again if it ends or hangs.
+
+Nothing here waits for it: orders that it does not read are replaced by newer ones.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import collections
+import contextlib
+import logging
+import subprocess
+import sys
+from collections.abc import Callable
+
+import msgspec
+
+from vyos_agent.daemon.kernel.addresses.node_addresses import NodeAddresses
+from vyos_agent.sync_protocol import LINE_MAX, REPORT_S, ClusterOrder, GroupKey, GroupState, Orders, SyncReport
+from vyos_api.runtime.backoff import Backoff
+from vyos_api.states_and_reasons import SyncError
+
+logger = logging.getLogger(__name__)
+
+LATE_S, START_S = 4 * REPORT_S, 30.0
+"""Without a report for this long, the process counts as hung. For its first report, it has to load its modules."""
+HUNG_S = 90.0
+"""After this much longer, it is killed. Until then, it may only be waiting for a processor."""
+END_S = 10.0
+"""How long it may clean up the table before it ends. A standby with 200,000 copies needs several seconds."""
+RETRY_MS, RETRY_MAX_MS = 1_000, 30_000
+
+
+class SyncProcess:
+    """The sync process of all clusters. There is one per daemon, in the event loop's thread."""
+
+    def __init__(self, addresses: NodeAddresses) -> None:
+        self.states: dict[GroupKey, GroupState] = {}
+        """By its latest report; none while it does not report."""
+        self.problem = ""
+        """Why it does not report; "" if it does, or is starting for the first time."""
+        self.listeners: set[Callable[[], None]] = set()
+        """Called after each report, and when they cease."""
+        self._addresses = addresses
+        self._clusters: dict[str, tuple[str, ClusterOrder]] = {}
+        self._changed = asyncio.Event()
+        self._task: asyncio.Task[None] | None = None
+        self._ending: set[asyncio.Task[None]] = set()
+        self._errors: collections.Counter[str] = collections.Counter()
+        """Those of former processes."""
+        self._reported_errors: dict[str, int] = {}
+        self._listing = self._announced = 0
+        """The present and the last `SyncReport.listing` of this process."""
+        self._has_copies = False
+        addresses.listeners.add(self._changed.set)
+
+    @property
+    def errors(self) -> dict[str, int]:
+        """How often each SyncError has occurred; nothing while no group needs the process."""
+        found = self._errors + collections.Counter(self._reported_errors)
+        return {error.value: found[error] for error in SyncError} if self._task is not None else {}
+
+    @property
+    def listing(self) -> bool:
+        """Whether a process may be listing the conntrack table. One that is ending does so without asking."""
+        return bool(self._listing or self._ending)
+
+    def order(self, name: str, cluster: ClusterOrder) -> None:
+        """Set what to do for the cluster with this name."""
+        if self._clusters.get(cluster.id) != (name, cluster):
+            self._clusters[cluster.id] = name, cluster
+            self._apply()
+
+    def forget(self, cluster_id: str) -> None:
+        """Remove a cluster."""
+        self._clusters.pop(cluster_id, None)
+        self._apply()
+
+    async def close(self) -> None:
+        """Wait until the process has ended, after all clusters are forgotten."""
+        await asyncio.gather(*self._ending, return_exceptions=True)
+
+    def _apply(self) -> None:
+        needed = any(g.members or g.has_routes for _, cluster in self._clusters.values() for g in cluster.groups)
+        needed |= self._has_copies and bool(self._clusters)
+        if needed and self._task is None:
+            self._task = asyncio.get_running_loop().create_task(self._keep(), name="connection sync")
+        elif not needed and self._task is not None:  # it keeps its last orders, and sends the last connections
+            self._ending.add(self._task)
+            self._task.add_done_callback(self._ended)
+            self._task.cancel()
+            self._task, self.states, self.problem = None, {}, ""
+            self._listing, self._announced, self._has_copies = 0, 0, False
+            asyncio.get_running_loop().call_soon(self._notify)
+        self._changed.set()
+
+    def _ended(self, task: asyncio.Task[None]) -> None:
+        self._ending.discard(task)
+        self._notify()
+
+    async def _keep(self) -> None:
+        backoff, loop = Backoff(RETRY_MS, RETRY_MAX_MS), asyncio.get_running_loop()
+        while True:
+            began_s = loop.time()
+            try:
+                why = await self._run()
+            except OSError as error:
+                why = f"cannot be started ({error.strerror})"
+            logger.error("the sync process %s; starting it again", why)
+            self._errors += collections.Counter([SyncError.ENDED]) + collections.Counter(self._reported_errors)
+            self._reported_errors, self._listing, self._announced = {}, 0, 0
+            self._update({}, f"its sync process {why}: see the log of the agent")
+            if loop.time() - began_s > RETRY_MAX_MS / 1000:
+                backoff.worked()
+            await asyncio.sleep(backoff.failed() / 1000)
+
+    async def _run(self) -> str:
+        """Run one process, and return how it has ended. Raises OSError."""
+        loop, reader = asyncio.get_running_loop(), asyncio.StreamReader(LINE_MAX)
+        # Starting blocks. If this is cancelled meanwhile, the process ends because its pipes are closed.
+        process = await asyncio.to_thread(_start)
+        reading, _ = await loop.connect_read_pipe(lambda: asyncio.StreamReaderProtocol(reader), process.stdout)
+        writing, flow = await loop.connect_write_pipe(asyncio.streams.FlowControlMixin, process.stdin)
+        ordering = loop.create_task(self._send_orders(asyncio.StreamWriter(writing, flow, None, loop)))
+        try:
+            hung = await self._read_reports(reader)
+        finally:
+            ordering.cancel()
+            if not writing.is_closing():
+                writing.abort()
+            reading.close()
+            await asyncio.shield(asyncio.to_thread(_end, process))
+        return "has hung" if hung else f"has ended with code {process.returncode}"
+
+    async def _send_orders(self, writer: asyncio.StreamWriter) -> None:
+        with contextlib.suppress(ConnectionError):
+            while True:
+                self._changed.clear()
+                clusters = tuple(cluster for _, cluster in sorted(self._clusters.values(), key=lambda each: each[0]))
+                orders = Orders(tuple(entry.address for entry in self._addresses.entries), clusters, self._announced)
+                writer.write(msgspec.json.encode(orders) + b"\n")
+                await writer.drain()
+                await self._changed.wait()
+
+    async def _read_reports(self, reader: asyncio.StreamReader) -> bool:
+        """Read until the process ends. Returns whether it hangs instead."""
+        limit_s = START_S
+        while True:
+            try:
+                async with asyncio.timeout(limit_s):
+                    line = await reader.readline()
+            except TimeoutError:
+                if limit_s == HUNG_S:
+                    return True
+                limit_s = HUNG_S
+                logger.warning("the sync process does not respond")
+                self._update({}, "its sync process does not respond: check the load of the node")
+                continue
+            if not line.endswith(b"\n"):
+                self._update({}, "its sync process has ended: see the log of the agent")
+                return False
+            report, limit_s = msgspec.json.decode(line, type=SyncReport), LATE_S
+            self._reported_errors, self._listing = report.errors, report.listing
+            self._update({state.key: state for state in report.groups}, "")
+            if report.listing not in (0, self._announced):  # the listeners have sent their frames
+                self._announced = report.listing
+                self._changed.set()
+            if report.has_copies != self._has_copies:
+                self._has_copies = report.has_copies
+                asyncio.get_running_loop().call_soon(self._apply)  # it may cancel this task
+
+    def _update(self, states: dict[GroupKey, GroupState], problem: str) -> None:
+        self.states, self.problem = states, problem
+        self._notify()
+
+    def _notify(self) -> None:
+        for listener in tuple(self.listeners):
+            listener()
+
+
+def _start() -> subprocess.Popen[bytes]:
+    command = [sys.executable, "-P", "-m", "vyos_agent.conntrack"]
+    return subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, bufsize=0)
+
+
+def _end(process: subprocess.Popen[bytes]) -> None:
+    """Wait for the end of a process whose input is closed, or kill it. Blocks."""
+    try:
+        process.wait(END_S)
+    except subprocess.TimeoutExpired:
+        process.kill()
+        process.wait()

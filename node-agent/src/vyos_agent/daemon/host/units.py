@@ -1,0 +1,359 @@
+"""Run the host services of one group as the core requires, watch them, and report their state.
+
+    pass:    stop unwanted units in reverse order, start wanted ones in order, report the state
+    repeat:  when the wanted units change, when systemd signals a change, and periodically
+
+Passes are idempotent, so a restart needs no special treatment. A wanted unit that ran and has stopped is a failure: it
+is not restarted, because another member can take over the group. Units that run where the group is not owned, for
+example since boot, are stopped.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import dataclasses
+import logging
+import signal
+from collections.abc import Callable, Collection, Mapping
+
+from vyos_agent.daemon.host.service_lease import ServiceLease
+from vyos_agent.daemon.host.systemd import AFFECTED_MAX, AffectedUnits, Row, Systemd, SystemdRefused, SystemdUnreachable
+from vyos_api import host_units
+from vyos_api.host_units import HostUnits
+from vyos_api.runtime.backoff import Backoff
+from vyos_api.runtime.log_format import About
+from vyos_api.states_and_reasons import Serving
+
+logger = logging.getLogger(__name__)
+
+CHECK_S = 10.0
+"""How often all units are checked without a signal, since signals can be lost while the bus restarts."""
+SETTLE_CHECK_S = 1.0
+"""How often a unit is checked while it starts or stops."""
+BUSY = frozenset({"activating", "deactivating"})
+UP = frozenset({"active", "reloading"})
+UNUSABLE = {"not-found": "does not exist on this node", "masked": "is masked on this node"}
+
+
+@dataclasses.dataclass(frozen=True, slots=True)
+class Times:
+    """Time limits in seconds."""
+
+    start_s: float = 60.0
+    """Shorter than systemd's default of 90 s (DefaultTimeoutStartSec), so that a standby can take over earlier."""
+    stop_s: float = 30.0
+    """After this time the unit's processes are killed, because the next owner waits."""
+    kill_s: float = 5.0
+    ended_s: float = 1.0
+    """A unit that stops and runs again within this time was only restarted, which is no failure."""
+    pause_s: float = 1.0
+    """Pause after a pass that changed something, so that a unit that keeps changing causes no constant work."""
+    again_s: float = 30.0
+    again_max_s: float = 300.0
+    """Longest delay before a failed start is tried again."""
+    link_s: float = 5.0
+    """How long the bus may be unreachable before that counts as a failure. A restart of the bus takes less."""
+
+
+class Superseded(Exception):
+    """The wanted units have changed, so this pass ends."""
+
+
+class Problem(Exception):
+    """The wanted state cannot be reached."""
+
+    def __init__(self, state: Serving, text: str) -> None:
+        super().__init__(text)
+        self.state = state
+
+
+class UnitGroup:
+    """Runs the host services of one group. `serve` sets the wanted units at any time; a task applies them."""
+
+    def __init__(
+        self,
+        name: str,
+        systemd: Systemd,
+        lease: ServiceLease,
+        on_state: Callable[[Serving, str], None],
+        times: Times,
+        allowed: HostUnits,
+        on_refused: Callable[[Mapping[str, str]], None],
+    ) -> None:
+        """`on_refused` is called when the set of units that are not `allowed` changes, with the reason for each."""
+        self.name = name
+        self._allowed = allowed
+        self._on_refused = on_refused
+        self._refused: Mapping[str, str] = {}
+        self._swept = False
+        self.times = times
+        self._systemd = systemd
+        self.lease = lease
+        self._on_state = on_state
+        self._units: tuple[str, ...] = ()
+        """The group's units, and former ones that must still be stopped."""
+        self._configured: tuple[str, ...] = ()
+        self._elsewhere: Collection[str] = ()
+        self._wanted: tuple[str, ...] | None = None
+        self._life_ms = 0
+        self._level = self._round_level = 0
+        self._moved = asyncio.Event()
+        self._hinted = asyncio.Event()
+        self._hints = 0
+        self.rested = asyncio.Event()
+        """Set while no unit is wanted or running."""
+        self._reported: tuple[Serving, str] | None = None
+        self._ran: set[str] = set()
+        """Units that ran since they became wanted."""
+        self._over: set[str] = set()
+        """Those of them that are oneshot services and have ended successfully."""
+        self._acted = False
+        self._backoff = Backoff(round(1000 * times.again_s), round(1000 * times.again_max_s))
+        self._clock = asyncio.get_running_loop().time
+        self.task = asyncio.get_running_loop().create_task(self._run(), name=f"services of {name}")
+
+    def serve(self, wanted: tuple[str, ...], units: tuple[str, ...], life_ms: int) -> None:
+        """Run exactly `wanted` of the group's `units`, as long as the lease is renewed within `life_ms`."""
+        self._configured = tuple(dict.fromkeys([*units, *wanted]))
+        # A unit that left the configuration is stopped once, and afterwards belongs to the administrator.
+        known = tuple(dict.fromkeys([*self._configured, *(() if self.rested.is_set() else self._units)]))
+        if (wanted, known, life_ms) == (self._wanted, self._units, self._life_ms):
+            return
+        if wanted != self._wanted:
+            self._level += 1
+            self._reported = None
+            self.rested.clear()
+            self._backoff.worked()
+            self._ran.intersection_update(wanted)
+            self._over.intersection_update(wanted)
+        self._wanted, self._units, self._life_ms = wanted, known, life_ms
+        self._moved.set()
+        self.hint()
+
+    def adjust(self, units: tuple[str, ...], life_ms: int, elsewhere: Collection[str]) -> None:
+        """Change the group's units, or how long they may run without a renewal.
+
+        `elsewhere` are the units of other groups. Only those groups may stop them, even if they were this one's.
+        """
+        self._elsewhere = elsewhere
+        if self._wanted is not None:
+            self.serve(self._wanted, units, life_ms)
+
+    def hint(self) -> None:
+        """Check the units soon, because one may have changed."""
+        self._hints += 1
+        self._hinted.set()
+
+    def stop(self) -> None:
+        """Stop all units, if any were ever configured."""
+        if self._wanted is not None:
+            self.serve((), self._units, self._life_ms)
+
+    async def _run(self) -> None:
+        """Apply the wanted state until cancelled."""
+        while True:
+            if self._wanted is None:
+                await self._moved.wait()
+            self._moved.clear()
+            self._round_level = self._level
+            try:
+                await self._round()
+            except Superseded:
+                continue
+            except Problem as problem:
+                await self._failed(problem.state, str(problem))
+            except SystemdRefused as refusal:
+                await self._failed(Serving.FAILED, f"systemd refuses: {refusal}")
+            except SystemdUnreachable as error:
+                await self._unreachable(str(error))
+
+    async def _round(self) -> None:
+        """Make one pass, and wait for a reason to make another."""
+        assert self._wanted is not None
+        seen, self._acted = self._hints, False
+        self._report(*await self._pass(self._wanted))
+        self._backoff.worked()
+        if self._acted:
+            await self._wait(self._moved, self.times.pause_s)
+        if self._hints == seen:
+            self._hinted.clear()
+            await self._wait(self._hinted, CHECK_S)
+
+    async def _failed(self, state: Serving, text: str) -> None:
+        """Report a failure, and wait before the next attempt unless the wanted units change."""
+        if self._reported is None or self._reported != (state, text):
+            About(logger, self.name).warning("%s", text)
+        self._report(state, text)
+        self._ran.clear()
+        self._over.clear()
+        wait_s = self._backoff.failed() / 1000
+        await self._wait(self._moved, CHECK_S if state is Serving.ABSENT else wait_s)
+
+    async def _unreachable(self, text: str) -> None:
+        """Treat a lost connection to the bus as a failure if it lasts."""
+        self._hinted.clear()
+        await self._wait(self._hinted, self.times.link_s)
+        if not self._hinted.is_set():
+            self._report(Serving.FAILED, f"cannot communicate with systemd: {text}")
+            await self._hinted.wait()
+
+    async def _wait(self, event: asyncio.Event, timeout_s: float) -> None:
+        try:
+            async with asyncio.timeout(timeout_s):
+                await event.wait()
+        except TimeoutError:
+            pass
+
+    def _report(self, state: Serving, text: str = "") -> None:
+        if self._round_level == self._level and self._reported != (state, text):
+            self._reported = (state, text)
+            if not self._wanted and state in (Serving.STOPPED, Serving.ABSENT):
+                self.rested.set()
+            self._on_state(state, text)
+
+    # -- one pass
+
+    async def _pass(self, wanted: tuple[str, ...]) -> tuple[Serving, str]:
+        problems: list[str] = []
+        missing: list[str] = []
+        owned = bool(wanted)
+        await self._sort_out()
+        wanted = tuple(unit for unit in wanted if unit not in self._refused)
+        for unit in reversed(self._units):
+            if unit not in wanted and unit not in self._refused and unit not in self._elsewhere:
+                await self._stop(unit, problems, missing)
+        if problems:
+            raise Problem(Serving.FAILED, "; ".join(problems))
+        self._units = tuple(unit for unit in self._units if unit in self._configured)
+        if not wanted:
+            await self.lease.disarm()
+            if owned:
+                return Serving.RUNNING, ""  # none of the units is allowed here; the addresses are served nevertheless
+            return (Serving.ABSENT, "; ".join(missing)) if missing else (Serving.STOPPED, "")
+        missing = [text for unit in wanted if (text := _unusable(unit, await self._state(unit)))]
+        if missing:
+            for unit in reversed(wanted):
+                await self._stop(unit, problems, [])
+            raise Problem(Serving.FAILED if problems else Serving.ABSENT, "; ".join(problems + missing))
+        await self.lease.arm(wanted, self._life_ms, int(self._clock() * 1000))
+        for unit in wanted:
+            await self._start(unit)
+        return Serving.RUNNING, ""
+
+    async def _sort_out(self) -> None:
+        """Find the units that are not allowed. They are neither started nor stopped, not even by a lease from before a
+        restart."""
+        level, found = self._level, {}
+        for unit in self._units:
+            affected = AffectedUnits(frozenset({unit})) if self._allowed.none else await self._systemd.affected(unit)
+            why = self._allowed.refusal(affected.names, affected.stopped)
+            if len(affected.stopped) >= AFFECTED_MAX:
+                why = f"systemd stops more than {AFFECTED_MAX} units with it"
+            if why is not None:
+                also = sorted(affected.names - {unit})
+                found[unit] = f"{why} (it is also named {also[0]})" if also else why
+        if level != self._level:
+            raise Superseded
+        if found != self._refused:
+            for unit, why in sorted(found.items() - self._refused.items()):
+                About(logger, self.name).error("left as it is: %s: %s: %s", unit, why, host_units.CURE)
+            self._refused = found
+            self._on_refused(found)
+        if found and not self._swept and not self._allowed.none:
+            await self.lease.sweep()
+            self._swept = True
+
+    async def _state(self, unit: str) -> Row:
+        level = self._level
+        row = await self._systemd.state(unit)
+        if level != self._level:
+            raise Superseded
+        return row
+
+    async def _settle(self, unit: str, settled: Callable[[Row], bool], timeout_s: float) -> Row:
+        """Wait until a unit has settled, or for the timeout, and return its state."""
+        end = self._clock() + timeout_s
+        while True:
+            self._hinted.clear()
+            row = await self._state(unit)
+            left_s = end - self._clock()
+            if settled(row) or left_s <= 0:
+                return row
+            await self._wait(self._hinted, min(SETTLE_CHECK_S, left_s))
+            if self._moved.is_set():
+                raise Superseded
+
+    async def _stop(self, unit: str, problems: list[str], missing: list[str]) -> None:
+        row = await self._state(unit)
+        unusable = _unusable(unit, row)
+        if unusable is not None:
+            missing.append(unusable)
+        if row.at_rest:
+            return
+        self._report(Serving.STOPPING)
+        self._acted = True
+        await self._systemd.stop_unit(unit)
+        row = await self._settle(unit, lambda r: r.at_rest, self.times.stop_s)
+        if not row.at_rest:
+            About(logger, self.name).error("%s did not stop in %g s: killing it", unit, self.times.stop_s)
+            await self._systemd.kill_unit(unit, signal.SIGKILL)
+            row = await self._settle(unit, lambda r: r.at_rest, self.times.kill_s)
+        if row.at_rest:
+            About(logger, self.name).info("stopped %s", unit)
+        else:
+            problems.append(f"{unit} does not stop, even after SIGKILL")
+
+    async def _start(self, unit: str) -> None:
+        row = await self._state(unit)
+        if unit in self._over:
+            return
+        if row.at_rest and unit in self._ran:
+            row = await self._settle(unit, lambda r: not r.at_rest, self.times.ended_s)
+            if row.at_rest:
+                raise Problem(Serving.FAILED, await self._how_it_ended(unit, row))
+        # A stop may still be in progress, if the group was given up a moment ago. The start then follows it.
+        if row.at_rest or (unit not in self._ran and (row.job or row.active == "deactivating")):
+            self._report(Serving.STARTING)
+            self._acted = True
+            if row.active == "failed":
+                await self._systemd.reset_failed(unit)
+            await self._systemd.start_unit(unit)
+        row = await self._settle(unit, lambda r: r.active not in BUSY and not r.job, self.times.start_s)
+        if row.active not in UP and not await self._runs_once(unit, row):
+            self._acted = True
+            raise Problem(Serving.FAILED, await self._how_it_started(unit, row))
+        if unit not in self._ran:
+            About(logger, self.name).info("%s runs", unit)
+        self._ran.add(unit)
+
+    async def _runs_once(self, unit: str, row: Row) -> bool:
+        """Return whether this is a oneshot service that has ended successfully."""
+        if row.active != "inactive" or not await self._systemd.is_oneshot(unit):
+            return False
+        self._over.add(unit)
+        return True
+
+    async def _how_it_ended(self, unit: str, row: Row) -> str:
+        if row.active == "failed":
+            return f"{unit} has failed: {await self._result(unit)}"
+        return f"{unit} has ended, or was stopped by another program or a user"
+
+    async def _how_it_started(self, unit: str, row: Row) -> str:
+        if row.active in BUSY:
+            return f"{unit} did not start in {self.times.start_s:g} s"
+        if row.active == "failed":
+            return f"{unit} did not start: {await self._result(unit)}"
+        return f"{unit} ended immediately"
+
+    async def _result(self, unit: str) -> str:
+        try:
+            result, status = await self._systemd.result(unit)
+        except SystemdRefused:
+            return "see its journal"
+        return f"{result}, status {status}" if status else result
+
+
+def _unusable(unit: str, row: Row) -> str | None:
+    if row.load in ("loaded", "merged"):
+        return None
+    return f"{unit} {UNUSABLE.get(row.load, f'cannot be loaded ({row.load})')}"

@@ -1,0 +1,1 @@
+"""The shared addresses and the node's own ones."""

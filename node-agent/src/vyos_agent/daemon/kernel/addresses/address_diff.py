@@ -1,0 +1,216 @@
+"""Compute remaining lifetimes, and the difference between wanted and existing addresses.
+
+All functions are pure.
+"""
+
+from __future__ import annotations
+
+import dataclasses
+import functools
+import ipaddress
+from collections.abc import Collection, Mapping
+
+from vyos_agent.daemon.kernel import rtnetlink
+from vyos_agent.daemon.kernel.rtnetlink import Entry, Link, Put
+from vyos_api.agent.node_config import Address, is_link_local
+
+SLIP_MS = 100
+"""After a longer netlink call, the gate is checked again, because the node may have lost its authority to hold
+addresses (docs/protocol.md, section 13)."""
+
+
+@dataclasses.dataclass(frozen=True, slots=True)
+class Grant:
+    """The lifetime that the core granted to an address at `issued_ms`; `due` until it is written to the kernel."""
+
+    life_ms: int
+    issued_ms: int
+    due: bool
+
+    def written(self) -> Grant:
+        """Return the same grant after it was written to the kernel."""
+        return Grant(self.life_ms, self.issued_ms, due=False)
+
+    def seconds(self, at_ms: int) -> int:
+        """Return the lifetime to write now: what remains of the grant, but at least the kernel's unit, one second."""
+        late_ms = at_ms - self.issued_ms
+        if late_ms >= self.life_ms:
+            return 0
+        if not self.due:
+            return (self.life_ms - late_ms) // 1000
+        return max(1, (self.life_ms - (late_ms if late_ms > SLIP_MS else 0)) // 1000)
+
+
+def granted(old: Grant | None, life_ms: int, at_ms: int) -> Grant:
+    """Return the grant for a new lifetime. A lifetime of 0 leaves the address, and its former grant, unchanged."""
+    if life_ms == 0 and old is not None:
+        return old
+    return Grant(life_ms, at_ms, due=life_ms > 0)
+
+
+# Two rules limit every change. First, only addresses with our mark, or added by this run of the daemon, are changed.
+# Second, removing one of them must not remove another program's address. When the primary address of a subnet is
+# removed, the kernel also removes the secondary ones, unless the interface has promote_secondaries. A shared address
+# therefore gets the prefix of its subnet only on interfaces with that setting.
+@dataclasses.dataclass(frozen=True, slots=True)
+class Seen:
+    """State of the kernel: interfaces and macvlans by configured name (None if missing), and their addresses by
+    index."""
+
+    links: Mapping[str, Link | None]
+    entries: Mapping[int, Collection[Entry]]
+
+
+@dataclasses.dataclass(frozen=True, slots=True)
+class Placing:
+    """The difference between wanted and existing addresses."""
+
+    there: dict[Address, Entry]
+    """Wanted addresses that exist and are ours."""
+    absent: dict[Address, Entry]
+    """Wanted addresses to add, and in which form."""
+    surplus: tuple[Entry, ...]
+    """Addresses of ours that are no longer wanted."""
+    replaced: dict[Address, tuple[Entry, ...]]
+    """Former forms (prefix, broadcast, interface) of addresses in `absent`, to remove once the new form is added."""
+    promote: frozenset[int]
+    """Interfaces that need promote_secondaries before any change."""
+    failed: dict[Address, str]
+    outdated: frozenset[Address]
+    """Those of `there` that are deprecated in the kernel and should not be, or the reverse."""
+
+
+def place(
+    wanted: Collection[Address],
+    scope: Collection[Address],
+    own: Collection[Entry],
+    seen: Seen,
+    guests: Collection[Address] = (),
+) -> Placing:
+    """Compare wanted and existing addresses.
+
+    `scope` are all addresses of the cluster, `own` those that this run of the daemon added. `guests` have had a host
+    prefix beside an IPv4 address of the router. They get it back when that returns, or the router's own connections
+    would use them. Others keep their subnet, because the kernel drops masqueraded connections with an address.
+    """
+    there: dict[Address, Entry] = {}
+    absent: dict[Address, Entry] = {}
+    failed: dict[Address, str] = {}
+    kept: set[Entry] = set()
+    outdated: set[Address] = set()
+    for address in wanted:
+        link, real = seen.links.get(address.device or ""), seen.links.get(address.interface or "")
+        if link is None or real is None:
+            failed[address] = f"there is no interface {address.interface or 'with its subnet'}"
+            continue
+        entries = seen.entries[link.index]
+        same = [e for e in entries if e.address == address.ip]
+        ours = [e for e in same if _ours(e, own)]
+        others = [e for e in entries if not _ours(e, own)]
+        # The route to a subnet stays on the real interface, but each interface needs its own for link-local addresses.
+        beside = others if is_link_local(address.ip) else [e for e in seen.entries[real.index] if not _ours(e, own)]
+        new = Entry(link.index, address.ip, _prefix(address, beside), deprecated=_deprecates(address, others))
+        fit = next(
+            (e for e in ours if _fits(e, address, new) and (address not in guests or e.prefix == new.prefix)), None
+        )
+        if fit is not None:  # it stays, even if another program has set the same address with another prefix
+            there[address] = dataclasses.replace(fit, deprecated=new.deprecated)
+            outdated.update([address] if fit.deprecated != new.deprecated else [])
+            kept.add(fit)
+        elif same and not ours:
+            failed[address] = f"{address.interface} has {address.ip} already, not set by VyosCluster: remove it there"
+        else:
+            absent[address] = new
+    mine = {
+        rtnetlink.place(v, seen.links.get(name or "")) for v in (*scope, *wanted) for name in (v.interface, v.device)
+    }
+    mine |= {e.place for e in own}
+    everything = [e for entries in seen.entries.values() for e in entries]
+    gone = [e for e in everything if _ours(e, own) and e.place in mine and e not in kept]
+    replaced = {address: tuple(e for e in gone if e.place == new.place) for address, new in absent.items()}
+    later = {e for entries in replaced.values() for e in entries}
+    surplus = tuple(e for e in gone if e not in later)
+    brings = [e for e in (*gone, *absent.values()) if e.ip.version == 4 and e.prefix < e.ip.max_prefixlen]
+    promoting = {link.index for link in seen.links.values() if link is not None and link.promotes}
+    replaced = {address: entries for address, entries in replaced.items() if entries}
+    promote = frozenset(e.index for e in brings) - promoting
+    return Placing(there, absent, surplus, replaced, promote, failed, frozenset(outdated))
+
+
+def alone(entry: Entry) -> Entry:
+    """Return the same address with a host prefix: adding or removing it does not affect a subnet."""
+    return dataclasses.replace(entry, prefix=entry.ip.max_prefixlen)
+
+
+def conflict(new: Entry, others: Collection[Entry], own: Collection[Entry], *, in_vrf: bool) -> str | None:
+    """Return why a new address must not be added beside the node's `others`, or None.
+
+    Its route must not replace the route to a subnet on another interface, which would cut the node off from it.
+    """
+    if any(e.address == new.address for e in others):
+        return f"this node has {new.address} already, on another interface: remove it there"
+    if in_vrf or new == alone(new):
+        return None
+    for other in others:
+        inside = new.ip in other.network and new.prefix >= other.prefix
+        if inside and other.index != new.index and not _ours(other, own):
+            return (
+                f"this node has the subnet {other.network} on another interface: correct the address's interface, "
+                "use a host prefix (/32, /128), or give its interface a permanent address in that subnet"
+            )
+    return None
+
+
+def put(address: Address, entry: Entry, life_s: int, *, new: bool) -> Put:
+    """Return the request that adds (`new`) or renews an address."""
+    return Put(entry, life_s, new, _broadcast(address, entry), entry.deprecated)
+
+
+def _broadcast(address: Address, entry: Entry) -> str | None:
+    return address.broadcast or _subnet_broadcast(entry.address, entry.prefix)
+
+
+@functools.lru_cache(maxsize=4096)
+def _subnet_broadcast(address: str, prefix: int) -> str | None:
+    """Return the broadcast address of a subnet, if it has one. Cached, because each renewal needs it."""
+    network = ipaddress.ip_network(f"{address}/{prefix}", strict=False)
+    return str(network.broadcast_address) if network.version == 4 and network.num_addresses > 2 else None
+
+
+def _fits(entry: Entry, address: Address, new: Entry) -> bool:
+    """Return whether an address of ours has the wanted form.
+
+    An address that was added with the prefix of its subnet keeps it, even if another address of that subnet is added.
+    """
+    form = entry.prefix in (address.prefix, new.prefix)
+    return form and (entry.ip.version == 6 or entry.broadcast == _broadcast(address, entry))
+
+
+def blocks(old: Entry, new: Entry) -> bool:
+    """Return whether the kernel refuses the new form of an address while the former one exists."""
+    return old.index == new.index and (old.ip.version == 6 or old.prefix == new.prefix)
+
+
+def _ours(entry: Entry, own: Collection[Entry]) -> bool:
+    return entry.marked or _plain(entry) in own
+
+
+def _plain(entry: Entry) -> Entry:
+    """Return the entry with our mark, as `own` contains it."""
+    return entry if entry.marked else dataclasses.replace(entry, marked=True)
+
+
+def _prefix(address: Address, others: Collection[Entry]) -> int:
+    """Return the configured prefix, or a host prefix if the subnet of another program's address contains this one."""
+    ip = ipaddress.ip_address(address.ip)
+    return ip.max_prefixlen if any(e.ip.version == ip.version and ip in e.network for e in others) else address.prefix
+
+
+def _deprecates(address: Address, others: Collection[Entry]) -> bool:
+    """Return whether an address must be deprecated, so that the router's own connections use another source.
+
+    That needs another address of the same scope, and works only for IPv6 (RFC 6724 section 5, rule 3). Otherwise it
+    would only do harm: dnsmasq and strongSwan ignore deprecated addresses.
+    """
+    link_local = is_link_local(address.ip)
+    return ":" in address.ip and any(e.ip.version == 6 and is_link_local(e.address) == link_local for e in others)

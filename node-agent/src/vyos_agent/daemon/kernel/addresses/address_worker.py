@@ -1,0 +1,495 @@
+"""Add, renew and remove the shared addresses that the core holds, in one worker thread for all clusters.
+
+Netlink calls may wait for locks that other processes hold, so they must not run in the event loop. The newest Hold of a
+cluster replaces the previous one, and includes renewals that were not yet written. The core's gate must permit each
+addition and renewal before the call, and again after a slow call. `check` restores addresses that the kernel or another
+program removed, with no more than the rest of their lifetime. Routes and rules are added after the addresses and before
+the answer, so a group is announced only with them. A macvlan is set up before its addresses are added, and down before
+the answer that they are gone.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import dataclasses
+import functools
+import logging
+import queue
+import threading
+import types
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from typing import Any
+
+from vyos_agent.core.effects import Objects
+from vyos_agent.core.events import Held
+from vyos_agent.daemon.kernel.addresses import address_diff, subnet_routes
+from vyos_agent.daemon.kernel.addresses.address_diff import SLIP_MS, Grant, Placing, Seen, granted
+from vyos_agent.daemon.kernel.addresses.kube_proxy import without_harmless_copies
+from vyos_agent.daemon.kernel.addresses.prepared_release import PreparedRelease
+from vyos_agent.daemon.kernel.links.macvlans import Macvlans
+from vyos_agent.daemon.kernel.routing.objects import GroupObjects, MemberPath, Refusals
+from vyos_agent.daemon.kernel.rtnetlink import Entry, Kernel, Put
+from vyos_agent.daemon.process import realtime
+from vyos_agent.daemon.process.clock import now
+from vyos_agent.guardian.process import GONE
+from vyos_api.agent.node_config import Address, KernelObject, Macvlan
+from vyos_api.runtime.log_format import About
+
+logger = logging.getLogger(__name__)
+
+STOP_S = 2.0
+"""How long `stop` waits for the thread, which the kernel may block."""
+LAST_SECOND_MS = 500
+"""What is assumed to remain of a lifetime in its last second, which the kernel does not resolve. Otherwise, addresses
+with a lifetime of 1 s could never be adopted. The core decides 0.4 s before the end ([ADOPT-3]), so after 0.1 s."""
+_NONE: Mapping[Any, Any] = types.MappingProxyType({})
+
+
+class AddressScope:
+    """The addresses of one cluster."""
+
+    def __init__(
+        self,
+        name: str,
+        named: frozenset[Address],
+        gate: Callable[[int], bool],
+        answer: Callable[[Held], None],
+        release: PreparedRelease,
+    ) -> None:
+        self.name = name
+        self.gate = gate
+        self.answer = answer
+        self.release = release
+        """Always contains all addresses that the kernel may have."""
+        # Protected by the worker's lock:
+        self.named = named
+        self.named_macvlans: frozenset[Macvlan] = frozenset()
+        self.named_objects: tuple[KernelObject, ...] = ()
+        self.wanted: Mapping[Address, Grant] | None = None
+        self.wanted_objects: Objects = {}
+        self.uplinks: Mapping[Macvlan, bool] = {}
+        self.protected: frozenset[MemberPath] = frozenset()
+        """What no route or rule may divert."""
+        self.level = 0
+        """Increases when the set of wanted addresses changes. Answers for an older level are not delivered."""
+        self.verify = True
+        """Read the kernel's addresses before the next change, because the known ones may be out of date."""
+        self.closed = False
+        self.indexes: frozenset[int] = frozenset()
+        """Interfaces that have the cluster's addresses."""
+        # Used by the event loop only:
+        self.reported: Held | None = None
+        self.first = True
+        self.unreported: frozenset[Address] = frozenset()
+        """Additions whose answers were out of date. The next answer includes them."""
+        # Used by the worker thread only:
+        self.objects = GroupObjects(name, release)
+        self.macvlans = Macvlans(name, release)
+        self.placed: dict[Address, Entry] = {}
+        self.own: set[Entry] = set()
+        self.guests: set[Address] = set()
+        """The wanted IPv4 addresses that have had a host prefix."""
+        self.added: set[Address] = set()
+        """The addresses that were added since the last answer."""
+        self.leftovers: set[Entry] = set()
+        """Addresses that the kernel still has, and that the guardian must remove: those whose renewal was refused, and
+        former forms (prefix, broadcast or interface), which are kept until the new form is added."""
+        self.answered: int | None = None
+        """The level of the last answer, if the kernel had exactly the wanted addresses."""
+
+
+class AddressWorker(threading.Thread):
+    """The worker thread. The event loop calls its public methods, except `run`. They return immediately."""
+
+    def __init__(
+        self,
+        loop: asyncio.AbstractEventLoop,
+        *,
+        on_crash: Callable[[Exception], None],
+        make: Callable[[], Kernel] = Kernel,
+        clock: Callable[[], int] = now,
+    ) -> None:
+        super().__init__(name="addresses", daemon=True)
+        self._loop = loop
+        self._on_crash = on_crash
+        self._make = make
+        self._clock = clock
+        self._lock = threading.RLock()
+        self._wakeups: queue.SimpleQueue[None] = queue.SimpleQueue()
+        self._scopes: list[AddressScope] = []
+        self._dirty: dict[AddressScope, None] = {}
+        self._stopping = False
+        self.port = 0
+        """The port ID in netlink events that this thread caused."""
+
+    # -- called by the event loop
+
+    def open(self, scope: AddressScope) -> None:
+        """Register a cluster. Its first `hold` removes unwanted addresses that a previous run of the daemon left."""
+        with self._lock:
+            self._scopes.append(scope)
+
+    def rescope(
+        self,
+        scope: AddressScope,
+        named: frozenset[Address],
+        macvlans: frozenset[Macvlan] = frozenset(),
+        objects: tuple[KernelObject, ...] = (),
+    ) -> None:
+        """Set what the cluster's configuration names. A killed daemon may have left a new address or macvlan."""
+        with self._lock:
+            more = not named <= scope.named or (macvlans, objects) != (scope.named_macvlans, scope.named_objects)
+            scope.named, scope.named_macvlans, scope.named_objects, scope.verify = named, macvlans, objects, True
+            if more:
+                self._wake(scope)
+
+    def hold(
+        self, scope: AddressScope, lifetimes_ms: Mapping[Address, int], at_ms: int, objects: Objects = _NONE
+    ) -> None:
+        """Carry out a Hold. The cluster's `answer` is called in the event loop if the result has changed."""
+        with self._lock:
+            old = scope.wanted or {}
+            same = old.keys() == lifetimes_ms.keys()
+            forms = {} if same else {address.scoped: grant for address, grant in old.items()}
+            wanted = {
+                address: granted(old.get(address) or forms.get(address.scoped), life_ms, at_ms)
+                for address, life_ms in lifetimes_ms.items()
+            }
+            if scope.wanted is None or not same or objects != scope.wanted_objects:
+                scope.level += 1
+                scope.reported = None
+            scope.wanted, scope.wanted_objects = wanted, objects
+            self._wake(scope)
+
+    def hold_uplinks(self, scope: AddressScope, uplinks: Mapping[Macvlan, bool]) -> None:
+        """Set the macvlans of uplinks up (True), or leave them as they are (False). All others are set down."""
+        with self._lock:
+            if uplinks != scope.uplinks:
+                scope.uplinks, scope.verify = uplinks, True
+                self._wake(scope)
+
+    def check(self, index: int | None) -> None:
+        """Restore or adapt the addresses, after another program changed one of this interface (None: of any)."""
+        with self._lock:
+            for scope in self._scopes:
+                # An address that could not be removed is not wanted, but the core waits for its end.
+                if (scope.wanted or scope.indexes) and (index is None or index in scope.indexes):
+                    scope.verify = True
+                    self._wake(scope)
+
+    def protect(self, scope: AddressScope, paths: frozenset[MemberPath]) -> None:
+        """Set the paths to the other members."""
+        with self._lock:
+            before, scope.protected = scope.protected, paths
+        if paths != before:
+            self.check_objects()
+
+    def check_objects(self) -> None:
+        """Restore the routes, rules and macvlans that are missing or were changed, and look for conflicts."""
+        with self._lock:
+            for scope in self._scopes:
+                if scope.wanted_objects or scope.named_objects or scope.named_macvlans:
+                    scope.verify = True
+                    self._wake(scope)
+
+    def close(self, scope: AddressScope, *, keep: bool = False) -> None:
+        """Remove the cluster, and all its addresses unless `keep`. `answer` is no longer called."""
+        with self._lock:
+            self._scopes.remove(scope)
+            scope.closed = scope.verify = True
+            scope.named_macvlans, scope.uplinks = frozenset(), {}
+            scope.wanted, scope.wanted_objects = None if keep else {}, {}
+            self._wake(scope)
+
+    def stop(self) -> None:
+        """End the thread after its pending work, and wait at most STOP_S for that."""
+        with self._lock:
+            self._stopping = True
+        self.wake_thread()
+        self.join(STOP_S)
+
+    def wake_thread(self) -> None:
+        """Let the thread call `work`."""
+        self._wakeups.put(None)
+
+    def _wake(self, scope: AddressScope) -> None:
+        first, self._dirty[scope] = not self._dirty, None
+        if first:  # afterwards, because the thread checks for work without the lock
+            self.wake_thread()
+
+    # -- in the worker thread
+
+    def run(self) -> None:
+        """Process clusters until `stop` is called and no work is pending."""
+        realtime.use_worker_priority()
+        try:
+            kernel = self._make()
+            self.port = kernel.port
+            with contextlib.closing(kernel):
+                while not self._stopping:
+                    self._wakeups.get()
+                    self.work(kernel)
+                self.work(kernel)
+        except Exception as error:
+            # Without this thread no address is renewed or removed, while the event loop would continue to claim groups.
+            self._call_in_loop(self._on_crash, error)
+
+    def work(self, kernel: Kernel) -> None:
+        """Carry out all pending changes and renewals. Blocks."""
+        while self._dirty:
+            self._serve(kernel)
+
+    def _undo_if_late(
+        self, kernel: Kernel, scope: AddressScope, puts: Iterable[Put], at_ms: int, releases: int
+    ) -> bool:
+        """Remove the addresses of a call if the gate has closed during it. Returns whether it has."""
+        after_ms = self._clock()
+        late = after_ms - at_ms > SLIP_MS or scope.release.count != releases
+        if not late or scope.gate(after_ms):
+            return False
+        text = "netlink took %d ms, and this node may no longer hold the addresses"
+        About(logger, scope.name).warning(text, after_ms - at_ms)
+        kernel.remove([put.entry for put in puts])
+        return True
+
+    def _serve(self, kernel: Kernel) -> None:
+        with self._lock:
+            scope = next(iter(self._dirty))
+            del self._dirty[scope]
+            wanted, named, level, verify = scope.wanted, scope.named, scope.level, scope.verify
+            objects, uplinks, protected, scope.verify = scope.wanted_objects, scope.uplinks, scope.protected, False
+        if wanted is None:
+            return
+        renews = scope.answered == level and not verify
+        if not renews:
+            scope.objects.remove_unwanted(kernel, objects, scope.named_objects)
+        try:
+            failed = self._write(kernel, scope, wanted) if renews else self._apply(kernel, scope, wanted, named)
+        except OSError as error:
+            About(logger, scope.name).error("cannot read addresses from the kernel: %s", error.strerror)
+            failed = dict.fromkeys(wanted, error.strerror or str(error))
+            self._doubt(scope)
+        scope.macvlans.set_down_unless(kernel, (*scope.placed.values(), *scope.leftovers), uplinks)
+        if uplinks and scope.gate(self._clock()):
+            scope.macvlans.set_uplinks_up(kernel, filter(uplinks.get, uplinks))
+        refused = None if renews else self._add_objects(kernel, scope, wanted, objects, protected)
+        complete = not failed and len(scope.placed) == len(wanted) and (renews or refused is not None)
+        scope.answered = level if complete else None
+        if renews and complete:
+            return  # the last answer is still true
+        # An address without a lifetime was only looked up, so its absence is no failure.
+        failed = {address: text for address, text in failed.items() if wanted[address].life_ms}
+        scope.own = {dataclasses.replace(e, marked=True) for e in (*scope.placed.values(), *scope.leftovers)}
+        scope.release.cover(scope.own)
+        with self._lock:
+            scope.indexes = frozenset(e.index for e in scope.placed.values())
+        left_ms = {
+            address: max(LAST_SECOND_MS, (entry.left_s - 1) * 1000)
+            for address, entry in scope.placed.items()
+            if entry.marked and entry.left_s
+        }
+        added, scope.added = frozenset(scope.added), set()
+        conflicts = scope.objects.conflicts(kernel, scope.named_objects)
+        held = Held(frozenset(scope.placed), failed, left_ms, added, refused or {}, scope.macvlans.refused, conflicts)
+        self._call_in_loop(self._deliver, scope, level, held)
+        scope.macvlans.remove_unwanted(kernel)  # last, because it is slow
+
+    def _add_objects(
+        self,
+        kernel: Kernel,
+        scope: AddressScope,
+        wanted: Mapping[Address, Grant],
+        objects: Objects,
+        protected: frozenset[MemberPath],
+    ) -> Refusals | None:
+        """Add the routes and rules, and return the refusals; None: they must wait for the addresses or the gate."""
+        if not objects:
+            return {}
+        if not (any(wanted[address].life_ms for address in scope.placed.keys() & wanted) and scope.gate(self._clock())):
+            return None
+        try:
+            return scope.objects.add(kernel, objects, protected, scope.placed.values())
+        except OSError as error:
+            return {group: dict.fromkeys(found, error.strerror or str(error)) for group, found in objects.items()}
+
+    def _apply(
+        self, kernel: Kernel, scope: AddressScope, wanted: Mapping[Address, Grant], named: frozenset[Address]
+    ) -> dict[Address, str]:
+        """Make the kernel's addresses match the wanted ones. Returns the errors by address."""
+        guests = {v for v, entry in scope.placed.items() if entry.ip.version == 4 and entry.prefix == 32}
+        scope.guests = (scope.guests | guests) & wanted.keys()
+        found = self._compare(kernel, scope, wanted, named)
+        for index in found.promote:
+            self._promote(kernel, scope, found, index)
+        replaced = {address: olds for address, olds in found.replaced.items() if wanted[address].life_ms}
+        swept = [old for address, olds in found.replaced.items() if address not in replaced for old in olds]
+        self._remove(kernel, scope, [*found.surplus, *swept])
+        scope.placed = dict(found.there)
+        scope.leftovers = {old for olds in replaced.values() for old in olds}
+        outdated = found.outdated | {v for v, entry in found.there.items() if scope.macvlans.is_down(entry.index)}
+        return found.failed | self._write(kernel, scope, wanted, found.absent, replaced, outdated)
+
+    def _compare(
+        self, kernel: Kernel, scope: AddressScope, wanted: Mapping[Address, Grant], named: frozenset[Address]
+    ) -> Placing:
+        names = {v.interface for v in (*wanted, *named, *scope.placed) if v.interface is not None}
+        links = {name: kernel.link(name) for name in names}
+        macvlans = scope.named_macvlans.union(scope.uplinks, (v.macvlan for v in wanted if v.macvlan))
+        links |= scope.macvlans.prepare(kernel, macvlans)
+        indexes = {link.index for link in links.values() if link is not None} | {e.index for e in scope.own}
+        indexes |= scope.macvlans.indexes
+        entries_of = functools.cache(kernel.addresses)
+        seen = Seen(links, {i: entries_of(i) for i in indexes})
+        found = address_diff.place(wanted, named, scope.own, seen, scope.guests)
+        routes = {v: route for v in found.absent if v.scoped == v.ip and (route := kernel.route(v.ip))}
+        existing = without_harmless_copies(kernel.addresses()) if any(r.local for r in routes.values()) else []
+        for address, route in routes.items():
+            new, link = found.absent[address], links[address.interface or ""]
+            others: Collection[Entry] = ()
+            if route.local:
+                others = existing
+            elif route.index != new.index and new != address_diff.alone(new):
+                others = entries_of(route.index)
+            ours = {*found.surplus, *found.replaced.get(address, ())}
+            others = [e for e in others if e not in ours]
+            if problem := address_diff.conflict(new, others, scope.own, in_vrf=link is not None and link.in_vrf):
+                found.failed[address] = problem
+                del found.absent[address]
+        for primary in subnet_routes.missing(kernel, (*found.there, *found.absent), seen):
+            if subnet_routes.restore(kernel, primary):
+                About(logger, scope.name).warning("restored the missing route to the subnet %s", primary.network)
+            elif primary.ip.version == 6:
+                renewed = {address for address, entry in found.there.items() if entry == primary}
+                found = dataclasses.replace(found, outdated=found.outdated | renewed)
+        return found
+
+    def _promote(self, kernel: Kernel, scope: AddressScope, found: Placing, index: int) -> None:
+        try:
+            kernel.promote(index)
+        except OSError as error:
+            text = "cannot set promote_secondaries (%s): adding addresses without their subnet"
+            About(logger, scope.name).warning(text, error.strerror)
+            alone = {v: address_diff.alone(e) for v, e in found.absent.items() if e.index == index}
+            found.absent.update(alone)
+
+    def _remove(self, kernel: Kernel, scope: AddressScope, entries: Sequence[Entry]) -> None:
+        for entry, refusal in zip(entries, kernel.remove(entries), strict=True):
+            if refusal is None:
+                About(logger, scope.name).info("removed %s/%d", entry.address, entry.prefix)
+            elif refusal.errno not in GONE:
+                About(logger, scope.name).error(
+                    "cannot remove %s/%d: %s", entry.address, entry.prefix, refusal.strerror
+                )
+
+    def _write(
+        self,
+        kernel: Kernel,
+        scope: AddressScope,
+        wanted: Mapping[Address, Grant],
+        absent: Mapping[Address, Entry] = _NONE,
+        replaced: Mapping[Address, Sequence[Entry]] = _NONE,
+        outdated: Collection[Address] = (),
+    ) -> dict[Address, str]:
+        """Add absent addresses and renew due or outdated ones, if the gate permits. Then remove the former forms."""
+        at_ms, releases = self._clock(), scope.release.count
+        todo: dict[Address, Put] = {}
+        for address, grant in wanted.items():
+            new = address in absent
+            entry, life_s = absent[address] if new else scope.placed.get(address), grant.seconds(at_ms)
+            if entry is not None and life_s and (grant.due or new or address in outdated):
+                todo[address] = address_diff.put(address, entry, life_s, new=new)
+        if not todo or not scope.gate(at_ms):
+            return {}
+        scope.release.cover({put.entry for put in todo.values()}, more=True)
+        failed = self._set_macvlans_up(kernel, scope, todo)
+        todo = {address: put for address, put in todo.items() if address not in failed}
+        successors = {old: todo[address].entry for address, olds in replaced.items() if address in todo for old in olds}
+        former = set(successors)
+        blocking = {old for old, entry in successors.items() if address_diff.blocks(old, entry)}
+        stand_ins = self._make_room(kernel, scope, todo, blocking) if blocking else []
+        for (address, put), refusal in zip(todo.items(), kernel.put(list(todo.values())), strict=True):
+            if refusal is not None:
+                if scope.placed.pop(address, None) is not None:
+                    scope.leftovers.add(put.entry)
+                failed[address] = refusal.strerror or str(refusal)
+                continue
+            if put.new:
+                scope.placed[address] = put.entry
+                scope.added.add(address)
+                device = address.interface if address.macvlan in scope.macvlans.refused else address.device
+                text = "added %s/%d to %s for %d s"
+                About(logger, scope.name).info(text, address.ip, put.entry.prefix, device, put.life_s)
+        if link_locals := scope.macvlans.link_locals(todo, wanted):
+            kernel.put(link_locals)
+        if former:
+            self._remove(kernel, scope, [*(former - blocking), *stand_ins])
+            scope.leftovers -= former
+        if self._undo_if_late(kernel, scope, todo.values(), at_ms, releases):
+            scope.placed = {v: e for v, e in scope.placed.items() if v not in todo}
+        if failed or len(scope.placed) < len(wanted):
+            self._doubt(scope)
+        self._written(scope, wanted, todo)
+        return failed
+
+    def _set_macvlans_up(self, kernel: Kernel, scope: AddressScope, todo: Mapping[Address, Put]) -> dict[Address, str]:
+        """Set the macvlans of these addresses up. Returns the errors by address."""
+        down = {v: put.entry.index for v, put in todo.items() if v.mac and scope.macvlans.is_down(put.entry.index)}
+        refused = scope.macvlans.set_up(kernel, set(down.values())) if down else {}
+        failed = {}
+        for address, index in down.items():
+            if index in refused:
+                failed[address] = f"cannot set {address.device} up: {refused[index].strerror}"
+                scope.placed.pop(address, None)
+            else:
+                scope.added.add(address)  # so that it is announced, also if another program has set the link down
+        return failed
+
+    def _make_room(
+        self, kernel: Kernel, scope: AddressScope, todo: Mapping[Address, Put], blocking: Collection[Entry]
+    ) -> list[Entry]:
+        """Remove former forms that prevent the addition of new ones. Returns the temporary addresses that replace them.
+
+        The kernel does not accept an IPv4 address twice with the same prefix, so a change of its broadcast address
+        needs a temporary address with another prefix. An IPv6 address can have only one prefix: there, the address is
+        missing for a millisecond.
+        """
+        blocked = {old.address for old in blocking if old.ip.version == 4 and old != address_diff.alone(old)}
+        stand_ins = [Put(address_diff.alone(p.entry), p.life_s, new=True) for v, p in todo.items() if v.ip in blocked]
+        if stand_ins:
+            scope.release.cover({put.entry for put in stand_ins}, more=True)
+            kernel.put(stand_ins)
+        self._remove(kernel, scope, list(blocking))
+        return [put.entry for put in stand_ins]
+
+    def _doubt(self, scope: AddressScope) -> None:
+        """Let the next change begin by reading the kernel's addresses."""
+        with self._lock:
+            scope.verify = True
+
+    def _written(self, scope: AddressScope, wanted: Mapping[Address, Grant], todo: Mapping[Address, Put]) -> None:
+        with self._lock:
+            if scope.wanted is not None:
+                scope.wanted = {
+                    v: g.written() if v in todo and g is wanted.get(v) else g for v, g in scope.wanted.items()
+                }
+
+    def _call_in_loop(self, what: Callable[..., None], *args: object) -> None:
+        with contextlib.suppress(RuntimeError):  # the event loop is closed
+            self._loop.call_soon_threadsafe(what, *args)
+
+    def _deliver(self, scope: AddressScope, level: int, held: Held) -> None:
+        scope.unreported |= held.added
+        if scope.closed or level != scope.level:
+            return
+        # Lifetimes that a previous run has left matter in the first answer only.
+        left_ms = held.left_ms if scope.first else {}
+        held = dataclasses.replace(held, left_ms=left_ms, added=scope.unreported & held.addresses)
+        if held == scope.reported:
+            return
+        scope.first, scope.unreported = False, frozenset()
+        for address, text in held.failed.items():
+            if scope.reported is None or scope.reported.failed.get(address) != text:
+                About(logger, scope.name).warning("cannot hold %s: %s", address.text, text)
+        scope.reported = dataclasses.replace(held, left_ms={}, added=frozenset())
+        scope.answer(held)

@@ -1,0 +1,80 @@
+"""Find the interface for a shared address whose configuration names none: the one with the most specific subnet.
+
+The lookup is repeated whenever one of the node's own addresses is added or removed. A shared address keeps its
+interface until another subnet contains it, so a late DHCP renewal does not move it.
+"""
+
+from __future__ import annotations
+
+import dataclasses
+import ipaddress
+from collections.abc import Collection, Iterable, Mapping, Sequence
+
+import msgspec
+
+from vyos_agent.core.model import Config
+from vyos_agent.daemon.config.configure_request import DesiredCluster
+from vyos_agent.daemon.kernel.rtnetlink import Entry
+
+
+@dataclasses.dataclass(frozen=True, slots=True)
+class Subnet:
+    """One of the node's own addresses that has a subnet, and its interface."""
+
+    interface: str
+    entry: Entry
+
+
+def find(address: str, subnets: Iterable[Subnet], preferred: Sequence[str]) -> str | None:
+    """Return the interface, or None if no subnet contains the address.
+
+    Of equal subnets, one on a preferred interface wins, then the one on the oldest interface.
+    """
+    ip = ipaddress.ip_address(address)
+    fits = [s for s in subnets if s.entry.ip.version == ip.version and ip in s.entry.network]
+    best = min(
+        fits,
+        key=lambda s: (-s.entry.prefix, _place(s.interface, preferred), s.entry.index),
+        default=None,
+    )
+    return None if best is None else best.interface
+
+
+class Finder:
+    """Finds interfaces, and remembers them by cluster and address."""
+
+    def __init__(self) -> None:
+        self._found: dict[tuple[str, str], str] = {}
+
+    def locate(self, desired: DesiredCluster, subnets: Collection[Subnet]) -> DesiredCluster:
+        """Fill in the interface of each address that names none, if one is found."""
+        if not desired.sought:
+            return desired
+        found: dict[str, str] = {}
+        for address in desired.sought:
+            key = (desired.config.cluster, address)
+            here = find(address, subnets, desired.config.interfaces) or self._found.get(key)
+            if here is not None:
+                found[address] = self._found[key] = here
+        return dataclasses.replace(desired, core=_with(desired.core, {a: found.get(a) for a in desired.sought}))
+
+    def keep(self, clusters: Collection[str]) -> None:
+        """Forget all clusters except these."""
+        self._found = {key: name for key, name in self._found.items() if key[0] in clusters}
+
+
+def _with(core: Config, interfaces: Mapping[str, str | None]) -> Config:
+    groups = tuple(
+        msgspec.structs.replace(
+            group,
+            addresses=tuple(
+                dataclasses.replace(v, interface=interfaces.get(v.ip, v.interface)) for v in group.addresses
+            ),
+        )
+        for group in core.groups
+    )
+    return dataclasses.replace(core, groups=groups)
+
+
+def _place(name: str, preferred: Sequence[str]) -> int:
+    return preferred.index(name) if name in preferred else len(preferred)

@@ -1,0 +1,29 @@
+"""Recognize the copies of Service addresses that kube-proxy adds to every node in IPVS mode.
+
+A shared address of a Service is among them. Such a copy does no harm as long as the node does not answer ARP or NDP
+requests for it. Linux answers NDP only for addresses of the receiving interface. It does the same for ARP if
+`arp_ignore` is set, which is what kube-proxy's setting `strictARP` does.
+"""
+
+from __future__ import annotations
+
+import socket
+
+from vyos_agent.daemon.kernel.rtnetlink import Entry
+
+INTERFACE = "kube-ipvs0"
+"""kube-proxy's dummy interface. The name cannot be configured."""
+_ARP_IGNORE = "/proc/sys/net/ipv4/conf/all/arp_ignore"
+_STRICT = ("1", "2")
+"""Values of `arp_ignore` that limit replies to the addresses of the receiving interface (ip-sysctl.rst)."""
+
+
+def without_harmless_copies(entries: list[Entry]) -> list[Entry]:
+    """Return the addresses, except kube-proxy's copies for which this node does not answer on the LAN."""
+    try:
+        index = socket.if_nametoindex(INTERFACE)
+        with open(_ARP_IGNORE, encoding="ascii") as setting:
+            strict = setting.read().strip() in _STRICT
+    except OSError:  # not in IPVS mode
+        return entries
+    return [e for e in entries if e.index != index or (e.ip.version == 4 and not strict)]

@@ -1,0 +1,126 @@
+"""Track the node's own addresses: the IP versions and subnets of each interface, and which addresses are permanent.
+
+They are read before a cluster is started or changed, and shortly after an address was added or removed. Changes in
+quick succession cause only one read.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import logging
+import socket
+from collections.abc import Callable
+
+from vyos_agent.daemon.kernel.addresses.interface_lookup import Subnet
+from vyos_agent.daemon.kernel.addresses.kube_proxy import without_harmless_copies
+from vyos_agent.daemon.kernel.links.link_monitor import Links
+from vyos_agent.daemon.kernel.rtnetlink import Entry, Kernel, place
+from vyos_api.agent.node_config import Address
+
+logger = logging.getLogger(__name__)
+
+PERMANENT_S = 60
+"""An unmarked address with a longer lifetime was not added by this daemon: the lifetimes that it sets are shorter
+than the longest dead interval."""
+SETTLE_S = 0.05
+RETRY_S = 1.0
+
+
+class NodeAddresses:
+    """The node's own addresses. One object per daemon, used in the event loop."""
+
+    def __init__(self, links: Links) -> None:
+        self.listeners: set[Callable[[], None]] = set()
+        """Called after each change."""
+        self._links = links
+        self._entries: tuple[Entry, ...] | None = None
+        self._families: dict[int, frozenset[int]] = {}
+        self._ips: frozenset[str] = frozenset()
+        self._timer: asyncio.TimerHandle | None = None
+        self._task: asyncio.Task[None] | None = None
+        self._stale = False
+        self._closed = False
+
+    async def read(self) -> None:
+        """Read the addresses now, so that a new cluster knows them before it can claim a group."""
+        self._stale = False
+        try:
+            found = await self._links.run(self._ask)
+        except OSError as error:
+            logger.error("cannot read addresses from the kernel: %s", error.strerror)
+            if not self._closed and self._timer is None:
+                self._timer = asyncio.get_running_loop().call_later(RETRY_S, self._begin)
+            return
+        before, self._entries = self._entries, found
+        self._families, self._ips = {}, frozenset(entry.address for entry in found)
+        for entry in found:
+            self._families[entry.index] = self._families.get(entry.index, frozenset()) | {entry.ip.version}
+        if _comparable(before) != _comparable(found):
+            for listener in tuple(self.listeners):
+                listener()
+
+    def moved(self) -> None:
+        """Schedule another read, because an address was added or removed by another program."""
+        self._stale = True
+        if self._timer is None and self._task is None and not self._closed:
+            self._timer = asyncio.get_running_loop().call_later(SETTLE_S, self._begin)
+
+    @property
+    def entries(self) -> tuple[Entry, ...]:
+        """The addresses without this project's mark, in the kernel's order."""
+        return self._entries or ()
+
+    def has(self, ip: str) -> bool:
+        """Return whether this is one of the addresses, on any interface."""
+        return ip in self._ips
+
+    def families(self, index: int) -> frozenset[int] | None:
+        """Return the IP versions that an interface has addresses of, or None if they are not known yet."""
+        return None if self._entries is None else self._families.get(index, frozenset())
+
+    def permanent_on(self, address: Address) -> str | None:
+        """Return the interface on which the administrator has set this address permanently, or None."""
+        wanted = place(address, self._links.get(address.interface))
+        entries = [e for e in self.entries if e.place == wanted and e.left_s > PERMANENT_S]
+        return next((name for entry in entries if (name := _interface(entry)) is not None), None)
+
+    def subnets(self) -> list[Subnet]:
+        """Return the addresses that have a subnet."""
+        entries = [e for e in self.entries if e.prefix < e.ip.max_prefixlen]
+        return [Subnet(name, entry) for entry in entries if (name := _interface(entry)) is not None]
+
+    async def close(self) -> None:
+        """Stop reading addresses."""
+        self._closed = True
+        if self._timer is not None:
+            self._timer.cancel()
+        if self._task is not None:
+            await asyncio.wait([self._task])
+
+    def _begin(self) -> None:
+        self._timer = None
+        self._task = asyncio.get_running_loop().create_task(self.read(), name="addresses of the node")
+        self._task.add_done_callback(self._ended)
+
+    def _ended(self, task: asyncio.Task[None]) -> None:
+        self._task = None
+        if self._stale:
+            self.moved()
+
+    @staticmethod
+    def _ask() -> tuple[Entry, ...]:
+        with contextlib.closing(Kernel()) as kernel:
+            return tuple(e for e in without_harmless_copies(kernel.addresses()) if not e.marked)
+
+
+def _interface(entry: Entry) -> str | None:
+    try:
+        return socket.if_indextoname(entry.index)
+    except OSError:  # it was removed since
+        return None
+
+
+def _comparable(entries: tuple[Entry, ...] | None) -> object:
+    """Return what callers can query, including the lifetimes that a comparison of entries ignores."""
+    return None if entries is None else frozenset((e, e.left_s > PERMANENT_S) for e in entries)

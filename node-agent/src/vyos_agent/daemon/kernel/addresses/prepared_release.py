@@ -1,0 +1,158 @@
+"""Prepare how the guardian releases one cluster's addresses if this process dies or hangs.
+
+The event loop prepares the frames, and the address worker reports which addresses and other objects the kernel may
+have.
+"""
+
+from __future__ import annotations
+
+import logging
+import threading
+from collections.abc import Collection, Iterable, Mapping, Set
+
+from vyos_agent.core.effects import Objects
+from vyos_agent.daemon.kernel import rtnetlink
+from vyos_agent.daemon.kernel.links import link_requests
+from vyos_agent.daemon.kernel.rtnetlink import Entry
+from vyos_agent.guardian.plan import Calls, PreparedDatagram, ReleasePlans
+from vyos_api.runtime.log_format import About
+
+logger = logging.getLogger(__name__)
+
+
+class PreparedRelease:
+    """The plan of one cluster."""
+
+    def __init__(self, plans: ReleasePlans, name: str) -> None:
+        self._plans = plans
+        self._name = name
+        self._number = plans.open()
+        if self._number is None:
+            self._warn("this node serves too many clusters")
+        self._at_begin = self._noticed = self.count
+        self._lock = threading.Lock()
+        # Protected by the lock:
+        self._entries: frozenset[Entry] = frozenset()
+        self._kept: frozenset[tuple[str, int]] = frozenset()
+        self._objects: Objects = {}
+        self._groups: Collection[str] = ()
+        self._macvlans: Mapping[int, int] = {}
+        self._kept_uplinks: Set[int] = frozenset()
+        self._requests: tuple[bytes, ...] = ()
+        self._datagrams: tuple[PreparedDatagram, ...] = ()
+        self._calls: Calls = ("", ())
+
+    @property
+    def count(self) -> int:
+        """How often the guardian has released these addresses."""
+        return self._plans.releases[self._number] if self._number is not None else 0
+
+    # -- called by the event loop
+
+    @property
+    def done(self) -> bool:
+        """Whether the guardian has released the addresses and the core has not processed this yet."""
+        return self.count != self._noticed
+
+    def begin_turn(self) -> bool:
+        """Return `done` at the beginning of a turn. At the end of the turn, the core has processed it."""
+        self._at_begin = self.count
+        return self._at_begin != self._noticed
+
+    def end_turn(self, run_by_ms: int) -> None:
+        """Record the end of a turn. The guardian acts if there is no other turn before `run_by_ms`."""
+        self._noticed = self._at_begin
+        if self._number is not None and self._datagrams:
+            self._plans.schedule(self._number, run_by_ms)
+
+    def prepare(
+        self,
+        datagrams: Iterable[PreparedDatagram],
+        kept: Iterable[tuple[str, int]],
+        calls: Calls = ("", ()),
+        groups: Collection[str] = (),
+    ) -> None:
+        """Replace what the guardian sends. `kept`: the `Entry.place` of each address that it keeps. `calls` stop host
+        services. `groups`: those whose routes and rules it removes."""
+        with self._lock:
+            self._datagrams, self._calls = tuple(datagrams), calls
+            self._choose(self._entries, frozenset(kept), self._objects, groups)
+            self._write()
+
+    def keep_uplinks(self, indexes: Set[int]) -> None:
+        """Set the interfaces that stay up although they have no kept address. It applies with the next `prepare`."""
+        with self._lock:
+            if indexes != self._kept_uplinks:
+                self._kept_uplinks = indexes
+                self._encode()
+
+    def cancel(self) -> None:
+        """Let the guardian do nothing until `prepare` is called again."""
+        self._datagrams = ()
+        if self._number is not None:
+            self._plans.schedule(self._number, 0)
+
+    def close(self) -> None:
+        """Delete the plan."""
+        with self._lock:
+            if self._number is not None:
+                self._plans.close(self._number)
+                self._number = None
+
+    # -- called by the address worker
+
+    def cover(self, entries: Collection[Entry], *, more: bool = False) -> None:
+        """Set the addresses that the kernel may have. With `more`, they are about to be added to the known ones."""
+        with self._lock:
+            entries = self._entries.union(entries) if more else frozenset(entries)
+            if self._choose(entries, self._kept, self._objects, self._groups):
+                self._write()
+
+    def cover_objects(self, objects: Objects) -> None:
+        """Set the routes and rules that the kernel may have."""
+        with self._lock:
+            if self._choose(self._entries, self._kept, objects, self._groups):
+                self._write()
+
+    def cover_macvlans(self, parents: Mapping[int, int]) -> None:
+        """Set the macvlans that the kernel may have: for the index of each, that of its real interface."""
+        with self._lock:
+            if parents != self._macvlans:
+                self._macvlans = parents
+                self._encode()
+                self._write()
+
+    def _choose(
+        self, entries: frozenset[Entry], kept: frozenset[tuple[str, int]], objects: Objects, groups: Collection[str]
+    ) -> bool:
+        """Encode the removals again after a change. Returns whether there was one."""
+        if (entries, kept, objects, groups) == (self._entries, self._kept, self._objects, self._groups):
+            return False
+        self._entries, self._kept, self._objects, self._groups = entries, kept, objects, groups
+        self._encode()
+        return True
+
+    def _encode(self) -> None:
+        # The macvlans without a kept address are set down, or deleted if they are many.
+        used = {e.index for e in self._entries if e.place in self._kept}.union(self._kept_uplinks)
+        down = unused = self._macvlans.keys() - used
+        if len(unused) > link_requests.DOWN_MAX:
+            # One remains on each real interface, because its alias has the settings that a later run restores.
+            down = set({self._macvlans[index]: index for index in unused}.values())
+        self._requests = (
+            *rtnetlink.object_removals(found for group in self._groups for found in self._objects.get(group, ())),
+            *(rtnetlink.removal(e) for e in self._entries if e.place not in self._kept),
+            *(link_requests.up_or_down(index, up=False) for index in down),
+            *(link_requests.deletion(frozenset(unused - down)) if unused - down else ()),
+        )
+
+    def _write(self) -> None:
+        if self._number is None or not self._datagrams:
+            return
+        if not self._plans.write(self._number, (self._requests, self._datagrams, self._calls)):
+            self._warn("it has too many addresses")
+            self.cancel()
+
+    def _warn(self, why: str) -> None:
+        text = "if this process dies, the kernel removes the addresses when their lifetimes end: %s for the guardian"
+        About(logger, self._name).warning(text, why)

@@ -1,0 +1,173 @@
+"""Defer the parts of an edit that this member cannot carry out, so that a typo does not take down what works.
+
+The member runs the new generation, but an address or a check keeps its interface, a route keeps its next hop, and a new
+address is left out. The decision does not depend on the member's role, so a standby can still take over.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import dataclasses
+import ipaddress
+from collections.abc import Iterable
+
+import msgspec
+
+from vyos_agent.daemon.config.configure_request import AppliedGroups, DesiredCluster
+from vyos_agent.daemon.kernel.rtnetlink import Kernel
+from vyos_api.agent.control_protocol import Deviation
+from vyos_api.agent.node_config import Address, Check, ForwardingProbe, Group, LinkProbe, Route, Uplink, is_link_local
+from vyos_api.states_and_reasons import DeviationKind, ProgrammedReason
+
+
+def has_new_parts(desired: DesiredCluster, previous: AppliedGroups) -> bool:
+    """Return whether an edit adds or changes an address or a kernel object. Only then can `defer` have an effect."""
+    return bool(previous.in_use and _parts(desired.core.my_groups) - _parts(previous.in_use))
+
+
+def defer(desired: DesiredCluster, previous: AppliedGroups) -> DesiredCluster:
+    """Return what this member can run now, with a deviation for each deferred part. Blocks. Raises OSError."""
+    core = desired.core
+    with contextlib.closing(Kernel()) as kernel:
+        edit = _Edit(kernel, core.groups, previous)
+        # Addresses are first, because their subnets decide which next hops are reachable.
+        mine = [edit.with_addresses(group) for group in core.my_groups]
+        mine = [edit.with_routes_and_checks(group, mine) for group in mine]
+    if not edit.deferred:
+        return desired
+    by_name = {group.name: group for group in mine}
+    groups = tuple(by_name.get(group.name, group) for group in core.groups)
+    return dataclasses.replace(
+        desired,
+        config=msgspec.structs.replace(desired.config, groups=groups),
+        core=dataclasses.replace(core, groups=groups),
+        deferred=tuple(edit.deferred),
+    )
+
+
+class _Edit:
+    """The difference between the groups in use and the written ones."""
+
+    def __init__(self, kernel: Kernel, written: Iterable[Group], previous: AppliedGroups) -> None:
+        self.deferred: list[Deviation] = []
+        self._kernel = kernel
+        self._previous = {group.name: group for group in previous.in_use}
+        self._in_use = _parts(previous.in_use)
+        self._removed = sorted(self._in_use - _parts(written), key=str)
+        self._waiting = _parts(previous.written) - self._in_use
+        """Already deferred. These stay so even if the kept interface is missing, as it may be during a boot."""
+        self._moves: set[tuple[str | None, str | None]] = set()
+        """The kept and the written interface of each deferred address."""
+
+    def with_addresses(self, group: Group) -> Group:
+        addresses = (self._address(group, address) for address in group.addresses)
+        return msgspec.structs.replace(group, addresses=tuple(filter(None, addresses)), uplinks=self._uplinks(group))
+
+    def with_routes_and_checks(self, group: Group, mine: list[Group]) -> Group:
+        objects = (self._route(group, o, mine) if isinstance(o, Route) else o for o in group.objects)
+        checks = (self._check(group, check) for check in group.checks)
+        return msgspec.structs.replace(group, objects=tuple(objects), checks=tuple(checks))
+
+    def _address(self, group: Group, address: Address) -> Address | None:
+        if address in self._in_use or not (problem := self._interface_problem(address.interface)):
+            return address
+        waiting = address in self._waiting
+        same_ip = [old for old in self._removed if isinstance(old, Address) and old.ip == address.ip]
+        if any(old.interface == address.interface for old in same_ip):
+            return address
+        for old in same_ip:
+            if waiting or self._exists(old.interface):
+                self._removed.remove(old)  # several interfaces can have the same link-local address
+                self._moves.add((old.interface, address.interface))
+                self._report(group, address.text, f"{problem}, so the address stays on {old.interface}")
+                return dataclasses.replace(address, interface=old.interface)
+        # A member that lacks the interface of one address would release all addresses of the group.
+        if not self._in_use.isdisjoint(group.addresses) and (waiting or not self._exists(address.interface)):
+            self._report(group, address.text, f"{problem}, so the group runs without this address")
+            return None
+        return address
+
+    def _uplinks(self, group: Group) -> tuple[Uplink, ...]:
+        """Keep a macvlan that the client uses. A new host service may be a client that creates its link."""
+        previous = self._previous.get(group.name)
+        if previous is None or previous.units != group.units:
+            return group.uplinks
+        written = {uplink.interface for uplink in group.uplinks}
+        removed = [u for u in previous.uplinks if u.mac and u.interface not in written and self._exists(u.interface)]
+        missing = [u for u in group.uplinks if u not in previous.uplinks and not self._exists(u.interface)]
+        for new, old in zip(missing, removed, strict=False):
+            self._report(group, new.text, f"{new.interface} does not exist, so the {old.text} stays")
+        return previous.uplinks if removed and missing else group.uplinks
+
+    def _route(self, group: Group, route: Route, mine: list[Group]) -> Route:
+        if route in self._in_use or route.type != "unicast":
+            return route
+        similar = (o for o in self._removed if isinstance(o, Route) and (o.to, o.table) == (route.to, route.table))
+        old = min(similar, key=lambda other: other.metric != route.metric, default=None)
+        if old is None:
+            return route
+        kept = msgspec.structs.replace(old, metric=route.metric, mac=route.mac)
+        problem = self._interface_problem(route.interface) if route.interface not in (None, old.interface) else ""
+        problem = problem or self._route_problem(route, mine)
+        if not problem or (route not in self._waiting and self._route_problem(kept, mine)):
+            return route
+        self._report(group, route.text, f"{problem}, so the {kept.text} stays")
+        return kept
+
+    def _check(self, group: Group, check: Check) -> Check:
+        checks = self._previous[group.name].checks if group.name in self._previous else ()
+        old = next((other.probe for other in checks if other.name == check.name), None)
+        if not (isinstance(check.probe, LinkProbe | ForwardingProbe) and isinstance(old, LinkProbe | ForwardingProbe)):
+            return check
+        # It follows a deferred address. For any other check, a missing interface is a result like others.
+        if (old.interface, check.probe.interface) not in self._moves:
+            return check
+        problem = self._interface_problem(check.probe.interface)
+        self._report(group, f"check {check.name}", f"{problem}, so the check stays on {old.interface}")
+        return msgspec.structs.replace(check, probe=msgspec.structs.replace(check.probe, interface=old.interface))
+
+    def _report(self, group: Group, name: str, message: str) -> None:
+        self.deferred.append(
+            Deviation(DeviationKind.CONFIGURATION, name, ProgrammedReason.DEFERRED, group.name, message)
+        )
+
+    def _exists(self, interface: str | None) -> bool:
+        return interface is not None and self._kernel.link(interface) is not None
+
+    def _interface_problem(self, interface: str | None) -> str:
+        if interface is None:
+            return "no interface is in its subnet"
+        if (link := self._kernel.link(interface)) is None:
+            return f"{interface} does not exist"
+        return "" if link.up else f"{interface} is down"
+
+    def _route_problem(self, route: Route, mine: list[Group]) -> str:
+        """Return why the kernel would reject a route if this member owned its groups, or ""."""
+        link = self._kernel.link(route.interface) if route.interface else None
+        if route.interface and link is None:
+            return f"{route.interface} does not exist"
+        own = [entry for entry in self._kernel.addresses() if not entry.marked]
+        shared = [address for group in mine for address in group.addresses]
+        if route.source not in (None, *(entry.address for entry in own), *(address.ip for address in shared)):
+            return f"{route.source} is not an address of this member"
+        if route.via is None or route.on_link or is_link_local(route.via):
+            return ""
+        direct = (o for group in mine for o in group.objects if isinstance(o, Route) and o.interface and not o.via)
+        networks = [
+            *(str(entry.network) for entry in own if link is None or entry.index == link.index),
+            *(f"{a.ip}/{a.prefix}" for a in shared if route.interface in (None, a.interface, a.device)),
+            *(other.to for other in direct if route.interface in (None, other.interface)),
+        ]
+        next_hop = ipaddress.ip_address(route.via)
+        for network in (ipaddress.ip_network(text, strict=False) for text in networks):
+            if next_hop in network:
+                has_broadcast = network.version == 4 and network.num_addresses > 2
+                return f"{next_hop} is a broadcast address" if has_broadcast and next_hop == network[-1] else ""
+        path = self._kernel.route(route.via)  # a point-to-point peer, or a direct route of another program
+        if path is not None and path.gateway is None and (link is None or path.index == link.index):
+            return ""
+        return f"{next_hop} is on no network of {route.interface or 'this member'}"
+
+
+def _parts(groups: Iterable[Group]) -> set[object]:
+    return {part for group in groups for part in (*group.addresses, *group.objects, *group.uplinks)}

@@ -1,0 +1,1 @@
+"""Network interfaces, and the macvlans of virtual MAC addresses."""

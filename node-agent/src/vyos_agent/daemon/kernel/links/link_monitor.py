@@ -1,0 +1,250 @@
+"""Track the interfaces that configurations name, and whether they have a carrier.
+
+The event loop reads only the fixed header of each netlink event: its flags show a lost carrier immediately. Everything
+else about a link is requested in a worker thread, which may wait for the kernel's RTNL lock. Events about addresses,
+routes and rules are passed on as hints.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import concurrent.futures
+import contextlib
+import dataclasses
+import errno
+import logging
+import socket
+import struct
+from collections.abc import Callable, Iterable
+from typing import TypeVar
+
+from pyroute2.netlink.rtnl import (
+    RTM_DELADDR,
+    RTM_DELLINK,
+    RTM_DELROUTE,
+    RTM_NEWADDR,
+    RTM_NEWLINK,
+    RTMGRP_IPV4_IFADDR,
+    RTMGRP_IPV6_IFADDR,
+    RTMGRP_LINK,
+)
+
+from vyos_agent.daemon.kernel.routing import routes
+from vyos_agent.daemon.kernel.rtnetlink import KINDS, MARK, READY, Kernel, Link
+from vyos_agent.daemon.process import realtime
+from vyos_agent.netlink import socket_filter
+from vyos_agent.netlink.netlink_socket import RECEIVE_BYTES, NetlinkMessage, split
+
+logger = logging.getLogger(__name__)
+
+T = TypeVar("T")
+
+SO_RCVBUFFORCE = 33
+LINK = struct.Struct("=20xiI")
+"""Index and flags in a message about a link (struct ifinfomsg, after the 16 bytes of the header)."""
+ADDRESS = struct.Struct("=20xI")
+"""Index in a message about an address (struct ifaddrmsg)."""
+MARKED = struct.pack("=HHB3x", 5, 11, MARK)
+"""The end of a message about an IPv6 address that a daemon has set: the attribute IFA_PROTO. These events have no port
+ID, so `ignore` cannot drop them."""
+RTMGRP_IPV4_NETCONF = 1 << 23
+"""The group for changes of rp_filter and forwarding (linux/rtnetlink.h)."""
+IGNORED = [checks for kind in KINDS.values() for checks in kind.IGNORED_EVENTS]
+READS_MAX = 64
+"""Maximum number of datagrams read per call: a burst of events, as when pods start, must not delay heartbeats."""
+RECEIVE_BUFFER = 1 << 20
+SETTLE_S = 0.02
+"""A new link causes several events. Wait for all of them, then request its state once."""
+RETRY_S = 1.0
+
+
+class Links:
+    """Table of the interfaces that clusters use."""
+
+    def __init__(
+        self,
+        *,
+        on_link: Callable[[str, Link | None], None],
+        on_address: Callable[[int | None, int], None],
+        on_routing: Callable[[], None] = lambda: None,
+        on_subnet_route: Callable[[int], None] = lambda index: None,
+    ) -> None:
+        """Create the table. `on_link(name, link)` is called for each change of a link.
+
+        `on_address(index, port)` is called when an address of interface `index` was removed or set by the
+        socket with that port ID. `index` is None after lost events: any address may have changed.
+
+        `on_routing()` is called when a kernel object of ours may have changed, or may be accepted now. IPv4
+        routes disappear without an event of their own when their interface goes down or loses an address.
+
+        `on_subnet_route(index)` is called when the route to a subnet of interface `index` was removed.
+        """
+        self._on_link = on_link
+        self._on_address = on_address
+        self._on_routing = on_routing
+        self._on_subnet_route = on_subnet_route
+        self._table: dict[str, Link | None] = {}
+        self._wanted: frozenset[str] = frozenset()
+        self._worker = concurrent.futures.ThreadPoolExecutor(1, "links", realtime.use_worker_priority)
+        self._kernel: Kernel | None = None
+        self._sock: socket.socket | None = None
+        self._reopen: asyncio.TimerHandle | None = None
+        self._refresh_timer: asyncio.TimerHandle | None = None
+        self._task: asyncio.Task[None] | None = None
+        self._stale = False
+
+    def start(self) -> None:
+        """Listen for events. Raises OSError."""
+        sock = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW | socket.SOCK_NONBLOCK, socket.NETLINK_ROUTE)
+        sock.setsockopt(socket.SOL_SOCKET, SO_RCVBUFFORCE, RECEIVE_BUFFER)
+        socket_filter.attach(sock, socket_filter.all_except(*IGNORED))
+        routing = sum(kind.EVENT_GROUPS for kind in KINDS.values())
+        sock.bind((0, RTMGRP_LINK | RTMGRP_IPV4_IFADDR | RTMGRP_IPV6_IFADDR | RTMGRP_IPV4_NETCONF | routing))
+        self._sock = sock
+        asyncio.get_running_loop().add_reader(sock.fileno(), self._readable)
+
+    async def close(self) -> None:
+        """Stop listening and end the worker thread."""
+        if self._sock is not None:
+            asyncio.get_running_loop().remove_reader(self._sock.fileno())
+            self._sock.close()
+        if self._reopen is not None:
+            self._reopen.cancel()
+        if self._refresh_timer is not None:
+            self._refresh_timer.cancel()
+        if self._task is not None:
+            await asyncio.wait([self._task])
+        if self._kernel is not None:
+            self._worker.submit(self._kernel.close)
+        self._worker.shutdown()
+
+    async def want(self, names: Iterable[str]) -> None:
+        """Track exactly these interfaces. Returns when the state of each one is known, or that it does not exist.
+
+        If the kernel cannot be asked, new ones count as missing until it can.
+        """
+        self._wanted = frozenset(names)
+        self._table = {name: link for name, link in self._table.items() if name in self._wanted}
+        while new := self._wanted - self._table.keys():
+            try:
+                await self._refresh()
+            except OSError as error:
+                logger.error("cannot read links from the kernel: %s", error)
+                self._table |= dict.fromkeys(new)
+                self._refresh_soon()
+
+    def ignore(self, port: int) -> None:
+        """Let the kernel drop the events that the socket with this port ID causes, so that they cost no CPU time."""
+        assert self._sock is not None
+        caused = socket_filter.netlink_event_of(port)
+        with contextlib.suppress(OSError):  # the events are then still delivered, which is harmless
+            socket_filter.attach(self._sock, socket_filter.all_except(caused, *IGNORED))
+
+    def get(self, name: str | None) -> Link | None:
+        """Return the state of a tracked interface, or None if it does not exist or is not tracked."""
+        return None if name is None else self._table.get(name)
+
+    async def run(self, work: Callable[[], T]) -> T:
+        """Run work that needs the RTNL lock in the worker thread, and return its result."""
+        return await asyncio.get_running_loop().run_in_executor(self._worker, work)
+
+    def soon(self, work: Callable[[], None]) -> None:
+        """Run work in the worker thread without waiting for it."""
+        self._worker.submit(work)
+
+    # -- events
+
+    def _readable(self) -> None:
+        assert self._sock is not None
+        for _ in range(READS_MAX):
+            try:
+                data = self._sock.recv(RECEIVE_BYTES)
+            except BlockingIOError:
+                return
+            except OSError as error:
+                if error.errno != errno.ENOBUFS:
+                    self._lose(error)
+                    return
+                self._on_address(None, 0)  # events were lost: check everything
+                self._refresh_soon()
+                continue
+            for message in split(data):
+                self._event(message)
+
+    def _lose(self, error: OSError) -> None:
+        """Replace a socket that fails. Its reader would otherwise be called in each iteration of the event loop."""
+        assert self._sock is not None
+        logger.error("lost the socket for link events: %s; retrying in %g s", error, RETRY_S)
+        loop = asyncio.get_running_loop()
+        loop.remove_reader(self._sock.fileno())
+        self._sock.close()
+        self._sock = None
+        self._reopen = loop.call_later(RETRY_S, self._listen_again)
+
+    def _listen_again(self) -> None:
+        self._reopen = None
+        try:
+            self.start()
+        except OSError as error:
+            logger.error("cannot listen for link events: %s; retrying in %g s", error, RETRY_S)
+            self._reopen = asyncio.get_running_loop().call_later(RETRY_S, self._listen_again)
+        self._on_address(None, 0)  # events in the meantime were missed
+        self._refresh_soon()
+
+    def _event(self, message: NetlinkMessage) -> None:
+        if message.kind == RTM_NEWADDR and message.data.endswith(MARKED):
+            return
+        self._on_routing()
+        if message.kind in (RTM_NEWADDR, RTM_DELADDR):
+            (index,) = ADDRESS.unpack_from(message.data)
+            self._on_address(index, message.port)
+        elif message.kind == RTM_DELROUTE and (subnet_index := routes.subnet_interface(message.data)):
+            self._on_subnet_route(subnet_index)
+        elif message.kind in (RTM_NEWLINK, RTM_DELLINK):
+            index, flags = LINK.unpack_from(message.data)
+            known = [(name, link) for name, link in self._table.items() if link is not None and link.index == index]
+            for name, link in known:
+                up = message.kind == RTM_NEWLINK and flags & READY == READY
+                self._set(name, dataclasses.replace(link, up=up))
+            if known or None in self._table.values():
+                self._refresh_soon()
+
+    def _refresh_soon(self) -> None:
+        self._stale = True
+        if self._refresh_timer is None and self._task is None:
+            self._refresh_timer = asyncio.get_running_loop().call_later(SETTLE_S, self._begin)
+
+    def _begin(self) -> None:
+        self._refresh_timer = None
+        self._task = asyncio.create_task(self._refresh(), name="links")
+        self._task.add_done_callback(self._ended)
+
+    def _ended(self, task: asyncio.Task[None]) -> None:
+        self._task = None
+        error = task.exception()
+        if error is not None:
+            logger.error("cannot read links from the kernel: %s", error)
+            self._refresh_timer = asyncio.get_running_loop().call_later(RETRY_S, self._begin)
+        elif self._stale and self._sock is not None and self._sock.fileno() >= 0:
+            self._refresh_soon()
+
+    async def _refresh(self) -> None:
+        """Request the state of every tracked interface. Events that arrive in the meantime cause another request."""
+        self._stale = False
+        names = self._wanted
+        found = await asyncio.get_running_loop().run_in_executor(self._worker, self._ask, names)
+        for name, link in found.items():
+            if name in self._wanted and not (self._stale and name in self._table):
+                self._set(name, link)
+
+    def _ask(self, names: frozenset[str]) -> dict[str, Link | None]:
+        if self._kernel is None:
+            self._kernel = Kernel()
+        return {name: self._kernel.link(name) for name in names}
+
+    def _set(self, name: str, link: Link | None) -> None:
+        known = name in self._table
+        before = self._table.get(name)
+        self._table[name] = link
+        if not known or before != link:
+            self._on_link(name, link)

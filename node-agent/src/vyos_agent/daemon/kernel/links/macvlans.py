@@ -1,0 +1,294 @@
+"""The macvlans that have the virtual MAC addresses. All calls block.
+
+Every member has them, so that its firewall and its daemons can name them, and a takeover need not create them. A
+macvlan is up only while it has shared addresses: without any it would still forward, and each frame that it sends takes
+the switches' entry for the MAC address away from the owner. That of an uplink is up while this member has its group.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import errno
+import functools
+import ipaddress
+import logging
+import re
+import threading
+from collections.abc import Callable, Collection, Iterable, Mapping
+from typing import NamedTuple
+
+from pyroute2.netlink import NLM_F_CREATE, NLM_F_EXCL, rtnl
+from pyroute2.netlink.rtnl.ifinfmsg import ifinfmsg
+
+from vyos_agent.daemon.kernel import rtnetlink
+from vyos_agent.daemon.kernel.addresses.prepared_release import PreparedRelease
+from vyos_agent.daemon.kernel.links import link_requests
+from vyos_agent.daemon.kernel.rtnetlink import Entry, Kernel, Link, Put
+from vyos_agent.netlink.netlink_socket import encode
+from vyos_api.agent.node_config import VRRP_MACS, Address, Macvlan, is_link_local
+from vyos_api.runtime.log_format import About
+
+logger = logging.getLogger(__name__)
+
+ON_PARENT = {"arp_ignore": 1, "arp_announce": 2}
+"""The real interface must neither answer for the shared addresses nor send its own requests from them. Neighbors would
+learn its MAC address from both."""
+ON_MACVLAN = {"arp_ignore": 1, "rp_filter": 2, "arpfilter": 0, "promote_secondaries": 1}
+"""The route back to a client may use the real interface, which neither a strict rp_filter nor arp_filter accepts."""
+STRICT, LOOSE = 1, 2
+"""Values of rp_filter. The higher one of an interface's and that of `all` counts."""
+OURS = ON_PARENT | {"rp_filter": LOOSE}
+"""The only values that this daemon gives a real interface. Any other is the administrator's."""
+ALL = "/proc/sys/net/ipv4/conf/all/{}"
+TOLERATED = {"arp_filter": 0, "arp_ignore": 1}
+"""With higher values for `all`, which no interface can override, a macvlan does not answer the clients' ARP."""
+
+_lock = threading.Lock()
+"""Clusters and the sweep share the settings of the real interfaces."""
+
+
+class Mark(NamedTuple):
+    """The alias by which a daemon recognizes its macvlan, with the former settings of the real interface."""
+
+    parent: int
+    arp_ignore: int
+    arp_announce: int
+    rp_filter: int
+
+    @property
+    def alias(self) -> str:
+        """The text that `ip link` shows."""
+        return "vyos-cluster: interface {} had arp_ignore={} arp_announce={} rp_filter={}".format(*self)
+
+
+def _mark(link: Link) -> Mark | None:
+    found = re.fullmatch(r"vyos-cluster: interface (\d+) had \w+=(\d+) \w+=(\d+) \w+=(\d+)", link.details.alias)
+    return Mark(*map(int, found.groups())) if found else None
+
+
+class Macvlans:
+    """The macvlans of one cluster. Only the address worker uses it."""
+
+    def __init__(self, name: str, release: PreparedRelease) -> None:
+        self.refused: dict[Macvlan, str] = {}
+        """Those that cannot be used, and why."""
+        self._log = About(logger, name)
+        self._release = release
+        self._links: dict[str, Link] = {}
+        """Those that the kernel has, by name."""
+        self._wanted: set[str] = set()
+        self._up: set[int] = set()
+
+    def prepare(self, kernel: Kernel, wanted: Collection[Macvlan]) -> dict[str, Link | None]:
+        """Create or correct these macvlans. Raises OSError.
+
+        Returns, by the macvlan's name, the interface that gets its addresses: the macvlan itself, the real interface if
+        the macvlan is refused, or None if that is missing.
+        """
+        self._wanted, self.refused = {each.name for each in wanted}, {}
+        if not (wanted or self._links):
+            return {}
+        devices: dict[str, Link | None] = {}
+        with _lock:
+            existing, known = kernel.macvlans(), self.indexes
+            if renamed := [link for link in existing if link.index in known and link.name not in self._links]:
+                _delete(kernel, renamed)
+                existing = kernel.macvlans()
+            parents = {name: kernel.link(name) for name in {each.interface for each in wanted}}
+            if updates := [request for link in parents.values() if link for request in _mark_updates(link, existing)]:
+                kernel.attempt(updates)
+                existing = kernel.macvlans()
+            names = self._wanted | self._links.keys()
+            self._links = {link.name: link for link in existing if link.name in names and _mark(link)}
+            of_all = functools.cache(_of_all)
+            for each in sorted(wanted):
+                parent = devices[each.name] = parents[each.interface]
+                if each.of_uplink and parent and parent.type != rtnetlink.ARPHRD_ETHER:
+                    continue
+                try:
+                    devices[each.name] = parent and self._prepare(kernel, each, parent, existing, of_all)
+                except OSError as error:
+                    self.refused[each] = error.strerror or str(error)
+        self._up = {link.index for link in self._links.values() if link.details.enabled}
+        marks = {link.index: _mark(link) for link in self._links.values()}
+        self._release.cover_macvlans({index: mark.parent for index, mark in marks.items() if mark})
+        return devices
+
+    @property
+    def indexes(self) -> frozenset[int]:
+        """The indexes of the macvlans that the kernel has."""
+        return frozenset(link.index for link in self._links.values())
+
+    def is_down(self, index: int) -> bool:
+        """Return whether an interface is one of the macvlans, and down."""
+        return index not in self._up and index in self.indexes
+
+    def set_up(self, kernel: Kernel, indexes: Collection[int]) -> dict[int, OSError]:
+        """Set some of the macvlans up. Returns the kernel's refusals by index.
+
+        One batch is much faster during a move: after each system call, this thread waits for the busy event loop.
+        """
+        refusals = kernel.attempt([link_requests.up_or_down(index, up=True) for index in indexes])
+        refused = {index: refusal for index, refusal in zip(indexes, refusals, strict=True) if refusal}
+        self._up.update(indexes - refused.keys())
+        return refused
+
+    def set_uplinks_up(self, kernel: Kernel, uplinks: Iterable[Macvlan]) -> None:
+        """Set these macvlans up if they exist. Errors are added to `refused`."""
+        down = {link.index: m for m in uplinks if (link := self._links.get(m.name)) and self.is_down(link.index)}
+        for index, error in self.set_up(kernel, set(down)).items() if down else ():
+            self.refused = self.refused | {down[index]: error.strerror or str(error)}
+
+    def set_down_unless(self, kernel: Kernel, addresses: Iterable[Entry], uplinks: Iterable[Macvlan]) -> None:
+        """Set the macvlans down that have none of these addresses, and are none of `uplinks`.
+
+        More than DOWN_MAX are deleted instead, which is faster. `prepare` creates them again.
+        """
+        of_uplinks = (self._links[macvlan.name].index for macvlan in uplinks if macvlan.name in self._links)
+        unused = self._up and self._up.difference((entry.index for entry in addresses), of_uplinks)
+        self._up = self._up - unused
+        if len(unused) > link_requests.DOWN_MAX and self._remove(kernel, unused):
+            return
+        for index in unused:
+            with contextlib.suppress(OSError):  # the kernel refuses only if it has been deleted
+                kernel.change([link_requests.up_or_down(index, up=False)])
+
+    def remove_unwanted(self, kernel: Kernel) -> None:
+        """Delete the macvlans that `prepare` was not asked for, once they are down."""
+        self._remove(kernel, {link.index for name, link in self._links.items() if name not in self._wanted} - self._up)
+
+    def link_locals(self, puts: Mapping[Address, Put], wanted: Collection[Address]) -> list[Put]:
+        """Return the link-local addresses to add or renew with these: IPv6 cannot find neighbors without one.
+
+        Each is derived from the MAC address (RFC 4291 appendix A), so it is the same on every owner. The kernel's own
+        would be unusable for a second, and for good if the former owner answered its check for duplicates.
+        """
+        if not self._links:
+            return []
+        provided = {address.device for address in wanted if is_link_local(address.ip)}
+        found: dict[str, Put] = {}
+        for address, put in puts.items():
+            link = self._links.get(address.device or "")
+            if link is not None and link.index == put.entry.index and ":" in address.ip and link.name not in provided:
+                own = bytes([link.mac[0] ^ 2]) + link.mac[1:3] + b"\xff\xfe" + link.mac[3:]
+                entry = Entry(link.index, str(ipaddress.IPv6Address(b"\xfe\x80" + bytes(6) + own)), 64)
+                found[link.name] = Put(entry, put.life_s, new=False)
+        return list(found.values())
+
+    def _remove(self, kernel: Kernel, indexes: Collection[int]) -> bool:
+        """Delete these macvlans, and forget them. Returns whether that has worked."""
+        links = [link for link in self._links.values() if link.index in indexes]
+        try:
+            with _lock:
+                _delete(kernel, links)
+        except OSError as error:
+            self._log.error("cannot remove macvlans: %s", error.strerror)
+            return False
+        if links:
+            self._log.info("removed %s", ", ".join(self._links.pop(link.name).name for link in links))
+        return True
+
+    def _prepare(
+        self, kernel: Kernel, wanted: Macvlan, parent: Link, existing: list[Link], of_all: Callable[[str], int]
+    ) -> Link:
+        mac, link = rtnetlink.packed(wanted.mac), self._links.get(wanted.name)
+        beside = [each for each in existing if each.details.lower == (parent.details.lower or parent.index)]
+        for other in (parent, *(each for each in beside if each.details.enabled and each.name != wanted.name)):
+            if other.mac == mac and _mark(other) is None:
+                raise OSError(
+                    errno.EADDRINUSE, f"{other.name} has this MAC address, and does not belong to VyosCluster"
+                )
+        for name, most in TOLERATED.items():
+            if not wanted.mac.startswith(VRRP_MACS[6]) and (value := of_all(name)) > most:
+                raise OSError(errno.EINVAL, f"net.ipv4.conf.all.{name} is {value}: set it to {most}")
+        if link is not None and (link.mac != mac or link not in beside):
+            _delete(kernel, [self._links.pop(link.name)])
+            link = None
+        if link is None:
+            link = self._links[wanted.name] = _create(kernel, wanted, parent, existing)
+            existing.append(link)
+            self._log.info("created the %s", wanted.text)
+        # Each time, because udev applies the node's sysctl files to a new interface a moment after its creation.
+        forwarding = {"forwarding": parent.details.ipv4.get("forwarding", 0)}
+        on_parent = ON_PARENT | ({"arp_ignore": 2} if parent.details.ipv4.get("arp_ignore") == 2 else {})  # stricter
+        if max(of_all("rp_filter"), parent.details.ipv4.get("rp_filter", 0)) == STRICT:
+            on_parent["rp_filter"] = LOOSE  # the route back may use the macvlan, if that has the subnet
+        changes = [*_changes(link, ON_MACVLAN | forwarding), *_changes(parent, on_parent)]
+        if link.details.mtu != parent.details.mtu:  # the kernel only lowers it
+            changes += [
+                encode(ifinfmsg(), rtnl.RTM_SETLINK, 0, {"index": link.index}, [("IFLA_MTU", parent.details.mtu)])
+            ]
+        kernel.change(changes)
+        return link
+
+
+def sweep(kernel: Kernel, is_used: Callable[[str], bool]) -> list[str]:
+    """Delete the macvlans of a former run, except those in use. Returns their names. Raises OSError."""
+    with _lock:
+        left = [link for link in kernel.macvlans() if _mark(link) and not is_used(link.name)]
+        _delete(kernel, left)
+    return [link.name for link in left]
+
+
+def _mark_updates(parent: Link, existing: Iterable[Link]) -> list[bytes]:
+    """Return the requests that record the administrator's later settings of a real interface in its macvlans."""
+    later = {name: value for name, value in parent.details.ipv4.items() if value != OURS.get(name, value)}
+    return [
+        encode(ifinfmsg(), rtnl.RTM_SETLINK, 0, {"index": link.index}, [("IFLA_IFALIAS", updated.alias)])
+        for link in existing
+        if (mark := _mark(link)) and mark.parent == parent.index and (updated := mark._replace(**later)) != mark
+    ]
+
+
+def _create(kernel: Kernel, wanted: Macvlan, parent: Link, existing: Iterable[Link]) -> Link:
+    if kernel.link(wanted.name) is not None:
+        raise OSError(errno.EEXIST, f"{wanted.name} exists, and does not belong to VyosCluster")
+    first = Mark(parent.index, *(parent.details.ipv4.get(name, 0) for name in Mark._fields[1:]))
+    mark = next((found for link in existing if (found := _mark(link)) and found.parent == parent.index), first)
+    # In the mode private, the kernel would hide the frames of a second owner from the real interface.
+    kind = [("IFLA_INFO_KIND", "macvlan"), ("IFLA_INFO_DATA", {"attrs": [("IFLA_MACVLAN_MODE", "bridge")]})]
+    name = ("IFLA_IFNAME", wanted.name)
+    attributes: list[tuple[str, object]] = [name, ("IFLA_LINK", parent.index), ("IFLA_ADDRESS", wanted.mac)]
+    attributes += [("IFLA_GROUP", parent.details.group), ("IFLA_LINKINFO", {"attrs": kind})]
+    attributes += [("IFLA_MASTER", parent.details.master)] * parent.in_vrf
+    kernel.change(  # together, so that a daemon that is killed leaves none without its mark
+        [
+            encode(ifinfmsg(), rtnl.RTM_NEWLINK, NLM_F_CREATE | NLM_F_EXCL, {"index": 0}, attributes),
+            encode(ifinfmsg(), rtnl.RTM_SETLINK, 0, {"index": 0}, [name, ("IFLA_IFALIAS", mark.alias)]),
+        ]
+    )
+    link = kernel.link(wanted.name)
+    if link is None:
+        raise OSError(errno.ENODEV, f"another program has removed {wanted.name}")
+    with contextlib.suppress(OSError):  # the kernel has no IPv6
+        kernel.change([link_requests.no_link_local(link.index)])
+    return link
+
+
+def _delete(kernel: Kernel, links: Collection[Link]) -> None:
+    """Delete macvlans of ours, and restore the settings of each real interface that has no other."""
+    if not links:
+        return
+    try:
+        kernel.change(link_requests.deletion(frozenset(link.index for link in links)))
+    except OSError as error:
+        if error.errno != errno.ENODEV:  # the guardian or another program has deleted one, and the others are gone now
+            raise
+    in_use = {mark.parent for link in kernel.macvlans() if (mark := _mark(link))}
+    for mark in {mark for link in links if (mark := _mark(link)) and mark.parent not in in_use}:
+        if (parent := kernel.link(mark.parent)) is not None:
+            ours = OURS if max(_of_all("rp_filter"), mark.rp_filter) == STRICT else ON_PARENT
+            unchanged = (name for name, value in ours.items() if parent.details.ipv4.get(name) == value)
+            kernel.change(_changes(parent, {name: getattr(mark, name) for name in unchanged}))
+
+
+def _of_all(name: str) -> int:
+    """Return the sysctl net.ipv4.conf.all.NAME."""
+    with open(ALL.format(name)) as file:
+        return int(file.read())
+
+
+def _changes(link: Link, wanted: Mapping[str, int]) -> list[bytes]:
+    """Return no request if nothing differs: each one causes an event, and each event another `prepare`."""
+    differing = {name: value for name, value in wanted.items() if link.details.ipv4.get(name, value) != value}
+    return [link_requests.ipv4_change(link.index, differing)] if differing else []

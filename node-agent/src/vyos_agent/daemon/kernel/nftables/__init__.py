@@ -1,0 +1,1 @@
+"""The daemon's own nftables tables, and the administrator's ruleset."""

@@ -1,0 +1,124 @@
+"""The rules of the fence, as text for the nft program. `daemon.components.fence` explains and loads them. Pure."""
+
+from __future__ import annotations
+
+import dataclasses
+import ipaddress
+import re
+from collections.abc import Callable, Iterable, Mapping, Sequence
+
+from vyos_agent.daemon.kernel.rtnetlink import Link
+from vyos_api.agent.node_config import Address, is_link_local
+
+MARK = 0x7679
+PROTOCOL = 253
+"""Reserved for experiments (RFC 3692). Together with the mark and the destination, it identifies our renewals."""
+UNQUOTABLE = frozenset('"*\\')
+"""Characters that the kernel allows in interface names, but that nft's quoted strings cannot contain."""
+KEYS = {"4": "typeof ip daddr", "6": "typeof @nh,192,128", "mac": "typeof ether saddr"}
+"""IPv6 addresses are matched as raw bytes, so that targets of neighbour solicitations can be looked up in the same
+sets."""
+IS_IPV6 = "@nh,0,4 6"
+"""After `meta protocol ip6`, nft would list the raw bytes as `ip6 daddr`, and then refuse to load its own listing. That
+would break every saved copy of the router's ruleset."""
+
+
+@dataclasses.dataclass(frozen=True, slots=True)
+class Wanted:
+    """The contents of a table."""
+
+    addresses: frozenset[Address]
+    links: frozenset[tuple[int, str]]
+    """Indexes and names of the interfaces. A chain disappears with its interface, so a new interface needs a new
+    chain."""
+    life_ms: int
+
+
+def removal(table: str) -> str:
+    """Return the transaction that removes a table, whether it exists or not."""
+    return f"add table netdev {table}; delete table netdev {table}"
+
+
+def replacement(
+    table: str, wanted: Wanted, left_ms: Mapping[Address, int], find_link: Callable[[str | None], Link | None]
+) -> str:
+    """Return the transaction that replaces a table. `left_ms`: how long addresses may answer without a renewal."""
+    # Each zone has a pair of sets: an IP version, and the link-local or the MAC addresses of one interface.
+    zones: dict[str, list[Address]] = {"4": [], "6": []}
+    for address in sorted(wanted.addresses, key=lambda v: v.scoped):
+        link = find_link(address.interface)
+        if is_link_local(address.ip):
+            zones.setdefault(f"6_{link.index if link is not None else 0}", []).append(address)
+        else:
+            zones["6" if ":" in address.ip else "4"].append(address)
+        if address.mac is not None and link is not None:
+            zones.setdefault(f"mac_{link.index}", []).append(address)
+    alive = {v: ms for v, ms in left_ms.items() if ms > 0}
+    body = f"{_sets(zones, alive, wanted.life_ms)} {_chains(sorted(wanted.links), zones, wanted.life_ms)}"
+    return f"{removal(table)}; table netdev {table} {{ {body} }}"
+
+
+def unquotable(wanted: Wanted | None) -> str:
+    """Return why this cannot be written as a ruleset. The kernel's name for an interface may differ from the configured
+    one."""
+    names = sorted(name for _, name in wanted.links) if wanted is not None else []
+    found = next((name for name in names if not UNQUOTABLE.isdisjoint(name)), None)
+    return "" if found is None else f"it cannot take the interface name {found!r}: rename the interface"
+
+
+def _sets(zones: Mapping[str, Sequence[Address]], left_ms: Mapping[Address, int], life: int) -> str:
+    found: list[str] = []
+    for zone, mine in zones.items():
+        kind = zone.partition("_")[0]
+        key, elements = KEYS[kind], {v: str(v.mac) if kind == "mac" else _element(v) for v in mine}
+        fenced = ", ".join(dict.fromkeys(elements.values()))
+        ends_ms = {element: left_ms[v] for v, element in elements.items() if v in left_ms}
+        # A renewal keeps an element's own timeout, and nft could not load a listing in which that is the shorter time.
+        alive = ", ".join(f"{element} timeout {life}ms expires {ms}ms" for element, ms in ends_ms.items())
+        found.append(f"set fenced{zone} {{ {key}; {f'elements = {{ {fenced} }};' if fenced else ''} }}")
+        flags = f"size 65535; flags dynamic,timeout; timeout {life}ms;"
+        found.append(f"set live{zone} {{ {key}; {flags} {f'elements = {{ {alive} }};' if alive else ''} }}")
+    return "; ".join(found) + ";"
+
+
+def _element(address: Address) -> str:
+    ip = ipaddress.ip_address(address.ip)
+    return str(ip) if ip.version == 4 else f"0x{int(ip):032x}"
+
+
+def _chains(links: Iterable[tuple[int, str]], zones: Iterable[str], life: int) -> str:
+    ours = f"meta mark {MARK:#x}"
+    local = "fib daddr . iif type local"  # a router that forwards packets to the owner must not drop them
+    out = [
+        f"{ours} ip protocol {PROTOCOL} ip daddr @fenced4 update @live4 {{ ip daddr timeout {life}ms }} drop",
+        f"{ours} {IS_IPV6} @nh,48,8 {PROTOCOL} @nh,192,128 @fenced6 "
+        f"update @live6 {{ @nh,192,128 timeout {life}ms }} drop",
+    ]
+    come = [
+        f"ip daddr @fenced4 ip daddr != @live4 {local} drop",
+        f"{IS_IPV6} @nh,192,128 @fenced6 @nh,192,128 != @live6 {local} drop",
+        "arp operation request arp daddr ip @fenced4 arp daddr ip != @live4 drop",
+        "icmpv6 type nd-neighbor-solicit @nh,384,128 @fenced6 @nh,384,128 != @live6 drop",
+    ]
+    text = ""
+    for number, (index, name) in enumerate(links):
+        for hook, rules in (("egress", out), ("ingress", come)):
+            head = f'type filter hook {hook} device "{name}" priority -300;'
+            link_local = [re.sub("@(fenced6|live6)", rf"@\1_{index}", r) for r in rules if "@fenced6" in r]
+            found = [*rules, *(link_local if f"6_{index}" in zones else ())]
+            if f"mac_{index}" in zones:
+                found = [*_mac_rules(hook, index, life), *found]
+            text += f"chain {hook}{number} {{ {head} {'; '.join(found)}; }} ; "
+    return text
+
+
+def _mac_rules(hook: str, index: int, life: int) -> list[str]:
+    field, fenced, live = (
+        "ether saddr" if hook == "egress" else "ether daddr",
+        f"@fencedmac_{index}",
+        f"@livemac_{index}",
+    )
+    renewal = f"meta mark {MARK:#x} {field} {fenced} update {live} {{ {field} timeout {life}ms }}"
+    # Another group may have the same MAC address in a VLAN, whose frames pass this interface with a tag.
+    drop = f"ether type {{ ip, ip6, arp }} {field} {fenced} {field} != {live} drop"
+    return [renewal, drop] if hook == "egress" else [drop]

@@ -1,0 +1,155 @@
+"""Read the administrator's part of the nftables ruleset, as a digest of each chain and of each static set or map.
+
+It is read by netlink, because a node need not have nft. The rules of ignored chains are not even requested, so those of
+kube-proxy cost little. The numbers of attributes are those of linux/netfilter/nf_tables.h.
+"""
+
+from __future__ import annotations
+
+import dataclasses
+import fnmatch
+import hashlib
+import re
+from collections.abc import Callable, Iterable, Iterator
+
+from pyroute2.netlink import NETLINK_NETFILTER, NLM_F_DUMP
+
+from vyos_agent.daemon.kernel.nftables import nft_rule
+from vyos_agent.daemon.kernel.nftables.nft_rule import Elements, Rule
+from vyos_agent.daemon.kernel.nftables.ruleset import PREFIX
+from vyos_agent.netlink.netlink_socket import HEADER, NetlinkSocket
+from vyos_agent.netlink.nft_messages import (
+    GET_CHAIN,
+    GET_ELEMENTS,
+    GET_RULE,
+    GET_SET,
+    GET_TABLE,
+    message,
+    nested,
+    text,
+    unpack,
+)
+
+IGNORED = (
+    f"{PREFIX}*",
+    *("KUBE-*", "kube-proxy", "kube-router*", "kube-network-policies", "IP-MASQ*", "KIND-*", "kindnet*"),
+    *("CNI-*", "cni_*", "FLANNEL-*", "flannel-*", "cali-*", "calico*", "CILIUM_*", "OLD_CILIUM_*", "ANTREA-*"),
+    *("WEAVE*", "OVN-*", "ovn-kubernetes", "DOCKER*", "docker-bridges", "NETAVARK*", "netavark"),
+)
+"""The tables and chains of ourselves, Kubernetes, its network plugins and container runtimes."""
+_FOREIGN_RULE = re.compile(rb"cali:|cilium[-:]|flanneld |kube-router |KUBE-ROUTER |Antrea: |docker0\0")
+"""What marks the rules that these programs add to the built-in chains of iptables, other than jumps."""
+_FAMILIES = {1: "inet", 2: "ip", 3: "arp", 5: "netdev", 7: "bridge", 10: "ip6"}
+_DORMANT = 1
+_ANONYMOUS, _DYNAMIC = 1, 0x30
+"""Flags of a set. The second is NFT_SET_TIMEOUT and NFT_SET_EVAL."""
+_INTERFACE_INDEX, _INTERFACE_NAME, _TYPE_BITS = 20, 41, 6
+"""The types of keys in nft's datatype.h. That of a concatenation has `_TYPE_BITS` for each part."""
+_ACCEPT = (1).to_bytes(4)
+
+Attributes = dict[int, bytes]
+
+
+@dataclasses.dataclass(frozen=True, slots=True)
+class Firewall:
+    """A ruleset. The keys are names as `nft list` takes them, such as "chain inet gateway forward"."""
+
+    digests: dict[str, bytes] = dataclasses.field(default_factory=dict)
+    rules: dict[str, list[Rule]] = dataclasses.field(default_factory=dict)
+    """Of the active chains for IP: the rules that name an interface or translate sources."""
+
+
+def open_socket() -> NetlinkSocket:
+    """Return a socket for `read`. Raises OSError."""
+    return NetlinkSocket(NETLINK_NETFILTER)
+
+
+def read(netlink: NetlinkSocket, ignored: Iterable[str] = ()) -> Firewall:
+    """Return the ruleset without IGNORED and these patterns (`spec.ignoredChains`).
+
+    Raises OSError, also if a table is replaced meanwhile.
+    """
+    pattern = re.compile("|".join(map(fnmatch.translate, (*IGNORED, *ignored))))
+    firewall = Firewall()
+    tables: dict[tuple[int, bytes], _Table] = {}
+    for reply in netlink.dump(message(GET_TABLE, NLM_F_DUMP, family=0)):
+        family, attributes = reply[HEADER.size], dict(unpack(reply))
+        if not pattern.match(text(attributes[1])) and not int.from_bytes(attributes[2]) & _DORMANT:
+            tables[family, attributes[1]] = _Table(netlink, family, text(attributes[1]), pattern.match)
+    for family in {family for family, _ in tables}:
+        for reply in netlink.dump(message(GET_CHAIN, NLM_F_DUMP, family=family)):
+            chain = {} if b"\0KUBE-" in reply else dict(unpack(reply))  # there may be thousands
+            if table := tables.get((family, chain.get(1, b""))):
+                table.add_chain(chain, firewall)
+    for table in tables.values():
+        table.add_sets(firewall)
+    return firewall
+
+
+def digest(value: object) -> bytes:
+    """Return eight bytes that identify lists, tuples and dictionaries of strings, bytes and numbers."""
+    return hashlib.blake2b(ascii(value).encode(), digest_size=8).digest()
+
+
+class _Table:
+    def __init__(self, netlink: NetlinkSocket, family: int, name: str, matches: Callable[[str], object]) -> None:
+        self._netlink, self._family, self._name, self._matches = netlink, family, name, matches
+        self._title = f"{_FAMILIES.get(family, family)} {name}"
+        self._sets: dict[str, Elements] = {}
+        self._compared_sets: dict[str, str] = {}
+        """"set" or "map", by name."""
+        for attributes in self._dump(GET_SET):
+            set_name, flags = text(attributes[2]), int.from_bytes(attributes.get(3, b""))
+            if not flags & _DYNAMIC and not self._ignores(set_name):
+                self._sets[set_name] = self._elements(set_name, int.from_bytes(attributes[4]))
+                if not flags & _ANONYMOUS:
+                    self._compared_sets[set_name] = "map" if 6 in attributes else "set"
+
+    def add_chain(self, chain: Attributes, firewall: Firewall) -> None:
+        if self._ignores(text(chain[3])):
+            return
+        listed = self._dump(GET_RULE, text(chain[3]))
+        encoded = (rule.get(4, b"") for rule in listed if not _FOREIGN_RULE.search(b"".join(rule.values())))
+        parsed = (nft_rule.parse(rule, lambda name: self._sets.get(name, Elements())) for rule in encoded)
+        rules = [rule for rule in parsed if rule.expressions and not (rule.calls and self._ignores(rule.calls))]
+        for name in (name for rule in rules for name in rule.updates):
+            self._compared_sets.pop(name, None)
+        # iptables creates its built-in chains when they are first used.
+        if rules or chain.get(5, _ACCEPT) != _ACCEPT:
+            title = f"chain {self._title} {nft_rule.chain_name(chain[3])}"
+            hook_policy_type = [chain.get(kind) for kind in (4, 5, 7)]
+            # Newer kernels list more attributes, which are zero unless the rule uses them.
+            content = [
+                [(name, sorted(item for item in operands.items() if any(item[1]))) for name, operands in r.expressions]
+                for r in rules
+            ]
+            firewall.digests[title] = digest((title, firewall.digests.get(title), hook_policy_type, content))
+            if _FAMILIES.get(self._family) in ("inet", "ip", "ip6"):
+                firewall.rules[title] = [rule for rule in rules if rule.interfaces or rule.source_nat]
+
+    def add_sets(self, firewall: Firewall) -> None:
+        for name, kind in self._compared_sets.items():
+            title = f"{kind} {self._title} {name}"
+            firewall.digests[title] = digest((title, self._sets[name].digest))
+
+    def _ignores(self, name: str) -> bool:
+        return bool(self._matches(name) or self._matches(f"{self._name}/{name}"))
+
+    def _dump(self, kind: int, name: str = "") -> Iterator[Attributes]:
+        request = message(kind, NLM_F_DUMP, {1: self._name} | ({2: name} if name else {}), family=self._family)
+        return (dict(unpack(reply)) for reply in self._netlink.dump(request))
+
+    def _elements(self, name: str, key_type: int) -> Elements:
+        parts = [key_type >> shift & (1 << _TYPE_BITS) - 1 for shift in range(0, key_type.bit_length(), _TYPE_BITS)]
+        total, interfaces = 0, set()  # a sum, because each kernel lists a hash table in another order
+        for item in (item for reply in self._dump(GET_ELEMENTS, name) for _, item in nested(reply.get(3, b""))):
+            element = dict(nested(item))
+            key, key_end = element.get(1, b"")[4:], element.get(10)
+            if _INTERFACE_INDEX in parts:
+                key, key_end = nft_rule.interface_name(key).encode() if len(parts) == 1 else b"", None
+            if key_type in (_INTERFACE_INDEX, _INTERFACE_NAME):
+                interfaces.add(text(key))
+            if key_type == _INTERFACE_NAME and any(element.get(3, b"")) and (end := text(key)):
+                interfaces.add(f"{end[:-1]}{chr(ord(end[-1]) - 1)}*")  # the interval for eth1* ends at eth2
+            total += int.from_bytes(digest((key, key_end, *map(element.get, (2, 3, 9)))))  # data, flags, object
+        return Elements(digest(total), frozenset(interfaces))

@@ -1,0 +1,224 @@
+"""Keep heartbeats out of connection tracking, and notice when another program changes our tables of nftables.
+
+Untracked datagrams need no entry in the conntrack table, and no NAT rule applies to them, including those of
+kube-proxy (docs/decisions/0017-untracked-heartbeats.md). For each UDP port in use, the daemon keeps this table:
+
+    table inet vyos-heartbeats-694 {
+        chain prerouting {
+            type filter hook prerouting priority raw
+            udp dport 694 @th,64,32 0x56594342 fib daddr type != unicast notrack
+        }
+        chain output {
+            type filter hook output priority raw
+            udp dport 694 @th,64,32 0x56594342 notrack
+        }
+    }
+
+It is loaded by netlink, because a node need not have nft. The numbers are those of linux/netfilter/nf_tables.h.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import errno
+import functools
+import logging
+import socket
+import struct
+from collections.abc import Awaitable, Callable, Iterable, Mapping
+from typing import Any, NamedTuple
+
+from pyroute2.netlink import NETLINK_NETFILTER, NLM_F_CREATE, NLM_F_DUMP
+
+from vyos_agent.core.wire import MAGIC
+from vyos_agent.netlink.netlink_socket import NetlinkSocket
+from vyos_agent.netlink.nft_messages import (
+    DELETE_TABLE,
+    EVENT_GROUP,
+    GET_RULE,
+    GET_TABLE,
+    NEW_CHAIN,
+    NEW_RULE,
+    NEW_TABLE,
+    NFTABLES,
+    message,
+    unpack,
+)
+
+logger = logging.getLogger(__name__)
+
+PREFIX = "vyos-"
+"""How the names of our tables begin: those for heartbeats, and those of the fences."""
+PAUSE_S = 0.05
+"""The shortest time between two looks at the tables. kube-proxy may change the ruleset all the time."""
+READS_MAX = 64
+"""More events than fit into the socket's small buffer."""
+
+_BATCH_BEGIN, _BATCH_END = 16, 17
+_PREROUTING, _OUTPUT, _RAW_PRIORITY = 0, 3, -300
+_REGISTER, _L4PROTO, _TRANSPORT_HEADER, _ADDRESS_TYPE, _OF_DESTINATION, _UNICAST = 1, 16, 2, 3, 2, 1
+_EQUAL, _UNEQUAL = 0, 1
+_NAME, _HANDLE = 1, 4
+
+
+class TableState(NamedTuple):
+    """Enough of a table to notice that it was replaced, flushed, or loaded twice."""
+
+    handle: int
+    """A table that is created again has another handle."""
+    rules: int
+
+
+Tables = Mapping[str, TableState]
+"""The tables whose names begin with PREFIX, by name."""
+
+
+class Ruleset:
+    """The daemon's view of nftables. There is one per daemon, in the event loop's thread."""
+
+    def __init__(self, run: Callable[[Callable[[], Any]], Awaitable[Any]]) -> None:
+        """`run(work)` calls a function in one worker thread: a firewall that loads its rules holds a lock meanwhile."""
+        self.listeners: set[Callable[[Tables], None]] = set()
+        """Called after each change of the ruleset."""
+        self.latest: Tables = {}
+        """The result of the last call of `tables`."""
+        self._run = run
+        self._ports: frozenset[int] = frozenset()
+        self._socket: NetlinkSocket | None = None
+        self._task: asyncio.Task[None] | None = None
+        self._problem = ""
+
+    def start(self) -> None:
+        """Watch the ruleset. A kernel without nftables is only logged, because heartbeats usually pass anyway."""
+        try:
+            events = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW | socket.SOCK_NONBLOCK, NETLINK_NETFILTER)
+        except OSError as error:
+            self._report(error)
+            return
+        self._task = asyncio.get_running_loop().create_task(self._watch(events), name="ruleset")
+        self._task.add_done_callback(lambda _: events.close())
+
+    async def untrack(self, ports: Iterable[int]) -> None:
+        """Exempt the heartbeats on exactly these UDP ports from connection tracking."""
+        before, self._ports = self._ports, frozenset(ports)
+        if self._ports != before:
+            await self._apply(before - self._ports)
+
+    async def tables(self) -> Tables:
+        """Return the present tables. Raises OSError."""
+        self.latest = await self._run(self._read)
+        return self.latest
+
+    async def close(self) -> None:
+        """Stop watching, and remove the daemon's tables."""
+        if self._task is not None:
+            self._task.cancel()
+            await asyncio.wait([self._task])
+        await self.untrack(())
+        if self._socket is not None:
+            await self._run(self._socket.close)
+
+    async def _watch(self, events: socket.socket) -> None:
+        """Treat each event as a mere hint, because a large ruleset causes thousands."""
+        try:
+            events.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 0)
+            events.bind((0, EVENT_GROUP))
+        except OSError as error:
+            self._report(error)
+            return
+        while True:
+            with contextlib.suppress(OSError):  # ENOBUFS: there were more events
+                await asyncio.get_running_loop().sock_recv(events, 1)
+            with contextlib.suppress(BlockingIOError):
+                for _ in range(READS_MAX):
+                    _discard(events)
+            await self._apply(frozenset())
+            await asyncio.sleep(PAUSE_S)
+
+    async def _apply(self, unused: frozenset[int]) -> None:
+        try:
+            tables = await self.tables()
+            for listener in tuple(self.listeners):
+                listener(tables)
+            changes = [_removal(port) for port in unused if _table(port) in tables]
+            # A table of `_creation` has two rules. More or fewer mean that a firewall has loaded a copy, or flushed it.
+            intact = {name for name, table in tables.items() if table.rules == 2}
+            changes += [[*_removal(port), *_creation(port)] for port in self._ports if _table(port) not in intact]
+            for requests in changes:
+                await self._run(functools.partial(self._commit, requests))
+        except OSError as error:
+            self._report(error)
+
+    def _report(self, error: OSError) -> None:
+        if str(error) != self._problem:
+            self._problem = str(error)
+            text = "cannot use nftables (%s): NAT rules or a full conntrack table can stop heartbeats"
+            logger.warning(text, error.strerror)
+
+    # -- in the worker thread
+
+    def _netlink(self) -> NetlinkSocket:
+        self._socket = self._socket or NetlinkSocket(NETLINK_NETFILTER)
+        return self._socket
+
+    def _read(self) -> Tables:
+        dump, found = self._netlink().dump, {}
+        for table in [dict(unpack(answer)) for answer in dump(message(GET_TABLE, NLM_F_DUMP, family=0))]:
+            name = table[_NAME].rstrip(b"\0").decode(errors="replace")
+            if name.startswith(PREFIX):
+                rules = list(dump(message(GET_RULE, NLM_F_DUMP, {_NAME: table[_NAME]}, family=0)))
+                found[name] = TableState(int.from_bytes(table.get(_HANDLE, b"")), len(rules))
+        return found
+
+    def _commit(self, requests: list[bytes]) -> None:
+        begin, end = (message(kind, 0, family=0, subsystem=NFTABLES) for kind in (_BATCH_BEGIN, _BATCH_END))
+        refusal = next(filter(None, self._netlink().change([begin, *requests, end])), None)
+        if refusal is not None:
+            raise refusal
+
+
+def _discard(events: socket.socket) -> None:
+    try:
+        events.recv(1)
+    except OSError as error:
+        if error.errno != errno.ENOBUFS:
+            raise
+
+
+def _table(port: int) -> str:
+    return f"{PREFIX}heartbeats-{port}"
+
+
+def _removal(port: int) -> list[bytes]:
+    return [message(NEW_TABLE, NLM_F_CREATE, {1: _table(port)}), message(DELETE_TABLE, 0, {1: _table(port)})]
+
+
+def _creation(port: int) -> list[bytes]:
+    """Return the requests for the table in this module's description."""
+    heartbeat = [
+        ("meta", {1: _REGISTER, 2: _L4PROTO}),
+        _compare(_EQUAL, bytes([socket.IPPROTO_UDP])),
+        ("payload", {1: _REGISTER, 2: _TRANSPORT_HEADER, 3: 2, 4: 2}),
+        _compare(_EQUAL, port.to_bytes(2)),
+        ("payload", {1: _REGISTER, 2: _TRANSPORT_HEADER, 3: 8, 4: len(MAGIC)}),
+        _compare(_EQUAL, MAGIC),
+    ]
+    # Forwarded datagrams stay tracked. Otherwise, a stranger could pass a firewall that accepts untracked packets.
+    not_forwarded = [
+        ("fib", {1: _REGISTER, 2: _ADDRESS_TYPE, 3: _OF_DESTINATION}),
+        _compare(_UNEQUAL, struct.pack("=I", _UNICAST)),
+    ]
+    table = _table(port)
+    requests = [message(NEW_TABLE, NLM_F_CREATE, {1: table})]
+    for chain, hook, tests in (("prerouting", _PREROUTING, heartbeat + not_forwarded), ("output", _OUTPUT, heartbeat)):
+        rule = [{1: name, 2: operands} for name, operands in (*tests, ("notrack", {}))]
+        requests.append(
+            message(NEW_CHAIN, NLM_F_CREATE, {1: table, 3: chain, 4: {1: hook, 2: _RAW_PRIORITY}, 7: "filter"})
+        )
+        requests.append(message(NEW_RULE, NLM_F_CREATE, {1: table, 2: chain, 4: rule}))
+    return requests
+
+
+def _compare(operator: int, value: bytes) -> tuple[str, dict[int, Any]]:
+    return "cmp", {1: _REGISTER, 2: operator, 3: {1: value}}

@@ -1,0 +1,70 @@
+"""Print this node's links, addresses, routes, rules and settings as JSON, for `vyos-cluster support-bundle`.
+
+The agent's image has no `ip`. This runs in the daemon's container, so its memory must stay small even if the node has a
+full BGP table.
+"""
+
+from __future__ import annotations
+
+import itertools
+import json
+import os
+import socket
+import sys
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+from pyroute2.netlink import NLM_F_DUMP, NLM_F_REQUEST, NLMSG_DONE, NLMSG_ERROR, rtnl
+from pyroute2.netlink.rtnl.marshal import MarshalRtnl
+
+from vyos_agent.netlink.netlink_socket import HEADER
+
+OBJECTS_MAX = 2_000
+"""Of each kind."""
+DUMPS = {
+    "links": rtnl.RTM_GETLINK,
+    "addresses": rtnl.RTM_GETADDR,
+    "routes": rtnl.RTM_GETROUTE,
+    "rules": rtnl.RTM_GETRULE,
+}
+SYSCTLS = (
+    "ipv4/ip_forward",
+    "ipv4/conf/*/arp_*",
+    "ipv4/conf/*/rp_filter",
+    "ipv4/conf/*/promote_secondaries",
+    "ipv4/igmp_max_memberships",
+    "ipv6/conf/*/forwarding",
+    "ipv6/conf/*/disable_ipv6",
+    "netfilter/nf_conntrack_*",
+)
+
+
+def _dump(kind: int) -> Iterator[dict[str, Any]]:
+    """Yield the numbers and texts of each object. Nested attributes are left out: those of tunnels may be keys."""
+    with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, socket.NETLINK_ROUTE) as sock:
+        sock.send(HEADER.pack(32, kind, NLM_F_REQUEST | NLM_F_DUMP, 1, 0) + bytes(16))
+        while True:
+            for message in MarshalRtnl().parse(sock.recv(1 << 16)):
+                if message["header"]["type"] in (NLMSG_DONE, NLMSG_ERROR):
+                    return
+                fields = (*message.items(), *((each[0], each[1]) for each in message["attrs"]))
+                yield {name: value for name, value in fields if isinstance(value, int | str) and name != "UNKNOWN"}
+
+
+def _sysctls() -> Iterator[tuple[str, str]]:
+    for path in (path for pattern in SYSCTLS for path in sorted(Path("/proc/sys/net").glob(pattern))):
+        try:
+            yield ".".join(path.parts[3:]), path.read_text().strip()
+        except OSError as error:
+            yield ".".join(path.parts[3:]), f"({error.strerror})"
+
+
+def main() -> None:
+    """Print the facts."""
+    found = {name: list(itertools.islice(_dump(kind), OBJECTS_MAX)) for name, kind in DUMPS.items()}
+    json.dump({"kernel": os.uname().release, **found, "sysctls": dict(_sysctls())}, sys.stdout, indent=1)
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,163 @@
+"""Make the kernel's routes and rules match those that one cluster wants. All calls block.
+
+A takeover does not read the routing tables, which takes long on a router with a full BGP table. It adds each object,
+and the kernel refuses one that exists. The same requests restore objects that another program has removed.
+A route that exists is compared with the wanted one. Ours is corrected, and that of another program is only reported.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import errno
+import ipaddress
+import logging
+from collections.abc import Callable, Collection, Iterable, Mapping
+from typing import NamedTuple
+
+from vyos_agent.core.effects import Objects
+from vyos_agent.daemon.kernel.addresses.prepared_release import PreparedRelease
+from vyos_agent.daemon.kernel.links import macvlans
+from vyos_agent.daemon.kernel.routing.routes import RouteState
+from vyos_agent.daemon.kernel.rtnetlink import KINDS, Entry, Kernel
+from vyos_agent.guardian.process import GONE
+from vyos_api.agent.node_config import KernelObject, Route
+from vyos_api.runtime.log_format import About
+
+logger = logging.getLogger(__name__)
+
+Refusals = Mapping[str, Mapping[KernelObject, str]]
+"""Why objects were refused, by group."""
+
+
+class MemberPath(NamedTuple):
+    """An address of another member, and the address from which this node reaches it."""
+
+    member: str
+    address: str
+    source: str | None
+
+
+class GroupObjects:
+    """The routes and rules of one cluster in the kernel. Only the address worker uses it."""
+
+    def __init__(self, name: str, release: PreparedRelease) -> None:
+        self._log = About(logger, name)
+        self._release = release
+        self._present: dict[object, KernelObject] = {}
+        """What the kernel may have, by key."""
+        self._overridden: set[object] = set()
+        """The keys of those over which the kernel prefers a route of another program."""
+        self._first = True
+        self._protected: frozenset[MemberPath] = frozenset()
+
+    def remove_unwanted(self, kernel: Kernel, wanted: Objects, named: Iterable[KernelObject]) -> None:
+        """Remove all other objects. The first call finds those of the configuration that a former run has left."""
+        keys = {found.key for objects in wanted.values() for found in objects}
+        try:
+            if self._first and (ours := keys.union(found.key for found in named)):
+                self._present = {found.key: found for found in kernel.objects() if found.key in ours}
+            self._first = False
+            self._remove(kernel, [found for key, found in self._present.items() if key not in keys])
+        except OSError as error:  # the addresses must not wait for that
+            self._log.error("cannot remove routes and rules: %s", error.strerror)
+        self._release.cover_objects({group: (*objects, *self._previous(objects)) for group, objects in wanted.items()})
+
+    def _previous(self, objects: Iterable[KernelObject]) -> list[Route]:
+        """Return the forms of these routes with another next hop, which stay until the kernel accepts the new ones."""
+        pairs = ((route, self._present.get(route.key)) for route in objects if isinstance(route, Route))
+        return [previous for route, previous in pairs if isinstance(previous, Route) and previous.via != route.via]
+
+    def add(
+        self, kernel: Kernel, wanted: Objects, protected: frozenset[MemberPath], shared: Collection[Entry]
+    ) -> Refusals:
+        """Add the objects that are missing or differ, unless they change one of these paths. Raises OSError.
+
+        `shared`: the cluster's addresses on this node.
+        """
+        new, self._protected = protected - self._protected, protected
+        # An object that was added before a member was known must be tried again, if it may be the cause of a detour.
+        detours = [p for p in new if self._present and not _is_direct(kernel, p)]
+        self._remove(kernel, [found for found in self._present.values() if _concerned(found, detours)])
+        return {
+            group: {found: why for found in objects if (why := self._add(kernel, found, protected, shared))}
+            for group, objects in wanted.items()
+        }
+
+    def conflicts(self, kernel: Kernel, named: Iterable[KernelObject]) -> dict[KernelObject, str]:
+        """Return the objects that the kernel would refuse because of another program's, and the fix."""
+        try:
+            return {o: _conflict(o) for o in named if o.key not in self._present and kernel.is_taken(o)}
+        except OSError:  # a takeover tries them anyway
+            return {}
+
+    def _add(
+        self, kernel: Kernel, found: KernelObject, protected: Iterable[MemberPath], shared: Collection[Entry]
+    ) -> str:
+        """Add one object. Returns why it is refused, or ""."""
+        former = self._present.get(found.key)
+        before = {p: kernel.route(p.address, p.source) for p in _concerned(found, protected)}
+        error = kernel.add_object(found, shared, replace=False)
+        if error is not None and error.errno == errno.EEXIST and former is not None:
+            state = kernel.route_state(found, shared) if isinstance(found, Route) else RouteState.CURRENT
+            if state is RouteState.REPLACED:
+                self._forget(found)
+            elif state is RouteState.OVERRIDDEN:
+                self._overridden.add(found.key)
+                return "a route of another program overrides it; remove that one, or give it a higher metric"
+            elif state is RouteState.CURRENT and former == found:
+                self._overridden.discard(found.key)
+                return ""
+            elif found.key in self._overridden:  # the kernel would replace the other program's route
+                self._remove(kernel, [former])
+                error = kernel.add_object(found, shared, replace=False)
+            else:
+                error = kernel.add_object(found, shared, replace=True)
+        if error is not None:  # a previous form stays, because it may still forward
+            return _conflict(found) if error.errno == errno.EEXIST else error.strerror or str(error)
+        self._present[found.key] = found
+        for each, path in before.items():
+            if path is not None and kernel.route(each.address, each.source) != path:
+                kernel.remove_objects([self._forget(found)])
+                return f"it would divert the traffic to {each.member} at {each.address}"
+        self._log.info("added %s", found.text)
+        return ""
+
+    def _remove(self, kernel: Kernel, objects: Collection[KernelObject]) -> None:
+        if not objects:
+            return
+        for refusal in kernel.remove_objects(objects):
+            if refusal.errno not in GONE:
+                raise refusal
+        for found in objects:
+            self._log.info("removed %s", self._forget(found).text)
+
+    def _forget(self, gone: KernelObject) -> KernelObject:
+        self._overridden.discard(gone.key)
+        return self._present.pop(gone.key)
+
+
+def sweep(is_used: Callable[[KernelObject | str], bool]) -> None:
+    """Remove what a former run has left. `is_used`: whether a cluster has an object, or a macvlan of this name."""
+    try:
+        with contextlib.closing(Kernel()) as kernel:
+            left = [found for found in kernel.objects() if not is_used(found)]
+            kernel.remove_objects(left)
+            texts = [*(found.text for found in left), *macvlans.sweep(kernel, is_used)]
+    except OSError as error:
+        logger.error("cannot remove the kernel objects of a former run: %s", error.strerror)
+        return
+    for text in texts:
+        logger.info("removed %s, which a former run has left", text)
+
+
+def _conflict(found: KernelObject) -> str:
+    return f"another program has added one like it; {found.CURE}"
+
+
+def _concerned(found: KernelObject, paths: Iterable[MemberPath]) -> list[MemberPath]:
+    return [p for p in sorted(paths, key=str) if KINDS[type(found)].may_divert(found, ipaddress.ip_address(p.address))]
+
+
+def _is_direct(kernel: Kernel, each: MemberPath) -> bool:
+    path = kernel.route(each.address, each.source)
+    return path is not None and path.gateway is None

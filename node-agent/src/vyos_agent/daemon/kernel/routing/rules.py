@@ -1,0 +1,61 @@
+"""Rules of policy routing as kernel objects of a group (`object_kind.ObjectKind`)."""
+
+from __future__ import annotations
+
+import functools
+import ipaddress
+import socket
+from collections.abc import Iterator
+
+from pyroute2.netlink import NLM_F_CREATE, NLM_F_DUMP, NLM_F_EXCL, rtnl
+from pyroute2.netlink.rtnl.fibmsg import FR_ACT_TO_TBL, fibmsg
+
+from vyos_agent.daemon.kernel.routing.object_kind import FAMILIES, PROTOCOL, network_text
+from vyos_agent.netlink.netlink_socket import NetlinkSocket, decoded, encode
+from vyos_api.agent.node_config import RoutingRule
+
+EVENT_GROUPS: int = rtnl.RTMGRP_IPV4_RULE | rtnl.RTMGRP_IPV6_RULE
+IGNORED_EVENTS: tuple[tuple[tuple[int, int], ...], ...] = ()
+
+
+def addition(found: RoutingRule, index: int | None, *, replace: bool) -> bytes:
+    """Encode the request that adds a rule. Its key is the whole rule, so there is nothing to replace."""
+    return _request(rtnl.RTM_NEWRULE, NLM_F_CREATE | NLM_F_EXCL, found)
+
+
+def removal(found: RoutingRule) -> bytes:
+    """Encode the request that removes a rule of ours."""
+    return _request(rtnl.RTM_DELRULE, 0, found)
+
+
+def listed(netlink: NetlinkSocket) -> Iterator[RoutingRule]:
+    """Yield our rules."""
+    versions = {family: version for version, family in FAMILIES.items()}
+    for answer in netlink.dump(encode(fibmsg(), rtnl.RTM_GETRULE, NLM_F_DUMP, {"family": socket.AF_UNSPEC})):
+        with decoded(fibmsg(), answer) as rule:
+            if rule["family"] in versions and rule.get_attr("FRA_PROTOCOL") == PROTOCOL:
+                source, to = (
+                    network_text(rule["family"], rule.get_attr(name), rule[prefix]) if rule[prefix] else None
+                    for name, prefix in (("FRA_SRC", "src_len"), ("FRA_DST", "dst_len"))
+                )
+                table, priority = rule.get_attr("FRA_TABLE"), rule.get_attr("FRA_PRIORITY")
+                yield RoutingRule(versions[rule["family"]], table, priority, source, to, rule.get_attr("FRA_FWMARK"))
+
+
+def may_divert(found: RoutingRule, ip: ipaddress.IPv4Address | ipaddress.IPv6Address) -> bool:
+    """Return whether the rule could apply to this node's packets to the address. They have no mark."""
+    reaches = ip.version == found.version and (found.to is None or ip in ipaddress.ip_network(found.to))
+    return reaches and found.mark is None
+
+
+@functools.lru_cache(maxsize=1024)
+def _request(kind: int, flags: int, rule: RoutingRule) -> bytes:
+    fields = {"family": FAMILIES[rule.version], "action": FR_ACT_TO_TBL}
+    attributes: list[tuple[str, object]] = [("FRA_TABLE", rule.table), ("FRA_PRIORITY", rule.priority)]
+    attributes += [("FRA_PROTOCOL", PROTOCOL), *([("FRA_FWMARK", rule.mark)] if rule.mark else [])]
+    for name, prefix, text in (("FRA_SRC", "src_len", rule.source), ("FRA_DST", "dst_len", rule.to)):
+        if text is not None:
+            network = ipaddress.ip_network(text)
+            fields[prefix] = network.prefixlen
+            attributes.append((name, str(network.network_address)))
+    return encode(fibmsg(), kind, flags, fields, attributes)

@@ -1,0 +1,133 @@
+"""Announce addresses on the LAN by gratuitous ARP requests and replies, and unsolicited neighbour advertisements.
+
+The frames are built here and sent through a packet socket, so that they are sent even while the kernel still checks a
+new address. The core decides when to announce.
+"""
+
+from __future__ import annotations
+
+import dataclasses
+import errno
+import ipaddress
+import logging
+import socket
+import struct
+from collections.abc import Callable
+
+from vyos_agent.daemon.kernel.rtnetlink import ARPHRD_ETHER, Link, packed
+from vyos_agent.guardian.process import CONTROL_PRIORITY
+from vyos_api.agent.node_config import Address, Macvlan
+
+logger = logging.getLogger(__name__)
+
+ETH_P_ARP, ETH_P_RARP, ETH_P_IPV6 = 0x0806, 0x8035, 0x86DD
+BROADCAST = b"\xff" * 6
+ARP = struct.Struct("!HHBBH6s4s6s4s")
+"""ARP packet (RFC 826): hardware type, protocol type, their lengths, operation, and the addresses of sender and
+target."""
+ARP_REQUEST, ARP_REPLY, RARP_REQUEST = 1, 2, 3
+ALL_NODES = ipaddress.IPv6Address("ff02::1")
+ALL_NODES_MAC = b"\x33\x33\x00\x00\x00\x01"
+"""Ethernet address of all IPv6 nodes (RFC 2464 section 7)."""
+ICMPV6 = 58
+NEIGHBOUR_ADVERTISEMENT = 136
+NA_ROUTER, NA_OVERRIDE = 0x80000000, 0x20000000
+"""Flags of an advertisement (RFC 4861 section 4.4). The solicited flag is not set (section 7.2.6)."""
+TARGET_LINK_LAYER_ADDRESS = 2
+HOP_LIMIT = 255
+"""Receivers drop packets with any other hop limit (RFC 4861 section 7.1.2)."""
+FORWARDING = "/proc/sys/net/ipv6/conf/{}/forwarding"
+
+
+class Announcer:
+    """Announces on all interfaces through one packet socket, which never receives."""
+
+    def __init__(self, link_named: Callable[[str | None], Link | None]) -> None:
+        self._link_named = link_named
+        self._sock = socket.socket(socket.AF_PACKET, socket.SOCK_RAW | socket.SOCK_NONBLOCK, 0)
+        self._sock.setsockopt(socket.SOL_SOCKET, socket.SO_PRIORITY, CONTROL_PRIORITY)
+        self._logged: set[str] = set()
+
+    def close(self) -> None:
+        """Close the socket."""
+        self._sock.close()
+
+    def announce(self, address: Address) -> bool:
+        """Announce an address once, unless its interface is down. Returns whether a frame was sent."""
+        link, virtual = self._link_named(address.interface), address.macvlan
+        if link is None or not link.on_ethernet:
+            return False
+        source = dataclasses.replace(link, name=virtual.name, mac=packed(virtual.mac)) if virtual else link
+        return any([self._send(link, frame) for frame in frames(address.ip, source)])
+
+    def teach_switches(self, macvlan: Macvlan) -> None:
+        """Broadcast a frame from a virtual MAC address that hosts ignore: reverse ARP, as QEMU and ESXi do."""
+        link, mac = self._link_named(macvlan.interface), packed(macvlan.mac)
+        if link is not None and link.on_ethernet:
+            body = ARP.pack(ARPHRD_ETHER, 0x0800, 6, 4, RARP_REQUEST, mac, bytes(4), mac, bytes(4))
+            self._send(link, BROADCAST + mac + struct.pack("!H", ETH_P_RARP) + body)
+
+    def _send(self, link: Link, frame: bytes) -> bool:
+        try:
+            self._sock.sendto(frame, (link.name, 0))
+        except OSError as error:
+            if link.name not in self._logged:
+                self._logged.add(link.name)
+                name = errno.errorcode.get(error.errno or 0, "EIO")
+                logger.warning("%s: cannot send announcements: %s (logged once)", link.name, name)
+            return False
+        self._logged.discard(link.name)
+        return True
+
+
+def frames(address: str, link: Link) -> tuple[bytes, ...]:
+    """Return the Ethernet frames that announce an address."""
+    ip = ipaddress.ip_address(address)
+    if isinstance(ip, ipaddress.IPv4Address):
+        # Some neighbours accept only requests, others only replies (RFC 5227 section 3).
+        return gratuitous(ip, link.mac, ARP_REQUEST), gratuitous(ip, link.mac, ARP_REPLY)
+    return (advertisement(ip, link.mac, router=_forwards(link.name)),)
+
+
+def gratuitous(ip: ipaddress.IPv4Address, mac: bytes, operation: int) -> bytes:
+    """Build an ARP frame with the same address as sender and target."""
+    target = bytes(6) if operation == ARP_REQUEST else mac
+    body = ARP.pack(ARPHRD_ETHER, 0x0800, 6, 4, operation, mac, ip.packed, target, ip.packed)
+    return BROADCAST + mac + struct.pack("!H", ETH_P_ARP) + body
+
+
+def advertisement(ip: ipaddress.IPv6Address, mac: bytes, *, router: bool) -> bytes:
+    """Build an unsolicited neighbour advertisement to all nodes that overrides their caches."""
+    flags = NA_OVERRIDE | (NA_ROUTER if router else 0)
+    option = struct.pack("!BB6s", TARGET_LINK_LAYER_ADDRESS, 1, mac)
+    packet = icmpv6(NEIGHBOUR_ADVERTISEMENT, struct.pack("!I16s", flags, ip.packed) + option, ip, ALL_NODES)
+    return ALL_NODES_MAC + mac + struct.pack("!H", ETH_P_IPV6) + packet
+
+
+def icmpv6(kind: int, tail: bytes, source: ipaddress.IPv6Address, target: ipaddress.IPv6Address) -> bytes:
+    """Build an IPv6 packet of neighbour discovery; `tail` follows type, code and checksum."""
+    head = struct.pack("!BB", kind, 0)
+    length = len(head) + 2 + len(tail)
+    pseudo = source.packed + target.packed + struct.pack("!I3xB", length, ICMPV6)
+    icmp = head + struct.pack("!H", checksum(pseudo + head + bytes(2) + tail)) + tail
+    return struct.pack("!IHBB16s16s", 6 << 28, length, ICMPV6, HOP_LIMIT, source.packed, target.packed) + icmp
+
+
+def checksum(data: bytes) -> int:
+    """Compute the checksum of RFC 1071 over an even number of bytes."""
+    total: int = sum(struct.unpack(f"!{len(data) // 2}H", data))
+    while total >> 16:
+        total = (total & 0xFFFF) + (total >> 16)
+    return ~total & 0xFFFF
+
+
+def _forwards(interface: str) -> bool:
+    """Return whether the kernel advertises this node as a router. If announcements differed from that, hosts would
+    remove their default routes."""
+    # This does not block the event loop. The value is in memory, and the kernel takes the RTNL lock only to write it
+    # (addrconf_sysctl_forward in net/ipv6/addrconf.c).
+    try:
+        with open(FORWARDING.format(interface)) as file:
+            return file.read().strip() != "0"
+    except OSError:
+        return False

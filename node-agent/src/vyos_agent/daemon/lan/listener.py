@@ -1,0 +1,232 @@
+"""Ask the LAN by ARP and neighbour discovery who has an address, and listen for answers.
+
+Requests do not change any neighbour's cache: they contain no sender address (an RFC 5227 probe, or RFC 4862 section
+5.4) or the interface's own. Answers are not authenticated, so they never stop a takeover.
+"""
+
+from __future__ import annotations
+
+import concurrent.futures
+import contextlib
+import fcntl
+import ipaddress
+import socket
+import struct
+from collections.abc import Collection, Iterable, Iterator
+from typing import NamedTuple
+
+from vyos_agent.daemon.kernel.rtnetlink import ARPHRD_ETHER, IpAddress, Link
+from vyos_agent.daemon.lan import announcer
+from vyos_agent.daemon.process import realtime
+from vyos_agent.netlink import socket_filter
+
+NEIGHBOUR_SOLICITATION = 135
+SOURCE_LINK_LAYER_ADDRESS = 1
+"""Option type (RFC 4861 sections 4.3 and 4.6.1)."""
+SOLICITED_NODE = ipaddress.IPv6Address("ff02::1:ff00:0")
+"""Base of solicited-node addresses (RFC 4291 section 2.7.1); the target's low 24 bits are added."""
+ETHERNET = 14
+ARP_SENDER_IP = ETHERNET + 14
+IPV6_NEXT, IPV6_BODY = ETHERNET + 6, ETHERNET + 40
+NA_TARGET, NA_OPTIONS = IPV6_BODY + 8, IPV6_BODY + 24
+KINDS = {4: announcer.ETH_P_ARP, 6: announcer.ETH_P_IPV6}
+"""The EtherType of the answers for each IP version."""
+READS_MAX = 64
+FILTERED_MAX = 256
+"""Limit of addresses in the socket's filter. With more addresses, every answer is received."""
+FRAME_BYTES = 256
+SO_RCVBUF_BYTES = 64 * 1024
+NET_DEV = "/proc/thread-self/net/dev"
+SIOCGIFHWADDR, MAC_AT = 0x8927, 18
+"""Request code from linux/sockios.h, and the address's offset in struct ifreq."""
+IF_INET6 = "/proc/thread-self/net/if_inet6"
+LINK_LOCAL, TENTATIVE = "20", 0x40
+"""Values in this file, whose columns are address, interface, prefix length, scope, flags and name."""
+PACKET_OUTGOING = 4
+"""Packet type of this host's own frames (linux/if_packet.h)."""
+
+_closer = concurrent.futures.ThreadPoolExecutor(1, "listeners", realtime.use_worker_priority)
+"""Closes sockets outside the event loop. Its thread starts with the first listener, and ends with the process."""
+
+
+class NeighborReply(NamedTuple):
+    """An answer: an address and the MAC that claims it."""
+
+    ip: IpAddress
+    mac: bytes
+    receiver: bytes
+    """The frame's destination."""
+    to_probe: bool = True
+    """False for ARP that is not a reply to a request without a sender address."""
+
+
+class NeighborListener:
+    """Listens on one interface for ARP and NDP replies about a set of addresses. Opening it may raise OSError."""
+
+    def __init__(self, link: Link) -> None:
+        _closer.submit(_close, ())  # starts the thread now, because starting it later would block the event loop
+        self.link = link
+        self._sockets = {kind: _open(kind, link.index) for kind in KINDS.values()}
+        self._wanted: frozenset[IpAddress] = frozenset()
+
+    def filenos(self) -> list[int]:
+        """The file descriptors to wait for."""
+        return [sock.fileno() for sock in self._sockets.values()]
+
+    def want(self, ips: Collection[IpAddress]) -> None:
+        """Listen for these addresses only; the kernel drops other packets. After an OSError, close the listener."""
+        before, self._wanted = self._wanted, frozenset(ips)
+        for kind in {KINDS[ip.version] for ip in before ^ self._wanted}:
+            socket_filter.attach(self._sockets[kind], _filter(kind, self._wanted))
+
+    def hear(self) -> Iterator[NeighborReply]:
+        """Return the answers that have arrived. Never blocks."""
+        for kind, sock in self._sockets.items():
+            for _ in range(READS_MAX):
+                try:
+                    data, source = sock.recvfrom(FRAME_BYTES)
+                except OSError:
+                    break
+                reply = None if source[2] == PACKET_OUTGOING else (_arp if kind == announcer.ETH_P_ARP else _na)(data)
+                if reply is not None and reply.ip in self._wanted:
+                    yield reply
+
+    def fits(self, link: Link | None) -> bool:
+        """Return whether the sockets still match the interface. A change of carrier does not matter."""
+        mine = self.link
+        if link is None or (link.index, link.name, link.mac) != (mine.index, mine.name, mine.mac):
+            return False
+        # The kernel unbinds the sockets when their interface is removed, even if it returns with the same index.
+        return bool(self._sockets[announcer.ETH_P_ARP].getsockname()[0])
+
+    def close(self) -> None:
+        """Close the sockets."""
+        close_later(*self._sockets.values())
+
+
+def close_later(*sockets: socket.socket) -> None:
+    """Close packet sockets in a thread, because the kernel takes 8 to 15 ms for each (synchronize_net)."""
+    _closer.submit(_close, sockets)
+
+
+def _close(sockets: Iterable[socket.socket]) -> None:
+    for sock in sockets:
+        sock.close()
+
+
+def question(ip: IpAddress, link: Link, source: ipaddress.IPv6Address | None) -> bytes | None:
+    """Build the frame that asks for an address. Returns None for IPv6 on an interface without a source address.
+
+    With the source `::`, it is a check for duplicates, which the holder answers to all nodes.
+    """
+    if isinstance(ip, ipaddress.IPv4Address):
+        nobody = bytes(4)
+        body = announcer.ARP.pack(
+            ARPHRD_ETHER, 0x0800, 6, 4, announcer.ARP_REQUEST, link.mac, nobody, bytes(6), ip.packed
+        )
+        return announcer.BROADCAST + link.mac + struct.pack("!H", announcer.ETH_P_ARP) + body
+    if source is None:
+        return None
+    target = ipaddress.IPv6Address(int(SOLICITED_NODE) | int(ip) & 0xFFFFFF)
+    option = b"" if source.is_unspecified else struct.pack("!BB6s", SOURCE_LINK_LAYER_ADDRESS, 1, link.mac)
+    packet = announcer.icmpv6(NEIGHBOUR_SOLICITATION, struct.pack("!I16s", 0, ip.packed) + option, source, target)
+    return b"\x33\x33" + target.packed[-4:] + link.mac + struct.pack("!H", announcer.ETH_P_IPV6) + packet
+
+
+def _arp(data: bytes) -> NeighborReply | None:
+    if len(data) < ETHERNET + announcer.ARP.size:
+        return None
+    ip = ipaddress.IPv4Address(data[ARP_SENDER_IP : ARP_SENDER_IP + 4])
+    *_, operation, mac, _, _, target = announcer.ARP.unpack_from(data, ETHERNET)
+    return NeighborReply(ip, mac, data[:6], operation == announcer.ARP_REPLY and target in (bytes(4), ip.packed))
+
+
+def _na(data: bytes) -> NeighborReply | None:
+    if len(data) < NA_OPTIONS:
+        return None
+    ip, mac = ipaddress.IPv6Address(data[NA_TARGET:NA_OPTIONS]), data[6:12]
+    option = data[NA_OPTIONS : NA_OPTIONS + 8]
+    if len(option) == 8 and option[:2] == bytes([announcer.TARGET_LINK_LAYER_ADDRESS, 1]):
+        mac = option[2:]
+    return NeighborReply(ip, mac, data[:6])
+
+
+def _open(kind: int, index: int) -> socket.socket:
+    flags = socket.SOCK_RAW | socket.SOCK_NONBLOCK | socket.SOCK_CLOEXEC
+    sock = socket.socket(socket.AF_PACKET, flags, 0)  # receives nothing until it is bound and has its filter
+    try:
+        socket_filter.attach(sock, socket_filter.program([(socket_filter.LD_LEN, 0), (socket_filter.JEQ, 0)]))
+        sock.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, SO_RCVBUF_BYTES)
+        sock.bind((socket.if_indextoname(index), kind))
+    except OSError:
+        sock.close()
+        raise
+    return sock
+
+
+def _filter(kind: int, ips: Iterable[IpAddress]) -> bytes:
+    """Compare only the last four bytes of an address: the kernel limits the memory of a socket's filter, by default to
+    20 KiB before Linux 6.7 (net.core.optmem_max)."""
+    version = 4 if kind == announcer.ETH_P_ARP else 6
+    ends = sorted({int.from_bytes(ip.packed[-4:], "big") for ip in ips if ip.version == version})
+    if not ends:
+        return socket_filter.program([(socket_filter.LD_LEN, 0), (socket_filter.JEQ, 0)])
+    found = [[(socket_filter.JEQ, end)] for end in ends] if len(ends) <= FILTERED_MAX else []
+    if version == 4:
+        return socket_filter.program([(socket_filter.LD_W, ARP_SENDER_IP)], found)
+    checks = [
+        (socket_filter.LD_B, IPV6_NEXT),
+        (socket_filter.JEQ, announcer.ICMPV6),
+        (socket_filter.LD_B, IPV6_BODY),
+        (socket_filter.JEQ, announcer.NEIGHBOUR_ADVERTISEMENT),
+    ]
+    return socket_filter.program([*checks, (socket_filter.LD_W, NA_OPTIONS - 4)], found)
+
+
+def own_address(link: Link) -> ipaddress.IPv6Address | None:
+    """Return a link-local IPv6 address of the interface, read without the kernel's RTNL lock."""
+    with contextlib.suppress(OSError), open(IF_INET6) as table:
+        for line in table:
+            packed, index, _, scope, flags, _ = line.split()
+            if int(index, 16) == link.index and scope == LINK_LOCAL and not int(flags, 16) & TENTATIVE:
+                return ipaddress.IPv6Address(bytes.fromhex(packed))
+    return None
+
+
+def own_macs() -> frozenset[bytes]:
+    """Return the MACs of all interfaces of this node, read without the kernel's RTNL lock.
+
+    A node with two interfaces on one LAN answers on both for all its addresses (arp_ignore), which is no conflict.
+    """
+    found: set[bytes] = set()
+    with contextlib.suppress(OSError), socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as sock, open(NET_DEV) as table:
+        for line in table.readlines()[2:]:
+            name = line.partition(":")[0].strip().encode()
+            with contextlib.suppress(OSError):
+                found.add(fcntl.ioctl(sock, SIOCGIFHWADDR, struct.pack("40s", name))[MAC_AT : MAC_AT + 6])
+    return frozenset(found)
+
+
+class NeighborQuery:
+    """Sends requests on all interfaces through one packet socket."""
+
+    def __init__(self) -> None:
+        self._sock = socket.socket(socket.AF_PACKET, socket.SOCK_RAW | socket.SOCK_NONBLOCK | socket.SOCK_CLOEXEC, 0)
+
+    def ask(self, ip: IpAddress, link: Link, *, duplicate: bool = False, to: bytes | None = None) -> bool:
+        """Ask once for an address. Returns whether the request was sent.
+
+        `duplicate`: whether this node is about to use the address. `to`: the only MAC address that is asked.
+        """
+        if not link.on_ethernet:
+            return False
+        source = ipaddress.IPv6Address(0) if duplicate else own_address(link) if ip.version == 6 else None
+        frame = question(ip, link, source)
+        if frame is not None:
+            with contextlib.suppress(OSError):
+                return self._sock.sendto(to + frame[6:] if to else frame, (link.name, 0)) > 0
+        return False
+
+    def close(self) -> None:
+        """Close the socket."""
+        self._sock.close()

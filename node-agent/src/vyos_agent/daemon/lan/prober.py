@@ -1,0 +1,446 @@
+"""Check by ARP and NDP which MAC answers for each shared address.
+
+All members send requests regularly. A standby expects one answer, from the owner's MAC, which it learns by a request
+for the address that the owner's frames come from. The owner expects no answer, and also notices unsolicited claims by
+other hosts. A standby sends its first request only to the virtual MAC, if there is one: a LAN may pass the frames from
+that address, and drop those to it. Answers are not authenticated, so none stops a takeover.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import dataclasses
+import enum
+import functools
+import ipaddress
+import itertools
+import logging
+import random
+from collections.abc import Callable, Collection, Iterator, Mapping, Set
+
+from vyos_agent.daemon.kernel.rtnetlink import IpAddress, Link, packed
+from vyos_agent.daemon.lan.listener import NeighborListener, NeighborQuery, NeighborReply, own_macs
+from vyos_agent.daemon.process.clock import now
+from vyos_api.agent.node_config import Address
+from vyos_api.runtime.log_format import About
+
+logger = logging.getLogger(__name__)
+
+ROUND_MS = 30_000
+"""Interval of the checks of one address: with 64 members, about two checks per second on the LAN."""
+FIRST_MS = 2_000
+"""Delay after a change of owner. By then, announcements have been sent and handovers have ended."""
+HEARD_MAX = 16
+"""Limit of MACs recorded per address and round. Two are already a conflict, and an attacker can forge any number."""
+RECORDED_MAX = 256
+"""The same limit before first use. The MACs of members count here, and a member may answer on many interfaces."""
+AGAIN_MS = 3_000
+"""Delay before a failed check is repeated (a lost frame is no failure), and between an owner's checks in a conflict."""
+ASK_GAP_MS = 300
+ASKS = 2
+WAIT_MS = 1_000
+"""How long a check waits for answers."""
+MISSES = 2
+"""Number of checks without an answer before a missing answer, or the end of a conflict, is reported."""
+PROBES, PROBE_GAP_MS = 3, 100
+"""Requests before an address is used for the first time, and the time between them and after the last one. RFC 5227
+also sends three, but takes up to 7 s. systemd 258 and Fedora's NetworkManager take 200 ms, because hosts on a LAN
+answer within a few milliseconds."""
+GRAIN_MS = 100
+SHARED_MS = 2_000
+"""Routine checks begin at multiples of this time, so that many addresses need few wake-ups."""
+BATCH_SIZE = 16
+"""Addresses that share a random delay, for the same reason. Their answers fit into the listener's receive buffer."""
+
+Target = tuple[str, IpAddress]
+"""An interface's name, and an address on its LAN."""
+
+
+class WrongAnswer(enum.StrEnum):
+    """A wrong answer for an address on the LAN."""
+
+    NO_ANSWER = "NoAnswer"
+    """No host answers, although the address has an owner."""
+    WRONG_MAC = "WrongMAC"
+    """A host other than the owner answers."""
+    TWO_MACS = "TwoMACs"
+    """More than one host answers."""
+    VIRTUAL_MAC_DROPPED = "VirtualMACDropped"
+    """The owner answers, but not at the virtual MAC."""
+
+
+@dataclasses.dataclass(frozen=True, slots=True)
+class Role:
+    """This member's role for an address, which determines the answers that it expects."""
+
+    owner: str | None
+    mine: bool
+
+
+class AddressProbe:
+    """The checks of one address of one cluster."""
+
+    def __init__(self, address: Address, watch: ClusterProbes) -> None:
+        self.address = address
+        self.ip: IpAddress = ipaddress.ip_address(address.ip)
+        self.interface = address.interface or ""  # only addresses with an interface are checked
+        self.mac = packed(address.mac) if address.mac else None
+        self.reached = False
+        """Whether the virtual MAC has answered the request that was sent only to it."""
+        self.watch = watch
+        self.role = Role(None, mine=False)
+        self.verdict: WrongAnswer | None = None
+        self.since_ms = 0
+        """When this member's role last changed."""
+        self.next_ms = 0
+        """When the next check begins or, during a check, when its next step is due."""
+        self.begun_ms: int | None = None
+        self.asked = 0
+        self.beacon: IpAddress | None = None
+        """Another address of the owner, used to learn its MAC."""
+        self.heard: set[bytes] = set()
+        self.owners: set[bytes] = set()
+        self.misses = 0
+
+    @property
+    def answered(self) -> bool:
+        """Whether the owner answered and no other host did. False if the owner's MAC is unknown."""
+        owners = self.owners if self.mac is None else {self.mac} if self.reached else set()
+        return not self.role.mine and len(self.heard) == 1 and self.heard <= owners
+
+    def judge(self) -> WrongAnswer | None:
+        """Return the result at the end of a check."""
+        if self.role.mine:  # a conflict begins in Prober._rival
+            self.misses = 0 if self.heard or self.verdict is None else self.misses + 1
+            return None if self.misses >= MISSES else self.verdict
+        owners = self.owners if self.mac is None else self.owners | {self.mac}
+        dropped = self.mac is not None and not self.reached and bool(self.heard or self.owners) and self.heard <= owners
+        if dropped or not self.heard:
+            self.misses += 1
+            missing = WrongAnswer.VIRTUAL_MAC_DROPPED if dropped else WrongAnswer.NO_ANSWER
+            return missing if self.misses >= MISSES else self.verdict
+        self.misses = 0
+        if len(self.heard) > 1:
+            return WrongAnswer.TWO_MACS
+        return WrongAnswer.WRONG_MAC if owners and not self.heard <= owners else None
+
+
+@dataclasses.dataclass(eq=False, slots=True)
+class ClusterProbes:
+    """The addresses of one cluster, and what to call about them."""
+
+    prober: Prober
+    name: str
+    beacon: Callable[[str, str], str | None]
+    """Returns the address that a member's frames come from on an interface."""
+    on_change: Callable[[], None]
+    on_rival: Callable[[Address, bytes], None]
+    """Called with the MAC of another host that answers for an address of this node."""
+    on_verified: Callable[[Address, str], None]
+    """Called with the owner of an address after each check in which only its MAC answered."""
+    probes: dict[Address, AddressProbe] = dataclasses.field(default_factory=dict)
+
+    def set(self, roles: Mapping[Address, Role]) -> None:
+        """Set this member's role for each address. Cheap if nothing has changed."""
+        if {address: probe.role for address, probe in self.probes.items()} != roles:
+            self.prober.set(self, roles)
+
+    @property
+    def answers(self) -> dict[str, str]:
+        """The `WrongAnswer` of each address that has one, by `Address.scoped`."""
+        return {address.scoped: str(p.verdict) for address, p in self.probes.items() if p.verdict is not None}
+
+    def close(self) -> None:
+        """Stop checking this cluster's addresses. The sockets stay open if other clusters need them."""
+        self.set({})
+
+
+@dataclasses.dataclass(slots=True)
+class AnswerRecord:
+    """The MACs that have answered for one address, and the number of calls of `Prober.strangers` that wait for them."""
+
+    users: int = 0
+    macs: set[bytes] = dataclasses.field(default_factory=set)
+
+
+class Prober:
+    """Checks the addresses of all clusters, in the event loop's thread. There is one per daemon."""
+
+    def __init__(self, link_named: Callable[[str | None], Link | None]) -> None:
+        """`link_named(name)` returns an interface, or None if it does not exist."""
+        self._link_named = link_named
+        self._loop = asyncio.get_running_loop()
+        self._query = NeighborQuery()
+        self._probes: list[AddressProbe] = []
+        self._awaited: dict[str, dict[IpAddress, list[AddressProbe]]] = {}
+        """The checks that an answer concerns, by its interface and address."""
+        self._records: dict[Target, AnswerRecord] = {}
+        self._listeners: dict[str, NeighborListener] = {}
+        self._listen_timer: asyncio.TimerHandle | None = None
+        self._logged: set[str] = set()
+        self._first_jitter = _jitter()
+        self._timer: asyncio.TimerHandle | None = None
+
+    def close(self) -> None:
+        """Stop all checks and close the sockets."""
+        for timer in (self._timer, self._listen_timer):
+            if timer is not None:
+                timer.cancel()
+        for name in list(self._listeners):
+            self._stop_listening(name)
+        self._probes.clear()
+        self._query.close()
+
+    def set(self, watch: ClusterProbes, roles: Mapping[Address, Role]) -> None:
+        """Set this member's roles for the addresses of one cluster."""
+        at_ms = now()
+        for address in watch.probes.keys() - roles.keys():
+            del watch.probes[address]
+        for address, role in roles.items():
+            probe = watch.probes.get(address) or AddressProbe(address, watch)
+            if probe.role != role or address not in watch.probes:
+                watch.probes[address] = probe
+                probe.role, probe.since_ms, probe.begun_ms = role, at_ms, None
+                probe.verdict, probe.misses = None, 0
+                probe.next_ms = at_ms + FIRST_MS + int(next(self._first_jitter) * FIRST_MS)
+        self._probes = [p for p in self._probes if p.watch is not watch] + list(watch.probes.values())
+        if all(probe.interface in self._listeners for probe in watch.probes.values()):
+            self._listen_soon()
+        else:
+            self._listen()  # opening the listeners of many clusters together would delay the event loop
+        self._arm()
+
+    def report(self, watch: ClusterProbes, strangers: Mapping[Address, bytes]) -> None:
+        """Report a conflict for each address that both this node and another host have."""
+        for address, mac in strangers.items():
+            probe = watch.probes.get(address)
+            if probe is not None and probe.role.mine:
+                self._rival(probe, mac, now())
+
+    async def strangers(
+        self, watch: ClusterProbes, addresses: Collection[Address], living: Collection[str] = ()
+    ) -> dict[Address, bytes]:
+        """Return those of the addresses that another host has, and its MAC.
+
+        `living`: members whose answers are ignored. Their frames say what they own, so any other address that they have
+        is left over from an earlier incarnation.
+        """
+        names = {address.interface for address in addresses}
+        links = {name: link for name in names if name and (link := self._link_named(name)) is not None and link.up}
+        own = {(v.interface, ipaddress.ip_address(v.ip)): v for v in addresses if v.interface in links}
+        beacons = {
+            (name, ipaddress.ip_address(text))
+            for name in links
+            for member in living
+            if (text := watch.beacon(member, name)) is not None
+        }
+        asked = [*own, *beacons - own.keys()]
+        with self._recording(asked) as macs:
+            for name in links.keys() - self._listeners.keys():
+                About(logger, watch.name).warning("%s: cannot check whether its addresses are in use", name)
+            for _ in range(PROBES):
+                sent = False
+                for name, ip in asked:
+                    sent |= self._query.ask(ip, links[name], duplicate=(name, ip) in own)
+                    self._hear(name)  # hundreds of answers would not fit into the receive buffer
+                if not sent:
+                    break
+                await asyncio.sleep(PROBE_GAP_MS / 1000)
+            for name in links:
+                self._hear(name)
+        members = {mac for target in beacons for mac in macs[target]}
+        if any(macs[target] - members for target in own):
+            members |= own_macs() - {packed(address.mac) for address in addresses if address.mac}
+        return {address: min(others) for target, address in own.items() if (others := macs[target] - members)}
+
+    @contextlib.contextmanager
+    def _recording(self, targets: Collection[Target]) -> Iterator[dict[Target, Set[bytes]]]:
+        """Record the MACs that answer for these addresses from now on.
+
+        The listeners are those of the routine checks. Opening one takes about 2 ms, too long for hundreds of clusters.
+        """
+        names = {name for name, _ in targets}
+        for name in names:
+            self._hear(name)
+        for target in targets:
+            self._records.setdefault(target, AnswerRecord()).users += 1
+        try:
+            ready = {n for n in names if n in self._listeners and self._listeners[n].fits(self._link_named(n))}
+            if not all(name in ready and ip in self._awaited[name] for name, ip in targets):
+                self._listen()
+            yield {target: self._records[target].macs for target in targets}
+        finally:
+            for target in targets:
+                self._records[target].users -= 1
+                if not self._records[target].users:
+                    del self._records[target]
+            self._listen_soon()
+
+    # -- timer
+
+    def _arm(self) -> None:
+        due_ms = min((p.next_ms for p in self._probes), default=None)
+        if self._timer is not None:
+            self._timer.cancel()
+            self._timer = None
+        if due_ms is not None:
+            self._timer = self._loop.call_at(max(due_ms, now() + GRAIN_MS) / 1000, self._ring)
+
+    def _ring(self) -> None:
+        self._timer = None
+        at_ms = now()
+        changed: dict[ClusterProbes, None] = {}
+        due = [probe for probe in self._probes if probe.next_ms <= at_ms]
+        for probe in due:
+            if probe.begun_ms is None:
+                self._begin(probe, at_ms)
+        self._listen()
+        for probe, jitter in zip(due, _jitter(), strict=False):
+            if self._due(probe, at_ms, jitter):
+                changed[probe.watch] = None
+        self._arm()
+        for watch in changed:
+            watch.on_change()
+
+    def _due(self, probe: AddressProbe, at_ms: int, jitter: float) -> bool:
+        """Take the next step of a check. Returns whether the result changed. `jitter` is between 0 and 1."""
+        link = self._link_named(probe.interface)
+        if link is None or not link.up or probe.role.owner is None:
+            probe.begun_ms = None
+            probe.next_ms = at_ms + ROUND_MS
+            return self._find(probe, None)
+        if probe.asked < ASKS:
+            probe.asked += 1
+            probe.reached = probe.mac in probe.heard
+            self._query.ask(probe.ip, link, to=probe.mac if probe.asked == 1 and not probe.role.mine else None)
+            if probe.beacon is not None:
+                self._query.ask(probe.beacon, link)
+            probe.next_ms = at_ms + ASK_GAP_MS
+            if probe.asked == ASKS:
+                probe.next_ms = (probe.begun_ms or at_ms) + WAIT_MS
+            return False
+        probe.begun_ms = None
+        verdict = probe.judge()
+        if probe.answered and probe.role.owner is not None:
+            probe.watch.on_verified(probe.address, probe.role.owner)
+        unsettled = verdict is not None and (probe.role.mine or verdict != probe.verdict)
+        wait_ms = AGAIN_MS if unsettled or probe.misses == 1 else ROUND_MS
+        probe.next_ms = at_ms + wait_ms + int(jitter * wait_ms / 4)
+        if wait_ms > AGAIN_MS + SHARED_MS:
+            probe.next_ms -= probe.next_ms % SHARED_MS
+        return self._find(probe, verdict)
+
+    def _begin(self, probe: AddressProbe, at_ms: int) -> None:
+        probe.begun_ms, probe.asked, probe.heard, probe.owners, probe.beacon = at_ms, 0, set(), set(), None
+        if not probe.role.mine and probe.role.owner is not None:
+            text = probe.watch.beacon(probe.role.owner, probe.interface)
+            probe.beacon = ipaddress.ip_address(text) if text is not None else None
+
+    def _find(self, probe: AddressProbe, verdict: WrongAnswer | None) -> bool:
+        if verdict is probe.verdict:
+            return False
+        probe.verdict = verdict
+        name, address = probe.watch.name, probe.address.ip
+        if verdict is None:
+            About(logger, name).info("%s: the answers on the LAN are correct again", address)
+        else:
+            macs = ", ".join(sorted(mac.hex(":") for mac in probe.heard)) or "no answer"
+            About(logger, name).warning("%s: %s (heard: %s)", address, verdict, macs)
+        return True
+
+    # -- listeners
+
+    def _listen_soon(self) -> None:
+        """Update the listeners once for many changes, because it takes about 1 ms for 200 addresses."""
+        if self._listen_timer is None:
+            self._listen_timer = self._loop.call_later(GRAIN_MS / 1000, self._listen)
+
+    def _listen(self) -> None:
+        """Listen on each interface that has addresses to check, and on no other."""
+        if self._listen_timer is not None:
+            self._listen_timer.cancel()
+            self._listen_timer = None
+        wanted: dict[str, dict[IpAddress, list[AddressProbe]]] = {}
+        for name, address in self._records:
+            wanted.setdefault(name, {})[address] = []
+        for probe in self._probes:
+            for ip in (probe.ip, probe.beacon if probe.begun_ms is not None else None):
+                if ip is not None:
+                    wanted.setdefault(probe.interface, {}).setdefault(ip, []).append(probe)
+        self._awaited = wanted
+        for name in [
+            n for n, listener in self._listeners.items() if n not in wanted or not listener.fits(self._link_named(n))
+        ]:
+            self._stop_listening(name)
+        for name, ips in wanted.items():
+            try:
+                if (listener := self._listeners.get(name) or self._open(name)) is not None:
+                    listener.want(ips)
+            except OSError as error:
+                if name in self._listeners:
+                    self._stop_listening(name)
+                if name not in self._logged:
+                    self._logged.add(name)
+                    logger.warning("%s: cannot check who answers for addresses: %s (logged once)", name, error.strerror)
+
+    def _open(self, name: str) -> NeighborListener | None:
+        link = self._link_named(name)
+        if link is None:
+            return None
+        listener = self._listeners[name] = NeighborListener(link)
+        for fd in listener.filenos():
+            self._loop.add_reader(fd, self._hear, name)
+        return listener
+
+    def _stop_listening(self, name: str) -> None:
+        listener = self._listeners.pop(name)
+        for fd in listener.filenos():
+            self._loop.remove_reader(fd)
+        listener.close()
+
+    def _hear(self, name: str) -> None:
+        listener = self._listeners.get(name)
+        if listener is None:
+            return
+        # Read the MACs once for all queued replies, because a node can have hundreds of interfaces.
+        ours = functools.cache(own_macs)
+        for reply in listener.hear():
+            if (record := self._records.get((name, reply.ip))) is not None:
+                _add_limited(record.macs, reply.mac, RECORDED_MAX)
+            for probe in self._awaited[name].get(reply.ip, ()):
+                if probe.watch.probes.get(probe.address) is probe:  # the listener may not be updated yet
+                    self._take(probe, reply, listener.link, ours)
+
+    def _take(
+        self, probe: AddressProbe, reply: NeighborReply, link: Link, ours: Callable[[], Collection[bytes]]
+    ) -> None:
+        if reply.ip == probe.beacon:
+            _add_limited(probe.owners, reply.mac)
+        if reply.ip != probe.ip or reply.mac == link.mac or (reply.mac != probe.mac and reply.mac in ours()):
+            return
+        if probe.role.mine and reply.mac == probe.mac and reply.receiver != link.mac:
+            return  # it may be this owner's own frame, which the LAN has returned
+        _add_limited(probe.heard, reply.mac)
+        at_ms = now()
+        if probe.role.mine and at_ms - probe.since_ms >= FIRST_MS:
+            self._rival(probe, reply.mac, at_ms)
+
+    def _rival(self, probe: AddressProbe, mac: bytes, at_ms: int) -> None:
+        if probe.begun_ms is None and probe.next_ms > at_ms + AGAIN_MS:
+            probe.next_ms = at_ms + AGAIN_MS  # the conflict may be over soon
+            self._arm()
+        probe.watch.on_rival(probe.address, mac)
+        if self._find(probe, WrongAnswer.TWO_MACS):
+            probe.watch.on_change()
+
+
+def _jitter() -> Iterator[float]:
+    """Yield random numbers between 0 and 1, each BATCH_SIZE times."""
+    while True:
+        yield from itertools.repeat(random.random(), BATCH_SIZE)
+
+
+def _add_limited(macs: set[bytes], mac: bytes, limit: int = HEARD_MAX) -> None:
+    if len(macs) < limit:
+        macs.add(mac)

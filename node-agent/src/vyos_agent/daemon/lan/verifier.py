@@ -1,0 +1,126 @@
+"""Compare the owners that the core knows with the answers on the LAN, and announce an address again after a conflict.
+
+A conflicting answer is not authenticated, so it never moves a group. But other hosts may have cached it, so the owner
+announces its address again.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Collection, Coroutine, Mapping
+
+from vyos_agent.core.model import Config
+from vyos_agent.core.node import Node
+from vyos_agent.daemon.lan.prober import ClusterProbes, Prober, Role
+from vyos_agent.daemon.process.clock import now
+from vyos_api.agent.node_config import Address
+from vyos_api.states_and_reasons import AWAY, OWNING, State
+
+GAP_MS = 10_000
+"""The shortest interval between such announcements, so that two nodes do not react to each other in a fast loop."""
+RECHECK_MS = 500
+"""The pause between checks whether a rival has left. It keeps ARP below the 15 packets a second that switches allow."""
+
+
+class Verifier:
+    """Checks the owners of one cluster's addresses. Call `update` whenever the core's report changes."""
+
+    def __init__(
+        self,
+        prober: Prober,
+        announce: Callable[[Address], object],
+        name: str,
+        *,
+        beacon: Callable[[str, str], str | None],
+        on_change: Callable[[], None],
+        on_conflict: Callable[[Address, bytes], None],
+        on_verified: Callable[[Address, str], None],
+        on_stolen: Callable[[], None] = lambda: None,
+        clock: Callable[[], int] = now,
+    ) -> None:
+        """`on_conflict(address, mac)` is called when another node claims one of the addresses, at most once per GAP_MS.
+        `on_stolen()` is called each time that another node sends from a virtual MAC address of this one.
+        The other functions are those of `ClusterProbes`."""
+        self._prober = prober
+        self._on_conflict, self._on_stolen = on_conflict, on_stolen
+        self._asking: set[asyncio.Task[None]] = set()
+        """The checks of the LAN that are in progress."""
+        self._announce = announce
+        self._clock = clock
+        self._node: Node | None = None
+        self._rechecks = 0
+        self._announced_ms: dict[Address, int] = {}
+        self._watch = ClusterProbes(prober, name, beacon, on_change, self._rival, on_verified)
+
+    def update(self, core: Config, node: Node) -> None:
+        """Update this member's role for each address, which determines the expected answers."""
+        self._node = node
+        self._rechecks = 1 + core.dead_ms // RECHECK_MS if core.fast_takeover_ms else 0
+        groups = {group.name: group for group in core.groups}
+        self._watch.set(
+            {
+                address: Role(report.owner, mine=report.state in OWNING)
+                for report in node.report().groups
+                if report.name in groups
+                for address in groups[report.name].addresses
+                if address.interface is not None and address not in report.withheld
+            }
+        )
+
+    def first_claim(self, addresses: Collection[Address]) -> None:
+        """Ask the LAN whether addresses without a known owner are in use, and report each answer as a conflict."""
+        self.ask(addresses, lambda found: self._prober.report(self._watch, found))
+
+    def ask(self, addresses: Collection[Address], answered: Callable[[Mapping[Address, bytes]], None]) -> None:
+        """Ask the LAN which of these addresses other hosts have. `answered` is called once, with their MACs."""
+        self._start(self._ask(addresses, answered))
+
+    def _start(self, check: Coroutine[None, None, None]) -> None:
+        task = asyncio.get_running_loop().create_task(check)
+        self._asking.add(task)
+        task.add_done_callback(self._asking.discard)
+
+    async def _ask(self, addresses: Collection[Address], answered: Callable[[Mapping[Address, bytes]], None]) -> None:
+        peers = self._node.report().peers if self._node is not None else ()
+        living = [peer.name for peer in peers if peer.state not in AWAY]
+        answered(await self._prober.strangers(self._watch, addresses, living))
+
+    @property
+    def answers(self) -> dict[str, str]:
+        """The `WrongAnswer` of each address that has one, by `Address.scoped`."""
+        return self._watch.answers
+
+    def close(self) -> None:
+        """Stop checking. The `answered` of a pending `ask` is not called."""
+        for task in self._asking:
+            task.cancel()
+        self._watch.close()
+        self._node = None
+
+    def _rival(self, address: Address, mac: bytes) -> None:
+        """Announce the address again if this node owns it. During a handover, answers from both nodes are normal."""
+        if mac.hex(":") == address.mac:
+            self._on_stolen()
+        at_ms = self._clock()
+        last_ms = self._announced_ms.get(address)
+        if (last_ms is None or at_ms - last_ms >= GAP_MS) and self._owns(address):
+            self._announced_ms[address] = at_ms
+            self._announce(address)
+            self._on_conflict(address, mac)
+            if self._rechecks and not address.mac:  # the switches learn a virtual MAC address every second
+                self._start(self._announce_when_alone(address))
+
+    async def _announce_when_alone(self, address: Address) -> None:
+        """Get the clients back from a standby that undoes its fast takeover. Its frames do not arrive ([FAST-9])."""
+        for _ in range(self._rechecks):
+            await asyncio.sleep(RECHECK_MS / 1000)
+            if not self._owns(address):
+                return
+            if not await self._prober.strangers(self._watch, [address]) and self._owns(address):
+                self._announce(address)
+                return
+
+    def _owns(self, address: Address) -> bool:
+        if self._node is None or not self._node.may_hold(self._clock()):
+            return False
+        return any(address in g.addresses and g.state is State.OWNER for g in self._node.report().groups)

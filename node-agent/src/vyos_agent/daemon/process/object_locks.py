@@ -1,0 +1,57 @@
+"""Allow only one daemon in a network namespace to use a route, a rule or a macvlan.
+
+All daemons mark theirs in the same way. Without the locks, one that starts would remove those of the others as
+leftovers of its own previous run.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import hashlib
+import socket
+from collections.abc import Iterable
+
+from vyos_agent.core.model import Config
+from vyos_agent.daemon.process import cluster_lock
+from vyos_api.agent.node_config import ConfigError, KernelObject
+
+
+class ObjectLocks:
+    """The locks of one daemon. They end with its process."""
+
+    def __init__(self) -> None:
+        self._locks: dict[str, socket.socket] = {}
+
+    def hold(self, configs: Iterable[Config]) -> None:
+        """Lock the objects of these configurations, as far as they are free, and unlock all others."""
+        names = {_name(used) for config in configs for used in _objects(config)}
+        for name in self._locks.keys() - names:
+            self._locks.pop(name).close()
+        for name in names - self._locks.keys():
+            with contextlib.suppress(cluster_lock.ClusterLocked, OSError):  # a cluster also works without its locks
+                self._locks[name] = cluster_lock.lock(name)
+
+    def check(self, config: Config) -> None:
+        """Raise ConfigError if another daemon has locked an object of this configuration."""
+        for used in _objects(config):
+            if _name(used) not in self._locks and self.is_locked(used):
+                text, hint = (used, "change one virtualMAC") if isinstance(used, str) else (used.text, used.CURE)
+                raise ConfigError(f"groups: {text} belongs to a cluster of another heartbeat daemon here; {hint}")
+
+    def is_locked(self, used: KernelObject | str) -> bool:
+        """Return whether any daemon has locked a route, a rule, or the macvlan of this name."""
+        try:
+            with contextlib.suppress(OSError):
+                cluster_lock.lock(_name(used)).close()
+        except cluster_lock.ClusterLocked:
+            return True
+        return _name(used) in self._locks
+
+
+def _objects(config: Config) -> list[KernelObject | str]:
+    return [*config.objects, *(macvlan.name for macvlan in config.macvlans)]
+
+
+def _name(used: KernelObject | str) -> str:
+    """Return a name that no cluster can have, and that fits into the address of a unix socket."""
+    return "objects/" + hashlib.sha256(repr(used if isinstance(used, str) else used.key).encode()).hexdigest()

@@ -1,0 +1,179 @@
+"""Lock memory, request real-time scheduling for every thread, and schedule garbage collection.
+
+The process uses only what its resource limits allow. The report shows what it got, and how late the event loop has
+been: a daemon that is late on an idle machine will miss its deadlines on a busy one.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import collections
+import concurrent.futures
+import contextlib
+import ctypes
+import gc
+import logging
+import os
+import resource
+import sys
+import threading
+import time
+
+from vyos_api.agent.control_protocol import Process
+
+logger = logging.getLogger(__name__)
+
+MCL_CURRENT, MCL_FUTURE, MCL_ONFAULT = 1, 2, 4
+"""From linux/mman.h. ONFAULT locks pages when they are first used, so unused stacks and libraries take no memory."""
+CAP_IPC_LOCK = 14
+LOOP_PRIORITY, WORKER_PRIORITY = 2, 1
+"""The lowest real-time priorities: above every ordinary process, below other real-time processes."""
+FILE_WORKERS = 4
+"""Threads for `asyncio.to_thread`."""
+LATE_MS = 20
+"""Delays of the event loop are counted from this length: most of a keepalive interval of 30 ms, but harmless at 1 s."""
+WINDOW = 12
+"""Periods of YOUNG_S over which the report gives the maximum: one minute."""
+YOUNG_S, OLD_EVERY = 5.0, 60
+"""The young generations are collected every 5 s, all generations every 5 minutes if the heap has grown."""
+GROWTH = 1.02
+"""By which factor it must have grown. A full collection stops the event loop for 0.2 ms per cluster."""
+THRESHOLDS = 1_000, 0, 2**31 - 1
+"""For `gc.set_threshold`. The interpreter also collects the young generations after 1,000 additional objects, which
+takes about 1 ms; those of 200 new clusters at once would take 15 ms. It never starts a full collection."""
+
+
+class ProcessTuning:
+    """Scheduling, memory and garbage collection of this process. Call `begin` first and `end` last."""
+
+    def __init__(self) -> None:
+        self.memory_locked = False
+        self.real_time = False
+        self.late = 0
+        """How often the event loop was at least LATE_MS late."""
+        self._lags_ms: collections.deque[float] = collections.deque([0.0], maxlen=WINDOW)
+        self._timer: asyncio.TimerHandle | None = None
+        self._collections = 0
+        self._blocks = 0
+        self._late_s = 0.0
+        self._gc_began_s = self._worst_gc_ms = 0.0
+        self._thresholds = gc.get_threshold()
+
+    def begin(self) -> None:
+        """Apply what the limits allow, start measuring, and exempt all existing objects from garbage collection.
+
+        This takes 10 to 20 ms, so no cluster may be running yet.
+        """
+        self.memory_locked = _lock_memory()
+        self.real_time = _set_priority(LOOP_PRIORITY, WORKER_PRIORITY)
+        text = f"memory is {'' if self.memory_locked else 'not '}locked, scheduling is "
+        logger.info("%s%s", text, "real-time (round robin)" if self.real_time else "ordinary")
+        gc.collect()
+        gc.freeze()
+        gc.set_threshold(*THRESHOLDS)
+        gc.callbacks.append(self._time_collection)
+        self._collect_later()
+
+    def started(self) -> None:
+        """Exempt the first clusters and the modules that they loaded from garbage collection, too."""
+        gc.freeze()
+
+    def end(self) -> None:
+        """Stop measuring and return garbage collection to the interpreter."""
+        if self._timer is not None:
+            self._timer.cancel()
+            gc.callbacks.remove(self._time_collection)
+        gc.unfreeze()
+        gc.set_threshold(*self._thresholds)
+
+    def report(self) -> Process:
+        """Return the `process` part of the report."""
+        return Process(
+            memory_locked=self.memory_locked,
+            real_time=self.real_time,
+            loop_lag_ms=round(max(self._lags_ms), 1),
+            loop_late=self.late,
+            collect_ms=round(self._worst_gc_ms, 1),
+        )
+
+    def record_lag(self, lag_ms: float) -> None:
+        """Record how late a timer was. There is no timer only for this, because each wake-up costs CPU time."""
+        self._lags_ms[-1] = max(self._lags_ms[-1], lag_ms)
+        if lag_ms >= LATE_MS:
+            now_s = time.monotonic()
+            self.late += now_s - lag_ms / 1000 > self._late_s  # one stall delays many timers, but counts once
+            self._late_s = now_s
+
+    def _collect(self, due_s: float) -> None:
+        self._collections += 1
+        self._lags_ms.append(0.0)
+        self.record_lag((time.monotonic() - due_s) * 1000)
+        gc.collect(1)
+        if self._collections == OLD_EVERY:  # until now, the heap has grown because clusters have started
+            self._blocks = sys.getallocatedblocks()
+        elif self._collections % OLD_EVERY == 0 and sys.getallocatedblocks() > GROWTH * self._blocks:
+            gc.collect()
+            self._blocks = sys.getallocatedblocks()
+        self._collect_later()
+
+    def _time_collection(self, phase: str, _: object) -> None:
+        if phase == "start":
+            self._gc_began_s = time.monotonic()
+        else:
+            self._worst_gc_ms = max(self._worst_gc_ms, (time.monotonic() - self._gc_began_s) * 1000)
+
+    def _collect_later(self) -> None:
+        due_s = time.monotonic() + YOUNG_S
+        self._timer = asyncio.get_running_loop().call_at(due_s, self._collect, due_s)
+
+
+def _lock_memory() -> bool:
+    """Lock all memory, unless a finite limit would make a later allocation fail."""
+    soft, _ = resource.getrlimit(resource.RLIMIT_MEMLOCK)
+    if soft != resource.RLIM_INFINITY and not _has(CAP_IPC_LOCK):
+        return False
+    return bool(ctypes.CDLL(None).mlockall(MCL_CURRENT | MCL_FUTURE | MCL_ONFAULT) == 0)
+
+
+def prepare_loop() -> None:
+    """Make the threads that asyncio starts for this event loop real-time workers; call it first in the loop."""
+    asyncio.get_running_loop().set_default_executor(worker_pool("files", FILE_WORKERS))
+
+
+def worker_pool(name: str, size: int) -> concurrent.futures.ThreadPoolExecutor:
+    """Return a pool of real-time worker threads that are all running already.
+
+    Starting a thread blocks the caller until the new thread gets a processor, which may take long on a busy machine.
+    """
+    pool = concurrent.futures.ThreadPoolExecutor(size, name, use_worker_priority)
+    started = threading.Barrier(size + 1)
+    for _ in range(size):
+        pool.submit(started.wait)
+    started.wait()
+    return pool
+
+
+def use_worker_priority() -> None:
+    """Give the calling worker thread real-time priority, below that of the event loop.
+
+    Workers share locks with the event loop, especially the interpreter's. An ordinary thread that is preempted while it
+    holds one delays the loop, regardless of the loop's priority: by 14 ms with 16 other busy processes.
+    """
+    _set_priority(WORKER_PRIORITY)
+
+
+def _set_priority(*priorities: int) -> bool:
+    """Set the calling thread's priority to the first one that the limits allow. Child processes do not inherit it."""
+    for priority in priorities:
+        with contextlib.suppress(OSError):
+            os.sched_setscheduler(0, os.SCHED_RR | os.SCHED_RESET_ON_FORK, os.sched_param(priority))
+            return True
+    return False
+
+
+def _has(capability: int) -> bool:
+    with contextlib.suppress(OSError, ValueError), open("/proc/self/status") as status:
+        for line in status:
+            if line.startswith("CapEff:"):
+                return bool(int(line.split()[1], 16) >> capability & 1)
+    return False

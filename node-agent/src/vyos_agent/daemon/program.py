@@ -1,0 +1,257 @@
+"""The heartbeat daemon's signals and lifecycle. `vyos_agent.heartbeat` starts it and its guardian.
+
+The daemon gets its configuration from kube-sync over the control socket, and keeps it in the state directory. On a
+router without Kubernetes, it reads one manifest instead. A static pod may begin with a manifest, until kube-sync runs.
+"""
+
+from __future__ import annotations
+
+import argparse
+import asyncio
+import contextlib
+import enum
+import logging
+import os
+import signal
+import socket
+import sys
+from collections.abc import Awaitable, Callable, Sequence
+
+from vyos_agent.daemon.config import command_line, manifest_reader
+from vyos_agent.daemon.config.configure_request import DesiredCluster, DesiredClusters
+from vyos_agent.daemon.control import handlers
+from vyos_agent.daemon.control.server import ControlServer, InUse, RequestError
+from vyos_agent.daemon.daemon import Daemon
+from vyos_agent.daemon.host.services import HostServices
+from vyos_agent.daemon.process import logs, realtime
+from vyos_agent.daemon.state_store import StateStore
+from vyos_agent.guardian import process as guardian
+from vyos_agent.guardian.plan import ReleasePlans
+from vyos_api.host_units import HostUnits
+
+logger = logging.getLogger("vyos_agent.heartbeat")
+
+BAD_USAGE = 2
+"""Exit code for an invalid command line or file, as in argparse."""
+SIGNALS = frozenset({signal.SIGTERM, signal.SIGINT, signal.SIGHUP})
+SWITCH_INTERVAL_S = 0.0005
+"""How long a busy worker thread may keep the interpreter's lock while the event loop waits for it."""
+
+
+class End(enum.Enum):
+    """How the process ends."""
+
+    STOPPED = enum.auto()
+    RESTART = enum.auto()
+    BROKEN = enum.auto()
+
+
+class NoStartError(Exception):
+    """Something that the daemon needs at start-up is missing; the message says what."""
+
+
+def main(argv: Sequence[str] | None = None, plans: ReleasePlans | None = None) -> int:
+    """Run until a signal or a request ends the daemon. Returns the exit code. `plans` is shared with the guardian."""
+    options = command_line.parse(argv)
+    log = logs.configure(options.log_level, options.log_format)
+    try:
+        return _serve(options, plans)
+    finally:
+        log.finish()
+
+
+def _serve(options: argparse.Namespace, plans: ReleasePlans | None) -> int:
+    try:
+        desired = _load_as_member(options)
+    except ValueError as error:
+        print(error, file=sys.stderr)
+        return BAD_USAGE
+    sys.setswitchinterval(SWITCH_INTERVAL_S)
+    try:
+        end = asyncio.run(_run(options, desired, plans), debug=False)
+    except NoStartError as error:
+        print(f"vyos-cluster-heartbeat: {error}", file=sys.stderr)
+        return 1
+    return guardian.RESTART if end is End.RESTART else int(end is End.BROKEN)
+
+
+async def _run(options: argparse.Namespace, desired: DesiredCluster | None, plans: ReleasePlans | None) -> End:
+    loop = asyncio.get_running_loop()
+    realtime.prepare_loop()
+    leaving = _Leaving()
+    for number in (signal.SIGTERM, signal.SIGINT):
+        loop.add_signal_handler(number, leaving.ask, End.STOPPED, signal.Signals(number).name)
+    reload_asked = asyncio.Event()
+    loop.add_signal_handler(signal.SIGHUP, reload_asked.set)
+    signal.pthread_sigmask(signal.SIG_UNBLOCK, SIGNALS)  # a restart blocks them until these handlers exist
+    if plans is not None:
+        _follow(plans.guardian, leaving)
+    services = HostServices(allowed=HostUnits(options.host_services))
+    state = StateStore(options.state)
+    daemon = Daemon(
+        options.node, state, keep_configs=desired is None, services=services, hooks=options.hooks, plans=plans
+    )
+    control = _control(options, daemon, lambda: _restart(options, leaving))
+    _start(daemon)
+    reloading: asyncio.Task[None] | None = None
+    try:
+        daemon.tuning.begin()
+        if control is not None:
+            await _listen(control)
+        if desired is None:
+            await daemon.resume(options.pod)
+            if options.initial_config is not None:
+                await _apply_file(options, daemon)
+        else:
+            await daemon.configure(DesiredClusters((desired,), (), from_file=True))
+        reloading = loop.create_task(_reload(options, daemon, reload_asked))
+        daemon.tuning.started()
+        daemon.watch_weaknesses()
+        _notify_systemd(b"READY=1")
+        await asyncio.wait([leaving.asked, daemon.broken], return_when=asyncio.FIRST_COMPLETED)
+        if daemon.broken.done():
+            logger.critical(
+                "cannot continue; the kernel removes this node's addresses when their lifetimes end",
+                exc_info=daemon.broken.exception(),
+            )
+            leaving.end = End.BROKEN
+    finally:
+        daemon.tuning.end()
+        if control is not None:
+            await control.stop()
+        if reloading is not None:  # it must not start a cluster again
+            reloading.cancel()
+            await asyncio.gather(reloading, return_exceptions=True)
+        await daemon.stop()
+    if leaving.end is End.RESTART:
+        # A signal must not end this process now, because the guardian needs its exit code.
+        signal.pthread_sigmask(signal.SIG_BLOCK, SIGNALS)
+    return leaving.end
+
+
+def _follow(parent: int, leaving: _Leaving) -> None:
+    """Leave all clusters when the guardian has ended, as its supervisor starts another daemon. Raises NoStartError."""
+    loop = asyncio.get_running_loop()
+
+    def ended() -> None:
+        loop.remove_reader(pidfd)
+        leaving.ask(End.STOPPED, "the guardian has ended")
+
+    try:
+        pidfd = os.pidfd_open(parent)
+    except OSError as error:
+        raise NoStartError(f"cannot watch the guardian, which needs Linux 5.3: {error.strerror}") from error
+    loop.add_reader(pidfd, ended)
+
+
+def _start(daemon: Daemon) -> None:
+    try:
+        daemon.start()
+    except OSError as error:
+        raise NoStartError(error) from error
+
+
+async def _listen(control: ControlServer) -> None:
+    try:
+        await control.start()
+    except (OSError, InUse) as error:
+        raise NoStartError(error) from error
+
+
+class _Leaving:
+    """The first request to leave all clusters, and how the process ends. A request to stop overrides one to restart."""
+
+    def __init__(self) -> None:
+        self.asked: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+        self.end = End.STOPPED
+
+    def ask(self, end: End, why: str) -> None:
+        """Leave all clusters and end as requested."""
+        if self.end is End.BROKEN:
+            return
+        if not self.asked.done():
+            logger.info("%s: leaving", why)
+            self.asked.set_result(None)
+            self.end = end
+        elif self.end is End.RESTART:
+            self.end = end
+
+
+async def _reload(options: argparse.Namespace, daemon: Daemon, asked: asyncio.Event) -> None:
+    """Read the manifest again whenever `asked` is set."""
+    while await asked.wait():
+        asked.clear()
+        if not await _apply_file(options, daemon):
+            logger.info("SIGHUP: there is no file to read again")
+
+
+async def _apply_file(options: argparse.Namespace, daemon: Daemon) -> bool:
+    """Serve the cluster in the manifest. An invalid one changes nothing. Returns whether there is one."""
+    path = options.config or options.initial_config
+    try:
+        if (desired := await asyncio.to_thread(_load, options)) is None:
+            return False
+        if options.config is None and not daemon.takes_file(desired):
+            logger.warning("%s is ignored, because Kubernetes has taken over its cluster: delete it", path)
+            return True
+        if not _is_member(desired):
+            logger.warning("%s no longer names %s: handing over its groups", path, desired.config.node)
+        await daemon.configure(DesiredClusters((desired,), (), from_file=True))
+    except manifest_reader.FileError as error:
+        logger.error("the file is invalid; the current configuration stays in use:\n%s", error)
+    except Exception:
+        logger.exception("internal error: the configuration was not applied completely")
+    return True
+
+
+def _notify_systemd(message: bytes) -> None:
+    """Send a message to the service manager, if there is one (sd_notify(3))."""
+    if path := os.environ.get("NOTIFY_SOCKET"):
+        with contextlib.suppress(OSError), socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as sock:
+            sock.sendto(message, socket.MSG_DONTWAIT, f"\0{path[1:]}" if path.startswith("@") else path)
+
+
+async def _restart(options: argparse.Namespace, leaving: _Leaving) -> None:
+    """Restart the daemon. Raises RequestError if its manifest is invalid.
+
+    A separate process reads the manifest, which takes seconds on a busy router; heartbeats continue in the meantime.
+    """
+    try:
+        await asyncio.to_thread(_load_as_member, options)
+    except ValueError as error:
+        raise RequestError(f"it could not start again: {error}") from None
+    leaving.ask(End.RESTART, "restart")
+
+
+def _load_as_member(options: argparse.Namespace) -> DesiredCluster | None:
+    """Read --config, if it is given. Raises ValueError if it is invalid or does not name this node as a member."""
+    desired = None if options.config is None else _load(options)
+    if desired is not None and not _is_member(desired):
+        config = desired.config
+        text = f"{config.node} is not a member of {config.cluster} (members: {', '.join(config.members)})"
+        raise ValueError(f"{options.config}: {text}")
+    return desired
+
+
+def _is_member(desired: DesiredCluster) -> bool:
+    return desired.config.node in desired.config.members
+
+
+def _load(options: argparse.Namespace) -> DesiredCluster | None:
+    """Read the manifest, if there is one. Raises FileError, which is a ValueError."""
+    path = options.config or options.initial_config
+    if options.config is None and not (path and path.exists()):
+        return None
+    peers: dict[str, list[str]] = {}
+    for name, address in options.peer:
+        peers.setdefault(name, []).append(address)
+    return manifest_reader.load(path, options.node, peers)
+
+
+def _control(
+    options: argparse.Namespace, daemon: Daemon, restart: Callable[[], Awaitable[None]]
+) -> ControlServer | None:
+    if options.control is None:
+        return None
+    file = None if options.config is None else str(options.config)
+    return ControlServer(options.control, handlers.handlers(daemon, file=file, restart=restart), options.control_gid)

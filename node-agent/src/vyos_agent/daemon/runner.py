@@ -1,0 +1,108 @@
+"""Drive one core node: pass events in, carry out the effects, and set the timer.
+
+Each turn first reads all queued frames. Otherwise a node that was delayed would declare its peers dead before reading
+their frames. Turns are synchronous and never wait: slow work is done elsewhere and reported back as an event.
+"""
+
+from __future__ import annotations
+
+import collections
+from typing import Protocol
+
+from vyos_agent.core.effects import Effect, Send, Stopped
+from vyos_agent.core.events import Datagram, Event, Sent, Woke
+from vyos_agent.core.node import Node
+from vyos_agent.daemon.process.clock import SuspendWatch, now
+from vyos_agent.daemon.process.timer_wheel import TimerWheel
+
+
+class Ports(Protocol):
+    """What a runner needs from the rest of the daemon. No method waits."""
+
+    def drain(self, at_ms: int) -> tuple[Datagram, ...]:
+        """Return the datagrams that have arrived."""
+
+    def released(self) -> bool:
+        """Return whether the guardian has released the addresses since the last turn."""
+
+    def send(self, frame: Send) -> bool:
+        """Send a frame. Returns whether the kernel accepted it on any link."""
+
+    def perform(self, effect: Effect, at_ms: int) -> None:
+        """Begin to carry out any other effect. Its result follows as an event."""
+
+    def end_turn(self, at_ms: int) -> None:
+        """React to the state in which the turn has left the node."""
+
+    def crashed(self, error: Exception) -> None:
+        """Handle an internal error that ended the node."""
+
+
+class Runner:
+    """Drives one core node with its timer and ports."""
+
+    def __init__(self, node: Node, ports: Ports, timers: TimerWheel) -> None:
+        self.node = node
+        self.over = False
+        """Whether the node has ended."""
+        self._ports = ports
+        self._timers = timers
+        self._suspends = SuspendWatch()
+        self._events: collections.deque[Event] = collections.deque()
+        self._armed_ms: int | None = None
+        self._begun = self._in_turn = False
+
+    def turn(self, *events: Event) -> None:
+        """Process the queued frames and then these events. During a turn, the events become part of that turn."""
+        if self.over:
+            return
+        self._events.extend(events)
+        if self._in_turn:
+            return
+        try:
+            self._in_turn, at_ms = True, now()
+            self._events.appendleft(self._wake(at_ms))
+            while self._events and not self.over:
+                for effect in self.node.step(self._events.popleft(), at_ms):
+                    self._carry_out(effect, at_ms)
+            self._in_turn = False
+            if not self.over:
+                self._arm(self.node.deadline)
+                self._ports.end_turn(at_ms)
+        except Exception as error:  # an error in one cluster must not end the others
+            self.end()
+            self._ports.crashed(error)
+
+    def end(self) -> None:
+        """Take no further turns."""
+        self.over = True
+        self._arm(None)
+
+    def _wake(self, at_ms: int) -> Woke:
+        # Peers believe a frame that acknowledges theirs. The first such frame must reflect the events of the first
+        # turn, such as addresses that this node has permanently ([ELECT-15]), so that turn reads no frames.
+        datagrams = self._ports.drain(at_ms) if self._begun else ()
+        self._begun = True
+        # The guardian is asked after the frames, because they may acknowledge its leave frame.
+        return Woke(datagrams, self._suspends.slept_ms(), self._ports.released())
+
+    def _carry_out(self, effect: Effect, at_ms: int) -> None:
+        if isinstance(effect, Send):
+            self._events.appendleft(Sent(self._ports.send(effect)))
+            return
+        if isinstance(effect, Stopped):
+            self.end()
+        self._ports.perform(effect, at_ms)
+
+    def _arm(self, at_ms: int | None) -> None:
+        if at_ms == self._armed_ms:
+            return
+        if self._armed_ms is not None:
+            self._timers.remove(self._armed_ms, self._ring)
+        self._armed_ms = at_ms
+        if at_ms is not None:
+            self._timers.add(at_ms, self._ring)
+
+    def _ring(self) -> None:
+        self._armed_ms = None
+        self.turn()

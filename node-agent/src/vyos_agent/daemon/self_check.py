@@ -1,0 +1,80 @@
+"""Find what weakens this member as a whole, although its groups work: the disk, a CPU limit, or its scheduling."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import logging
+from collections.abc import Callable, Iterable, Iterator
+from pathlib import Path
+
+from vyos_agent.daemon.process.clock import now
+from vyos_agent.daemon.process.realtime import ProcessTuning
+from vyos_agent.daemon.state_store import StateStore
+from vyos_api.agent.control_protocol import Deviation
+from vyos_api.agent.node_config import NodeConfig
+from vyos_api.states_and_reasons import DegradedReason, DeviationKind
+
+logger = logging.getLogger(__name__)
+
+LOOK_S = 5.0
+THROTTLED_MS = 600_000
+"""How long throttling is reported after it was last seen. It comes in bursts."""
+SHORT_DEAD_MS = 1_000
+"""Below this dead interval, an ordinary process on a busy node may wait for half of it."""
+
+
+class Weaknesses:
+    """The weaknesses of this daemon. `watch` keeps them up to date."""
+
+    def __init__(self, state: StateStore, tuning: ProcessTuning) -> None:
+        self.found: tuple[Deviation, ...] = ()
+        """`name` is the affected cluster, or "" for all."""
+        self._state = state
+        self._tuning = tuning
+        self._throttled_until_ms = 0
+
+    async def watch(self, configs: Callable[[], Iterable[NodeConfig]], on_change: Callable[[], None]) -> None:
+        """Update `found` every LOOK_S, until cancelled. `configs()`: the clusters that are served."""
+        periods = await asyncio.to_thread(_throttled_periods)
+        while True:
+            await asyncio.sleep(LOOK_S)
+            before, periods = periods, await asyncio.to_thread(_throttled_periods)
+            if periods > before:
+                self._throttled_until_ms = now() + THROTTLED_MS
+            found = tuple(
+                Deviation(DeviationKind.AGENT, name, reason, message=text)
+                for name, reason, text in self._find(configs())
+            )
+            if found != self.found:
+                for each in (each for each in found if each not in self.found):
+                    logger.warning("%s", each.text)
+                self.found = found
+                on_change()
+
+    def _find(self, configs: Iterable[NodeConfig]) -> Iterator[tuple[str, DegradedReason, str]]:
+        if problem := self._state.problem:
+            effect = "so it would restart with an old configuration and old keys"
+            yield "", DegradedReason.STATE_NOT_SAVED, f"the daemon {problem}, {effect}: make room there"
+        if now() < self._throttled_until_ms:
+            cure = "remove the limit, which a LimitRange may have set"
+            yield "", DegradedReason.THROTTLED, f"a CPU limit has paused the daemon in the last 10 minutes: {cure}"
+        for config in (config for config in configs if config.dead_ms < SHORT_DEAD_MS and not self._tuning.real_time):
+            cure = "allow it (agents.heartbeat.realTime), or set deadInterval to 1s or more"
+            yield config.cluster, DegradedReason.NOT_REAL_TIME, f"the daemon lacks real-time scheduling: {cure}"
+
+
+def _throttled_periods() -> int:
+    """Return how often a limit has paused this process's control group (cgroup v1 or v2); 0 if that is unknown."""
+    folders: list[str] = []
+    with contextlib.suppress(OSError):
+        for _, controllers, path in (line.split(":", 2) for line in Path("/proc/self/cgroup").read_text().splitlines()):
+            if "cpu" in controllers.split(","):  # a container has its own group at the root
+                folders = [f"cpu{path}", "cpu", *folders]
+            elif not controllers:
+                folders.append(f".{path}")
+    for folder in folders:
+        with contextlib.suppress(OSError):
+            counters = dict(map(str.split, Path("/sys/fs/cgroup", folder, "cpu.stat").read_text().splitlines()))
+            return int(counters.get("nr_throttled", 0))
+    return 0

@@ -1,0 +1,283 @@
+"""Keep accepted configurations, keys, epochs and endpoints across restarts, in a directory with mode 0700.
+
+A thread writes the files, because a disk may take seconds; only the latest content of each file is written. The first
+line of a file has its type and digest. Damaged, foreign or newer files are reported and ignored.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import hashlib
+import logging
+import os
+import threading
+from collections.abc import Iterator, Mapping
+from pathlib import Path
+from typing import Annotated, TypeVar
+
+import msgspec
+
+from vyos_agent.daemon.config.configure_request import AppliedGroups
+from vyos_agent.daemon.process import realtime
+from vyos_agent.daemon.transport.endpoints import Endpoints
+from vyos_api.agent.control_protocol import problem
+from vyos_api.agent.node_config import KeySet, NodeConfig
+
+logger = logging.getLogger(__name__)
+
+TITLE = "vyos-cluster"
+VERSION = 1
+CONFIG, EPOCHS, ENDPOINTS, GROUPS = ".config", ".epochs", ".endpoints", ".groups"
+RETIRED = ".adopted"
+"""A marker: Kubernetes has taken this cluster over from a manifest. It outlives the cluster."""
+POD = "pod"
+FILE_MAX = 4 << 20
+"""More than the largest configuration needs."""
+RETRY_S = 30.0
+"""Delay before files that could not be written are written again, for example because the disk was full."""
+STOP_S = 3.0
+"""How long `stop` waits for the disk."""
+
+
+class StateError(ValueError):
+    """A state file that cannot be used; the message says why."""
+
+
+class Saved(msgspec.Struct, frozen=True):
+    """The configuration of one cluster that was last accepted."""
+
+    config: NodeConfig
+    keys: KeySet
+
+
+class _SavedEpochs(msgspec.Struct, frozen=True):
+    cluster: str
+    epochs: Mapping[str, Annotated[int, msgspec.Meta(ge=0)]]
+
+
+class _Pod(msgspec.Struct, frozen=True):
+    uid: str = ""
+
+
+class _SavedEndpoints(msgspec.Struct, frozen=True):
+    endpoints: tuple[Endpoints, ...]
+
+
+Body = TypeVar("Body", bound=msgspec.Struct)
+
+
+class StateStore:
+    """The state directory. Without one, nothing is stored or found."""
+
+    def __init__(self, directory: Path | None) -> None:
+        self._directory = directory
+        self._ready = threading.Condition()
+        self._todo: dict[Path, bytes | None] = {}
+        self._stopping = False
+        self._failing: dict[Path, str] = {}
+        self._retired: set[bytes] = set()
+        self._configs: dict[bytes, Saved] = {}
+        self._endpoints: dict[bytes, tuple[Endpoints, ...]] = {}
+        self._groups: dict[bytes, AppliedGroups] = {}
+        self._thread = threading.Thread(target=self._run, name="state", daemon=True)
+
+    def start(self) -> None:
+        """Create the directory and start the writing thread. Raises OSError."""
+        if self._directory is not None:
+            self._directory.mkdir(mode=0o700, parents=True, exist_ok=True)
+            self._endpoints = {i: saved.endpoints for i, saved in self._read_all(ENDPOINTS, _SavedEndpoints).items()}
+            self._groups = self._read_all(GROUPS, AppliedGroups)
+            self._retired = {bytes.fromhex(path.stem) for path in self._files(RETIRED)}
+            self._thread.start()
+
+    def stop(self) -> None:
+        """Write the pending files, for at most STOP_S."""
+        with self._ready:
+            self._stopping = True
+            self._ready.notify()
+        if self._thread.is_alive():
+            self._thread.join(STOP_S)
+
+    @property
+    def problem(self) -> str:
+        """Why a file cannot be written; "" if all can."""
+        return next((f"cannot write to {path.parent}: {why}" for path, why in self._failing.copy().items()), "")
+
+    # -- reading at start-up
+
+    def is_new_pod(self, pod: str) -> bool:
+        """Return whether another pod has used the directory last, and record this one. Call it once."""
+        if self._directory is None:
+            return False
+        path, before = self._directory / POD, ""
+        with contextlib.suppress(OSError, StateError):
+            before = _read(path, _Pod).uid
+        self._write(path, _Pod(pod))
+        return before != pod
+
+    def is_manifest_retired(self, cluster_id: bytes) -> bool:
+        """Return whether Kubernetes has ever configured a cluster that a manifest on this node also describes."""
+        return cluster_id in self._retired
+
+    def clusters(self) -> list[Saved]:
+        """Return all valid configurations, and report the others."""
+        self._configs = self._read_all(CONFIG, Saved)
+        return list(self._configs.values())
+
+    def epochs(self, cluster_id: bytes) -> dict[str, int]:
+        """Return the highest epoch that this node knew of, for each group."""
+        path = self._path(cluster_id, EPOCHS)
+        if path is None or not path.exists():
+            return {}
+        try:
+            return dict(_read(path, _SavedEpochs).epochs)
+        except (OSError, StateError) as error:
+            logger.error("state: %s is ignored: %s", path, error)
+            return {}
+
+    def endpoints(self, cluster_id: bytes) -> tuple[Endpoints, ...]:
+        """Return the endpoints and keys in use, newest first: several if a change was in progress."""
+        return self._endpoints.get(cluster_id, ())
+
+    def groups(self, cluster_id: bytes) -> AppliedGroups:
+        """Return the groups that were last applied; none for a new cluster."""
+        return self._groups.get(cluster_id, AppliedGroups())
+
+    def _read_all(self, kind: str, shape: type[Body]) -> dict[bytes, Body]:
+        """Return the valid files of one kind by cluster ID, and report the others."""
+        found = {}
+        for path in self._files(kind):
+            try:
+                found[bytes.fromhex(path.stem)] = _read(path, shape)
+            except (OSError, ValueError) as error:
+                logger.error("state: %s is ignored: %s", path, error)
+        return found
+
+    # -- writing in the background
+
+    def save(self, cluster_id: bytes, config: NodeConfig, keys: KeySet) -> None:
+        """Store an accepted configuration, unless the file has it already."""
+        saved = Saved(config, keys)
+        if self._configs.get(cluster_id) != saved:
+            self._configs[cluster_id] = saved
+            self._write(self._path(cluster_id, CONFIG), saved)
+
+    def save_epochs(self, cluster_id: bytes, cluster: str, epochs: Mapping[str, int]) -> None:
+        """Store the highest epoch of each group. `cluster` is its name, for a person who reads the file."""
+        self._write(self._path(cluster_id, EPOCHS), _SavedEpochs(cluster, dict(epochs)))
+
+    def save_endpoints(self, cluster_id: bytes, endpoints: tuple[Endpoints, ...]) -> None:
+        """Store the endpoints and keys in use, so that a change in progress continues after a restart."""
+        if self._endpoints.get(cluster_id) == endpoints:
+            return
+        self._endpoints[cluster_id] = endpoints
+        self._write(self._path(cluster_id, ENDPOINTS), _SavedEndpoints(endpoints))
+
+    def save_groups(self, cluster_id: bytes, groups: AppliedGroups) -> None:
+        """Store the applied groups, so that an edit can be deferred across a restart."""
+        if self._groups.get(cluster_id) != groups:
+            self._groups[cluster_id] = groups
+            self._write(self._path(cluster_id, GROUPS), groups)
+
+    def retire_manifest(self, cluster_id: bytes) -> None:
+        """Record that the manifest of a cluster is out of date, so that it does not revive a deleted cluster."""
+        self._retired.add(cluster_id)
+        self._write(self._path(cluster_id, RETIRED), _Pod())
+
+    def forget(self, cluster_id: bytes) -> None:
+        """Delete the files of a cluster that this node no longer serves."""
+        self._endpoints.pop(cluster_id, None)
+        self._configs.pop(cluster_id, None)
+        self._groups.pop(cluster_id, None)
+        for kind in (CONFIG, EPOCHS, ENDPOINTS, GROUPS):
+            self._write(self._path(cluster_id, kind), None)
+
+    def _write(self, path: Path | None, body: msgspec.Struct | None) -> None:
+        if path is None:
+            return
+        with self._ready:
+            self._todo[path] = None if body is None else _text(body)
+            self._ready.notify()
+
+    # -- the writing thread
+
+    def _run(self) -> None:
+        realtime.use_worker_priority()
+        failed: dict[Path, bytes | None] = {}
+        while True:
+            with self._ready:
+                while not self._todo:
+                    if self._stopping:
+                        return
+                    if not self._ready.wait(RETRY_S if failed else None):
+                        self._todo, failed = failed | self._todo, {}
+                path, text = self._todo.popitem()
+            try:
+                _remove(path) if text is None else _replace(path, text)
+                self._failing.pop(path, None)
+                failed.pop(path, None)
+            except OSError as error:
+                failed[path] = text
+                if path not in self._failing:
+                    self._failing[path] = error.strerror or ""
+                    logger.error("state: cannot write %s: %s (logged once)", path, error.strerror)
+
+    def _path(self, cluster_id: bytes, kind: str) -> Path | None:
+        return None if self._directory is None else self._directory / f"{cluster_id.hex()}{kind}"
+
+    def _files(self, kind: str) -> Iterator[Path]:
+        if self._directory is not None:
+            yield from sorted(self._directory.glob(f"*{kind}"))
+
+
+def _text(body: msgspec.Struct) -> bytes:
+    payload = msgspec.json.encode(body) + b"\n"
+    return f"{TITLE} {VERSION} sha256={hashlib.sha256(payload).hexdigest()}\n".encode() + payload
+
+
+def _read(path: Path, shape: type[Body]) -> Body:
+    """Return the content of a state file. Raises OSError or StateError."""
+    with path.open("rb") as file:
+        data = file.read(FILE_MAX + 1)
+    head, _, payload = data.partition(b"\n")
+    words = head.decode(errors="replace").split(" ")
+    if len(words) != 3 or words[0] != TITLE:
+        raise StateError("it is not a state file of this daemon")
+    if words[1] != str(VERSION):
+        raise StateError(f"its version is {words[1]}, this daemon reads {VERSION}")
+    if words[2] != f"sha256={hashlib.sha256(payload).hexdigest()}":
+        raise StateError("it is damaged (the digest does not match)")
+    try:
+        return msgspec.json.decode(payload, type=shape)
+    except msgspec.ValidationError as error:
+        raise StateError(problem(error)) from None
+    except msgspec.DecodeError:
+        raise StateError("it is not valid JSON") from None
+
+
+def _replace(path: Path, text: bytes) -> None:
+    """Replace a file atomically, even if the power fails: write and sync a new one, rename it, and sync the
+    directory."""
+    new = path.with_suffix(path.suffix + ".new")
+    fd = os.open(new, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC, 0o600)
+    with open(fd, "wb") as file:
+        os.fchmod(fd, 0o600)
+        file.write(text)
+        file.flush()
+        os.fsync(fd)
+    new.replace(path)
+    _sync(path.parent)
+
+
+def _remove(path: Path) -> None:
+    with contextlib.suppress(FileNotFoundError):
+        path.unlink()
+        _sync(path.parent)
+
+
+def _sync(directory: Path) -> None:
+    fd = os.open(directory, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
+    try:
+        os.fsync(fd)
+    finally:
+        os.close(fd)

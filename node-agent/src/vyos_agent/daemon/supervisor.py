@@ -1,0 +1,261 @@
+"""Keep one cluster running: start it, update it, restart it after a failure, and keep its errors from other clusters.
+
+* A failed start or update is repeated after a delay, or at the next `configure`.
+* An edit with deferred parts is repeated until it is complete.
+* After an internal error, the cluster releases everything, and restarts after a delay that `configure` cannot shorten.
+* After RolledBack, it restarts at once, and adopts its addresses and host services.
+* After Twin, it releases everything, and is not started again.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import dataclasses
+import logging
+from collections.abc import Callable, Coroutine
+from typing import Any, Concatenate, ParamSpec, TypeVar
+
+from vyos_agent.core.model import Ending
+from vyos_agent.daemon.cluster import Cluster, SharedResources
+from vyos_agent.daemon.config import configure_request
+from vyos_agent.daemon.config.configure_request import AppliedGroups, DesiredCluster, Refusal
+from vyos_agent.daemon.kernel import deferred_edits
+from vyos_agent.daemon.process.clock import now
+from vyos_agent.daemon.process.cluster_lock import ClusterLocked
+from vyos_api.runtime.backoff import Backoff
+from vyos_api.runtime.log_format import About
+
+logger = logging.getLogger(__name__)
+
+P = ParamSpec("P")
+T = TypeVar("T")
+RETRY_MS, RETRY_MAX_MS = 1_000, 60_000
+"""First and longest delay before another attempt. Delays after crashes grow until a cluster has run for the longest."""
+DEFERRED_S = 1.0
+"""How often deferred edits are tried. The daemon gets no events for the routes of other programs."""
+
+
+@dataclasses.dataclass(frozen=True, slots=True)
+class DaemonPorts:
+    """What a supervisor needs from the daemon."""
+
+    spawn: Callable[[Coroutine[Any, Any, None]], asyncio.Task[None]]
+    no_room: Callable[[], str]
+    """Returns why no further cluster may start, or ""."""
+    started: Callable[[], None]
+    applied: Callable[[DesiredCluster], None]
+    changed: Callable[[], None]
+    """Called when the report or the refusal may have changed."""
+
+
+class Supervisor:
+    """One cluster that this node should serve, whether it runs or not.
+
+    No method raises an error of the cluster; `refusal` reports it. Each supervisor has its own lock, so a cluster that
+    starts or stops slowly does not delay the restart of another.
+    """
+
+    def __init__(self, desired: DesiredCluster, shared: SharedResources, daemon: DaemonPorts) -> None:
+        self.desired = desired
+        self.cluster: Cluster | None = None
+        """Set from the end of its start until it fails or has stopped."""
+        self._shared = shared
+        self._daemon = daemon
+        self._lock = asyncio.Lock()
+        self._problem = ""
+        """Why `desired` is not in use."""
+        self._failing_queries: set[str] = set()
+        self._retries = Backoff(RETRY_MS, RETRY_MAX_MS)
+        self._crashes = Backoff(RETRY_MS, RETRY_MAX_MS)
+        self._timer: asyncio.TimerHandle | None = None
+        self._may_start = True
+        """False during the delay after a crash, and for good after Twin."""
+        self._stopping = False
+
+    @property
+    def configurations(self) -> tuple[DesiredCluster, ...]:
+        """The desired configuration, and the one in use if that is another."""
+        if self.cluster is None or self.cluster.desired is self.desired:
+            return (self.desired,)
+        return self.desired, self.cluster.desired
+
+    @property
+    def refusal(self) -> Refusal | None:
+        """What is wrong with this cluster, for the daemon's report."""
+        if self._problem:
+            return configure_request.refusal(self.desired, self._problem)
+        if self._failing_queries:
+            return configure_request.refusal(self.desired, "the agent fails to report on it; see the agent's log")
+        return None
+
+    async def configure(self, desired: DesiredCluster) -> None:
+        """Start or update the cluster, unless it may not start now. Cancelling this does not interrupt the work."""
+        self.desired = desired
+        self._retries.worked()
+        await asyncio.shield(self._daemon.spawn(self._attempt()))
+
+    async def stop(self) -> None:
+        """Hand over the groups and end the cluster. It is not started again."""
+        self._stopping = True
+        async with self._lock:
+            self._cancel_timer()
+            if self.cluster is not None:
+                try:
+                    await self.cluster.stop()
+                except Exception:
+                    self._log.exception("cannot stop cleanly; ending it")
+                    await self._close(self.cluster)
+            self.cluster = None
+
+    def call(self, step: Callable[Concatenate[Cluster, P], T], *arguments: P.args, **keywords: P.kwargs) -> T | None:
+        """Return `step(cluster, *arguments)` if the cluster runs. After an error its state is unknown: it restarts."""
+        if self.cluster is None:
+            return None
+        try:
+            return step(self.cluster, *arguments, **keywords)
+        except Exception as error:
+            self._crashed(self.cluster, error)
+            return None
+
+    def query(self, name: str, read: Callable[[Cluster], T | None]) -> T | None:
+        """Return `read(cluster)` if the cluster runs. An error in reporting is no reason to move its addresses."""
+        before = set(self._failing_queries)
+        self._failing_queries.discard(name)
+        found = None
+        try:
+            found = None if self.cluster is None else read(self.cluster)
+        except Exception:
+            self._failing_queries.add(name)
+            if name not in before:
+                self._log.exception("internal error in its %s; the addresses are not affected", name)
+        if self._failing_queries != before:
+            self._daemon.changed()
+        return found
+
+    # -- starting and updating
+
+    async def _attempt(self) -> None:
+        async with self._lock:
+            if self._may_start and not self._stopping:
+                await self._apply()
+        self._daemon.changed()
+
+    async def _apply(self) -> None:
+        """Start or update the cluster, or schedule another attempt. The caller has the lock."""
+        self._cancel_timer()
+        desired = self.desired
+        try:
+            usable = await self._usable(desired)
+        except Exception:
+            self._log.exception("cannot compare generation %d with the kernel", desired.config.generation)
+            self._problem = "the agent failed to apply it and tries again; see the agent's log"
+        else:
+            self._problem = await (self._start(usable) if self.cluster is None else self._update(self.cluster, usable))
+        if self._problem:
+            self._try_again(self._retries)
+            return
+        self._retries.worked()
+        self._shared.state.save_groups(desired.core.cluster_id, AppliedGroups(desired.core.groups, usable.core.groups))
+        self._daemon.applied(desired)
+        if usable.deferred:
+            self._timer = asyncio.get_running_loop().call_later(DEFERRED_S, self._delay_ended)
+
+    async def _usable(self, desired: DesiredCluster) -> DesiredCluster:
+        """Return the configuration without the edits that must be deferred. Raises OSError."""
+        previous = self._shared.state.groups(desired.core.cluster_id)
+        if not deferred_edits.has_new_parts(desired, previous):
+            return desired
+        return await self._shared.links.run(lambda: deferred_edits.defer(desired, previous))
+
+    async def _start(self, desired: DesiredCluster) -> str:
+        """Return why the cluster cannot be started, or "" if it runs now."""
+        if problem := self._daemon.no_room():
+            return problem
+        cluster = None
+        try:
+            cluster = Cluster(
+                desired, self._shared, on_change=self._daemon.changed, on_crash=self._crashed, on_end=self._ended
+            )
+            await cluster.start()
+        except ClusterLocked as error:
+            return str(error)
+        except Exception as error:
+            if cluster is not None:
+                await self._close(cluster)
+            if isinstance(error, OSError):  # such as no free file descriptor
+                return f"cannot be started: {error.strerror}"
+            self._log.exception("cannot be started")
+            return "the agent failed to start it and tries again; see the agent's log"
+        self.cluster = cluster
+        self._log.info("serving generation %d as %s", desired.config.generation, desired.config.node)
+        self._daemon.started()
+        return ""
+
+    async def _update(self, cluster: Cluster, desired: DesiredCluster) -> str:
+        """Return why the configuration cannot be applied, or "" if it is in use now."""
+        try:
+            await cluster.update(desired)
+        except Exception as error:
+            if cluster.desired is desired:  # only some parts have the new configuration, and a repetition does nothing
+                self._crashed(cluster, error)
+            else:
+                self._log.exception("cannot apply generation %d", desired.config.generation)
+            return "the agent failed to apply it and tries again; see the agent's log"
+        return ""
+
+    def _try_again(self, backoff: Backoff) -> None:
+        self._timer = asyncio.get_running_loop().call_later(backoff.failed() / 1000, self._delay_ended)
+
+    def _delay_ended(self) -> None:
+        self._may_start = True
+        self._daemon.spawn(self._attempt())
+
+    def _cancel_timer(self) -> None:
+        if self._timer is not None:
+            self._timer.cancel()
+
+    # -- the end of a cluster that was not asked to stop
+
+    def _crashed(self, cluster: Cluster, error: Exception) -> None:
+        self._log.critical("ended by an internal error", exc_info=error)
+        self._ended(cluster, None)
+
+    def _ended(self, cluster: Cluster, ending: Ending | None) -> None:
+        self._daemon.spawn(self._replace(cluster, ending))
+
+    async def _replace(self, cluster: Cluster, ending: Ending | None) -> None:
+        """Close a cluster that has ended or crashed (None), and arrange for its successor."""
+        async with self._lock:
+            if self.cluster is not cluster or self._stopping:
+                return
+            self.cluster = None
+            self._cancel_timer()
+            await self._close(cluster, keep=ending is Ending.ROLLED_BACK)
+            if ending is Ending.ROLLED_BACK:
+                self._log.warning("this node was rolled back or cloned: restarting with a new incarnation")
+                await self._apply()
+            elif ending is Ending.TWIN:
+                # Both nodes get the same configurations, so no later one can have solved the conflict.
+                self._may_start = False
+                self._problem = (
+                    f"another node calls itself {self.desired.config.node}; "
+                    "give one of the two another name, then restart this agent"
+                )
+                self._log.critical("%s", self._problem)
+            else:
+                self._may_start = False
+                self._problem = "the agent failed while serving it and restarts it; see the agent's log"
+                if now() - cluster.since_ms >= RETRY_MAX_MS:
+                    self._crashes.worked()
+                self._try_again(self._crashes)
+        self._daemon.changed()
+
+    async def _close(self, cluster: Cluster, *, keep: bool = False) -> None:
+        try:
+            await cluster.close(keep=keep)
+        except Exception:
+            self._log.exception("cannot end it; the kernel removes its addresses when their lifetimes end")
+
+    @property
+    def _log(self) -> About:
+        return About(logger, self.desired.config.cluster)

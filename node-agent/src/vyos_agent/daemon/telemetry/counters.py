@@ -1,0 +1,63 @@
+"""Count changes of state, and build the answer to the `metrics` request.
+
+The answer has plain numbers (docs/control-socket.md). kube-sync renders them for Prometheus, so this process needs no
+library for it and opens no port. All names come from the configuration or the core, so packets from other hosts cannot
+create a time series.
+"""
+
+from __future__ import annotations
+
+import collections
+from collections.abc import Mapping
+
+import msgspec
+
+from vyos_agent.core.effects import Decided
+from vyos_agent.core.membership.gaps import BOUNDS_MS, Gaps
+from vyos_agent.core.model import Drop
+from vyos_api.agent import control_protocol as protocol
+
+
+class TransitionCounter:
+    """Counts the state changes of one cluster's groups since it was started here."""
+
+    def __init__(self) -> None:
+        self._moves: collections.Counter[tuple[str, str, str]] = collections.Counter()
+
+    def decided(self, decision: Decided) -> None:
+        """Count one change."""
+        self._moves[decision.group, decision.after, decision.reason.value] += 1
+
+    def moves(self, groups: frozenset[str]) -> tuple[protocol.Transitions, ...]:
+        """Return the counts of these groups, sorted; forget those of other groups."""
+        for key in [key for key in self._moves if key[0] not in groups]:
+            del self._moves[key]
+        return tuple(protocol.Transitions(*key, count) for key, count in sorted(self._moves.items()))
+
+
+def cluster(
+    status: protocol.ClusterStatus,
+    transitions: TransitionCounter,
+    drops: Mapping[str, int],
+    errors: Mapping[str, Mapping[str, int]],
+    gaps: Mapping[str, Gaps],
+    silences: protocol.Silences | None = None,
+) -> protocol.ClusterMetrics:
+    """Add the counters to the status of a cluster.
+
+    `drops` counts refused frames by reason. `errors` counts datagrams that could not be sent, by path and error.
+    """
+    groups = tuple(
+        msgspec.structs.replace(g, members=(), resources=(), objects=(), candidates=()) for g in status.groups
+    )
+    return protocol.ClusterMetrics(
+        **msgspec.structs.asdict(status) | {"groups": groups},
+        transitions=transitions.moves(frozenset(group.name for group in groups)),
+        # Include zeros, so that the first dropped frame of each kind is visible as an increase.
+        drops={drop.value: drops.get(drop.value, 0) for drop in Drop},
+        send_errors={path: dict(found) for path, found in errors.items()},
+        silences=silences,
+        gaps=protocol.Gaps(
+            BOUNDS_MS, {name: protocol.PeerGaps(tuple(g.counts), g.sum_ms) for name, g in sorted(gaps.items())}
+        ),
+    )

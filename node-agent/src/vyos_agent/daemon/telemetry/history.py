@@ -1,0 +1,224 @@
+"""Record this member's latest changes of ownership for the `history` request: the reason, and the time of each step.
+
+The record contains what this daemon did itself, so a move between two other members is not in it. It is lost when the
+daemon ends, and influences no decision.
+"""
+
+from __future__ import annotations
+
+import collections
+import dataclasses
+import enum
+from collections.abc import Collection, Iterable
+
+from vyos_agent.core.effects import Decided
+from vyos_api.agent import control_protocol
+from vyos_api.agent.node_config import Address
+from vyos_api.states_and_reasons import OWNING, Reason, State
+
+MOVES_MAX = 64
+"""Two moves for each of a cluster's 32 groups (vyos_api.limits): enough for a router that fails and returns."""
+
+
+class MoveKind(enum.StrEnum):
+    """What happened to the group on this node."""
+
+    TAKEN = "Taken"
+    ADOPTED = "Adopted"
+    """This member owned it before its restart."""
+    GIVEN = "Given"
+    """Handed over, or being handed over."""
+    KEPT = "Kept"
+    """The handover failed, and this member kept the group."""
+    RELEASED = "Released"
+    """Released without a handover."""
+
+
+class Step(enum.StrEnum):
+    """A point in time of a move, in the order of the output."""
+
+    LAST_BEAT = "lastBeat"
+    """The former owner's last frame before the decision."""
+    ADDRESSES = "addresses"
+    """The kernel holds all addresses of the group."""
+    ANNOUNCED = "announced"
+    """The first address was announced on the LAN."""
+    READY = "ready"
+    """The target is ready: services stop now, and lifetimes become short."""
+    KEPT = "kept"
+    """The handover ended without a change of owner."""
+    LET_GO = "letGo"
+    """The target has the addresses, or a stronger claim: this member begins to remove them."""
+    REMOVED = "removed"
+    """The kernel no longer holds any of the addresses."""
+    VERIFIED = "verified"
+    """The target's MAC answers for all addresses (unauthenticated, seconds after the move)."""
+
+
+_ORDER = {step: place for place, step in enumerate(Step)}
+_TAKES = frozenset({MoveKind.TAKEN, MoveKind.ADOPTED})
+_UNDER_WAY = frozenset({State.ASKING, State.GIVING})
+
+
+@dataclasses.dataclass(slots=True, eq=False)
+class MoveRecord:
+    """One move. `at_ms` is the time of its decision; the steps are relative to it."""
+
+    group: str
+    kind: MoveKind
+    reason: Reason
+    peer: str | None
+    epoch: int
+    at_ms: int
+    wall_ms: int
+    addresses: frozenset[Address]
+    outcome: Reason | None = None
+    verified: set[Address] = dataclasses.field(default_factory=set)
+    steps_ms: dict[Step, int] = dataclasses.field(default_factory=dict)
+
+    def record(self, step: Step, at_ms: int) -> None:
+        """Record a step, unless it was recorded before."""
+        self.steps_ms.setdefault(step, at_ms - self.at_ms)
+
+    def report(self) -> control_protocol.Move:
+        """Return the move as the daemon reports it."""
+        return control_protocol.Move(
+            group=self.group,
+            kind=self.kind,
+            reason=self.reason,
+            outcome=self.outcome,
+            peer=self.peer,
+            epoch=self.epoch,
+            at_ms=self.wall_ms,
+            steps_ms={step.value: self.steps_ms[step] for step in sorted(self.steps_ms, key=_ORDER.__getitem__)},
+        )
+
+
+@dataclasses.dataclass(frozen=True, slots=True)
+class MoveContext:
+    """The circumstances of a decision."""
+
+    at_ms: int
+    wall_ms: int
+    """Wall-clock milliseconds since 1970 of the decision."""
+    addresses: Collection[Address]
+    """The group's addresses."""
+    last_beat_ms: int | None
+    """When the peer named in the decision was last heard, or None if never or if no peer is named."""
+
+
+class History:
+    """The moves of one cluster since it was started here. The oldest is dropped when there are too many."""
+
+    def __init__(self) -> None:
+        self._moves: collections.deque[MoveRecord] = collections.deque(maxlen=MOVES_MAX)
+        self._open: dict[str, MoveRecord] = {}
+        """Moves that may still get steps, by group. A handover is added to `_moves` when its target is ready or the
+        group is released."""
+        self._since_ms: dict[Address, int] = {}
+        """When each address was added to the kernel."""
+
+    # -- events
+
+    def decided(self, decision: Decided, context: MoveContext) -> None:
+        """Record a change of state."""
+        if decision.before is decision.after:
+            return
+        before, after = decision.before in OWNING, decision.after in OWNING
+        if after and not before:
+            self._taken(decision, context)
+        elif before and not after:
+            self._released(decision, context)
+        elif before:
+            self._handover(decision, context)
+        elif decision.before is State.YIELDING:
+            self._close(decision.group, Step.REMOVED, context.at_ms)
+
+    def held(self, addresses: Iterable[Address], at_ms: int) -> None:
+        """Record which of the cluster's addresses the kernel holds."""
+        self._since_ms = {address: self._since_ms.get(address, at_ms) for address in addresses}
+        for move in [m for m in self._open.values() if m.kind in _TAKES]:
+            self._complete(move)
+
+    def announced(self, addresses: Collection[Address], at_ms: int) -> None:
+        """Record that these addresses were announced."""
+        for move in [m for m in self._open.values() if m.kind in _TAKES and not m.addresses.isdisjoint(addresses)]:
+            move.record(Step.ANNOUNCED, at_ms)
+            self._complete(move)
+
+    def verified(self, address: Address, owner: str, at_ms: int) -> None:
+        """Record that the new owner answers for an address, as a standby found by ARP or NDP.
+
+        Only the previous owner records this.
+        """
+        move = next((m for m in reversed(self._moves) if address in m.addresses), None)
+        if move is None or move.outcome is not Reason.HANDED_OVER or move.peer != owner:
+            return
+        move.verified.add(address)
+        if Step.REMOVED in move.steps_ms and move.verified >= move.addresses:
+            move.record(Step.VERIFIED, at_ms)
+
+    # -- output
+
+    @property
+    def groups(self) -> frozenset[str]:
+        """Return the groups that have moved."""
+        return frozenset(move.group for move in self._moves)
+
+    def report(self) -> tuple[control_protocol.Move, ...]:
+        """Return the moves, newest first."""
+        return tuple(move.report() for move in reversed(self._moves))
+
+    # -- moves
+
+    def _taken(self, decision: Decided, context: MoveContext) -> None:
+        kind = MoveKind.ADOPTED if decision.reason is Reason.ADOPTED else MoveKind.TAKEN
+        move = self._begin(kind, decision, context)
+        if context.last_beat_ms is not None:
+            move.record(Step.LAST_BEAT, context.last_beat_ms)
+        self._moves.append(move)
+        self._complete(move)
+
+    def _handover(self, decision: Decided, context: MoveContext) -> None:
+        move = self._open.get(decision.group)
+        if decision.after is State.ASKING:
+            self._begin(MoveKind.GIVEN, decision, context)
+        elif decision.after is State.GIVING and move is not None:
+            move.record(Step.READY, context.at_ms)
+            self._moves.append(move)
+        elif decision.before in _UNDER_WAY and move is not None:
+            # A handover that was only requested has changed nothing, so it is not recorded as a move.
+            move.kind, move.outcome = MoveKind.KEPT, decision.reason
+            self._close(decision.group, Step.KEPT, context.at_ms)
+
+    def _released(self, decision: Decided, context: MoveContext) -> None:
+        move = self._open.get(decision.group)
+        if move is None or decision.before not in _UNDER_WAY:
+            self._moves.append(self._begin(MoveKind.RELEASED, decision, context))
+            return
+        if decision.before is State.ASKING:
+            self._moves.append(move)
+        move.outcome = decision.reason
+        if decision.reason is not Reason.HANDED_OVER:
+            move.kind = MoveKind.RELEASED
+        move.record(Step.LET_GO, context.at_ms)
+
+    def _begin(self, kind: MoveKind, decision: Decided, context: MoveContext) -> MoveRecord:
+        d = decision
+        move = MoveRecord(
+            d.group, kind, d.reason, d.peer, d.epoch, context.at_ms, context.wall_ms, frozenset(context.addresses)
+        )
+        self._open[d.group] = move
+        return move
+
+    def _close(self, group: str, step: Step, at_ms: int) -> None:
+        move = self._open.pop(group, None)
+        if move is not None:
+            move.record(step, at_ms)
+
+    def _complete(self, move: MoveRecord) -> None:
+        """Complete the move if all addresses are in the kernel and announced."""
+        if move.addresses <= self._since_ms.keys() and move.addresses:
+            move.record(Step.ADDRESSES, max(self._since_ms[address] for address in move.addresses))
+        if not move.addresses or {Step.ADDRESSES, Step.ANNOUNCED} <= move.steps_ms.keys():
+            self._open.pop(move.group, None)

@@ -1,0 +1,132 @@
+"""Read datagrams with the time at which the kernel received them, a limited number per turn.
+
+The kernel's timestamps are from the wall clock. They are used only if that clock was not set in the meantime, and no
+frame is dated before the time at which the sockets were last empty.
+"""
+
+from __future__ import annotations
+
+import operator
+import select
+import socket
+import struct
+import time
+from collections.abc import Iterable
+
+from vyos_agent.core import wire
+from vyos_agent.core.events import Datagram
+from vyos_agent.core.model import LinkName
+from vyos_agent.daemon.process.clock import NS_PER_MS
+from vyos_agent.guardian.process import prepare_sending
+from vyos_agent.netlink import socket_filter
+
+FRAMES_MAX = 256
+"""Limit of frames per turn; the others wake the event loop again."""
+RECEIVE_BUFFER = 512 * 1024
+"""Space for about 500 small frames of a cluster with 64 members. Any host on the LAN can fill it, so it is limited."""
+STEP_NS = 5 * NS_PER_MS
+"""The wall clock was set if it moved further than this against the monotonic clock. Smaller differences come from the
+delay between reading the two clocks."""
+STAMP = struct.Struct("=qq")
+"""struct __kernel_timespec, the same on all architectures since Linux 5.1."""
+SPACE = socket.CMSG_SPACE(STAMP.size)
+SO_RCVBUFFORCE = 33
+SO_TIMESTAMPNS_NEW = 64
+IP_PKTINFO, IP_MULTICAST_ALL, IPV6_MULTICAST_ALL = 8, 49, 29
+"""Missing in Python's socket module; from asm-generic/socket.h, linux/in.h and linux/in6.h."""
+UDP_HEADER = 8
+"""A filter of a UDP socket sees the UDP header first (udp_queue_rcv_one_skb in net/ipv4/udp.c)."""
+
+_ARRIVAL = operator.attrgetter("at_ms")
+
+
+class Reader:
+    """Reads several sockets together, and dates their frames."""
+
+    def __init__(self) -> None:
+        self._sockets: dict[int, tuple[LinkName, socket.socket]] = {}
+        self._poll = select.poll()
+        self._drained_ms: int | None = None
+        self._offset_ns = time.time_ns() - time.monotonic_ns()
+
+    def add(self, link: LinkName, sock: socket.socket) -> None:
+        """Read this non-blocking socket, too."""
+        self._sockets[sock.fileno()] = link, sock
+        self._poll.register(sock, select.POLLIN)
+
+    def remove(self, sock: socket.socket) -> None:
+        """Stop reading a socket. Call it before the socket is closed."""
+        del self._sockets[sock.fileno()]
+        self._poll.unregister(sock)
+
+    def frames(self, now: int) -> tuple[Datagram, ...]:
+        """Return at most FRAMES_MAX frames, oldest first. Never blocks.
+
+        It takes one datagram from each socket in turn, so that a flood on one interface does not block the others.
+        """
+        wall_ns = time.time_ns()
+        before_ns, self._offset_ns = self._offset_ns, wall_ns - time.monotonic_ns()
+        stepped = abs(self._offset_ns - before_ns) > STEP_NS
+        floor = now if stepped or self._drained_ms is None else self._drained_ms
+        self._drained_ms = now
+        frames: list[Datagram] = []
+        left = FRAMES_MAX
+        while ready := self._poll.poll(0)[:left]:
+            left -= len(ready)
+            for descriptor, _ in ready:
+                link, sock = self._sockets[descriptor]
+                try:
+                    data, control, _, address = sock.recvmsg(wire.FRAME_MAX + 1, SPACE)
+                except OSError:
+                    continue  # a bad checksum, or the interface is disappearing, which a link event reports
+                seconds, nanoseconds = STAMP.unpack_from(control[0][2]) if control else (0, wall_ns)
+                age_ms = (wall_ns - seconds * 1_000_000_000 - nanoseconds) // NS_PER_MS
+                frames.append(Datagram(data, link, min(now, max(floor, now - age_ms)), address[0].partition("%")[0]))
+        frames.sort(key=_ARRIVAL)
+        return tuple(frames)
+
+
+def prepare(sock: socket.socket) -> None:
+    """Set the receive buffer, timestamps, and the priority of sent frames. Raises OSError."""
+    prepare_sending(sock)
+    sock.setsockopt(socket.SOL_SOCKET, SO_RCVBUFFORCE, RECEIVE_BUFFER)
+    sock.setsockopt(socket.SOL_SOCKET, SO_TIMESTAMPNS_NEW, 1)
+
+
+def packet_info(source: str, index: int = 0) -> tuple[int, int, bytes]:
+    """Return the ancillary data that sets a datagram's source address and, unless `index` is 0, its interface."""
+    if ":" in source:
+        info = struct.pack("=16si", socket.inet_pton(socket.AF_INET6, source), index)
+        return socket.IPPROTO_IPV6, socket.IPV6_PKTINFO, info
+    return socket.IPPROTO_IP, IP_PKTINFO, struct.pack("=i4s4x", index, socket.inet_aton(source))
+
+
+def magic() -> list[socket_filter.Instruction]:
+    """Return filter checks for this protocol's frames of a valid length."""
+    return [
+        *_word(0, wire.MAGIC),
+        (socket_filter.LD_LEN, 0),
+        (socket_filter.JGE, UDP_HEADER + wire.FRAME_MIN),
+        (socket_filter.JGT, UDP_HEADER + wire.FRAME_MAX),
+    ]
+
+
+def of_cluster(cluster_id: bytes) -> list[socket_filter.Instruction]:
+    """Return filter checks for the frames of one cluster."""
+    at = wire.CLUSTER_ID.start
+    return [check for i in range(0, len(cluster_id), 4) for check in _word(at + i, cluster_id[i : i + 4])]
+
+
+def of_clusters(cluster_ids: Iterable[bytes]) -> bytes:
+    """Return a filter for the frames of several clusters.
+
+    It compares only the last four bytes of their IDs: the kernel limits the memory of a socket's filter, by default to
+    20 KiB before Linux 6.7 (net.core.optmem_max).
+    """
+    end = UDP_HEADER + wire.CLUSTER_ID.stop - 4
+    ids = [[(socket_filter.JEQ, int.from_bytes(cluster_id[-4:], "big"))] for cluster_id in cluster_ids]
+    return socket_filter.program([*magic(), (socket_filter.LD_W, end)], ids)
+
+
+def _word(offset: int, word: bytes) -> list[socket_filter.Instruction]:
+    return [(socket_filter.LD_W, UDP_HEADER + offset), (socket_filter.JEQ, int.from_bytes(word, "big"))]

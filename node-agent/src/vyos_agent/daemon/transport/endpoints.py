@@ -1,0 +1,78 @@
+"""Describe where frames go and which key seals them, in a form that can be kept across restarts."""
+
+from __future__ import annotations
+
+import dataclasses
+import ipaddress
+from collections.abc import Mapping
+
+from vyos_agent.core.model import UNICAST, Keyring, LinkName
+from vyos_agent.daemon.config.configure_request import DesiredCluster
+
+
+@dataclasses.dataclass(frozen=True, slots=True)
+class Endpoints:
+    """Where frames go, and the key that seals them. The state directory stores these fields under their names."""
+
+    group: str
+    """The multicast group."""
+    port: int
+    ttl: int
+    interfaces: tuple[str, ...]
+    nodes: Mapping[str, tuple[str, ...]]
+    """The members' node addresses, if unicast is configured."""
+    unicast: bool
+    key_id: int
+    key: bytes = dataclasses.field(repr=False)
+    addresses: Mapping[str, Mapping[str, str]] = dataclasses.field(default_factory=dict)
+    """For each interface that carries frames by unicast: the address of each node."""
+
+    @property
+    def multicast_interfaces(self) -> tuple[str, ...]:
+        """The other interfaces."""
+        return tuple(name for name in self.interfaces if name not in self.addresses)
+
+    def targets(self, me: str) -> dict[LinkName, tuple[str, ...]]:
+        """Return the other members' addresses on each link that uses unicast."""
+        found: dict[LinkName, tuple[str, ...]] = {
+            name: tuple(address for node, address in nodes.items() if node != me)
+            for name, nodes in self.addresses.items()
+        }
+        others = tuple(address for node, addresses in self.nodes.items() if node != me for address in addresses)
+        return found | ({UNICAST: others} if self.unicast else {})
+
+    @property
+    def version(self) -> int:
+        """The IP version of the multicast group."""
+        return 6 if ":" in self.group else 4
+
+    @property
+    def links(self) -> tuple[LinkName, ...]:
+        """The links, in the order of their numbers."""
+        return (*self.interfaces, UNICAST) if self.unicast else self.interfaces
+
+    def reaches(self, other: Endpoints, keyring: Keyring) -> bool:
+        """Return whether a member with only the `other` endpoints can exchange frames with a member with these."""
+        return not self.lacks(other, keyring)
+
+    def lacks(self, other: Endpoints, keyring: Keyring) -> tuple[LinkName, ...]:
+        """Return the links of `other` that these endpoints lack, or have with another number or other addresses."""
+        if (self.group, self.port, keyring.keys.get(other.key_id)) != (other.group, other.port, other.key):
+            return other.links
+        return tuple(
+            link
+            for i, link in enumerate(other.links)
+            if self.links[i : i + 1] != (link,) or self._readdresses(other, link)
+        )
+
+    def _readdresses(self, other: Endpoints, link: LinkName) -> bool:
+        mine, theirs = (each.addresses.get(link, {}) if isinstance(link, str) else {} for each in (self, other))
+        return bool(mine) != bool(theirs) or not theirs.items() <= mine.items()
+
+
+def endpoints_of(desired: DesiredCluster) -> Endpoints:
+    """Return the endpoints and the key of a configuration."""
+    config, key = desired.config, desired.keys.send
+    group = str(ipaddress.ip_address(config.mcast_group))
+    path = (group, config.port, config.ttl, config.interfaces, config.nodes, config.unicast)
+    return Endpoints(*path, key.id, key.secret, config.unicast_addresses)

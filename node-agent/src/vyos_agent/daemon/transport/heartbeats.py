@@ -1,0 +1,273 @@
+"""Send and receive frames: by multicast or unicast on each interface, and to the node addresses if configured.
+
+Missing interfaces are joined when they appear, and sockets that cannot be opened are retried. This module does not
+interpret the frames.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import errno
+import functools
+import logging
+from collections.abc import Callable, Mapping
+
+from vyos_agent.core.events import Datagram
+from vyos_agent.core.model import UNICAST, LinkName
+from vyos_agent.daemon.config.configure_request import DesiredCluster
+from vyos_agent.daemon.kernel.addresses.node_addresses import NodeAddresses
+from vyos_agent.daemon.kernel.links.link_monitor import Links
+from vyos_agent.daemon.kernel.rtnetlink import Link
+from vyos_agent.daemon.transport.datagrams import FRAMES_MAX
+from vyos_agent.daemon.transport.endpoints import Endpoints
+from vyos_agent.daemon.transport.multicast import Multicast, open_socket
+from vyos_agent.daemon.transport.sources import Sources
+from vyos_agent.daemon.transport.unicast import Unicast
+from vyos_agent.guardian.plan import PreparedDatagram
+from vyos_api.runtime.log_format import About
+
+logger = logging.getLogger(__name__)
+
+RETRY_S = 1.0
+"""Delay before a failed socket is opened again."""
+LATE_MS = 50
+"""How late a frame may be before it counts as missing."""
+REJOIN_MAX_MS = 60_000
+"""The longest time between two attempts to join the group again on an interface where no frame arrives."""
+
+
+class Heartbeats:
+    """The sockets of one endpoint. Call `apply` when the configuration changes, and `listen` to receive frames."""
+
+    def __init__(
+        self,
+        desired: DesiredCluster,
+        endpoints: Endpoints,
+        links: Links,
+        addresses: NodeAddresses,
+        hub: Unicast,
+        wake: Callable[[], None],
+    ) -> None:
+        self._desired = desired
+        self.endpoints = endpoints
+        self._links = links
+        self._addresses = addresses
+        self._sources = Sources()
+        self._silences: dict[LinkName, tuple[int, int]] = {}
+        """Since when no frame has arrived on each interface, and when the group is joined there again."""
+        self._wake = wake
+        self._multicast = Multicast(endpoints)
+        self._unicast = hub.open(desired.core.cluster_id, desired.config.cluster, self._frames_came)
+        self.unicast_accepted = True
+        """Whether the kernel accepted the latest unicast frame for at least one member."""
+        self._listening = self._deferred = self._backlog = False
+        self._opening = asyncio.Lock()
+        self._tasks: set[asyncio.Task[None]] = set()
+        self._retry: asyncio.TimerHandle | None = None
+        self._unopened: dict[str, str] = {}
+        self._loop = asyncio.get_running_loop()
+
+    # -- lifecycle
+
+    async def apply(self, desired: DesiredCluster, endpoints: Endpoints) -> None:
+        """Open the sockets of these endpoints. Sockets that are no longer needed remain open until `settle`."""
+        self._desired, self.endpoints = desired, endpoints
+        await self._open_sockets()
+        self._unicast.configure(endpoints.port, endpoints.targets(desired.core.me))
+        self._choose_sources()
+
+    def settle(self) -> None:
+        """Close the sockets that are no longer needed, once the core uses the new ones."""
+        for name in set(self._multicast.interfaces) - set(self.endpoints.multicast_interfaces):
+            self._drop(name)
+
+    def listen(self) -> None:
+        """Call `wake` whenever frames arrive."""
+        self._listening, self._deferred = True, False
+        for name in self._multicast.interfaces:
+            self._listen(name)
+        for name in self.endpoints.interfaces:  # one may have been replaced while the sockets were opened
+            self.link_changed(name, self._links.get(name))
+
+    def defer(self, wanted: bool) -> None:
+        """Set whether multicast frames wait for the next `drain` instead of calling `wake`. A backlog never waits."""
+        deferred = wanted and not self._backlog
+        if deferred != self._deferred:
+            self._deferred = deferred
+            for name in self._multicast.interfaces:
+                self._listen(name)
+
+    async def close(self) -> None:
+        """Close every socket, after pending work that could open another."""
+        self._listening = False
+        while self._tasks:  # a retry may start another one in the meantime
+            await asyncio.gather(*self._tasks)
+        self._cancel_retry()
+        for name in self._multicast.interfaces:
+            self._drop(name)
+        self._unicast.close()
+
+    # -- frames
+
+    def drain(self, at_ms: int) -> tuple[Datagram, ...]:
+        """Return the frames that have arrived, oldest first."""
+        found = self._multicast.drain(at_ms)
+        self._backlog = len(found) == FRAMES_MAX
+        for frame in found:
+            self._silences.pop(frame.interface, None)
+        self._rejoin_if_silent(at_ms)
+        unicast = self._unicast.drain(at_ms)
+        return tuple(sorted(found + unicast, key=lambda f: f.at_ms)) if unicast else found
+
+    def send(self, datagrams: Mapping[LinkName, tuple[bytes, ...]]) -> bool:
+        """Send a frame. Returns whether at least one interface or member address accepted all its parts."""
+        targets = self._unicast.targets
+        sent = self._multicast.send({link: parts for link, parts in datagrams.items() if link not in targets})
+        accepted = {link: self._unicast.send(link, datagrams[link]) for link in targets if link in datagrams}
+        self.unicast_accepted = accepted.get(UNICAST, self.unicast_accepted)
+        return sent or any(accepted.values())
+
+    def prepared(self, datagrams: Mapping[LinkName, tuple[bytes, ...]]) -> list[PreparedDatagram]:
+        """Return the datagrams with which the guardian can send this frame."""
+        return [*self._multicast.prepared(datagrams), *self._unicast.prepared(datagrams)]
+
+    @property
+    def only_multicast_accepted(self) -> bool:
+        """Whether all links are multicast sockets that accepted the latest frame."""
+        return not (self._unicast.targets or self._unopened or self._multicast.failing)
+
+    def refusal(self, interface: str) -> str | None:
+        """Return why the kernel refuses frames on an interface, or None if no refusal is known."""
+        return self._unopened.get(interface) or self._multicast.refusal(interface) or self._unicast.refusal(interface)
+
+    def source_for(self, interface: str | None, address: str) -> str | None:
+        """Return the source of the frames for a member with this address, on an interface or (None) by unicast."""
+        if interface is None:
+            return self._sources.for_member(address)
+        if interface in self.endpoints.addresses:
+            return self.unicast_address(interface)
+        link = self._links.get(interface)
+        return None if link is None else self._sources.for_group(self.endpoints.group, link.index)
+
+    def unicast_address(self, interface: str) -> str | None:
+        """Return this node's configured address on an interface that carries frames by unicast, if it has one."""
+        return self.endpoints.addresses[interface].get(self._desired.core.me)
+
+    @property
+    def unicast_heard_ms(self) -> int | None:
+        """When the latest unicast frame was received."""
+        return self._unicast.heard_ms
+
+    @property
+    def errors(self) -> dict[str, Mapping[str, int]]:
+        """Datagrams that the kernel refused, by path and the error's name."""
+        return {"multicast": self._multicast.errors, "unicast": self._unicast.errors}
+
+    # -- sockets
+
+    def link_changed(self, name: str, link: Link | None) -> None:
+        """Handle an interface that appeared, disappeared or was replaced."""
+        if name in self.endpoints.addresses:
+            self._choose_sources()
+        elif name in self.endpoints.interfaces and self._multicast.index(name) != (link.index if link else None):
+            self._open_later()
+
+    def addresses_changed(self) -> None:
+        """Handle a change of the node's own addresses. An interface that loses its memberships loses these, too."""
+        self._choose_sources()
+        self._silences = {name: (since_ms, 0) for name, (since_ms, _) in self._silences.items()}
+
+    def _choose_sources(self) -> None:
+        core, multicast = self._desired.core, self._multicast
+        self._sources.update(
+            self._addresses.entries,
+            indexes={link.index for name in self.endpoints.interfaces if (link := self._links.get(name))},
+            shared={address.ip for group in core.groups for address in group.addresses},
+            named=self.endpoints.nodes.get(core.me, ()),
+        )
+        multicast.address(self._sources.for_group, self.endpoints.ttl)
+        self._unicast.address(self._unicast_source)
+
+    def _unicast_source(self, name: LinkName, address: str) -> tuple[str, int] | None:
+        """Return the source address for a member's address on a link, and the index of the link's interface."""
+        if not isinstance(name, str):
+            return (source, 0) if (source := self.source_for(None, address)) else None
+        link, source = self._links.get(name), self.source_for(name, address)
+        return (source, link.index) if link and source else None
+
+    def _rejoin_if_silent(self, at_ms: int) -> None:
+        """Join the group again where two frames in a row are missing, and then less and less often."""
+        patience_ms = 2 * self._desired.core.keepalive_ms + LATE_MS
+        for name in self._multicast.interfaces:
+            since_ms, due_ms = self._silences.setdefault(name, (at_ms, 0))
+            if at_ms >= max(due_ms, since_ms + patience_ms):
+                self._silences[name] = since_ms, at_ms + min(at_ms - since_ms, REJOIN_MAX_MS)
+                self._links.soon(self._multicast.rejoining(name))
+
+    def _frames_came(self) -> None:
+        if self._listening:
+            self._wake()
+
+    def _listen(self, interface: str) -> None:
+        if self._deferred:
+            self._loop.remove_reader(self._multicast.fileno(interface))
+        else:
+            self._loop.add_reader(self._multicast.fileno(interface), self._wake)
+
+    def _drop(self, interface: str) -> None:
+        fd = self._multicast.fileno(interface)
+        if fd >= 0:
+            self._loop.remove_reader(fd)
+        sock = self._multicast.detach(interface)
+        self._silences.pop(interface, None)
+        if sock is not None:
+            self._links.soon(sock.close)
+
+    def _cancel_retry(self) -> None:
+        if self._retry is not None:
+            self._retry.cancel()
+            self._retry = None
+
+    def _open_later(self) -> None:
+        self._cancel_retry()
+        task = self._loop.create_task(self._open_sockets(), name=f"sockets of {self._desired.config.cluster}")
+        self._tasks.add(task)
+        task.add_done_callback(self._tasks.discard)
+
+    async def _open_sockets(self) -> None:
+        """Open a socket on each heartbeat interface that exists, and replace those of replaced interfaces."""
+        async with self._opening:
+            self._unopened = {n: text for n, text in self._unopened.items() if self._links.get(n) is not None}
+            for name in self.endpoints.multicast_interfaces:
+                link = self._links.get(name)
+                if self._multicast.index(name) == (link.index if link else None):
+                    continue
+                self._drop(name)
+                if link is not None:
+                    await self._open(name, link)
+            if self._unopened and self._retry is None:
+                self._retry = self._loop.call_later(RETRY_S, self._open_later)
+
+    async def _open(self, name: str, link: Link) -> None:
+        endpoints = self._multicast.endpoints
+        opening = functools.partial(open_socket, endpoints, self._desired.core.cluster_id, link.index)
+        try:
+            sock = await self._links.run(opening)
+        except OSError as error:
+            self._cannot_open(name, error)
+            return
+        self._unopened.pop(name, None)
+        self._multicast.attach(name, link.index, sock)
+        self._choose_sources()
+        if self._listening:
+            self._listen(name)
+        cluster = self._desired.config.cluster
+        About(logger, cluster).info("heartbeats on %s (%s port %d)", name, endpoints.group, endpoints.port)
+
+    def _cannot_open(self, name: str, error: OSError) -> None:
+        text = error.strerror or str(error)
+        if error.errno == errno.EACCES:
+            text += f" (a port below 1024, such as {self.endpoints.port}, needs NET_BIND_SERVICE)"
+        if self._unopened.get(name) != text:
+            self._unopened[name] = text
+            About(logger, self._desired.config.cluster).warning("no heartbeats on %s: %s; trying again", name, text)

@@ -1,0 +1,184 @@
+"""Send and receive one cluster's multicast frames, with one socket per interface.
+
+Clusters do not share sockets. Each socket has a kernel filter for the cluster's frames, so that a flood of frames for
+one cluster neither wakes nor blocks another. Send errors are counted by name and are never fatal.
+"""
+
+from __future__ import annotations
+
+import collections
+import contextlib
+import errno
+import logging
+import socket
+import struct
+from collections.abc import Callable, Mapping, Sequence
+
+from vyos_agent.core.events import Datagram
+from vyos_agent.core.model import LinkName
+from vyos_agent.daemon.transport import datagrams
+from vyos_agent.daemon.transport.endpoints import Endpoints
+from vyos_agent.guardian.plan import Ancillary, PreparedDatagram
+from vyos_agent.netlink import socket_filter
+
+logger = logging.getLogger(__name__)
+
+SO_BINDTOIFINDEX = 62
+"""Missing in Python's socket module; from asm-generic/socket.h."""
+
+
+def open_socket(endpoints: Endpoints, cluster_id: bytes, index: int) -> socket.socket:
+    """Open a socket and join the group on one interface. Blocks, because joining takes the kernel's RTNL lock. Raises
+    OSError."""
+    v4 = endpoints.version == 4
+    sock = socket.socket(socket.AF_INET if v4 else socket.AF_INET6, socket.SOCK_DGRAM | socket.SOCK_NONBLOCK)
+    try:
+        sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        sock.setsockopt(socket.SOL_SOCKET, SO_BINDTOIFINDEX, index)
+        datagrams.prepare(sock)
+        socket_filter.attach(sock, socket_filter.program([*datagrams.magic(), *datagrams.of_cluster(cluster_id)]))
+        (_bind_v4 if v4 else _bind_v6)(sock, endpoints, index)
+        _set_membership(sock, endpoints.group, index, member=True)
+    except OSError:
+        sock.close()
+        raise
+    return sock
+
+
+def join_again(sock: socket.socket, group: str, index: int) -> None:
+    """Leave the group and join it again. Blocks. Errors are ignored, because the caller repeats this.
+
+    The socket does not learn that the kernel has dropped its membership, as it does when the MTU is too small for a
+    moment. Joining also sends a report, by which a snooping switch learns of the member again.
+    """
+    for member in (False, True):
+        with contextlib.suppress(OSError):
+            _set_membership(sock, group, index, member=member)
+
+
+class Multicast:
+    """The open sockets of one cluster, by interface."""
+
+    def __init__(self, endpoints: Endpoints) -> None:
+        self.endpoints = endpoints
+        self.errors: collections.Counter[str] = collections.Counter()
+        """Datagrams that the kernel refused, by the error's name."""
+        self._sockets: dict[str, tuple[int, socket.socket]] = {}
+        self._ancillary: dict[str, Ancillary] = {}
+        """The interface, source address and TTL of the frames, for each socket that has a source."""
+        self.failing: dict[str, str] = {}
+        """The error's name, for each interface that refused the latest frame."""
+        self._reader = datagrams.Reader()
+
+    def address(self, source_for: Callable[[str, int], str | None], ttl: int) -> None:
+        """Set the TTL of the frames, and their source, which is `source_for(group, index)` on each interface."""
+        v4 = self.endpoints.version == 4
+        level, kind = (socket.IPPROTO_IP, socket.IP_TTL) if v4 else (socket.IPPROTO_IPV6, socket.IPV6_HOPLIMIT)
+        self._ancillary = {
+            interface: (datagrams.packet_info(source, index), (level, kind, struct.pack("=i", ttl)))
+            for interface, (index, _) in self._sockets.items()
+            if (source := source_for(self.endpoints.group, index)) is not None
+        }
+
+    def attach(self, interface: str, index: int, sock: socket.socket) -> None:
+        """Use this socket for an interface that has none. It sends nothing until `address` is called."""
+        assert interface not in self._sockets, interface
+        self._sockets[interface] = (index, sock)
+        self._reader.add(interface, sock)
+
+    def detach(self, interface: str) -> socket.socket | None:
+        """Stop using an interface's socket and return it. The caller closes it, as leaving a group takes the RTNL
+        lock."""
+        _, sock = self._sockets.pop(interface, (0, None))
+        self._ancillary.pop(interface, None)
+        if sock is not None:
+            self._reader.remove(sock)
+        return sock
+
+    def index(self, interface: str) -> int | None:
+        """Return the index of the interface that the socket is bound to."""
+        return self._sockets[interface][0] if interface in self._sockets else None
+
+    def rejoining(self, interface: str) -> Callable[[], None]:
+        """Return a function for a worker thread that joins the group again on an interface with a socket."""
+        index, sock = self._sockets[interface]
+        return lambda: join_again(sock, self.endpoints.group, index)
+
+    def fileno(self, interface: str) -> int:
+        """Return the socket's descriptor, or -1 if the interface has none."""
+        return self._sockets[interface][1].fileno() if interface in self._sockets else -1
+
+    def refusal(self, interface: str) -> str | None:
+        """Return why the kernel refused the latest frame on an interface, or None if it did not."""
+        return self.failing.get(interface)
+
+    @property
+    def interfaces(self) -> tuple[str, ...]:
+        """The interfaces with an open socket."""
+        return tuple(self._sockets)
+
+    def send(self, frames: Mapping[LinkName, Sequence[bytes]]) -> bool:
+        """Send a frame's parts on each interface. Returns whether at least one accepted all of them."""
+        target, accepted = (self.endpoints.group, self.endpoints.port), False
+        for link, parts in frames.items():
+            accepted |= isinstance(link, str) and self._send(link, parts, target)
+        return accepted
+
+    def prepared(self, frames: Mapping[LinkName, Sequence[bytes]]) -> list[PreparedDatagram]:
+        """Return the datagrams with which the guardian can send a frame's parts on each interface."""
+        target = self.endpoints.group, self.endpoints.port
+        family = int(socket.AF_INET if self.endpoints.version == 4 else socket.AF_INET6)
+        return [
+            (family, self.endpoints.port, target, ancillary, data)
+            for interface, ancillary in self._ancillary.items()
+            for data in frames.get(interface, ())
+        ]
+
+    def _send(self, interface: str, parts: Sequence[bytes], target: tuple[str, int]) -> bool:
+        try:
+            if interface not in self._sockets:
+                raise OSError(errno.ENODEV, "no socket")
+            if interface not in self._ancillary:
+                raise OSError(errno.EADDRNOTAVAIL, "the node has no address of its own")
+            for data in parts:
+                self._sockets[interface][1].sendmsg([data], self._ancillary[interface], 0, target)
+        except OSError as error:
+            self._failed(interface, error)
+            return False
+        if self.failing.pop(interface, None):
+            logger.info("%s: heartbeats are sent again", interface)
+        return True
+
+    def _failed(self, interface: str, error: OSError) -> None:
+        name = errno.errorcode.get(error.errno or 0, "EIO")
+        self.errors[name] += 1
+        if self.failing.get(interface) != name:
+            self.failing[interface] = name
+            logger.warning("%s: cannot send heartbeats: %s (logged once per change)", interface, error.strerror)
+
+    def drain(self, now: int) -> tuple[Datagram, ...]:
+        """Return the queued frames of one turn, oldest first, with their time of arrival. Never blocks."""
+        return self._reader.frames(now)
+
+
+def _bind_v4(sock: socket.socket, endpoints: Endpoints, index: int) -> None:
+    sock.setsockopt(socket.IPPROTO_IP, datagrams.IP_MULTICAST_ALL, 0)
+    sock.setsockopt(socket.IPPROTO_IP, socket.IP_MULTICAST_LOOP, 0)
+    sock.bind((endpoints.group, endpoints.port))
+
+
+def _bind_v6(sock: socket.socket, endpoints: Endpoints, index: int) -> None:
+    sock.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 1)
+    with contextlib.suppress(OSError):  # before Linux 4.20, groups that other processes joined are received, too
+        sock.setsockopt(socket.IPPROTO_IPV6, datagrams.IPV6_MULTICAST_ALL, 0)
+    sock.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_MULTICAST_LOOP, 0)
+    sock.bind((endpoints.group, endpoints.port, 0, index))
+
+
+def _set_membership(sock: socket.socket, group: str, index: int, *, member: bool) -> None:
+    if sock.family == socket.AF_INET:
+        option = socket.IP_ADD_MEMBERSHIP if member else socket.IP_DROP_MEMBERSHIP
+        sock.setsockopt(socket.IPPROTO_IP, option, struct.pack("=4s4xi", socket.inet_aton(group), index))
+    else:
+        option = socket.IPV6_JOIN_GROUP if member else socket.IPV6_LEAVE_GROUP
+        sock.setsockopt(socket.IPPROTO_IPV6, option, struct.pack("=16si", socket.inet_pton(sock.family, group), index))

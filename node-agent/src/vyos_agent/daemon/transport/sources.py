@@ -1,0 +1,55 @@
+"""Choose the source addresses of heartbeats. They are never shared ones.
+
+The kernel would choose a shared address whenever that is the first one of its interface. Another member that holds the
+same address drops such a datagram, so two owners would never hear each other.
+"""
+
+from __future__ import annotations
+
+import ipaddress
+from collections.abc import Callable, Collection, Iterable
+
+from vyos_agent.daemon.kernel.rtnetlink import Entry, IpAddress
+
+
+class Sources:
+    """The node's own addresses that one cluster may send from. Call `update` when they change."""
+
+    def __init__(self) -> None:
+        self._entries: list[Entry] = []
+        self._indexes: Collection[int] = ()
+        self._named: Collection[str] = ()
+
+    def update(
+        self, entries: Iterable[Entry], *, indexes: Collection[int], shared: Collection[str], named: Collection[str]
+    ) -> None:
+        """Set the node's addresses. `indexes`: the heartbeat interfaces. `named`: its node addresses, if known.
+
+        A heartbeat interface that has lost its last address, as during a renewal by DHCP, keeps that one as a source.
+        Reverse-path filters of other members would refuse any other.
+        """
+        present = [e for e in entries if not e.ip.is_loopback]
+        numbered = {(e.index, e.ip.version) for e in present}
+        former = [e for e in self._entries if e.index in indexes and (e.index, e.ip.version) not in numbered]
+        self._entries = [e for e in (*present, *former) if e.address not in shared]
+        self._indexes, self._named = indexes, named
+
+    def for_group(self, group: str, index: int) -> str | None:
+        """Return the source for a multicast group on an interface; None: the node has no suitable address."""
+        ip = ipaddress.ip_address(group)
+        on_link = ip.version == 6 and ip.packed[1] & 0xF <= 2  # the scope of the group (RFC 4291 section 2.7)
+        usable = (e for e in self._entries if e.index == index or not e.ip.is_link_local)
+        return self._best(ip, usable, lambda e: (e.index == index, e.ip.is_link_local == on_link))
+
+    def for_member(self, address: str) -> str | None:
+        """Return the source for another member's node address; None: the node has no suitable address."""
+        ip = ipaddress.ip_address(address)
+        usable = (e for e in self._entries if not e.ip.is_link_local)
+        return self._best(ip, usable, lambda e: (ip in e.network, e.address in self._named, e.index in self._indexes))
+
+    @staticmethod
+    def _best(to: IpAddress, usable: Iterable[Entry], merits: Callable[[Entry], tuple[bool, ...]]) -> str | None:
+        """Return the first address with the most merits. One without a subnet may be shared by another program."""
+        found = [e for e in usable if e.ip.version == to.version]
+        best = max(found, key=lambda e: (*merits(e), e.prefix < e.ip.max_prefixlen), default=None)
+        return None if best is None else best.address

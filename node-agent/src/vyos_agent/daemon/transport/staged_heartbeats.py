@@ -1,0 +1,302 @@
+"""Keep a cluster's former endpoints and key in use until every member has the new ones.
+
+A member that has not received a change yet still uses the former endpoints (group, port, interfaces, addresses) and
+key. Frames are therefore sent and received with both, until the core (core/membership/path_change.py) reports that
+every member uses the new ones. The core sees each former link as an additional link of this member. Its frames are
+sealed here with the former key and link number.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import collections
+import dataclasses
+import logging
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+
+from vyos_agent.core import wire
+from vyos_agent.core.events import Datagram
+from vyos_agent.core.model import Config, Keyring, LinkName, VirtualLink, interface_of
+from vyos_agent.daemon.config.configure_request import DesiredCluster
+from vyos_agent.daemon.kernel.addresses.node_addresses import NodeAddresses
+from vyos_agent.daemon.kernel.links.link_monitor import Links
+from vyos_agent.daemon.kernel.rtnetlink import Link
+from vyos_agent.daemon.transport.endpoints import Endpoints, endpoints_of
+from vyos_agent.daemon.transport.heartbeats import Heartbeats
+from vyos_agent.daemon.transport.unicast import Unicast
+from vyos_agent.guardian.plan import PreparedDatagram
+from vyos_api.runtime.log_format import About
+
+logger = logging.getLogger(__name__)
+
+FORMER_MAX = 3
+"""Limit of former endpoints; each needs sockets and one more frame per keepalive."""
+NO_LINK = 255
+"""A number that no link has."""
+LINK = 7
+"""The position of the link number in a frame (core/wire.py)."""
+
+
+@dataclasses.dataclass(slots=True)
+class Former:
+    """Former endpoints with their sockets."""
+
+    endpoints: Endpoints
+    number: int
+    heartbeats: Heartbeats
+
+    def label(self, link: LinkName) -> LinkName:
+        """Return the former link for the core."""
+        return VirtualLink(interface_of(link), self.number)
+
+    def outgoing(self, datagrams: Mapping[LinkName, tuple[bytes, ...]]) -> dict[LinkName, tuple[bytes, ...]]:
+        """Convert frames for members that have only these endpoints and this key."""
+        return {
+            name: tuple(
+                wire.reseal(d, link, self.endpoints.key_id, self.endpoints.key) for d in datagrams[self.label(name)]
+            )
+            for link, name in enumerate(self.endpoints.links)
+            if self.label(name) in datagrams
+        }
+
+    def incoming(self, frame: Datagram, core: Config) -> Datagram | None:
+        """Convert a received frame for the core.
+
+        Returns None if it is not sealed with a key of these endpoints, or if the configured endpoints have the same
+        link and also receive it.
+        """
+        label = self.label(frame.interface)
+        if label not in core.interfaces or not (self.sealed(frame.data) or self._rotated(frame.data, core.keyring)):
+            return None
+        link, key_id = frame.data[LINK], core.keyring.send_id
+        here = self.endpoints.links.index(frame.interface) if frame.interface in self.endpoints.links else NO_LINK
+        number = core.interfaces.index(label) if link == here else NO_LINK
+        data = wire.reseal(frame.data, number, key_id, core.keyring.keys[key_id])
+        return Datagram(data, label, frame.at_ms, frame.source)
+
+    def sealed(self, data: bytes) -> bool:
+        """Return whether a frame is sealed with this key."""
+        return len(data) >= wire.FRAME_MIN and wire.opens(data, self.endpoints.key_id, self.endpoints.key)
+
+    def _rotated(self, data: bytes, ring: Keyring) -> bool:
+        """Return whether a frame is sealed with the other key of a rotation that this key is part of."""
+        same_secret = ring.keys.get(self.endpoints.key_id) == self.endpoints.key
+        return same_secret and _opens(data, ring)
+
+
+class StagedHeartbeats:
+    """The current and the former endpoints of one cluster, with the methods of `Heartbeats`."""
+
+    def __init__(
+        self, desired: DesiredCluster, links: Links, addresses: NodeAddresses, hub: Unicast, wake: Callable[[], None]
+    ) -> None:
+        self._desired = desired
+        self._links, self._addresses, self._hub, self._wake = links, addresses, hub, wake
+        self._loop = asyncio.get_running_loop()
+        self._endpoints = endpoints_of(desired)
+        self.current = self._heartbeats_of(desired, self._endpoints)
+        self._former: list[Former] = []
+        self._count = 0
+        self._errors: dict[str, Mapping[str, int]] = {}
+        """Send errors of endpoints that are closed."""
+        self._listening = self._opening = False
+        self._closing: set[asyncio.Task[None]] = set()
+        self.core = desired.core
+        """The core's configuration, with the links of all endpoints."""
+
+    # -- lifecycle
+
+    async def begin(self, desired: DesiredCluster, saved: Sequence[Endpoints]) -> None:
+        """Open the sockets. `saved` has the endpoints in use before a restart, newest first."""
+        found = [w for w in saved if not self._endpoints.reaches(w, desired.core.keyring)]
+        former = [self._new_former(w, self._heartbeats_of(desired, w)) for w in found]
+        await self._open(desired, self._endpoints, self.current, former[:FORMER_MAX])
+
+    async def apply(self, desired: DesiredCluster) -> None:
+        """Use the endpoints of this configuration, and keep the former ones if necessary.
+
+        The caller must then pass `core` to the core immediately, because frames already use it.
+        """
+        new = endpoints_of(desired)
+        if new.reaches(self._endpoints, desired.core.keyring):
+            current, former = self.current, list(self._former)
+        else:
+            current = self._heartbeats_of(desired, new)
+            former = [self._new_former(self._endpoints, self.current), *self._former]
+            text = "heartbeats also use the former endpoints until every member has the new configuration"
+            About(logger, desired.config.cluster).info(text)
+        kept = [f for f in former if not new.reaches(f.endpoints, desired.core.keyring)][:FORMER_MAX]
+        await self._open(desired, new, current, kept)
+        self._end([f for f in former if f not in kept and f.heartbeats is not current])
+
+    async def _open(
+        self, desired: DesiredCluster, endpoints: Endpoints, current: Heartbeats, former: list[Former]
+    ) -> None:
+        self._opening = True
+        try:
+            await current.apply(desired, endpoints)
+            for each in former:
+                await each.heartbeats.apply(desired, each.endpoints)
+        finally:
+            self._opening = False
+        self._desired, self._endpoints, self.current, self._former = desired, endpoints, current, former
+        if self._listening:
+            self.listen()
+        self._update_core()
+
+    def forget(self) -> None:
+        """Close the former endpoints and remove their links from `core`."""
+        About(logger, self._desired.config.cluster).info(
+            "every member has the new configuration: former endpoints closed"
+        )
+        self._end(self._former)
+        self._former = []
+        self._update_core()
+
+    def listen(self) -> None:
+        """Call `wake` whenever frames arrive."""
+        self._listening = True
+        for heartbeats in self._all:
+            heartbeats.listen()
+
+    async def close(self) -> None:
+        """Close the current and the former endpoints, and wait for those that are already closing."""
+        await asyncio.gather(*(heartbeats.close() for heartbeats in self._all), *self._closing)
+
+    # -- frames
+
+    def drain(self, at_ms: int) -> tuple[Datagram, ...]:
+        """Return the frames that have arrived, oldest first."""
+        frames = self.current.drain(at_ms)
+        if not self._former:
+            return frames
+        found = [f for f in frames if not self._is_former(f.data)]
+        for each in self._former:
+            taken = (
+                each.incoming(frame, self.core)
+                for frame in each.heartbeats.drain(at_ms)
+                if not self._is_current(frame, each)
+            )
+            found += [frame for frame in taken if frame is not None]
+        return tuple(sorted(found, key=lambda f: f.at_ms))
+
+    def send(self, datagrams: Mapping[LinkName, tuple[bytes, ...]]) -> bool:
+        """Send a frame. Returns whether at least one interface or member address accepted all its parts."""
+        if not self._former:
+            return self.current.send(datagrams)
+        return any([heartbeats.send(out) for heartbeats, out in self._shares(datagrams)])
+
+    def prepared(self, datagrams: Mapping[LinkName, tuple[bytes, ...]]) -> list[PreparedDatagram]:
+        """Return the datagrams with which the guardian can send this frame."""
+        if not self._former:
+            return self.current.prepared(datagrams)
+        return [each for heartbeats, out in self._shares(datagrams) for each in heartbeats.prepared(out)]
+
+    @property
+    def only_multicast_accepted(self) -> bool:
+        """Whether all links are current multicast sockets that accepted the latest frame."""
+        return not self._former and self.current.only_multicast_accepted
+
+    def _shares(
+        self, datagrams: Mapping[LinkName, tuple[bytes, ...]]
+    ) -> Iterator[tuple[Heartbeats, Mapping[LinkName, tuple[bytes, ...]]]]:
+        """Yield the part of a frame that each endpoint sends."""
+        yield self.current, {name: parts for name, parts in datagrams.items() if name in self._endpoints.links}
+        for each in self._former:
+            if out := each.outgoing(datagrams):
+                yield each.heartbeats, out
+
+    @property
+    def endpoints(self) -> tuple[Endpoints, ...]:
+        """The endpoints and keys in use, newest first."""
+        return (self._endpoints, *(each.endpoints for each in self._former))
+
+    @property
+    def changing(self) -> bool:
+        """Whether former endpoints are in use."""
+        return bool(self._former) and not self._opening
+
+    @property
+    def former_links(self) -> tuple[LinkName, ...]:
+        """The former links, as the core names them.
+
+        A link that is still configured is not a former one: members will always be heard on it.
+        """
+        ring = self._desired.core.keyring
+        return tuple(each.label(link) for each in self._former for link in self._endpoints.lacks(each.endpoints, ring))
+
+    def over(self, link: LinkName) -> Heartbeats:
+        """Return the sockets that send and receive frames over a link."""
+        found = (each.heartbeats for each in self._former if link in map(each.label, each.endpoints.links))
+        return next(found, self.current)
+
+    @property
+    def unicast_heard_ms(self) -> int | None:
+        """When the latest unicast frame was received."""
+        heard = [h.unicast_heard_ms for h in self._all if h.unicast_heard_ms is not None]
+        return max(heard, default=None)
+
+    @property
+    def errors(self) -> dict[str, Mapping[str, int]]:
+        """Datagrams that the kernel refused, by path and the error's name."""
+        found = [self._errors, *(heartbeats.errors for heartbeats in self._all)]
+        return {kind: _sum(errors[kind] for errors in found if kind in errors) for kind in self.current.errors}
+
+    def link_changed(self, name: str, link: Link | None) -> None:
+        """Handle an interface that appeared, disappeared or was replaced."""
+        for heartbeats in self._all:
+            heartbeats.link_changed(name, link)
+
+    def addresses_changed(self) -> None:
+        """Handle a change of the node's own addresses."""
+        for heartbeats in self._all:
+            heartbeats.addresses_changed()
+
+    # -- helpers
+
+    @property
+    def _all(self) -> list[Heartbeats]:
+        return [self.current, *(each.heartbeats for each in self._former)]
+
+    def _heartbeats_of(self, desired: DesiredCluster, endpoints: Endpoints) -> Heartbeats:
+        return Heartbeats(desired, endpoints, self._links, self._addresses, self._hub, self._wake)
+
+    def _new_former(self, found: Endpoints, heartbeats: Heartbeats) -> Former:
+        self._count += 1
+        return Former(found, self._count, heartbeats)
+
+    def _update_core(self) -> None:
+        core, former = self._desired.core, self.former_links
+        self.core = dataclasses.replace(core, interfaces=(*core.interfaces, *former), former=former)
+
+    def _is_current(self, frame: Datagram, former: Former) -> bool:
+        """Return whether the current endpoints take a unicast frame, too: a member's address has not changed."""
+        now = self._endpoints
+        if frame.interface not in former.endpoints.addresses or former.endpoints.port != now.port:
+            return False
+        listed = frame.source in now.addresses.get(str(frame.interface), {}).values()
+        return listed and _opens(frame.data, self.core.keyring) and frame.data[LINK] == now.links.index(frame.interface)
+
+    def _is_former(self, data: bytes) -> bool:
+        """Return whether a frame that arrived at the current endpoints is sealed with a former key."""
+        return not _opens(data, self.core.keyring) and any(each.sealed(data) for each in self._former)
+
+    def _end(self, former: Sequence[Former]) -> None:
+        for each in former:
+            errors = each.heartbeats.errors
+            self._errors = {kind: _sum([self._errors.get(kind, {}), found]) for kind, found in errors.items()}
+            task = self._loop.create_task(each.heartbeats.close())
+            self._closing.add(task)
+            task.add_done_callback(self._closing.discard)
+
+
+def _opens(data: bytes, ring: Keyring) -> bool:
+    """Return whether a frame is sealed with one of these keys."""
+    return len(data) >= wire.FRAME_MIN and any(wire.opens(data, key_id, key) for key_id, key in ring.keys.items())
+
+
+def _sum(counts: Iterable[Mapping[str, int]]) -> dict[str, int]:
+    total: collections.Counter[str] = collections.Counter()
+    for each in counts:
+        total.update(each)
+    return dict(total)

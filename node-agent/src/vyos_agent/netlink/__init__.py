@@ -1,0 +1,5 @@
+"""Netlink sockets, their framing, and socket filters. The daemon and the sync process share them."""
+
+from vyos_agent.netlink import lazy_package
+
+lazy_package.defer("pyroute2")  # before any module of this package imports a part of it

@@ -1,0 +1,64 @@
+"""The netlink messages of nftables (linux/netfilter/nf_tables.h). pyroute2 cannot encode `fib` correctly."""
+
+from __future__ import annotations
+
+import struct
+from collections.abc import Iterator
+from typing import Any
+
+from pyroute2.netlink import NLA_F_NESTED, NLM_F_REQUEST
+
+from vyos_agent.netlink.netlink_socket import HEADER, NetlinkSocket
+
+NFTABLES = 10
+NEW_TABLE, GET_TABLE, DELETE_TABLE, NEW_CHAIN, GET_CHAIN = (NFTABLES << 8 | kind for kind in range(5))
+NEW_RULE, GET_RULE = NFTABLES << 8 | 6, NFTABLES << 8 | 7
+GET_SET, GET_ELEMENTS, GET_GENERATION = (NFTABLES << 8 | kind for kind in (10, 13, 16))
+EVENT_GROUP = 1 << 6
+"""The bit of NFNLGRP_NFTABLES."""
+_INET = 1
+_FAMILY = struct.Struct("!BxH")
+"""struct nfgenmsg: the family, and in the limits of a transaction the subsystem."""
+_ATTRIBUTE = struct.Struct("=HH")
+
+
+def message(kind: int, flags: int, attributes: object = b"", *, family: int = _INET, subsystem: int = 0) -> bytes:
+    """Encode a request. `attributes`: as for `pack`. `family`: 0 stands for all."""
+    body = _FAMILY.pack(family, subsystem) + pack(attributes)
+    return HEADER.pack(HEADER.size + len(body), kind, flags | NLM_F_REQUEST, 0, 0) + body
+
+
+def generation(netlink: NetlinkSocket) -> bytes:
+    """Return a value that changes with each transaction of nftables. Raises OSError."""
+    return dict(unpack(netlink.get(message(GET_GENERATION, 0, family=0))))[1]
+
+
+def pack(value: Any) -> bytes:
+    """Encode a number, a text, bytes, a dictionary of attributes by type, or a list of such dictionaries."""
+    if isinstance(value, int):
+        return value.to_bytes(4, signed=True)
+    if isinstance(value, str | bytes):
+        return value.encode() + b"\0" if isinstance(value, str) else value
+    packed = b""
+    for kind, each in value.items() if isinstance(value, dict) else ((1, each) for each in value):
+        data, flag = pack(each), NLA_F_NESTED * isinstance(each, dict | list)
+        packed += _ATTRIBUTE.pack(_ATTRIBUTE.size + len(data), kind | flag) + data + bytes(-len(data) % 4)
+    return packed
+
+
+def unpack(answer: bytes, head_bytes: int = _FAMILY.size) -> Iterator[tuple[int, bytes]]:
+    """Yield the type and the value of each attribute of a message. `head_bytes`: between its header and them."""
+    return nested(answer, HEADER.size + head_bytes)
+
+
+def nested(data: bytes, at: int = 0) -> Iterator[tuple[int, bytes]]:
+    """Yield the type and the value of each attribute in the value of another one, from the offset `at`."""
+    while at < len(data):
+        length, kind = _ATTRIBUTE.unpack_from(data, at)
+        yield kind & ~NLA_F_NESTED, data[at + _ATTRIBUTE.size : at + length]
+        at += length + -length % 4
+
+
+def text(value: bytes) -> str:
+    """Decode a string attribute."""
+    return value.partition(b"\0")[0].decode(errors="replace")

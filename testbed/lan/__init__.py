@@ -1,0 +1,1 @@
+"""Routers without Kubernetes: real daemons in network namespaces."""

@@ -1,0 +1,357 @@
+"""Simulate routers on a LAN, with methods that cause faults.
+
+The LAN is a bridge in one namespace. Each router has its own namespace and daemon process. A watcher reads the
+addresses from each router's kernel, so that a test can detect two holders of an address, or none.
+"""
+
+from __future__ import annotations
+
+import collections
+import contextlib
+import dataclasses
+import itertools
+import json
+import os
+import secrets
+import select
+import signal
+import socket
+import subprocess
+import sys
+import threading
+import time
+from collections.abc import Iterator, Mapping
+from pathlib import Path
+from typing import Any
+
+import msgspec
+from pyroute2.netlink.rtnl import RTM_NEWADDR, RTMGRP_IPV4_IFADDR, RTMGRP_IPV6_IFADDR
+from pyroute2.netlink.rtnl.ifaddrmsg import ifaddrmsg
+
+from testbed import netns
+from testbed.instruments.sockets import be_prompt
+from testbed.lan.waiting import wait
+from vyos_agent import control_client
+from vyos_agent.daemon.kernel.links.link_monitor import SO_RCVBUFFORCE
+from vyos_agent.daemon.kernel.rtnetlink import MARK
+from vyos_agent.netlink.netlink_socket import RECEIVE_BYTES, decoded, split
+from vyos_api.agent.control_protocol import Deviation
+
+START_S = 60.0
+"""Seconds for a Python process to start on a busy machine, and for the first exchange of frames."""
+LATE_MS = 2000
+"""By how much a busy machine may delay a daemon."""
+
+
+class Watcher(threading.Thread):
+    """Record who held each shared address when, from the events of every router's kernel."""
+
+    def __init__(self, places: Mapping[str, str]) -> None:
+        super().__init__(daemon=True)
+        self._sockets = {netns.within(place, _address_events): name for name, place in places.items()}
+        self._held: set[tuple[str, int, str, int]] = set()
+        """The shared addresses as (router, interface, address, prefix length)."""
+        self._over = threading.Event()
+        self.spans: dict[str, list[tuple[float, frozenset[str]]]] = {}
+        """By address: (time, holders) for each change of holders."""
+
+    def run(self) -> None:
+        be_prompt()
+        while not self._over.is_set():
+            ready = self._ready(0.1)
+            at = time.monotonic()
+            changed: set[str] = set()
+            # Sockets are read one after the other. If an address moves in between, it seems to have two holders or none
+            while ready:
+                changed.update(*(self._read(one) for one in ready))
+                ready = self._ready(0)
+            for address in changed:
+                holders = frozenset(name for name, _, held, _ in self._held if held == address)
+                spans = self.spans.setdefault(address, [(0.0, frozenset())])
+                if spans[-1][1] != holders:
+                    spans.append((at, holders))
+
+    def _ready(self, timeout_s: float) -> list[socket.socket]:
+        return select.select(list(self._sockets), [], [], timeout_s)[0]
+
+    def _read(self, events: socket.socket) -> set[str]:
+        """Read one datagram of a router, and return the addresses that it is about."""
+        found = set()
+        for message in split(events.recv(RECEIVE_BYTES)):
+            with decoded(ifaddrmsg(), message.data) as event:
+                address = event.get_attr("IFA_LOCAL") or event.get_attr("IFA_ADDRESS")
+                entry = (self._sockets[events], event["index"], address, event["prefixlen"])
+                if event.get_attr("IFA_PROTO") == MARK:
+                    (self._held.add if message.kind == RTM_NEWADDR else self._held.discard)(entry)
+                    found.add(address)
+        return found
+
+    def stop(self) -> None:
+        self._over.set()
+        self.join()
+        for one in self._sockets:
+            one.close()
+
+    def holders(self, address: str) -> frozenset[str]:
+        return self.spans.get(address, [(0.0, frozenset())])[-1][1]
+
+    def changes(self) -> int:
+        """Return how often the holders of any address have changed."""
+        return sum(len(spans) for spans in list(self.spans.values()))
+
+    def most(self, address: str, since: float) -> int:
+        """Return the largest number of routers that held the address at the same time."""
+        spans = self.spans[address]
+        return max(len(names) for i, (_, names) in enumerate(spans) if i + 1 == len(spans) or spans[i + 1][0] > since)
+
+    def without_holder_s(self, address: str, since: float) -> float:
+        """Return for how many seconds no router held the address."""
+        spans = [*self.spans[address], (time.monotonic(), frozenset({"end"}))]
+        pairs = itertools.pairwise(spans)
+        return sum(max(0.0, end - max(begin, since)) for (begin, names), (end, _) in pairs if not names)
+
+
+@dataclasses.dataclass(slots=True)
+class Router:
+    """A router: a namespace, a directory, and optionally a daemon."""
+
+    name: str
+    place: str
+    directory: Path
+    process: subprocess.Popen[bytes] | None = None
+    under: tuple[str, ...] = ()
+    """A command prefix that runs the daemon, such as setpriv."""
+    environment: dict[str, str] = dataclasses.field(default_factory=dict)
+
+    @property
+    def socket(self) -> Path:
+        return self.directory / "control.sock"
+
+    @property
+    def log(self) -> str:
+        """Return the daemon's log so far, or an empty string if it never ran."""
+        path = self.directory / "log"
+        return path.read_text() if path.exists() else ""
+
+    def logged(self, text: str, times: int = 1) -> None:
+        """Wait until the daemon has logged the text. The daemon writes its log in a separate thread."""
+        wait(lambda: self.log.count(text) >= times, f"{self.name} to log {text!r}")
+        assert self.log.count(text) == times or times == 1, self.log
+
+    def start(self, *args: str) -> None:
+        """Start the daemon, and return when it answers on its control socket."""
+        command = [sys.executable, "-m", "vyos_agent.heartbeat", "--node", self.name]
+        command += ["--control", str(self.socket), "--state", str(self.directory / "state"), *args]
+        command = ["ip", "netns", "exec", self.place, *self.under, *command]
+        with (self.directory / "log").open("ab") as log:
+            environment = {**os.environ, **self.environment}
+            self.process = subprocess.Popen(command, stdout=log, stderr=log, env=environment)
+        wait(lambda: self.socket.exists() and self.ask("report"), f"{self.name} to answer", START_S)
+
+    def ip(self, *args: str) -> str:
+        return netns.ip(*args, netns=self.place)
+
+    def exec(self, *command: str) -> str:
+        return netns.run("ip", "netns", "exec", self.place, *command)
+
+    def macvlans(self) -> dict[str, bool]:
+        """Return whether each macvlan is up, by name."""
+        links = json.loads(self.ip("-json", "link", "show", "type", "macvlan"))
+        return {link["ifname"]: "UP" in link["flags"] for link in links if link}
+
+    def ask(self, op: str, **fields: Any) -> dict[str, Any] | None:
+        try:
+            return control_client.request(self.socket, op, fields)
+        except control_client.ControlError:
+            return None
+
+    def configure(self, *clusters: Mapping[str, Any]) -> None:
+        answer = self.ask("configure", clusters=clusters)
+        assert answer is not None
+        assert answer["ok"], answer
+        assert answer["refused"] == []
+
+    def cluster(self, name: str = "edge") -> dict[str, Any]:
+        """Return the cluster's item in the daemon's report."""
+        answer = self.ask("report")
+        found = [c for c in answer["report"]["clusters"] if c["cluster"] == name] if answer else []
+        return found[0] if found else {"groups": [], "deviations": [], "drops": {}, "peers": {"ready": 0}}
+
+    def state(self, group: str = "cluster") -> str:
+        return next((g["state"] for g in self.cluster()["groups"] if g["name"] == group), "")
+
+    def owner(self, group: str = "cluster") -> str | None:
+        return next((g["owner"] for g in self.cluster()["groups"] if g["name"] == group), None)
+
+    def arming(self) -> str:
+        """Return "Armed", or why the fast takeover is not; "" without `fastTakeover`."""
+        return str((self.cluster().get("fastTakeover") or {}).get("state", ""))
+
+    def false_takeovers(self) -> int:
+        return int((self.cluster().get("fastTakeover") or {}).get("falseTakeovers", 0))
+
+    def deviations(self) -> list[tuple[str, str, str]]:
+        """Return the kind, the text (group, name and message) and the state of each deviation."""
+        return [(d.kind, d.text, d.state) for d in msgspec.convert(self.cluster()["deviations"], list[Deviation])]
+
+    def moves(self) -> list[dict[str, Any]]:
+        """Return the moves of the first cluster as the daemon recorded them, newest first."""
+        answer = self.ask("history")
+        assert answer is not None
+        recorded: list[dict[str, Any]] = answer["clusters"][0]["moves"]
+        return recorded
+
+    def frames(self) -> int:
+        """Return how many heartbeats the daemon has received from its peers."""
+        answer = self.ask("metrics")
+        assert answer is not None
+        return sum(sum(peer["counts"]) for c in answer["metrics"]["clusters"] for peer in c["gaps"]["peers"].values())
+
+    def takeover_ms(self) -> int:
+        """Return the time from the former owner's last frame until this router's kernel had the addresses."""
+        steps = wait(lambda: found if "addresses" in (found := self.moves()[0]["stepsMs"]) else None, "the addresses")
+        assert steps is not None
+        return int(steps["addresses"] - steps["lastBeat"])
+
+    @property
+    def daemon(self) -> int:
+        """The daemon's process. `process` is its guardian."""
+        assert self.process is not None
+        children = Path(f"/proc/{self.process.pid}/task/{self.process.pid}/children").read_text()
+        return int(children.split()[0])
+
+    @property
+    def sync_process(self) -> int:
+        """The daemon's child that copies the connections."""
+        (child,) = (
+            int(pid)
+            for path in Path(f"/proc/{self.daemon}/task").glob("*/children")
+            for pid in path.read_text().split()
+        )
+        return child
+
+    def send(self, number: signal.Signals) -> None:
+        """Send a signal to the guardian, which passes it on. SIGKILL, SIGSTOP and SIGCONT also go to the daemon."""
+        assert self.process is not None
+        daemon = self.daemon
+        if number == signal.SIGKILL:
+            self.send(signal.SIGSTOP)  # so that neither process sees the other end
+        self.process.send_signal(number)
+        if number in (signal.SIGKILL, signal.SIGSTOP, signal.SIGCONT):
+            os.kill(daemon, number)
+
+    def end(self, number: signal.Signals = signal.SIGTERM) -> int:
+        """Send the daemon a signal, wait until it ends, and return its exit code."""
+        assert self.process is not None
+        self.send(number)
+        code = self.process.wait(START_S)
+        self.process = None
+        return code
+
+    def memory_kib(self) -> dict[str, int]:
+        """Return the memory of the daemon and its guardian together."""
+        assert self.process is not None
+        total: collections.Counter[str] = collections.Counter()
+        for pid in (self.process.pid, self.daemon):
+            lines = Path(f"/proc/{pid}/smaps_rollup").read_text().splitlines()[1:]
+            total.update({line.split(":")[0]: int(line.split()[1]) for line in lines})
+        return dict(total)
+
+
+class Lan:
+    """A bridge, the routers on it, and the watcher."""
+
+    def __init__(self, routers: Mapping[str, Router], place: str, watcher: Watcher) -> None:
+        self.routers = routers
+        self.watcher = watcher
+        self.place = place
+
+    def __getitem__(self, name: str) -> Router:
+        return self.routers[name]
+
+    def cable(self, name: str, *, plugged: bool, link: int = 0) -> None:
+        netns.ip("link", "set", _port(name, link), "up" if plugged else "down", netns=self.place)
+
+    def bridge(self, *args: str) -> str:
+        """Run `ip` in the bridge's namespace."""
+        return netns.ip(*args, netns=self.place)
+
+    def inside(self, *command: str) -> list[str]:
+        """Return a command line that runs the command in the bridge's namespace."""
+        return ["ip", "netns", "exec", self.place, *command]
+
+    def bridge_port(self, name: str, *args: str) -> None:
+        """Configure the bridge port of a router."""
+        netns.run("ip", "netns", "exec", self.place, "bridge", "link", "set", "dev", f"p-{name}", *args)
+
+    def isolate(self, name: str, *, cut: bool) -> None:
+        """Block or restore a router's traffic by the state of its bridge port (0 or 3). Its carrier stays up."""
+        self.bridge_port(name, "state", "03"[not cut])
+
+    def held_by(self, *names: str, address: str = "192.168.0.123", timeout_s: float = START_S) -> None:
+        """Wait until exactly these routers hold the address."""
+        try:
+            wait(lambda: self.watcher.holders(address) == set(names), f"{names} to hold {address}", timeout_s)
+        except AssertionError as error:
+            logs = "\n".join(f"--- {r.name}\n{r.log}" for r in self.routers.values())
+            raise AssertionError(f"{error}\n{self.watcher.spans}\n{logs}") from None
+
+    def all_hear_all(self) -> None:
+        """Wait until every running member reports that it hears all others."""
+        running = [r for r in self.routers.values() if r.process is not None]
+        wait(
+            lambda: all(r.cluster()["peers"]["ready"] == len(running) - 1 for r in running), "all to hear all", START_S
+        )
+
+
+@contextlib.contextmanager
+def lan(directory: Path, *names: str, links: int = 1) -> Iterator[Lan]:
+    """Create a LAN with these routers. Their processes and namespaces are removed afterwards.
+
+    `links`: the number of bridges that each router is connected to: eth0 to br0, eth1 to br1, and so on.
+    """
+    tag = secrets.token_hex(3)
+    places = {name: f"edge-{tag}-{name}" for name in names}
+    with netns.named(f"edge-{tag}-lan", *places.values()) as (bridge, *_):
+        for link in range(links):
+            netns.ip("link", "add", f"br{link}", "type", "bridge", "mcast_snooping", "0", netns=bridge)
+            netns.ip("link", "set", f"br{link}", "up", netns=bridge)
+        routers = {}
+        for number, (name, place) in enumerate(places.items(), 1):
+            for link in range(links):
+                _plug(bridge, name, place, number, link)
+            (directory / name).mkdir()
+            routers[name] = Router(name, place, directory / name)
+        watcher = Watcher(places)
+        watcher.start()
+        try:
+            yield Lan(routers, bridge, watcher)
+        finally:
+            watcher.stop()
+            for router in routers.values():
+                if router.process is not None:
+                    with contextlib.suppress(OSError, IndexError):
+                        router.send(signal.SIGKILL)
+                    router.process.wait()
+
+
+def _plug(bridge: str, name: str, place: str, number: int, link: int) -> None:
+    port, own = _port(name, link), f"eth{link}"
+    netns.ip("link", "add", own, "type", "veth", "peer", "name", port, "netns", bridge, netns=place)
+    netns.ip("link", "set", port, "master", f"br{link}", "up", netns=bridge)
+    netns.ip("addr", "add", f"192.168.{link}.1{number}/24", "dev", own, netns=place)
+    netns.ip("addr", "add", f"fd0{link}::1{number}/64", "dev", own, "nodad", netns=place)
+    netns.ip("link", "set", own, "up", netns=place)
+
+
+def _port(name: str, link: int) -> str:
+    """Return the name of the bridge's end of a veth pair."""
+    return f"p{link or ''}-{name}"
+
+
+def _address_events() -> socket.socket:
+    """Return a socket that receives each change of an address in this namespace."""
+    events = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW | socket.SOCK_CLOEXEC, socket.NETLINK_ROUTE)
+    events.setsockopt(socket.SOL_SOCKET, SO_RCVBUFFORCE, 8 << 20)  # the default holds fewer than 200 events
+    events.bind((0, RTMGRP_IPV4_IFADDR | RTMGRP_IPV6_IFADDR))
+    return events

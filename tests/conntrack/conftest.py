@@ -1,0 +1,25 @@
+"""The fixtures `r1` and `r2`: two connected members, without orders."""
+
+from collections.abc import Iterator
+
+import pytest
+
+from conntrack.members import Member, connected
+from testbed.programs import packages
+
+
+@pytest.fixture
+def members() -> Iterator[tuple[Member, Member]]:
+    packages.install(["conntrack", "nftables"])
+    with connected() as both:
+        yield both
+
+
+@pytest.fixture
+def r1(members: tuple[Member, Member]) -> Member:
+    return members[0]
+
+
+@pytest.fixture
+def r2(members: tuple[Member, Member]) -> Member:
+    return members[1]

@@ -1,0 +1,162 @@
+"""Rules for links that have a carrier, but pass no frames (docs/protocol.md sections 10, 11 and 16)."""
+
+from __future__ import annotations
+
+import pytest
+
+from core.lab import INIT, SHARED, WAIT, D, K, Lab, ScriptedPeer, config, group, owner, owning
+from vyos_agent.core.events import Forced, LinkChanged
+from vyos_agent.core.model import UNICAST, LinkName
+from vyos_api.states_and_reasons import Force, Reason, State
+
+TWO_LINKS = ("eth0", "eth1")
+
+
+def carrier(lab: Lab, *, up: bool, then_ms: int, link: str = "eth0") -> Lab:
+    lab.feed(LinkChanged(link, up))
+    return lab.run(then_ms)
+
+
+def unplugged(for_ms: int, lab: Lab | None = None) -> tuple[Lab, ScriptedPeer]:
+    """Return a standby whose cable was pulled for this time, and its owner, which is no longer heard."""
+    lab, peer = owner(lab=lab)
+    peer.stop_sending()
+    carrier(lab.run(1), up=False, then_ms=for_ms)
+    return carrier(lab, up=True, then_ms=0), peer
+
+
+@pytest.mark.rule("LINK-4")
+@pytest.mark.parametrize("down_ms", [10, 2 * D])
+def test_replugged_standby_claims_only_after_the_initial_dead_interval(down_ms: int) -> None:
+    lab, _ = unplugged(down_ms)
+    assert lab.run(WAIT - 1).state() is State.STANDBY
+    assert lab.run(1).state() is State.OWNER
+
+
+@pytest.mark.rule("LINK-4")
+def test_replugged_standby_waits_although_the_kernel_has_accepted_its_unicast_frames() -> None:
+    lab, _ = unplugged(2 * D, Lab(config(interfaces=("eth0", UNICAST))))
+    assert lab.run(INIT - 1).state() is State.STANDBY
+
+
+@pytest.mark.rule("LINK-4")
+def test_wait_begins_with_the_first_carrier_that_returns_even_without_an_address() -> None:
+    lab, peer = owner(lab=Lab(config(interfaces=TWO_LINKS)))
+    peer.stop_sending()
+    carrier(carrier(lab.run(1), up=False, then_ms=0), up=False, then_ms=2 * D, link="eth1")
+    lab.feed(LinkChanged("eth0", up=True, carries=False))
+    assert lab.run(INIT - 1).state() is State.STANDBY
+
+
+@pytest.mark.rule("LINK-4")
+def test_member_that_is_heard_ends_the_wait() -> None:
+    lab, peer = unplugged(10)
+    lab.run(100)
+    peer.send_frame()
+    assert lab.run(D).state() is State.OWNER
+
+
+@pytest.mark.rule("LINK-4")
+def test_flapping_link_does_not_extend_the_wait() -> None:
+    lab, _ = unplugged(10)
+    for _ in range(WAIT // 1_000 + 1):
+        carrier(carrier(lab, up=False, then_ms=500), up=True, then_ms=500)
+    assert lab.state() is State.OWNER
+
+
+@pytest.mark.rule("LINK-4")
+def test_long_failure_starts_another_wait() -> None:
+    lab, _ = unplugged(10)
+    carrier(lab, up=False, then_ms=2 * INIT)
+    assert carrier(lab, up=True, then_ms=INIT - 1).state() is State.STANDBY
+
+
+@pytest.mark.rule("LINK-4")
+def test_takeover_does_not_wait_if_another_link_has_worked() -> None:
+    lab, _ = unplugged(10, Lab(config(interfaces=TWO_LINKS)))
+    assert lab.run(D).state() is State.OWNER
+
+
+@pytest.mark.rule("LINK-7")
+@pytest.mark.parametrize(("alone", "wait_ms"), [(False, WAIT), (True, D)])
+def test_replugged_owner_resumes_late_if_a_member_may_have_taken_over(alone: bool, wait_ms: int) -> None:
+    """It would otherwise take the addresses on its other interfaces from the new owner, while its port is blocked."""
+    lab, (peer,) = owning()
+    peer.stop_sending()
+    carrier(lab.run(2 * D * alone), up=False, then_ms=2 * D)
+    assert carrier(lab, up=True, then_ms=wait_ms - 1).state() is State.SUSPENDED
+    assert lab.run(K).state() is State.OWNER
+
+
+@pytest.mark.rule("LINK-5")
+@pytest.mark.parametrize(("up", "heard", "takes"), [(True, False, False), (True, True, True), (False, False, True)])
+def test_standby_that_cannot_send_takes_over_only_if_it_can_hear(up: bool, heard: bool, takes: bool) -> None:
+    """A lost carrier is no fault of its own: the link may be a direct cable to the owner."""
+    lab, peer = owner(lab=Lab(config(interfaces=("eth1",))))
+    peer.stop_sending()
+    lab.run(1).feed(LinkChanged("eth1", up, carries=False))
+    lab.run(10)
+    if heard:
+        lab.hear(peer.sealed(), "eth1")
+    assert (lab.run(3 * INIT).state() is State.OWNER) is takes
+
+
+def failback_to_a(links: tuple[LinkName, ...]) -> tuple[Lab, ScriptedPeer]:
+    """Return the owner b, and the primary, which is ready and is heard only on the second link."""
+    lab = Lab(config("b", [group(auto_failback=True, failback_delay_ms=0)], interfaces=links)).run(INIT + K)
+    peer = lab.scripted_peer("a").set_state(State.STANDBY, epoch=1)
+    peer.link = 1
+    return lab.meet(peer), peer
+
+
+@pytest.mark.rule("MOVE-13")
+def test_failback_waits_until_its_target_is_heard_on_the_lan() -> None:
+    lab, peer = failback_to_a(TWO_LINKS)
+    assert lab.run(3 * INIT).state() is State.OWNER
+    lab.hear(peer.sealed(link=0), "eth0")
+    assert (lab.state(), lab.decided()[-1].reason) == (State.ASKING, Reason.FAILBACK)
+
+
+@pytest.mark.rule("MOVE-13")
+def test_frame_from_before_a_short_loss_of_the_carrier_allows_no_failback() -> None:
+    lab, peer = failback_to_a(TWO_LINKS)
+    peer.set_state(State.STANDBY, epoch=1, candidate=False, ready=False)
+    lab.hear(peer.sealed(link=0), "eth0")
+    peer.set_state(State.STANDBY, epoch=1).send_frame()
+    assert lab.run(K).state() is State.OWNER
+    lab.hear(peer.sealed(link=0), "eth0")
+    assert lab.state() is State.ASKING
+
+
+@pytest.mark.rule("MOVE-13")
+def test_failback_on_a_lan_without_multicast_waits_for_the_initial_dead_interval() -> None:
+    lab, _ = failback_to_a(("eth0", UNICAST))
+    assert lab.run(INIT - K).state() is State.OWNER
+    assert lab.run(K).state() is State.ASKING
+
+
+@pytest.mark.rule("MOVE-13")
+@pytest.mark.parametrize(("blocked", "target"), [("b", "c"), ("bc", "b")])
+def test_other_moves_prefer_a_target_that_is_heard_on_the_lan(blocked: str, target: str) -> None:
+    lab, peers = owning(config_=config(groups=[group(members="abc")], interfaces=TWO_LINKS), names="bc")
+    for peer in peers:
+        peer.link = int(peer.name in blocked)
+    lab.run(D + K).feed(Forced(Force.STANDBY))
+    assert (lab.state(), lab.decided()[-1].peer) == (State.ASKING, target)
+
+
+@pytest.mark.rule("SETTLE-8")
+def test_owner_without_addresses_loses_against_a_lower_epoch() -> None:
+    lab = Lab(config(asks_first=True), epochs={"g": 7})
+    lab.strangers.add(SHARED)
+    assert lab.run(INIT + K).entry().empty_handed
+    lab.meet(lab.scripted_peer("b").set_state(State.OWNER, epoch=7)).run(20)
+    assert (lab.state(), lab.when("add")) == (State.STANDBY, [])
+
+
+@pytest.mark.rule("SETTLE-8")
+def test_owner_keeps_its_addresses_against_a_higher_epoch_without_any() -> None:
+    lab, (peer,) = owning()
+    peer.set_state(State.OWNER, epoch=9, empty_handed=True, withheld=1).send_frame()
+    assert (lab.run(20).state(), lab.entry().epoch, lab.when("remove")) == (State.OWNER, 10, [])
+    assert lab.entry().claim_empty_handed

@@ -1,0 +1,103 @@
+"""What a member does with the frames of a later release (docs/protocol.md section 3)."""
+
+from __future__ import annotations
+
+import pytest
+
+from core import frames
+from core.frames import GROUP, HEADER, PEER, a_frame, a_group, a_peer
+from core.lab import KEY, SHARED, D, K, ScriptedPeer, owner, owning
+from core.scenes import V, answer, given, moving, targeted
+from vyos_agent.core import wire
+from vyos_agent.core.model import Cause
+from vyos_agent.core.wire import Handover
+from vyos_api.states_and_reasons import Reason, State
+
+STATE, HANDOVER, CAUSE = 11, 18, 19
+"""Offsets in a group entry."""
+UNKNOWN = 200
+
+
+def send_unknown(peer: ScriptedPeer, field: int) -> None:
+    """Send the peer's next frame with an unknown number in a field of its only group entry."""
+    body = bytearray(peer.stop_sending().sealed()[: -frames.TAG])
+    body[field - GROUP] = UNKNOWN
+    peer.lab.hear(frames.sealed(bytes(body), KEY))
+
+
+@pytest.mark.rule("VERSION-2", "VERSION-3")
+@pytest.mark.parametrize(
+    "frame",
+    [
+        pytest.param(frames.EXAMPLE, id="with an option"),
+        pytest.param(frames.largest(5, 4), id="several entries"),
+        pytest.param(a_frame(peers=(a_peer("b", state=wire.PeerState.UNPROVED),)), id="an unproved peer"),
+        pytest.param(a_frame(peers=(), groups=()), id="nothing but a header"),
+    ],
+)
+def test_unknown_bytes_flags_and_options_are_ignored(frame: wire.Frame) -> None:
+    data = frames.extended(wire.seal(frame, frames.CLUSTER_ID, frames.RING))
+    assert wire.unseal(data, frames.CLUSTER_ID, frames.RING) == frame
+
+
+@pytest.mark.rule("VERSION-3")
+def test_option_for_a_group_without_an_entry_is_ignored() -> None:
+    stated = a_frame(groups=(a_group("g", state=State.OWNER, withheld=1),))
+    data = frames.patched(HEADER + PEER + GROUP + 2, b"none", stated)
+    assert wire.unseal(data, frames.CLUSTER_ID, frames.RING) == a_frame(groups=(a_group("g", state=State.OWNER),))
+
+
+@pytest.mark.rule("VERSION-4")
+def test_unknown_state_counts_as_a_claim() -> None:
+    lab, peer = owner()
+    for _ in range(3 * D // K):
+        send_unknown(peer, STATE)
+        lab.run(K)
+    assert (lab.state(), lab.node.report().groups[0].owner) == (State.STANDBY, "b")
+    assert lab.when("add") == []
+
+
+@pytest.mark.rule("VERSION-5")
+def test_target_refuses_an_unknown_signal() -> None:
+    lab, peer = targeted(Handover.GO)
+    send_unknown(peer, HANDOVER)
+    lab.run(K)
+    entry = lab.entry()
+    assert (entry.handover, entry.target, entry.cause) == (Handover.REFUSE, peer.id, Cause.UNSUPPORTED)
+    assert (lab.state(), lab.when("add")) == (State.STANDBY, [])
+    peer.set_state(State.OWNER, epoch=5, target=frames.a_peer("c").member)
+    send_unknown(peer, HANDOVER)
+    assert lab.entry().handover is Handover.NONE, "the signal is for another member"
+
+
+@pytest.mark.rule("VERSION-5")
+def test_owner_refuses_an_unknown_request() -> None:
+    lab, (peer,) = owning()
+    send_unknown(answer(peer, Handover.WANT), HANDOVER)
+    lab.run(K)
+    assert (lab.state(), lab.entry().handover, lab.entry().target) == (State.OWNER, Handover.REFUSE, peer.id)
+
+
+@pytest.mark.rule("VERSION-5")
+def test_unknown_answer_cancels_a_move() -> None:
+    lab, (peer,) = moving()
+    lab.run(100)
+    send_unknown(answer(peer, Handover.READY), HANDOVER)
+    assert (lab.state(), lab.decided()[-1].reason, lab.holds()) == (State.OWNER, Reason.CANCELLED, {SHARED})
+
+
+@pytest.mark.rule("VERSION-5")
+def test_unknown_answer_after_go_does_not_take_the_group_back_early() -> None:
+    lab, peer = given()
+    send_unknown(peer, HANDOVER)
+    assert lab.state() is State.GIVING, "the target may still claim the group"
+    lab.run(V + 100)
+    send_unknown(peer, HANDOVER)
+    assert (lab.state(), lab.decided()[-1].reason) == (State.OWNER, Reason.TAKEN_BACK)
+
+
+@pytest.mark.rule("VERSION-6")
+def test_group_is_taken_for_an_unknown_cause() -> None:
+    lab, peer = targeted(Handover.GO)
+    send_unknown(peer, CAUSE)
+    assert (lab.state(), lab.decided()[-1].reason) == (State.OWNER, Reason.PEER_RELEASED)

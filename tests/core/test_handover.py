@@ -1,0 +1,423 @@
+"""Rules of the handover (docs/protocol.md section 12)."""
+
+from __future__ import annotations
+
+import dataclasses
+import itertools
+from typing import Any
+
+import pytest
+
+from core.lab import INCARNATION, SHARED, D, K, Lab, config, group, owning
+from core.scenes import UNITS, WAIT, V, answer, better, given, moving, push, takes, targeted
+from vyos_agent.core.events import Configured, Forced, Served, Stopping
+from vyos_agent.core.model import Cause
+from vyos_agent.core.wire import Handover
+from vyos_api.states_and_reasons import Force, Reason, Serving, State
+
+
+@pytest.mark.rule("HAND-1")
+@pytest.mark.parametrize("how", ["force", "cordon", "leaving", "maintenance", "service", "monitors", "failback"])
+def test_every_planned_move_is_a_handover(how: str) -> None:
+    if how in ("monitors", "failback"):
+        lab, peer = better(how)
+        lab.run(WAIT[how] + K)
+    else:
+        lab, (peer,) = owning(config_=config(groups=[group(units=UNITS)]))
+        lab.run(500)
+        if how == "force":
+            lab.feed(Forced(Force.STANDBY))
+        else:
+            push(lab, how)
+    assert lab.entry().handover is Handover.ASK
+    entry = next(iter(peer.groups.values()))
+    kept: dict[str, Any] = {
+        "monitors": entry.monitors,
+        "list_hash": entry.list_hash,
+        "rank": entry.rank,
+        "epoch": entry.epoch,
+    }
+    peer.stop_sending()
+    answer(peer, Handover.READY, **kept).keep_sending()
+    lab.run(150)
+    assert (lab.state(), lab.entry().handover) == (State.GIVING, Handover.GO)
+    epoch = lab.entry().epoch
+    takes(peer, **{**kept, "epoch": epoch + 1}).send_frame()
+    lab.run(150)
+    assert lab.holds() == frozenset()
+    moves = [(d.before, d.after) for d in lab.decided() if d.before != d.after][-4:]
+    assert moves[-4:] == [
+        (State.OWNER, State.ASKING),
+        (State.ASKING, State.GIVING),
+        (State.GIVING, State.YIELDING),
+        (State.YIELDING, State.STANDBY),
+    ]
+
+
+@pytest.mark.rule("HAND-1")
+@pytest.mark.parametrize("then", ["maintenance", "leaving"])
+def test_target_is_asked_again_after_the_reason_has_changed(then: str) -> None:
+    """Its answer to the first request was no longer awaited, so it has not refused."""
+    lab, _ = owning()
+    before = lab.node.config
+    push(lab, "maintenance")
+    lab.run(K)
+    assert lab.state() is State.ASKING
+    if then == "maintenance":
+        lab.feed(Configured(before))
+        lab.run(2 * K)
+        assert lab.state() is State.OWNER
+    push(lab, then)
+    lab.run(K)
+    assert lab.state() is State.ASKING
+
+
+@pytest.mark.rule("HAND-2")
+def test_frames_are_sent_frequently_during_a_handover() -> None:
+    lab, _ = moving()
+    at = lab.now
+    lab.run(1_000)
+    times = [when for when, b in lab.sent_frames if when >= at and lab.entry(sender=b).handover is Handover.ASK]
+    assert max(b - a for a, b in itertools.pairwise(times)) <= 50
+    standby, giver = targeted()
+    giver.stop_sending()
+    giver.send_frame()
+    at = standby.now
+    standby.run(1_000)
+    ready = [when for when, b in standby.sent_frames if standby.entry(sender=b).handover is Handover.READY]
+    assert max(b - a for a, b in itertools.pairwise(ready)) <= 50
+    assert ready[-1] > at + 900
+
+
+@pytest.mark.rule("HAND-3")
+@pytest.mark.parametrize("how", ["silence", "refusal"])
+def test_unanswered_or_refused_handover_is_cancelled(how: str) -> None:
+    config_ = config(groups=[group(units=UNITS)])
+    lab, (peer,) = moving(config_=config_)
+    at = lab.now
+    if how == "refusal":
+        lab.run(100)
+        answer(peer, Handover.REFUSE, cause=Cause.NOT_ABLE).send_frame()
+        assert lab.state() is State.OWNER
+    else:
+        lab.run(V - 10)
+        assert lab.state() is State.ASKING
+        lab.run(11)
+        assert lab.state() is State.OWNER
+    assert lab.decided()[-1].reason is Reason.CANCELLED
+    assert lab.entry().epoch == 1
+    touched = [seen for when, seen in lab.events if when >= at and seen != "frame"]
+    assert touched == []
+    assert {ms for when, ms in lab.lives_ms() if when >= at} == {1_000}
+
+
+@pytest.mark.rule("HAND-4")
+def test_answer_must_acknowledge_the_request() -> None:
+    lab, (peer,) = moving()
+    peer.stop_sending()
+    heard = peer.heard
+    assert heard is not None
+    floor = heard[1] - 1
+    peer.deaf = True
+    peer.heard = (INCARNATION, floor, lab.now)
+    answer(peer, Handover.READY).send_frame()
+    lab.run(5)
+    assert lab.state() is State.ASKING, "a frame that was sent before the target received ASK is no answer"
+    peer.heard = (INCARNATION, floor + 1, lab.now)
+    peer.send_frame()
+    assert lab.state() is State.GIVING
+
+
+@pytest.mark.rule("HAND-5")
+def test_services_stop_and_lifetimes_shrink_before_go() -> None:
+    config_ = config(groups=[group(units=UNITS)], keepalive_ms=500, dead_ms=10_000)
+    lab, (peer,) = moving(config_=config_)
+    lab.serves = lambda name, units: None
+    at = lab.now
+    assert {ms for _, ms in lab.lives_ms()} == {7_000}
+    answer(peer, Handover.READY).send_frame()
+    lab.run(300)
+    assert lab.entry().handover is Handover.ASK, "the services still run"
+    assert lab.when("stop", at) == [at]
+    assert [ms for when, ms in lab.lives_ms() if when > at][-1] == 1_000
+    lab.feed(Served("g", Serving.STOPPED))
+    lab.run(50)
+    assert lab.entry().handover is Handover.GO
+    assert lab.entry().services_stopped
+    lab.run(1_500)
+    assert lab.when("announce", at) == []
+    renewed = [when for when, ms in lab.lives_ms() if when > at + 310]
+    assert max(b - a for a, b in itertools.pairwise(renewed)) <= 250
+
+
+@pytest.mark.rule("HAND-6")
+@pytest.mark.parametrize(
+    "why_not", ["no go", "stale", "another owner is stronger", "not a candidate", "for another", "nothing"]
+)
+def test_conditions_for_the_target_to_act_on_go(why_not: str) -> None:
+    lab, peer = targeted(Handover.GO, groups=[group(members="abc")])
+    third = lab.scripted_peer("c").set_state(State.STANDBY)
+    lab.meet(third)
+    peer.stop_sending()
+    lab.run(600)
+    match why_not:
+        case "no go":
+            peer.set_state(State.ASKING, epoch=5, handover=Handover.ASK, target=lab.me)
+        case "stale":
+            peer.deaf = True
+            lab.run(V + 1)
+        case "another owner is stronger":
+            third.set_state(State.OWNER, epoch=6).send_frame()
+        case "not a candidate":
+            lab.feed(Configured(dataclasses.replace(lab.node.config, standby=True)))
+        case "for another":
+            peer.set_state(State.GIVING, epoch=5, handover=Handover.GO, target=third.id)
+        case _:
+            pass
+    peer.send_frame()
+    lab.run(20)
+    assert (lab.state() is State.OWNER) is (why_not == "nothing")
+
+
+def test_outdated_go_in_the_receive_queue_is_ignored() -> None:
+    lab, peer = targeted(Handover.GO)
+    peer.stop_sending()
+    go = peer.sealed()
+    peer.set_state(State.OWNER, epoch=7)
+    taken_back = peer.sealed()
+    lab.stall(100, go, taken_back)
+    assert lab.state() is State.STANDBY, "the newest frame counts, after all received frames were read"
+
+
+@pytest.mark.rule("HAND-7")
+def test_target_claims_adds_announces_and_starts_services() -> None:
+    lab, peer = targeted(Handover.GO, groups=[group(units=UNITS)], keepalive_ms=500, dead_ms=10_000)
+    lab.netlink_ms = 75
+    at = lab.now
+    sent_count = len(lab.sent_frames)
+    peer.send_frame()
+    lab.run(60)
+    frames = [lab.entry(sender=b) for _, b in lab.sent_frames[sent_count:]]
+    assert {(e.state, e.epoch, e.handover) for e in frames} == {(State.OWNER, 6, Handover.NONE)}
+    lab.run(40)
+    assert (lab.entry().state, lab.entry().handover, lab.entry().target) == (State.OWNER, Handover.READY, peer.id), (
+        "its kernel holds them, and it reports that immediately"
+    )
+    assert lab.sent_frames[-1][0] <= at + 75 + 1
+    seen = [seen for when, seen in lab.events if when >= at]
+    order = [seen.index(what) for what in ("frame", f"add {SHARED.ip}", f"announce {SHARED.ip}", "start g")]
+    assert order == sorted(order)
+    assert {ms for when, ms in lab.lives_ms() if when >= at} == {1_000}
+    assert lab.decided()[-1].reason is Reason.HANDOVER_REQUESTED
+
+
+def test_target_with_a_slow_kernel_gives_up() -> None:
+    lab, peer = targeted(Handover.GO)
+    lab.netlink_ms = 10 * V
+    peer.send_frame()
+    lab.run(V - 5)
+    assert lab.state() is State.OWNER
+    lab.run(10)
+    assert lab.state() is State.YIELDING
+    assert lab.decided()[-1].reason is Reason.ADD_FAILED
+
+
+def test_target_of_an_earlier_release_reports_only_ready() -> None:
+    lab, peer = given()
+    peer.set_state(State.OWNER, epoch=2).send_frame()
+    lab.run(50)
+    assert lab.holds() == frozenset()
+
+
+@pytest.mark.rule("HAND-8")
+def test_old_owner_releases_only_after_the_target_is_ready() -> None:
+    lab, peer = given()
+    lab.run(200)
+    peer.stop_sending().set_state(State.OWNER, epoch=2, ready=False).keep_sending(K)
+    lab.run(V)
+    assert lab.state() is State.GIVING
+    assert lab.holds() == {SHARED}, "no other member holds them yet"
+    at = lab.now
+    takes(peer.stop_sending(), epoch=2).send_frame()
+    lab.run(200)
+    assert lab.when("remove", at) == [at + 20 + 1]
+    standby = [(when, lab.entry(sender=b)) for when, b in lab.sent_frames if lab.entry(sender=b).state is State.STANDBY]
+    late = [(when, e.epoch) for when, e in standby if when >= at]
+    assert late[0] == (at + 21, 2)
+    silent, peer = given()
+    at = silent.now
+    peer.stop_sending().set_state(State.OWNER, epoch=2, ready=False).keep_sending(K)
+    silent.run(2 * V)
+    assert silent.state() is State.GIVING
+    silent.run(30)
+    assert silent.when("remove", at) == [at + 2 * V + 20 + 1], "it no longer waits"
+
+
+@pytest.mark.rule("HAND-9")
+def test_target_announces_again_after_the_release() -> None:
+    lab, peer = targeted(Handover.GO, keepalive_ms=500, dead_ms=10_000)
+    peer.send_frame()
+    lab.run(700)
+    assert lab.state() is State.OWNER
+    at = lab.now
+    peer.stop_sending().set_state(State.STANDBY, epoch=6, candidate=True).send_frame()
+    lab.run(1_000)
+    assert [when - at for when in lab.when("announce", at)] == [0, 100, 200]
+    assert [ms for when, ms in lab.lives_ms() if when > at][-1] == 7_000
+
+
+@pytest.mark.rule("HAND-10")
+@pytest.mark.parametrize("how", ["dead", "refusal", "release", "proof", "not yet"])
+def test_old_owner_takes_the_group_back(how: str) -> None:
+    lab, peer = given(config_=config(groups=[group(units=UNITS)]))
+    peer.stop_sending()
+    at = lab.now
+    match how:
+        case "dead":
+            peer.deaf = True
+            lab.run(D + 10)
+        case "refusal":
+            answer(peer, Handover.REFUSE, cause=Cause.NOT_ABLE).send_frame()
+            lab.run(1)
+        case "release":
+            peer.set_state(State.OWNER, epoch=2, ready=False).send_frame()
+            lab.run(50)
+            assert lab.state() is State.GIVING
+            peer.set_state(State.STANDBY, epoch=2, candidate=False, ready=False).send_frame()
+            lab.run(1)
+        case "proof":
+            answer(peer, Handover.READY).keep_sending()
+            lab.run(V + K + 60)
+        case _:
+            peer.deaf = True
+            for _ in range(12):
+                lab.run(K)
+                peer.send_frame()
+            assert lab.state() is State.GIVING, "it has not acknowledged a frame sent after GO + V, so it may still act"
+            return
+    assert (lab.state(), lab.entry().epoch) == (State.OWNER, 3)
+    assert lab.decided()[-1].reason is Reason.TAKEN_BACK
+    lab.run(300)
+    assert lab.when("start", at), "the services run again"
+    assert lab.when("announce", at), "the addresses are announced again"
+    # The epoch was 1, so the target could have claimed 2. A late claim by it must lose.
+    peer.set_state(State.OWNER, epoch=2, rank=1).send_frame()
+    assert lab.state() is State.OWNER
+
+
+@pytest.mark.rule("HAND-11")
+def test_one_handover_at_a_time() -> None:
+    lab, (b, c) = moving(names="bc")
+    lab.feed(Forced(Force.STANDBY))
+    answer(c, Handover.WANT).send_frame()
+    lab.run(100)
+    assert {lab.entry(sender=x).target for _, x in lab.sent_frames if lab.entry(sender=x).handover} == {b.id}
+    answer(b, Handover.READY).send_frame()
+    lab.run(100)
+    assert (lab.state(), lab.entry().target) == (State.GIVING, b.id)
+    # A new owner begins no other handover before the old owner has released the group.
+    target, giver = targeted(
+        Handover.GO, groups=[group(members="cab", auto_failback=True, failback_delay_ms=0)], keepalive_ms=500
+    )
+    best = target.scripted_peer("c").set_state(State.STANDBY, epoch=5, rank=0)
+    target.meet(best)
+    giver.send_frame()
+    target.run(100)
+    assert target.state() is State.OWNER
+    assert target.entry().handover is Handover.READY
+    giver.stop_sending().set_state(State.STANDBY, epoch=6).send_frame()
+    target.run(2 * K)
+    assert target.state() is State.ASKING
+
+
+@pytest.mark.rule("HAND-12")
+def test_handover_requires_direct_contact() -> None:
+    lab, (b, c) = owning(names="bc")
+    b.stop_sending()
+    for _ in range(10):  # only c's reports show that b is alive
+        lab.run(K)
+        b.sequence += 1
+        c.lists[b.id] = b.entry(5)
+        c.send_frame()
+    assert lab.peer("b") == "Alive"
+    c.set_state(State.STANDBY, candidate=False, ready=False).send_frame()
+    lab.feed(Forced(Force.STANDBY))
+    lab.run(K)
+    assert lab.state() is State.OWNER
+    assert lab.decided()[-1].reason is Reason.CANCELLED
+
+
+@pytest.mark.rule("HAND-14")
+def test_leaving_owner_asks_the_next_member_after_a_refusal() -> None:
+    lab, (b, c) = owning(names="bc")
+    lab.feed(Stopping())
+    assert lab.entry().target == b.id
+    answer(b, Handover.REFUSE, cause=Cause.NOT_ABLE)
+    b.send_frame()
+    lab.run(100)
+    assert (lab.state(), lab.entry().target) == (State.ASKING, c.id)
+    lab.run(12_000)
+    assert lab.holds() == frozenset()
+    assert lab.over is not None
+    farewells = [(at, x) for at, x in lab.sent_frames if x.leaving][-3:]
+    assert [b - a for (a, _), (b, _) in itertools.pairwise(farewells)] == [20, 20]
+    assert all(lab.entry(sender=x).state is State.STANDBY for _, x in farewells)
+
+
+@pytest.mark.rule("HAND-15")
+@pytest.mark.parametrize("cause", [Cause.REQUESTED, Cause.LEAVING])
+def test_answer_of_the_target(cause: Cause) -> None:
+    lab, peer = targeted(cause=cause)
+    peer.send_frame()
+    entry = lab.entry()
+    assert (entry.handover, entry.target, entry.state) == (Handover.READY, peer.id, State.STANDBY)
+    hard = cause is Cause.LEAVING
+    lab.feed(Configured(dataclasses.replace(lab.node.config, standby=True)))
+    assert lab.entry().handover is (Handover.READY if hard else Handover.REFUSE), "a cordoned member is not a candidate"
+    lab.feed(Configured(dataclasses.replace(lab.node.config, groups=(group(maintenance=("a",)),))))
+    assert (lab.entry().handover, lab.entry().cause) == (Handover.REFUSE, Cause.NOT_ABLE)
+    young = Lab(netlink_ms=5_000)
+    young.meet(
+        young.scripted_peer("b").set_state(State.ASKING, epoch=5, handover=Handover.ASK, cause=cause, target=young.me)
+    )
+    young.run(100)
+    assert young.state() is State.LISTENING
+    assert (young.entry().handover, young.entry().cause) == (Handover.REFUSE, Cause.NOT_STANDBY)
+    slept, peer = targeted(cause=cause)
+    slept.stall(D + 600)
+    peer.send_frame()
+    slept.run(20)
+    assert (slept.entry().handover, slept.entry().cause) == (Handover.REFUSE, Cause.NOT_STANDBY)
+
+
+@pytest.mark.rule("HAND-16")
+def test_target_that_failed_refuses_the_same_handover() -> None:
+    lab, giver = targeted(Handover.GO, Cause.LEAVING)
+    lab.refuses.add(SHARED)
+    giver.keep_sending(50)
+    lab.run(1_000)
+    claims = [d.epoch for d in lab.decided() if d.after is State.OWNER]
+    assert claims == [6], "it takes the group only once"
+    assert (lab.state(), lab.entry().handover, lab.entry().target) == (State.STANDBY, Handover.REFUSE, giver.id)
+    lab.refuses.clear()
+    giver.stop_sending().set_state(State.OWNER, epoch=7).send_frame()
+    lab.run(100)
+    giver.set_state(
+        State.ASKING, epoch=7, handover=Handover.ASK, cause=Cause.LEAVING, hard=True, target=lab.me
+    ).send_frame()
+    lab.run(20)
+    assert lab.entry().handover is Handover.READY, "a new handover is accepted"
+
+
+def test_second_stop_does_not_delay_the_end() -> None:
+    ends_ms = []
+    for again in (False, True):
+        lab, _ = owning()
+        lab.feed(Stopping())
+        lab.run(100)
+        if again:
+            lab.feed(Stopping())
+        lab.run(20_000)
+        assert lab.over is not None
+        ends_ms.append(lab.sent_frames[-1][0])
+    assert ends_ms[0] == ends_ms[1]

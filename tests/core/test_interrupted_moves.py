@@ -1,0 +1,238 @@
+"""Planned moves that are cancelled, change their reason, or have no target (docs/protocol.md sections 11 and 12)."""
+
+from __future__ import annotations
+
+import dataclasses
+
+import msgspec
+import pytest
+
+from core.lab import SHARED, K, Lab, config, group, owner, owning
+from core.scenes import (
+    LIST,
+    MONITORS,
+    UNITS,
+    WAIT,
+    V,
+    answer,
+    better,
+    configure,
+    given,
+    moving,
+    push,
+    targeted,
+    watched,
+)
+from vyos_agent.core.events import Configured, Forced, LinkChanged, Monitored, Served, Stopping
+from vyos_agent.core.model import Cause
+from vyos_agent.core.wire import Handover
+from vyos_api.states_and_reasons import Force, Reason, Serving, State
+
+
+@pytest.mark.parametrize("how", ["dead", "leaving"])
+def test_loss_of_the_target_cancels_a_soft_move(how: str) -> None:
+    lab, (peer,) = moving()
+    if how == "leaving":
+        peer.leaving = True
+        peer.set_state(State.STANDBY, candidate=False).send_frame()
+    else:
+        peer.stop_sending()
+    lab.run(V + 10)
+    assert (lab.state(), lab.entry().epoch, lab.holds()) == (State.OWNER, 1, {SHARED})
+    assert lab.decided()[-1].reason is Reason.CANCELLED
+
+
+@pytest.mark.parametrize("how", ["asking", "ready", "go"])
+def test_stronger_claim_ends_a_move(how: str) -> None:
+    lab, (b, c) = moving(names="bc")
+    if how != "asking":
+        answer(b, Handover.READY).send_frame()
+        lab.run(100 if how == "go" else 1)
+        assert lab.entry().handover is (Handover.GO if how == "go" else Handover.ASK)
+    c.set_state(State.OWNER, epoch=5).send_frame()
+    assert (lab.state(), lab.decided()[-1].reason) == (State.YIELDING, Reason.SETTLED)
+
+
+def test_go_is_sent_20_ms_after_the_lifetimes_were_shortened() -> None:
+    lab, (peer,) = moving()
+    peer.stop_sending()
+    answer(peer, Handover.READY).send_frame()
+    lab.run(19)
+    assert lab.entry().handover is Handover.ASK
+    lab.run(1)
+    assert lab.entry().handover is Handover.GO
+
+
+def test_target_that_refuses_before_go_does_not_get_the_group() -> None:
+    lab, (peer,) = moving(config_=config(groups=[group(units=UNITS)]))
+    lab.serves = lambda name, units: None
+    answer(peer, Handover.READY).send_frame()
+    assert lab.state() is State.GIVING
+    answer(peer, Handover.REFUSE).send_frame()
+    assert (lab.state(), lab.entry().epoch) == (State.OWNER, 1)
+
+
+def test_lost_link_ends_a_move() -> None:
+    lab = Lab(config(interfaces=("eth1",)))
+    lab.heard_on = "eth1"
+    peer = lab.scripted_peer("b").set_state(State.STANDBY)
+    lab.meet(peer).run(K)
+    peer.stop_sending()
+    lab.feed(Forced(Force.STANDBY))
+    lab.feed(LinkChanged("eth0", False))
+    lab.run(20)
+    assert lab.state() is State.ASKING, "the other member may have lost its link too"
+    peer.send_frame()
+    assert (lab.state(), lab.decided()[-1].reason) == (State.YIELDING, Reason.LINK_LOST)
+
+
+def test_shutdown_turns_a_soft_move_into_a_hard_one() -> None:
+    lab, _ = moving()
+    lab.feed(Stopping())
+    assert (lab.state(), lab.entry().cause) == (State.ASKING, Cause.LEAVING)
+
+
+def test_leaving_owner_asks_non_candidates_last() -> None:
+    lab, (b, c) = owning(names="bc")
+    b.set_state(State.STANDBY, candidate=False, ready=False).send_frame()
+    lab.feed(Stopping())
+    assert lab.entry().target == c.id
+    answer(c, Handover.REFUSE).send_frame()
+    assert lab.entry().target == b.id
+
+
+def test_leaving_owner_releases_after_8_s_if_its_services_do_not_stop() -> None:
+    lab, (peer,) = owning(config_=config(groups=[group(units=UNITS)]))
+    lab.serves = lambda name, units: None
+    lab.feed(Stopping())
+    answer(peer, Handover.READY).send_frame()
+    lab.run(7_900)
+    assert (lab.state(), lab.holds()) == (State.GIVING, {SHARED})
+    lab.run(200)
+    assert lab.holds() == frozenset()
+    lab.run(3_000)
+    assert lab.over is not None, "it no longer waits for the services"
+
+
+def test_command_without_a_target_is_cancelled() -> None:
+    lab, (peer,) = owning()
+    peer.set_state(State.STANDBY, ready=False).send_frame()
+    lab.feed(Forced(Force.STANDBY))
+    assert (lab.state(), lab.decided()[-1].reason) == (State.OWNER, Reason.CANCELLED)
+    peer.set_state(State.STANDBY).send_frame()
+    lab.run(K)
+    assert lab.state() is State.OWNER
+
+
+def test_maintenance_releases_when_the_only_peer_still_listens() -> None:
+    lab, (peer,) = owning()
+    peer.set_state(State.LISTENING, candidate=False).send_frame()
+    push(lab, "maintenance")
+    assert (lab.state(), lab.decided()[-1].reason) == (State.YIELDING, Reason.MAINTENANCE)
+
+
+def test_refused_move_of_a_cordoned_owner_is_retried_after_30_s() -> None:
+    lab, (peer,) = owning()
+    push(lab, "cordon")
+    answer(peer, Handover.REFUSE).send_frame()
+    peer.set_state(State.STANDBY).send_frame()
+    lab.run(29_000)
+    assert lab.state() is State.OWNER
+    lab.run(1_500)
+    assert lab.state() is State.ASKING
+
+
+@pytest.mark.parametrize("how", ["cordon", "monitors", "failback"])
+def test_move_is_cancelled_when_its_reason_ends(how: str) -> None:
+    if how == "cordon":
+        lab, _ = owning()
+        push(lab, "cordon")
+    else:
+        lab, _ = better(how)
+        lab.run(WAIT[how] + 60)
+    assert lab.state() is State.ASKING
+    if how == "cordon":
+        lab.feed(Configured(dataclasses.replace(lab.node.config, standby=False)))
+    elif how == "monitors":
+        lab.feed(Monitored(dict.fromkeys(MONITORS, True)))
+    else:
+        configure(lab, msgspec.structs.replace(lab.node.config.groups[0], auto_failback=False))
+    assert lab.state() is State.OWNER
+
+
+def test_target_is_the_member_that_reaches_more_monitors() -> None:
+    lab, (_, c) = owning(config_=config(groups=[group(members="abc", monitors=MONITORS)]), names="bc")
+    lab.feed(Monitored({MONITORS[0]: True, MONITORS[1]: False}))
+    c.set_state(State.STANDBY, monitors=2, list_hash=LIST).send_frame()
+    lab.run(2 * K + 60)
+    assert (lab.state(), lab.entry().target, lab.entry().cause) == (State.ASKING, c.id, Cause.MONITORS)
+
+
+def test_member_that_requests_the_group_must_be_ready() -> None:
+    lab, (peer,) = owning()
+    answer(peer, Handover.WANT, ready=False).send_frame()
+    assert lab.state() is State.OWNER
+
+
+def test_failed_service_is_reported_with_its_latest_message() -> None:
+    lab, _ = owning(config_=config(groups=[group(units=UNITS)]))
+    lab.feed(Served("g", Serving.FAILED, "ssh ended"))
+    assert (lab.state(), lab.entry().cause, lab.entry().candidate) == (State.ASKING, Cause.SERVICE, False)
+    lab.feed(Served("g", Serving.FAILED, "ssh ended again"))
+    assert lab.node.report().groups[0].message == "ssh ended again"
+
+
+def test_target_waits_until_the_old_owners_services_have_stopped() -> None:
+    lab, peer = targeted(Handover.GO, Cause.LEAVING, groups=[group(units=UNITS)])
+    peer.set_state(
+        State.GIVING,
+        epoch=5,
+        handover=Handover.GO,
+        cause=Cause.LEAVING,
+        hard=True,
+        target=lab.me,
+        services_stopped=False,
+    ).send_frame()
+    lab.run(300)
+    assert lab.node.report().groups[0].message == "waiting for b to stop them"
+    peer.set_state(State.STANDBY, epoch=6).send_frame()
+    assert lab.node.report().groups[0].message == ""
+
+
+def test_commands_for_the_current_state_have_no_effect() -> None:
+    lab, _ = owner()
+    lab.feed(Forced(Force.ACTIVE, "other"))
+    assert lab.entry().handover is Handover.NONE
+    before = len(lab.decided())
+    lab.feed(Forced(Force.STANDBY))
+    assert len(lab.decided()) == before
+    owns, _ = owning()
+    owns.feed(Forced(Force.ACTIVE))
+    assert (owns.state(), owns.entry().handover) == (State.OWNER, Handover.NONE)
+
+
+def test_both_sides_report_the_move() -> None:
+    lab, _ = moving()
+    seen = lab.node.report().groups[0].handover
+    assert seen is not None
+    assert (seen.target, seen.reason, seen.given) == ("b", Reason.HANDOVER_REQUESTED, False)
+    lab, _ = given()
+    seen = lab.node.report().groups[0].handover
+    assert seen is not None
+    assert seen.given
+    target, peer = targeted(cause=Cause.MONITORS)
+    peer.send_frame()
+    seen = target.node.report().groups[0].handover
+    assert seen is not None
+    assert (seen.target, seen.reason, seen.given) == ("a", Reason.MONITORS_LOST, False)
+    peer.set_state(State.GIVING, epoch=5, handover=Handover.GO, cause=Cause.MONITORS, target=target.me).send_frame()
+    seen = target.node.report().groups[0].handover
+    assert seen is not None
+    assert seen.given
+    peer.set_state(State.STANDBY, epoch=6).send_frame()
+    assert target.node.report().groups[0].handover is None
+
+
+def test_monitors_start_without_a_result() -> None:
+    lab = Lab(watched())
+    assert lab.node.report().monitors == dict.fromkeys(MONITORS, None)

@@ -1,0 +1,355 @@
+"""Rules of planned moves and host services (docs/protocol.md sections 11, 12 and 17)."""
+
+from __future__ import annotations
+
+import dataclasses
+
+import pytest
+from msgspec import structs
+
+from api import objects
+from core.lab import SHARED, D, K, Lab, config, group, owner, owning
+from core.scenes import LIST, MONITORS, UNITS, WAIT, V, answer, better, moving, push, takes, targeted, watched
+from vyos_agent.core.events import Configured, Forced, Monitored, Served, Stopping
+from vyos_agent.core.model import Cause
+from vyos_agent.core.ownership import handover
+from vyos_agent.core.wire import Handover
+from vyos_api.agent import node_config_render
+from vyos_api.models import v1alpha1
+from vyos_api.states_and_reasons import Force, Reason, Serving, State
+
+
+@pytest.mark.rule("MOVE-1")
+@pytest.mark.parametrize("how", WAIT)
+def test_conditions_for_a_move_to_a_better_member(how: str) -> None:
+    lab, _ = better(how)
+    lab.run(WAIT[how] - 60)
+    assert lab.state() is State.OWNER
+    lab.run(120)
+    assert lab.state() is State.ASKING
+    reason = Reason.MONITORS_LOST if how == "monitors" else Reason.FAILBACK
+    assert lab.decided()[-1].reason is reason
+    not_better = {"monitors": {"monitors": 0}, "failback": {"rank": 1}}[how]
+    for fields in (not_better, {"ready": False}, {"candidate": False}):
+        lab, _ = better(how, **fields)
+        lab.run(4 * D)
+        assert lab.state() is State.OWNER, fields
+    lab, peer = better(how)
+    peer.generation = 2
+    lab.run(4 * D)
+    assert lab.state() is State.OWNER, "b has another configuration generation"
+
+
+@pytest.mark.parametrize("how", WAIT)
+def test_interruption_restarts_the_wait_before_a_move(how: str) -> None:
+    lab, peer = better(how)
+    for _ in range(10):
+        lab.run(WAIT[how] - 200)
+        entry = next(iter(peer.groups.values()))
+        peer.groups[entry.group] = structs.replace(entry, ready=False)
+        peer.send_frame()
+        peer.groups[entry.group] = entry
+        lab.run(10)
+        peer.send_frame()
+    assert lab.state() is State.OWNER
+    lab.run(WAIT[how] + K)
+    assert lab.state() is State.ASKING
+
+
+def test_wait_before_a_move_uses_the_longer_keepalive_interval() -> None:
+    lab, peer = better("monitors")
+    peer.stop_sending()
+    peer.keepalive_ms = 1_000
+    peer.keep_sending(K)
+    lab.run(1_900)
+    assert lab.state() is State.OWNER
+    lab.run(200)
+    assert lab.state() is State.ASKING
+
+
+@pytest.mark.rule("MOVE-2")
+@pytest.mark.parametrize("reached", [0, 1, 2])
+@pytest.mark.parametrize("auto_failback", [False, True])
+def test_tie_moves_no_group(reached: int, auto_failback: bool) -> None:
+    lab, (peer,) = owning(config_=watched(auto_failback=auto_failback))
+    peer.set_state(State.STANDBY, monitors=reached, list_hash=LIST).send_frame()
+    lab.feed(Monitored({address: i < reached for i, address in enumerate(MONITORS)}))
+    lab.run(20 * D)
+    assert lab.state() is State.OWNER
+    assert [d.after for d in lab.decided()].count(State.ASKING) == 0
+    other, (peer,) = owning(config_=watched())
+    peer.set_state(State.STANDBY, monitors=2, list_hash=LIST + 1).send_frame()
+    other.feed(Monitored(dict.fromkeys(MONITORS, False)))
+    other.run(20 * D)
+    assert other.state() is State.OWNER, "another monitor list counts as a tie"
+
+
+@pytest.mark.rule("MOVE-3")
+def test_conditions_for_being_ready() -> None:
+
+    def ready(lab: Lab) -> bool:
+        lab.run(K + 1)
+        return lab.entry().ready
+
+    lab, _ = owner(lab=Lab(watched(units=UNITS)))
+    assert not ready(lab), "the monitors have no result yet"
+    lab.feed(Monitored({MONITORS[0]: False}))
+    assert not ready(lab)
+    lab.feed(Monitored(dict.fromkeys(MONITORS, False)))
+    assert ready(lab)
+    lab.feed(Served("g", Serving.FAILED))
+    assert not ready(lab), "a service does not stop"
+    lab.feed(Served("g", Serving.STOPPED))
+    assert ready(lab)
+    lab.feed(Configured(dataclasses.replace(lab.node.config, standby=True)))
+    assert not ready(lab), "the peer is not a candidate"
+    slept, peer = owner()
+    assert ready(slept)
+    peer.stop_sending()
+    slept.stall(D + 600)
+    assert not ready(slept), "the node is late"
+    peer.keep_sending()
+    slept.run(D)
+    assert ready(slept)
+
+
+@pytest.mark.rule("MOVE-4")
+@pytest.mark.parametrize("how", ["leaving", "maintenance", "removed"])
+def test_only_hard_motives_release_a_group_without_a_target(how: str) -> None:
+    lab = Lab(config(groups=[group(units=UNITS)]))
+    lab.run(3 * D)
+    assert lab.state() is State.OWNER
+    push(lab, how)
+    lab.run(50)
+    assert lab.holds() == frozenset()
+    for soft in (lambda x: x.feed(Forced(Force.STANDBY)), lambda x: push(x, "cordon")):
+        alone = Lab(config(groups=[group(units=UNITS)]))
+        alone.run(3 * D)
+        soft(alone)
+        alone.run(3 * D)
+        assert alone.state() is State.OWNER
+        assert alone.holds() == {SHARED}
+
+
+@pytest.mark.rule("MOVE-5")
+def test_backoff_doubles_after_each_service_failure() -> None:
+    lab = Lab(config("a", [group(units=UNITS)]))
+    peer = lab.scripted_peer("b").set_state(State.STANDBY)
+    lab.meet(peer).run(K)
+    lab.serves = lambda name, units: Serving.FAILED if units else Serving.STOPPED
+    waits = []
+    for failure in range(9):
+        assert lab.state() is State.OWNER, failure
+        lab.feed(Served("g", Serving.FAILED))
+        failed_ms = lab.now
+        answer(peer, Handover.READY).send_frame()
+        lab.run(60)
+        takes(peer, epoch=lab.entry().epoch + 1).send_frame()
+        lab.run(60)
+        assert lab.state() is State.STANDBY
+        assert lab.holds() == frozenset()
+        peer.stop_sending()
+        peer.dead_ms, peer.keepalive_ms = 60_000, 20_000
+        peer.keep_sending()
+        while not lab.entry().candidate:
+            lab.run(500)
+        waits.append(round(lab.now - failed_ms, -3))
+        peer.set_state(State.STANDBY, epoch=lab.entry().epoch).send_frame()
+        lab.serves = lambda name, units: Serving.RUNNING if units else Serving.STOPPED
+        lab.run(30)
+    assert waits == [min(30_000 * 2**n, 3_600_000) for n in range(9)]
+    damped, _ = owner(lab=Lab(config("a", [group(units=UNITS)])))
+    assert damped.entry().ready
+
+
+@pytest.mark.rule("MOVE-9")
+def test_owner_with_a_failed_service_keeps_the_group_without_a_candidate() -> None:
+    lab = Lab(config("a", [group(units=UNITS)]))
+    peer = lab.scripted_peer("b").set_state(State.STANDBY, candidate=False, ready=False)
+    lab.meet(peer).run(K)
+    lab.feed(Served("g", Serving.FAILED))
+    lab.run(3 * D)
+    assert (lab.state(), lab.holds()) == (State.OWNER, {SHARED})
+    assert [d.reason for d in lab.decided()].count(Reason.SERVICE_FAILED) == 1, "it is reported once"
+    peer.set_state(State.STANDBY).send_frame()
+    lab.run(10)
+    assert (lab.state(), lab.entry().target) == (State.ASKING, peer.id), "it moves as soon as there is a target"
+    answer(peer, Handover.REFUSE)
+    peer.send_frame()
+    lab.run(5_000)
+    assert lab.state() is State.OWNER, "a member that refused is not asked again immediately"
+    peer.stop_sending()
+    lab.run(K)
+    lab.feed(Served("g", Serving.RUNNING))
+    lab.run(60_000)
+    assert (lab.state(), lab.holds()) == (State.OWNER, {SHARED}), "it does not move at all if the services run"
+
+
+def test_backoff_is_reset_after_an_hour() -> None:
+    from vyos_agent.core.ownership.backoff import FailureBackoff
+
+    backoff = FailureBackoff()
+    for expected in (30_000, 60_000, 120_000):
+        backoff.fail(1_000)
+        assert backoff.until_ms == 1_000 + expected
+    backoff.fail(backoff.until_ms + 3_599_999)
+    assert backoff.until_ms == 121_000 + 3_599_999 + 240_000
+    at = backoff.until_ms + 3_600_000
+    backoff.fail(at)
+    assert backoff.until_ms == at + 30_000
+
+
+@pytest.mark.rule("MOVE-6")
+def test_requested_takeover() -> None:
+    lab, peer = owner()
+    lab.run(600)
+    lab.feed(Forced(Force.ACTIVE))
+    entry = lab.entry()
+    assert (entry.state, entry.handover, entry.target) == (State.STANDBY, Handover.WANT, peer.id)
+    lab.run(V + 100)
+    assert lab.state() is State.STANDBY, "the owner did not decide that"
+    assert lab.entry().handover is Handover.NONE, "a request expires"
+    assert lab.decided()[-1].reason is Reason.CANCELLED
+    owns, (peer,) = owning()
+    answer(peer, Handover.WANT).send_frame()
+    assert (owns.state(), owns.entry().handover) == (State.ASKING, Handover.ASK)
+    assert owns.decided()[-1].reason is Reason.HANDOVER_REQUESTED
+
+
+@pytest.mark.rule("MOVE-7")
+def test_no_failback_without_auto_failback() -> None:
+    lab = Lab(config("b"))
+    lab.run(3 * D)
+    lab.meet(lab.scripted_peer("a").set_state(State.STANDBY, epoch=1))
+    lab.run(30 * D)
+    assert lab.state() is State.OWNER
+
+
+@pytest.mark.rule("MOVE-8")
+def test_default_failback_delay_is_the_dead_interval() -> None:
+    plain = objects.cluster() | {"metadata": {"name": "edge", "uid": "5e0c", "generation": 3}}
+    for group_ in plain["spec"]["groups"]:
+        group_.pop("failbackDelay", None)
+    found = node_config_render.render(v1alpha1.parse(plain), "node1")
+    assert {g.failback_delay_ms for g in found.groups} == {found.dead_ms} == {20_000}
+
+
+# -- host services
+
+
+@pytest.mark.rule("SERVICE-2")
+def test_services_run_only_while_the_addresses_are_held() -> None:
+    lab = Lab(config(groups=[group(units=UNITS)]), netlink_ms=10)
+    asked_: list[tuple[str, ...]] = []
+
+    def serves(name: str, units: tuple[str, ...]) -> Serving:
+        asked_.append(units)
+        return Serving.RUNNING if units else Serving.STOPPED
+
+    lab.serves = serves
+    peer = lab.scripted_peer("b").set_state(State.STANDBY)
+    lab.meet(peer).run(K)
+    assert asked_ == [(), UNITS]
+    assert lab.when("start")[0] >= lab.when("add")[0]
+    assert lab.when("stop")[0] < lab.when("add")[0]
+    peer.set_state(State.OWNER, epoch=9).send_frame()
+    lab.run(100)
+    assert asked_ == [(), UNITS, ()], "services stop where the group is not owned"
+
+
+@pytest.mark.rule("SERVICE-2")
+def test_services_that_are_removed_and_added_again_count_as_stopped() -> None:
+    lab, (peer,) = owning(config_=config(groups=[group(units=UNITS)]))
+    lab.feed(Configured(dataclasses.replace(lab.node.config, groups=(group(),))))
+    lab.run(K)
+    peer.set_state(State.OWNER, epoch=9).send_frame()
+    lab.run(K)
+    assert lab.state() is State.STANDBY
+    lab.feed(Configured(dataclasses.replace(lab.node.config, groups=(group(units=UNITS),))))
+    lab.run(K)
+    assert lab.entry().services_stopped, "the owner waits for this"
+
+
+@pytest.mark.rule("SERVICE-3")
+@pytest.mark.parametrize("hard", [False, True])
+def test_failed_stop_of_services_cancels_only_soft_moves(hard: bool) -> None:
+    lab, (peer,) = owning(config_=config(groups=[group(units=UNITS)]))
+    lab.run(500)
+    lab.serves = lambda name, units: Serving.RUNNING if units else Serving.FAILED
+    lab.feed(Stopping() if hard else Forced(Force.STANDBY))
+    answer(peer, Handover.READY).send_frame()
+    lab.run(200)
+    if not hard:
+        assert lab.state() is State.OWNER
+        return
+    entry = lab.entry()
+    assert (entry.handover, entry.services_stopped) == (Handover.GO, False)
+    # The target adds the addresses at once. It starts services only when the old
+    # owner has stopped them or is dead.
+    for dies in (False, True):
+        target, giver = targeted(Handover.GO, Cause.LEAVING, groups=[group(units=UNITS)])
+        giver.set_state(
+            State.GIVING,
+            epoch=5,
+            handover=Handover.GO,
+            cause=Cause.LEAVING,
+            hard=True,
+            target=target.me,
+            services_stopped=False,
+        ).send_frame()
+        target.run(300)
+        assert target.holds() == {SHARED}
+        assert target.when("start") == []
+        if dies:
+            giver.stop_sending()
+            target.run(D + 100)
+        else:
+            giver.set_state(State.STANDBY, epoch=6, services_stopped=True).send_frame()
+            target.run(10)
+        assert len(target.when("start")) == 1
+
+
+def test_handover_timeout_uses_the_longer_keepalive_interval() -> None:
+    assert handover.patience_ms(1_000, 10) == handover.patience_ms(10, 1_000) == 4_000
+
+
+@pytest.mark.rule("HAND-17")
+def test_leaving_owner_waits_for_a_target_that_is_still_releasing() -> None:
+    lab, (b,) = owning(names="b")
+    b.set_state(State.YIELDING).keep_sending(100)
+    lab.run(100)
+    lab.feed(Stopping())
+    lab.run(1_800)
+    assert (lab.state(), lab.holds()) == (State.OWNER, {SHARED})
+    b.set_state(State.STANDBY).send_frame()
+    lab.run(10)
+    assert (lab.state(), lab.entry().target) == (State.ASKING, b.id)
+    lab, (b,) = owning(names="b")
+    b.set_state(State.YIELDING).keep_sending(100)
+    lab.run(100)
+    lab.feed(Stopping())
+    lab.run(2_300)
+    assert lab.holds() == frozenset(), "it does not wait forever"
+
+
+@pytest.mark.rule("HAND-18")
+@pytest.mark.parametrize("newer_there", [False, True])
+@pytest.mark.parametrize("ready", [False, True])
+def test_removed_member_is_not_a_target(ready: bool, newer_there: bool) -> None:
+    """A member with the same or a newer configuration reports its own rank in the group."""
+    groups = [group(members="abc", units=UNITS)]
+    lab, (b, _) = moving(config_=config(groups=groups), names="bc")
+    lab.serves = lambda name, units: None
+    assert lab.entry().target == b.id
+    if ready:
+        answer(b, Handover.READY).send_frame()
+        lab.run(10)
+        assert lab.state() is State.GIVING
+    if newer_there:
+        b.generation = lab.node.config.generation + 1
+        (answer(b, Handover.READY) if ready else b).send_frame()
+    changed = group(members="ac", units=UNITS)
+    lab.feed(Configured(dataclasses.replace(lab.node.config, generation=2, groups=(changed,))))
+    lab.run(10)
+    assert (lab.state() is State.OWNER) is not newer_there
+    assert lab.holds() == {SHARED}

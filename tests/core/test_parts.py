@@ -1,0 +1,114 @@
+"""Small components of the core: backoff, schedules, change detection, final messages and proofs."""
+
+from __future__ import annotations
+
+import pytest
+
+from core.lab import SHARED
+from vyos_agent.core.addresses.lease import Adoption, left_behind
+from vyos_agent.core.membership.sent_log import KEPT_MS, SPARE, SentLog
+from vyos_agent.core.ownership.backoff import FailureBackoff
+from vyos_agent.core.ownership.host_services import Services
+from vyos_agent.core.ownership.pending_config import PendingConfig
+from vyos_api.agent.node_config import Address
+from vyos_api.states_and_reasons import Serving
+
+UNITS = ("ssh.service",)
+OTHER = Address("192.168.0.124", 24, "eth0")
+
+
+class TestBackoff:
+    """docs/protocol.md [MOVE-5]: 30 s x 2^n, at most 1 h."""
+
+    def test_command_resets_the_backoff(self) -> None:
+        backoff = FailureBackoff()
+        backoff.fail(0)
+        assert backoff.active(29_999)
+        assert not backoff.active(30_000)
+        backoff.reset()
+        assert not backoff.active(1)
+        backoff.fail(10)
+        assert backoff.until_ms == 30_010
+
+
+class TestServices:
+    @pytest.mark.parametrize(
+        ("wanted", "result", "stopped", "failed", "stuck"),
+        [
+            (True, Serving.RUNNING, False, False, False),
+            (True, Serving.STARTING, False, False, False),
+            (True, Serving.FAILED, False, True, False),
+            (True, Serving.ABSENT, False, True, False),
+            (False, Serving.STOPPED, True, False, False),
+            (False, Serving.STOPPING, False, False, False),
+            (False, Serving.FAILED, False, False, True),
+            (False, Serving.ABSENT, True, False, False),
+            (None, Serving.STOPPED, False, False, False),
+        ],
+    )
+    def test_results_of_host_services(
+        self, wanted: bool | None, result: Serving, stopped: bool, failed: bool, stuck: bool
+    ) -> None:
+        services = Services()
+        services.want(wanted)
+        services.report(result, "")
+        assert (services.stopped(UNITS), services.failed(), services.cannot_stop()) == (stopped, failed, stuck)
+        assert services.stopped(())
+
+    def test_result_of_another_request_is_ignored(self) -> None:
+        services = Services()
+        services.want(False)
+        services.report(Serving.STOPPED, "")
+        services.want(True)
+        services.want(False)
+        assert not services.stopped(UNITS)
+
+    def test_missing_unit_is_absent_for_every_request(self) -> None:
+        services = Services()
+        services.want(False)
+        services.report(Serving.ABSENT, "no ssh.service")
+        services.want(True)
+        assert services.failed()
+        assert services.message == "no ssh.service"
+
+
+class TestPendingConfig:
+    def test_removed_names_are_forgotten(self) -> None:
+        pending = PendingConfig(None)
+        pending.learn([], [SHARED, OTHER], 100)
+        pending.learn([SHARED, OTHER], [SHARED], None)
+        assert set(pending.addresses) == {SHARED}
+
+
+class TestAdoption:
+    def test_only_living_peers_can_confirm_an_adoption(self) -> None:
+        assert left_behind((SHARED, OTHER), {SHARED: 1500, OTHER: 0}, quiet=False) == {SHARED: 1500}
+        found = Adoption({SHARED: 1500, OTHER: 2500}, 100)
+        assert (found.end_ms, found.due_ms) == (1600, 1200)
+
+
+class TestSentLog:
+    def test_send_time_of_a_sequence_number(self) -> None:
+        log = SentLog()
+        log.sent(2, 100)
+        log.sent(4, 200)
+        assert [log.at_ms(s) for s in (0, 1, 2, 3, 4, 5)] == [None, 100, 100, 200, 200, None]
+
+    def test_old_sequence_numbers_are_forgotten(self) -> None:
+        log = SentLog()
+        for i in range(3 * SPARE):
+            log.sent(i + 1, i * 1_000)
+        last_ms = (3 * SPARE - 1) * 1_000
+        assert log.at_ms(1) is None
+        assert log.at_ms(3 * SPARE) == last_ms
+        kept = [s for s in range(1, 3 * SPARE + 1) if log.at_ms(s) is not None]
+        assert kept == list(range(kept[0], 3 * SPARE + 1))
+        assert KEPT_MS // 1_000 <= len(kept) <= KEPT_MS // 1_000 + SPARE + 1
+
+    def test_sequence_number_is_restored_from_its_low_half(self) -> None:
+        log = SentLog()
+        log.newest = (7 << 32) + 5
+        assert log.whole(5) == (7 << 32) + 5
+        assert log.whole(6) == (6 << 32) + 6
+        log.newest = 5
+        assert log.whole(6) is None

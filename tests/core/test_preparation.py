@@ -1,0 +1,75 @@
+"""Members that need time before they can hold a group's addresses (docs/protocol.md section 12)."""
+
+from __future__ import annotations
+
+import pytest
+
+from core.lab import SHARED, D, Lab, config, group, owner, owning
+from core.scenes import UNITS, V, answer, moving, push, targeted
+from vyos_agent.core.effects import Offer, Prepare
+from vyos_agent.core.events import Unprepared
+from vyos_agent.core.wire import Handover
+from vyos_api.states_and_reasons import Reason, State
+
+UNPREPARED, PREPARED = Unprepared(frozenset({"g"})), Unprepared(frozenset())
+LIMIT_MS = 5_000
+
+
+def offers(lab: Lab) -> list[dict[str, Offer]]:
+    return [dict(effect.offers) for _, effect in lab.did if isinstance(effect, Prepare)]
+
+
+@pytest.mark.rule("HAND-19")
+def test_target_answers_ready_only_when_it_is_prepared() -> None:
+    lab, peer = targeted()
+    lab.feed(UNPREPARED)
+    peer.send_frame()
+    assert lab.entry().handover is Handover.PREPARING
+    assert offers(lab) == [{"g": Offer(6, Reason.HANDOVER_REQUESTED, "b")}]
+    lab.feed(PREPARED)
+    assert lab.entry().handover is Handover.READY
+    assert len(offers(lab)) == 1, "the preparation must last until the claim"
+    peer.set_state(State.OWNER, epoch=5).send_frame()
+    assert offers(lab)[-1] == {}
+
+
+@pytest.mark.rule("HAND-19")
+def test_unprepared_target_does_not_wait_after_go() -> None:
+    lab, peer = targeted(Handover.GO)
+    lab.feed(UNPREPARED)
+    peer.send_frame()
+    assert lab.run(20).holds() == {SHARED}
+
+
+@pytest.mark.rule("HAND-20")
+@pytest.mark.parametrize(("how", "then"), [("cordon", State.OWNER), ("leaving", State.GIVING)])
+def test_owner_serves_while_the_target_prepares_until_the_limit(how: str, then: State) -> None:
+    lab, (peer,) = owning(config_=config(groups=[group(units=UNITS)]))
+    since = lab.run(1_000).now
+    push(lab, how)
+    answer(peer.stop_sending(), Handover.PREPARING).keep_sending(50)
+    lab.run(LIMIT_MS - 1)
+    assert (lab.state(), lab.holds(), lab.when("stop g", since)) == (State.ASKING, {SHARED}, [])
+    assert lab.run(1).state() is then
+
+
+@pytest.mark.rule("HAND-20")
+def test_move_is_cancelled_if_the_target_stops_answering_while_it_prepares() -> None:
+    lab, (peer,) = moving()
+    lab.run(300)
+    answer(peer.stop_sending(), Handover.PREPARING).send_frame()
+    assert lab.run(V - 10).state() is State.ASKING
+    assert lab.run(10).state() is State.OWNER
+
+
+@pytest.mark.rule("HAND-21")
+@pytest.mark.parametrize("finishes", [True, False])
+def test_takeover_claims_at_once_and_adds_the_addresses_after_the_preparation(finishes: bool) -> None:
+    lab, peer = owner()
+    lab.feed(UNPREPARED)
+    peer.stop_sending()
+    lab.run(D + 1_000)
+    assert (lab.state(), lab.entry().ready, lab.holds()) == (State.OWNER, False, frozenset())
+    if finishes:
+        lab.feed(PREPARED)
+    assert lab.run(20 if finishes else LIMIT_MS - 900).holds() == {SHARED}

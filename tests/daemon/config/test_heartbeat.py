@@ -1,0 +1,259 @@
+"""The daemon's command line, and its configuration file on a router without Kubernetes."""
+
+from __future__ import annotations
+
+import argparse
+import asyncio
+import errno
+import os
+import signal
+import subprocess
+import sys
+import threading
+from pathlib import Path
+from unittest.mock import Mock
+
+import pytest
+
+from testbed.lan.waiting import until
+from vyos_agent.core.model import UNICAST
+from vyos_agent.daemon import program
+from vyos_agent.daemon.config import command_line, manifest_reader, standalone_config
+from vyos_agent.daemon.config.configure_request import DesiredCluster, DesiredClusters
+from vyos_agent.daemon.config.manifest_reader import FileError
+from vyos_agent.daemon.daemon import Daemon
+from vyos_agent.guardian.plan import ReleasePlans
+from vyos_api.keys import heartbeat_key
+
+MANIFEST = """\
+apiVersion: cluster.vyos.io/v1alpha1
+kind: VyosCluster
+metadata: {name: edge}
+spec:
+  interfaces: [eth0]
+  preSharedSecret: {secretKeyRef: {name: edge-psk, key: secret}}
+  groups:
+    - name: cluster
+      primary: r1
+      secondaries: [r2]
+      services: [192.168.0.123/24/eth0]
+---
+apiVersion: v1
+kind: Secret
+metadata: {name: edge-psk}
+stringData: {secret: "S3cr#t"}
+"""
+
+
+@pytest.fixture
+def file(tmp_path: Path) -> Path:
+    path = tmp_path / "cluster.yaml"
+    path.write_text(MANIFEST)
+    return path
+
+
+def test_feature_without_a_value_is_logged(file: Path, caplog: pytest.LogCaptureFixture) -> None:
+    file.write_text(MANIFEST.replace("      services:", "      connectionSync:\n      services:"))
+    assert manifest_reader.load(file, "r1", {}).config.groups[0].connection_sync is None
+    assert "spec.groups[0].connectionSync" in caplog.text
+
+
+def test_two_members_share_one_configuration_file(file: Path) -> None:
+    first, second = standalone_config.load(file, "r1"), standalone_config.load(file, "r2")
+    assert (first.core.me, second.core.me) == ("r1", "r2")
+    assert first.core.cluster_id == second.core.cluster_id
+    assert first.core.keyring == second.core.keyring
+    assert first.core.keyring.keys == {1: heartbeat_key.heartbeat_key(b"S3cr#t", "edge")}, (
+        "the key must equal the one that the operator derives"
+    )
+    assert first.config.dead_ms == 20_000
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "words"),
+    [
+        ("interfaces: [eth0]", "interfaces: []", "spec.interfaces"),
+        ("primary: r1", "primary: r2", "spec.groups[0]"),
+        ("spec:", "spec:\n  quorum: Witness", "spec.quorum: Witness needs the Kubernetes API"),
+        ("spec:", "spec:\n  unicast: true", "spec.unicast: where r2 can be reached is not known; give --peer r2="),
+        ("name: edge-psk}\nstringData", "name: other}\nstringData", "other"),
+        ("kind: VyosCluster", "kind: Pod", "Pod is not used here"),
+        (MANIFEST, "{", "not YAML"),
+        (MANIFEST, "\x00\x01", "not YAML"),
+    ],
+)
+def test_invalid_file_error_names_the_field_without_the_secret(file: Path, old: str, new: str, words: str) -> None:
+    file.write_text(MANIFEST.replace(old, new))
+    with pytest.raises(FileError) as caught:
+        standalone_config.load(file, "r1")
+    assert words in str(caught.value)
+    assert str(file) in str(caught.value)
+    assert "S3cr#t" not in str(caught.value)
+
+
+def test_unicast_requires_the_peers_addresses(file: Path) -> None:
+    file.write_text(MANIFEST.replace("spec:", "spec:\n  unicast: true"))
+    desired = standalone_config.load(file, "r1", {"r2": ["192.0.2.2", "2001:db8::2"], "r9": ["192.0.2.9"]})
+    assert desired.config.nodes == {"r2": ("192.0.2.2", "2001:db8::2")}
+    assert desired.core.interfaces == ("eth0", UNICAST)
+
+
+def test_missing_or_binary_file(tmp_path: Path) -> None:
+    with pytest.raises(FileError, match="cannot be read: No such file"):
+        standalone_config.load(tmp_path / "none", "r1")
+    (tmp_path / "binary").write_bytes(b"\xff\xfe\xff")
+    with pytest.raises(FileError, match="it is not UTF-8"):
+        standalone_config.load(tmp_path / "binary", "r1")
+
+
+def test_program_prints_the_error_of_an_invalid_file(file: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    """The program reads the file in a separate process."""
+    file.write_text(MANIFEST.replace("interfaces: [eth0]", "interfaces: []"))
+    assert program.main(["--node", "r1", "--config", str(file)]) == 2
+    assert f"{file}: spec.interfaces" in capsys.readouterr().err
+
+
+def test_node_that_is_not_a_member(file: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    assert program.main(["--node", "r9", "--config", str(file)]) == 2
+    assert "r9 is not a member of edge (members: r1, r2)" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize(
+    ("args", "words"),
+    [
+        ([], "the following arguments are required: --node"),
+        (["--node", "r1"], "nothing to serve: give --config FILE, or --control SOCKET"),
+        (["--node", "r 1", "--control", "x"], "'r 1' is not a node name"),
+        (["--node", "r1", "--control", "x", "--control-gid", "wheel"], "invalid int value: 'wheel'"),
+        (["--node", "r1", "--control", "x", "--log-level", "LOUD"], "'LOUD' is not one of DEBUG, INFO, WARNING, ERROR"),
+        (["--node", "r1", "--control", "x", "--log-format", "xml"], "'xml' is not one of text, json"),
+        (["--node", "r1", "--control", "x", "--surprise"], "unrecognized arguments: --surprise"),
+    ],
+)
+def test_invalid_command_line(args: list[str], words: str, capsys: pytest.CaptureFixture[str]) -> None:
+    with pytest.raises(SystemExit) as caught:
+        program.main(args)
+    assert caught.value.code == 2
+    assert words in capsys.readouterr().err
+
+
+def test_invalid_environment(monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) -> None:
+    monkeypatch.setenv("LOG_FORMAT", "xml")
+    with pytest.raises(SystemExit):
+        program.main(["--node", "r1", "--control", "x"])
+    assert "'xml' is not one of text, json" in capsys.readouterr().err
+
+
+def test_daemon_memory_is_limited() -> None:
+    """The daemon needs at most 40 MiB, because it runs on each router. All of pyroute2 would need 13 MiB of them."""
+    code = (
+        "import vyos_agent.daemon.program\n"
+        "from vyos_agent.daemon.kernel.rtnetlink import Kernel; Kernel().addresses()\n"
+        "print(next(line.split()[1] for line in open('/proc/self/status') if line.startswith('VmRSS:')))"
+    )
+    done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True)
+    assert int(done.stdout) < 40 * 1024
+
+
+def test_optional_modules_are_not_loaded() -> None:
+    """The API's models (files) would need more than the daemon itself.
+    typing_extensions, which msgspec prefers to the standard library, would need 5 MiB."""
+    code = "import sys, vyos_agent.daemon.program; print(*sys.modules)"
+    loaded = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True).stdout.split()
+    assert not {"typing_extensions", "pydantic", "yaml", "lightkube", "kubernetes"} & set(loaded)
+
+
+@pytest.mark.parametrize("text", ["a b", "ssh,,x", "a/b"])
+def test_invalid_list_of_host_units(text: str, capsys: pytest.CaptureFixture[str]) -> None:
+    with pytest.raises(SystemExit):
+        program.main(["--node", "r1", "--control", "x", "--host-services", text])
+    assert "--host-services: " in capsys.readouterr().err
+
+
+def test_host_units_on_the_command_line() -> None:
+    assert command_line.parse(["--node=r1", "--control=a"]).host_services == ("*",)
+    assert command_line.parse(["--node=r1", "--control=a", "--host-services=ssh,openvpn@*"]).host_services == (
+        "ssh",
+        "openvpn@*",
+    )
+    assert command_line.parse(["--node=r1", "--control=a", "--host-services="]).host_services == ()
+
+
+async def test_restart_reads_the_file_outside_the_event_loop(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Reading the file takes seconds on a busy router. It does not block the event loop, which sends heartbeats."""
+    readers: list[threading.Thread] = []
+    monkeypatch.setattr(program, "_load_as_member", lambda options: readers.append(threading.current_thread()))
+    leaving = Mock()
+    await program._restart(argparse.Namespace(), leaving)  # noqa: SLF001 - `main` would block this process's signals
+    leaving.ask.assert_called_once_with(program.End.RESTART, "restart")
+    assert readers
+    assert threading.current_thread() not in readers, "the event loop must not wait for the file"
+
+
+@pytest.mark.netns
+@pytest.mark.usefixtures("own_netns")
+async def test_stop_during_a_reload_starts_no_cluster(file: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """The file is still being read when SIGTERM arrives. Its cluster must not be started again during the stop."""
+    configured: list[DesiredClusters] = []
+    reading, read = threading.Event(), threading.Event()
+    options = command_line.parse(["--node=r1", f"--config={file}"])
+    desired = standalone_config.load(file, "r1")
+
+    async def configure(_: Daemon, desired: DesiredClusters) -> tuple[()]:
+        configured.append(desired)
+        return ()
+
+    async def stop(daemon: Daemon) -> None:
+        read.set()
+        await asyncio.sleep(0.1)  # time for a reload that was not cancelled
+        await leave(daemon)
+
+    def load(_: argparse.Namespace) -> DesiredCluster:
+        reading.set()
+        read.wait()
+        return desired
+
+    leave = Daemon.stop
+    monkeypatch.setattr(Daemon, "configure", configure)
+    monkeypatch.setattr(Daemon, "stop", stop)
+    monkeypatch.setattr(program, "_load", load)
+    running = asyncio.create_task(program._run(options, desired, None))  # noqa: SLF001 - `main` has its own event loop
+    await until(lambda: configured)
+    signal.raise_signal(signal.SIGHUP)
+    await until(reading.is_set)
+    signal.raise_signal(signal.SIGTERM)
+    assert await running is program.End.STOPPED
+    assert len(configured) == 1
+
+
+def test_kernel_that_is_too_old(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    def missing(pid: int) -> int:
+        raise OSError(errno.ENOSYS, os.strerror(errno.ENOSYS))
+
+    monkeypatch.setattr(sys, "setswitchinterval", lambda _: None)  # pytest's process must continue
+    monkeypatch.setattr(os, "pidfd_open", missing)
+    (tmp_path / "file").touch()
+    assert program.main(["--node", "r1", "--control", str(tmp_path / "file")], ReleasePlans()) == 1
+    assert "needs Linux 5.3: Function not implemented" in capsys.readouterr().err
+
+
+def test_os_error_at_runtime_is_logged_with_its_traceback(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    """An OSError at the start is reported in one line. A later OSError is a bug, and is logged with its traceback."""
+
+    async def broken(*_: object) -> None:
+        raise OSError("of no socket in particular")
+
+    monkeypatch.setattr(Daemon, "resume", broken)
+    monkeypatch.setattr(sys, "setswitchinterval", lambda _: None)  # pytest's process must continue
+    with pytest.raises(OSError, match="of no socket"):
+        program.main(["--node", "r1", "--control", str(tmp_path / "socket")])
+    (tmp_path / "file").touch()
+    assert program.main(["--node", "r1", "--control", str(tmp_path / "file")]) == 1
+    error = capsys.readouterr().err
+    assert "vyos-cluster-heartbeat: " in error
+    assert "exists and is not a socket" in error
+    assert "Traceback" not in error

@@ -1,0 +1,1 @@
+"""Tests of `vyos_agent.daemon.host`."""

@@ -1,0 +1,490 @@
+"""Hooks: which are run, their environment, order and time limit; run by the daemon or by the host's systemd."""
+
+from __future__ import annotations
+
+import asyncio
+import errno
+import itertools
+import json
+import os
+import subprocess
+import threading
+from collections.abc import AsyncIterator, Iterator
+from pathlib import Path
+from types import SimpleNamespace
+
+import pytest
+from dbus_fast.aio import MessageBus
+
+from daemon.support import hosts, values
+from daemon.support.hosts import Host
+from daemon.support.observing import calling_threads, instances
+from testbed.lan.waiting import until
+from vyos_agent.core.effects import Acquired, Decided, Offer, Prepare
+from vyos_agent.daemon.components.component import Conflict
+from vyos_agent.daemon.components.hooks import HookFollower
+from vyos_agent.daemon.host import hooks as module
+from vyos_agent.daemon.host.child_process import ChildProcesses
+from vyos_agent.daemon.host.hooks import Call, Hooks
+from vyos_agent.daemon.host.services import HostServices
+from vyos_api.agent.node_config import Address
+from vyos_api.states_and_reasons import HookEvent, Reason, State
+
+pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="hooks must belong to root")
+
+SHARED = Address("192.168.0.123", 24, "eth0")
+RECORD = """#!/usr/bin/python3
+import json, os, sys
+with open({log!r}, "a") as log:
+    print(json.dumps([sys.argv[1:], dict(os.environ)]), file=log)
+"""
+
+
+class Desk:
+    """A directory of hooks, and the output that they wrote."""
+
+    def __init__(self, directory: Path) -> None:
+        self.directory = directory / "hooks"
+        self.directory.mkdir()
+        self.log = directory / "log"
+
+    def write(self, event: HookEvent, text: str = RECORD, mode: int = 0o755) -> Path:
+        path = self.directory / event
+        path.write_text(text.format(log=str(self.log)))
+        path.chmod(mode)
+        return path
+
+    def calls(self) -> list[tuple[list[str], dict[str, str]]]:
+        lines = self.log.read_text().splitlines() if self.log.exists() else []
+        return [(found[0], found[1]) for found in map(json.loads, lines)]
+
+    def events(self) -> list[str]:
+        return [argv[0] for argv, _ in self.calls()]
+
+
+@pytest.fixture(autouse=True)
+def generous_time_limits(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Give hooks more time than a busy machine needs to start a process."""
+    monkeypatch.setattr(module, "BEFORE_S", 30.0)
+    monkeypatch.setattr(module, "HOOK_S", 30.0)
+
+
+@pytest.fixture
+def desk(tmp_path: Path) -> Desk:
+    return Desk(tmp_path)
+
+
+@pytest.fixture
+async def hooks(desk: Desk) -> AsyncIterator[Hooks]:
+    made = Hooks(desk.directory, ChildProcesses())
+    yield made
+    await made.close()
+
+
+def call(event: HookEvent = HookEvent.ACQUIRE, group: str = "cluster", **facts: str) -> Call:
+    return Call(event, "edge", group, facts)
+
+
+async def test_hook_gets_documented_arguments_and_environment(
+    desk: Desk, hooks: Hooks, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("SECRET", "x")
+    desk.write(HookEvent.ACQUIRE)
+    await hooks.call(call(ADDRESSES="a; rm -rf / $(b)", EPOCH="7"))
+    ((argv, environment),) = desk.calls()
+    assert argv == ["acquire", "edge", "cluster"]
+    environment.pop("LC_CTYPE", None)  # set by Python itself (PEP 538)
+    assert environment == {
+        "PATH": module.PATH,
+        "VYOS_CLUSTER_EVENT": "acquire",
+        "VYOS_CLUSTER_CLUSTER": "edge",
+        "VYOS_CLUSTER_GROUP": "cluster",
+        "VYOS_CLUSTER_ADDRESSES": "a; rm -rf / $(b)",
+        "VYOS_CLUSTER_EPOCH": "7",
+    }
+
+
+async def test_missing_hook_is_ignored(desk: Desk, hooks: Hooks) -> None:
+    await hooks.scan()
+    assert not hooks.delays_addresses
+    await hooks.call(call(HookEvent.RELEASE))
+    await Hooks(None, ChildProcesses()).call(call())
+    assert desk.calls() == []
+
+
+@pytest.mark.parametrize(
+    ("mode", "text"),
+    [(0o775, "writable by users other than root"), (0o757, "writable by users other than root"), (0o644, "exec")],
+)
+async def test_hook_writable_by_others_is_not_run(
+    desk: Desk, hooks: Hooks, mode: int, text: str, caplog: pytest.LogCaptureFixture
+) -> None:
+    desk.write(HookEvent.ACQUIRE, mode=mode)
+    await hooks.call(call())
+    await hooks.call(call())
+    assert desk.calls() == []
+    assert caplog.text.count(text) == 1
+
+
+async def test_hook_that_does_not_belong_to_root_is_not_run(
+    desk: Desk, hooks: Hooks, caplog: pytest.LogCaptureFixture
+) -> None:
+    os.chown(desk.write(HookEvent.ACQUIRE), 65534, 65534)
+    await hooks.call(call())
+    assert desk.calls() == []
+    assert "does not belong to root" in caplog.text
+
+
+async def test_hooks_of_one_group_run_sequentially(desk: Desk, hooks: Hooks) -> None:
+    """The hooks of one group run one after the other. Those of two groups run at the same time: each waits for both."""
+    there = desk.directory.parent
+    both = f"touch {there}/$3; until [ -e {there}/cluster ] && [ -e {there}/other ]; do sleep 0.01; done"
+    report = "echo '[[\"'$1-$3'\"], {{}}]' >> {log}\n"
+    desk.write(HookEvent.ACQUIRE, f"#!/bin/sh\n{both}\n{report}")
+    desk.write(HookEvent.RELEASE, f"#!/bin/sh\n{report}")
+    await asyncio.gather(
+        hooks.call(call(HookEvent.ACQUIRE)),
+        hooks.call(call(HookEvent.RELEASE)),
+        hooks.call(call(HookEvent.ACQUIRE, "other")),
+    )
+    found = desk.events()
+    assert found.index("acquire-cluster") < found.index("release-cluster")
+    assert sorted(found) == ["acquire-cluster", "acquire-other", "release-cluster"]
+
+
+async def test_hook_is_killed_with_its_child_processes(
+    desk: Desk, hooks: Hooks, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    monkeypatch.setattr(module, "HOOK_S", 0.3)
+    desk.write(HookEvent.ACQUIRE, "#!/bin/sh\ntrap '' TERM\nsleep 4711 &\nwait\nsleep 4711\n")
+    await hooks.call(call())
+    assert "killed: it did not end in 0.3 s" in caplog.text
+    await until(lambda: not sleepers())
+
+
+def sleepers() -> list[str]:
+    found = []
+    for path in Path("/proc").glob("[0-9]*/cmdline"):
+        try:
+            if path.read_bytes() == b"sleep\x004711\x00":
+                found.append(str(path))
+        except OSError:
+            continue
+    return found
+
+
+async def test_hook_whose_end_cannot_be_noticed_is_killed(desk: Desk, monkeypatch: pytest.MonkeyPatch) -> None:
+    def full(pid: int) -> int:
+        started.append(pid)
+        raise OSError(errno.EMFILE, os.strerror(errno.EMFILE))
+
+    started: list[int] = []
+    monkeypatch.setattr(os, "pidfd_open", full)
+    problem = await ChildProcesses().run(["/bin/sleep", "600"], {}, 30)
+    assert problem == "killed: cannot wait for its end: Too many open files"
+    await until(lambda: not os.path.exists(f"/proc/{started[0]}"))
+
+
+async def test_hook_output_and_exit_code_are_logged(desk: Desk, hooks: Hooks, caplog: pytest.LogCaptureFixture) -> None:
+    caplog.set_level("INFO")
+    desk.write(HookEvent.ACQUIRE, "#!/bin/sh\necho to the log\nhead -c 100000 /dev/zero | tr '\\0' x\nexit 3\n")
+    await hooks.call(call())
+    assert "to the log" in caplog.text
+    assert "exit code 3" in caplog.text
+    assert len(caplog.text) < 20_000
+    desk.write(HookEvent.RELEASE, "no program at all")
+    await hooks.call(call(HookEvent.RELEASE))
+    assert "cannot be run: Exec format error" in caplog.text
+
+
+async def test_hook_is_started_outside_the_event_loop(
+    desk: Desk, hooks: Hooks, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Loading an executable from a slow disk takes seconds, and must not delay heartbeats."""
+    starters = calling_threads(monkeypatch, subprocess, "Popen")
+    desk.write(HookEvent.ACQUIRE)
+    await hooks.call(call())
+    assert desk.events() == ["acquire"]
+    assert starters
+    assert threading.current_thread() not in starters
+
+
+async def test_internal_error_stops_no_later_hook(desk: Desk, caplog: pytest.LogCaptureFixture) -> None:
+    class Broken(ChildProcesses):
+        async def run(self, argv: list[str], environment: dict[str, str], limit_s: float) -> str:
+            raise ZeroDivisionError
+
+    desk.write(HookEvent.ACQUIRE)
+    hooks = Hooks(desk.directory, Broken())
+    for _ in range(2):
+        await asyncio.wait_for(hooks.call(call()), 10)
+    assert caplog.text.count("hook acquire cannot be run") == 2
+    await hooks.close()
+
+
+async def test_group_that_moves_faster_than_its_hooks(desk: Desk, hooks: Hooks) -> None:
+    desk.write(HookEvent.ACQUIRE, "#!/bin/sh\nsleep 0.01\necho '[[\"'$1'\"], {{}}]' >> {log}\n")
+    calls = [hooks.call(call()) for _ in range(3 * module.QUEUE_MAX)]
+    await asyncio.gather(*calls)
+    assert module.QUEUE_MAX <= len(desk.events()) <= module.QUEUE_MAX + 1
+
+
+async def test_slow_disk_does_not_block_the_event_loop(
+    desk: Desk, hooks: Hooks, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """A slow disk does not block the event loop, which sends the heartbeats."""
+    desk.write(HookEvent.BEFORE_ACQUIRE)
+    await hooks.scan()
+    readers = calling_threads(monkeypatch, Path, "stat")
+    await hooks.scan()
+    cluster = Cluster(hooks)
+    cluster.decided(State.STANDBY, State.OWNER)
+    await until(lambda: cluster.live)
+    assert readers
+    assert threading.current_thread() not in readers
+    assert desk.events() == ["before-acquire"]
+
+
+async def test_new_hook_is_found(desk: Desk, hooks: Hooks, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(module, "SCAN_S", 0.01)
+    hooks.start()
+    path = desk.write(HookEvent.BEFORE_ACQUIRE)
+    await until(lambda: hooks.delays_addresses)
+    path.unlink()
+    await until(lambda: not hooks.delays_addresses)
+
+
+# -- hooks of group moves
+
+
+def decided(before: State, after: State, reason: Reason = Reason.PEER_DEAD) -> Decided:
+    return Decided("cluster", before, after, 7, reason, "r2")
+
+
+class Cluster:
+    """What the follower needs of its cluster."""
+
+    def __init__(self, hooks: Hooks) -> None:
+        self.desired = values.desired()
+        self.node = SimpleNamespace(state=lambda group: State.STANDBY)
+        self.moves = HookFollower(self, hooks)  # type: ignore[arg-type]
+        self.moves.configure()
+        self.preparation_changed()
+
+    def preparation_changed(self) -> None:
+        self.live = "cluster" not in self.moves.unprepared()
+
+    def decided(self, *args: object, **changes: object) -> None:
+        self.moves.observe(decided(*args, **changes))  # type: ignore[arg-type]
+
+
+async def test_addresses_wait_for_the_before_acquire_hook(desk: Desk, hooks: Hooks) -> None:
+    desk.write(HookEvent.BEFORE_ACQUIRE, RECORD + "import time; time.sleep(0.2)\n")
+    desk.write(HookEvent.ACQUIRE)
+    await hooks.scan()
+    cluster = Cluster(hooks)
+    cluster.decided(State.STANDBY, State.OWNER)
+    assert not cluster.live
+    await until(lambda: cluster.live)
+    assert desk.events() == ["before-acquire"]
+    cluster.moves.perform(Acquired("cluster"), 0)
+    await until(lambda: desk.events() == ["before-acquire", "acquire"])
+    _, environment = desk.calls()[0]
+    assert environment["VYOS_CLUSTER_ADDRESSES"] == "192.168.0.123/24/eth0"
+    assert environment["VYOS_CLUSTER_REASON"] == "PeerDead"
+    assert (environment["VYOS_CLUSTER_NODE"], environment["VYOS_CLUSTER_PEER"]) == ("r1", "r2")
+
+
+async def test_addresses_wait_only_until_the_hooks_time_limit(
+    desk: Desk, hooks: Hooks, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(module, "BEFORE_S", 0.2)
+    desk.write(HookEvent.BEFORE_ACQUIRE, "#!/bin/sh\nsleep 1000\n")
+    await hooks.scan()
+    cluster = Cluster(hooks)
+    cluster.decided(State.STANDBY, State.OWNER)
+    await until(lambda: cluster.live)
+
+
+async def test_addresses_do_not_wait_longer_for_a_queued_hook(
+    desk: Desk, hooks: Hooks, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(module, "BEFORE_S", 0.2)
+    end = desk.directory.parent / "end"
+    desk.write(HookEvent.RELEASE, f"#!/bin/sh\nuntil [ -e {end} ]; do sleep 0.01; done\n")
+    desk.write(HookEvent.BEFORE_ACQUIRE)
+    await hooks.scan()
+    cluster = Cluster(hooks)
+    cluster.decided(State.OWNER, State.YIELDING)
+    cluster.decided(State.STANDBY, State.OWNER)
+    await until(lambda: cluster.live)
+    assert desk.events() == [], "the hook of the claim must still wait"
+    end.touch()
+
+
+@pytest.mark.parametrize("claimed", [True, False], ids=["claimed", "cancelled"])
+async def test_before_acquire_of_a_planned_move_is_followed_by_acquire_or_release(
+    desk: Desk, hooks: Hooks, claimed: bool
+) -> None:
+    for event in HookEvent:
+        desk.write(event)
+    await hooks.scan()
+    cluster = Cluster(hooks)
+    cluster.moves.perform(Prepare({"cluster": Offer(7, Reason.FAILBACK, "r2")}), 0)
+    await until(lambda: cluster.live)
+    if claimed:
+        cluster.decided(State.STANDBY, State.OWNER, reason=Reason.FAILBACK)
+    cluster.moves.perform(Prepare({}), 0)
+    if claimed:
+        cluster.moves.perform(Acquired("cluster"), 0)
+    assert cluster.live is claimed, "the next move must run the hook again"
+    await until(lambda: desk.events() == ["before-acquire", "acquire" if claimed else "release"])
+    assert desk.calls()[1][1]["VYOS_CLUSTER_REASON"] == ("Failback" if claimed else "Cancelled")
+
+
+async def test_addresses_do_not_wait_without_a_before_acquire_hook(desk: Desk, hooks: Hooks) -> None:
+    desk.write(HookEvent.ACQUIRE, "#!/bin/sh\nsleep 0.2\n")
+    cluster = Cluster(hooks)
+    cluster.decided(State.STANDBY, State.OWNER)
+    assert cluster.live
+
+
+async def test_adopted_addresses_do_not_wait_for_a_hook(desk: Desk, hooks: Hooks) -> None:
+    desk.write(HookEvent.BEFORE_ACQUIRE)
+    desk.write(HookEvent.ACQUIRE)
+    await hooks.scan()
+    cluster = Cluster(hooks)
+    cluster.decided(State.LISTENING, State.OWNER, reason=Reason.ADOPTED)
+    assert not cluster.moves.unprepared()
+    cluster.moves.perform(Acquired("cluster"), 0)
+    await until(lambda: desk.events() == ["acquire"])
+
+
+async def test_standby_runs_at_the_start_and_not_after_a_stall(desk: Desk, hooks: Hooks) -> None:
+    for event in HookEvent:
+        desk.write(event)
+    cluster = Cluster(hooks)
+    for before, after in itertools.pairwise((State.LISTENING, State.STANDBY, State.LISTENING, State.STANDBY)):
+        cluster.decided(before, after)
+    cluster.moves.observe(Conflict(SHARED, bytes(6)))
+    await until(lambda: "conflict" in desk.events())
+    assert desk.events() == ["standby", "conflict"]
+
+
+async def test_change_between_owning_states_runs_no_hook(desk: Desk, hooks: Hooks) -> None:
+    for event in HookEvent:
+        desk.write(event)
+    cluster = Cluster(hooks)
+    for before, after in (
+        (State.OWNER, State.ASKING),
+        (State.SUSPENDED, State.OWNER),
+    ):
+        cluster.decided(before, after)
+    cluster.moves.observe(Conflict(SHARED, bytes.fromhex("0200000000ff")))
+    await until(lambda: desk.events() == ["conflict"])
+    assert desk.calls()[0][1]["VYOS_CLUSTER_MAC"] == "02:00:00:00:00:ff"
+
+
+# -- hooks that the host's systemd runs
+
+
+@pytest.fixture(scope="module")
+def host(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Host]:
+    if reason := hosts.possible():
+        pytest.skip(reason)
+    with hosts.host(tmp_path_factory.mktemp("host")) as found:
+        yield found
+
+
+@pytest.fixture
+async def by_host(desk: Desk, host: Host) -> AsyncIterator[Hooks]:
+    services = HostServices(address=host.address)
+    services.connection()
+    made = Hooks(desk.directory, services)
+    await services.connection().tried()
+    yield made
+    await made.close()
+    await services.close()
+
+
+@pytest.mark.netns
+async def test_host_systemd_runs_the_hook(
+    desk: Desk, by_host: Hooks, host: Host, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    desk.write(HookEvent.ACQUIRE)
+    desk.write(HookEvent.RELEASE, "#!/bin/sh\nexit 7\n")
+    desk.write(HookEvent.CONFLICT, "#!/bin/sh\ntrap '' TERM\nsleep 4712\n")
+    await by_host.call(call(ADDRESSES="a b; c"))
+    ((argv, environment),) = desk.calls()
+    assert argv == ["acquire", "edge", "cluster"]
+    assert environment["VYOS_CLUSTER_ADDRESSES"] == "a b; c"
+    await by_host.call(call(HookEvent.RELEASE))
+    assert "hook release: exit code 7" in caplog.text
+    monkeypatch.setattr(module, "HOOK_S", 0.5)
+    await by_host.call(call(HookEvent.CONFLICT))
+    assert "killed: it did not end in 0.5 s" in caplog.text
+    assert host.ctl("list-units", "--all", "--plain", "--no-legend", "vyos-cluster-hook-*") == "", (
+        "no hook unit may be left"
+    )
+
+
+@pytest.mark.netns
+async def test_first_hook_waits_for_the_connection_to_systemd(
+    desk: Desk, host: Host, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    """The first hook waits for the connection to systemd, which a daemon without host services opens only then."""
+    buses = instances(monkeypatch, MessageBus)
+    desk.write(HookEvent.ACQUIRE)
+    services = HostServices(address=host.address)
+    made = Hooks(desk.directory, services)
+    try:
+        await made.call(call())
+        assert desk.events() == ["acquire"]
+        (bus,) = buses
+        bus.disconnect()  # as after a restart of dbus
+        await bus.wait_for_disconnect()
+        await until(lambda: "the bus closed the connection" in caplog.text)
+        await made.call(call())
+        assert desk.events() == ["acquire", "acquire"]
+    finally:
+        await made.close()
+        await services.close()
+
+
+@pytest.mark.netns
+async def test_systemd_passes_arguments_unchanged(desk: Desk, host: Host) -> None:
+    """systemd passes each argument unchanged, including special characters.
+
+    An nftables ruleset is one such argument.
+    """
+    path = desk.write(HookEvent.ACQUIRE)
+    services = HostServices(address=host.address)
+    services.connection()
+    await services.connection().tried()
+    words = ["table netdev x { set a { type ipv4_addr; }; }", "$HOME ${PATH} %n %% \\x41 'a' \"b\"", "", "a\nb"]
+    assert await services.run([str(path), *words], {"VYOS_A": "$HOME %n ; 'x' \"y\""}, 30) == ""
+    ((argv, environment),) = desk.calls()
+    assert argv == words
+    assert environment["VYOS_A"] == "$HOME %n ; 'x' \"y\""
+    await services.close()
+
+
+@pytest.mark.netns
+async def test_unreachable_systemd_is_reported(desk: Desk, tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
+    desk.write(HookEvent.ACQUIRE)
+    services = HostServices(address=f"unix:path={tmp_path}/nothing")
+    made = Hooks(desk.directory, services)
+    await made.call(call())
+    assert "systemd cannot be reached" in caplog.text
+    await services.close()
+
+
+async def test_release_of_a_removed_group_names_its_former_addresses(desk: Desk, hooks: Hooks) -> None:
+    desk.write(HookEvent.RELEASE)
+    cluster = Cluster(hooks)
+    cluster.decided(State.STANDBY, State.OWNER)
+    cluster.desired = values.desired("r1", values.group("renamed"))
+    cluster.moves.configure()
+    cluster.decided(State.OWNER, State.YIELDING, reason=Reason.REMOVED)
+    await until(lambda: desk.events() == ["release"])
+    assert desk.calls()[0][1]["VYOS_CLUSTER_ADDRESSES"] == SHARED.text

@@ -1,0 +1,446 @@
+"""Host services with a real systemd: starting, stopping, failures, and the service lease when the agent dies."""
+
+from __future__ import annotations
+
+import asyncio
+import dataclasses
+import time
+from collections.abc import AsyncIterator, Iterator
+from pathlib import Path
+
+import pytest
+
+from daemon.support import hosts
+from daemon.support.hosts import Host
+from daemon.support.servicedesk import TIMES, Desk, config
+from testbed.lan.waiting import until
+from vyos_agent.core.events import Served
+from vyos_agent.daemon.host import service_lease
+from vyos_agent.daemon.host import units as module
+from vyos_agent.daemon.host.services import HostServices
+from vyos_api.host_units import HostUnits
+from vyos_api.states_and_reasons import Serving
+
+pytestmark = [pytest.mark.netns, pytest.mark.skipif(bool(hosts.possible()), reason=hosts.possible())]
+
+FOREVER = "ExecStart=/bin/sleep 1000"
+LOOKS_S = 1.0
+"""Long enough for a signal from systemd, and for several checks without one."""
+
+
+@pytest.fixture(scope="module")
+def host(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Host]:
+    with hosts.host(tmp_path_factory.mktemp("host")) as found:
+        yield found
+
+
+@pytest.fixture
+async def desk(host: Host, request: pytest.FixtureRequest) -> AsyncIterator[Desk]:
+    made: list[str] = getattr(request, "param", ["a.service"])
+    desk = Desk(host, *made)
+    yield desk
+    await desk.close()
+    for unit in made:
+        host.ctl("stop", unit)
+
+
+@pytest.fixture(autouse=True)
+def units(host: Host) -> None:
+    """Write the unit files of the tests once."""
+    if (host.directory / "systemd/user/a.service").exists():
+        return
+    log = host.directory / "log"
+    for name in "abc":
+        host.service(
+            name,
+            "Type=oneshot",
+            "RemainAfterExit=yes",
+            f"ExecStart=/bin/sh -c 'echo start {name} >> {log}'",
+            f"ExecStop=/bin/sh -c 'echo stop {name} >> {log}'",
+        )
+    host.service("sleeper", FOREVER)
+    host.service("once", "Type=oneshot", f"ExecStart=/bin/sh -c 'echo once >> {log}'")
+    host.service("bad", "Type=oneshot", "ExecStart=/bin/sh -c 'exit 7'")
+    host.service("slow", "Type=oneshot", "RemainAfterExit=yes", "ExecStart=/bin/sleep 1000")
+    # One process only: on cgroup v1, a user's systemd does not notice when a unit's last child ends, and would wait
+    stubborn = f'trap "" TERM; touch {host.directory / "trapped"}; exec sleep 3600'
+    host.service("stubborn", f"ExecStart=/bin/sh -c '{stubborn}'", "TimeoutStopSec=60")
+    host.service("brief", "ExecStart=/bin/sleep 0.3")
+    host.ctl("mask", "--runtime", "masked.service")
+
+
+def log(host: Host) -> list[str]:
+    path = host.directory / "log"
+    return path.read_text().splitlines() if path.exists() else []
+
+
+@pytest.fixture
+def fresh_log(host: Host) -> Path:
+    (host.directory / "log").write_text("")
+    return host.directory / "log"
+
+
+@pytest.mark.rule("SERVICE-2")
+@pytest.mark.parametrize("desk", [["a.service", "b.service", "c.service"]], indirect=True)
+async def test_services_start_in_order_and_stop_in_reverse(desk: Desk, host: Host, fresh_log: Path) -> None:
+    await desk.run("a.service", "b.service", "c.service")
+    assert log(host) == ["start a", "start b", "start c"]
+    assert [s.state for s in desk.reports] == [Serving.STARTING, Serving.RUNNING]
+    desk.serve()
+    await desk.until(Serving.STOPPED)
+    assert log(host)[3:] == ["stop c", "stop b", "stop a"]
+    assert [s.state for s in desk.reports][2:] == [Serving.STOPPING, Serving.STOPPED]
+
+
+@pytest.mark.rule("SERVICE-2")
+@pytest.mark.parametrize("desk", [["sleeper.service"]], indirect=True)
+async def test_service_is_stopped_at_start_if_the_group_is_not_owned(desk: Desk, host: Host) -> None:
+    host.ctl("start", "sleeper")
+    desk.serve()
+    await desk.until(Serving.STOPPED)
+    assert host.active("sleeper") == "inactive"
+    host.ctl("start", "sleeper")
+    await until(lambda: len(desk.reports) >= 4 and desk.state is Serving.STOPPED)
+    assert host.active("sleeper") == "inactive", "a unit that is started manually must be stopped again"
+
+
+@pytest.mark.parametrize("desk", [["sleeper.service"]], indirect=True)
+async def test_repeated_request_has_no_effect(desk: Desk, host: Host) -> None:
+    await desk.run("sleeper.service")
+    pid = host.ctl("show", "-P", "MainPID", "sleeper")
+    for _ in range(5):
+        desk.serve("sleeper.service")
+        await asyncio.sleep(0.02)
+    assert len(desk.reports) == 2
+    assert host.ctl("show", "-P", "MainPID", "sleeper") == pid
+
+
+@pytest.mark.parametrize("desk", [["sleeper.service"]], indirect=True)
+async def test_running_service_is_not_restarted(desk: Desk, host: Host) -> None:
+    host.ctl("start", "sleeper")
+    pid = host.ctl("show", "-P", "MainPID", "sleeper")
+    await desk.run("sleeper.service")
+    assert [s.state for s in desk.reports] == [Serving.RUNNING], (
+        "a restarted agent must not start a unit that runs already"
+    )
+    assert host.ctl("show", "-P", "MainPID", "sleeper") == pid
+
+
+@pytest.mark.parametrize("desk", [["a.service", "nosuch.service"]], indirect=True)
+async def test_unit_that_does_not_exist(desk: Desk, host: Host, fresh_log: Path) -> None:
+    desk.serve()
+    assert await desk.until(Serving.ABSENT) == "nosuch.service does not exist on this node"
+    desk.serve("a.service", "nosuch.service")
+    await asyncio.sleep(0)
+    await desk.until(Serving.ABSENT)
+    assert log(host) == [], "no service of the group may be started"
+
+
+@pytest.mark.parametrize("desk", [["masked.service"]], indirect=True)
+async def test_masked_unit(desk: Desk) -> None:
+    desk.serve("masked.service")
+    assert await desk.until(Serving.ABSENT) == "masked.service is masked on this node"
+
+
+@pytest.mark.parametrize("desk", [["a.service", "bad.service"]], indirect=True)
+async def test_unit_that_fails_to_start(desk: Desk, host: Host) -> None:
+    desk.serve("a.service", "bad.service")
+    assert await desk.until(Serving.FAILED) == "bad.service did not start: exit-code, status 7"
+    assert host.active("a") == "active", "the other services run until the core requests a stop"
+    desk.serve()
+    await desk.until(Serving.STOPPED)
+    assert host.active("a") == "inactive"
+
+
+@pytest.mark.parametrize("desk", [["slow.service"]], indirect=True)
+async def test_unit_that_takes_too_long_to_start(desk: Desk, host: Host) -> None:
+    desk.serve("slow.service")
+    assert await desk.until(Serving.FAILED) == "slow.service did not start in 3 s"
+    desk.serve()
+    await desk.until(Serving.STOPPED)
+    assert host.active("slow") in ("inactive", "failed")
+
+
+async def test_start_is_cancelled_when_the_group_is_lost(host: Host) -> None:
+    desk = Desk(host, "slow.service", times=dataclasses.replace(TIMES, start_s=1000))
+    try:
+        desk.serve("slow.service")
+        await desk.until(Serving.STARTING)
+        desk.serve()
+        await desk.until(Serving.STOPPED)
+    finally:
+        await desk.close()
+
+
+@pytest.mark.parametrize("desk", [["stubborn.service"]], indirect=True)
+async def test_unit_that_does_not_stop_is_killed(desk: Desk, host: Host) -> None:
+    await desk.run("stubborn.service")
+    await until((host.directory / "trapped").exists)
+    at = time.monotonic()
+    desk.serve()
+    await desk.until(Serving.STOPPED)
+    assert time.monotonic() - at >= TIMES.stop_s, "systemd itself would wait a minute (TimeoutStopSec)"
+    assert host.active("stubborn") in ("failed", "inactive")
+
+
+@pytest.mark.parametrize("desk", [["sleeper.service"]], indirect=True)
+async def test_failure_of_a_running_unit_is_noticed(desk: Desk, host: Host, monkeypatch: pytest.MonkeyPatch) -> None:
+    """A unit that fails is noticed by systemd's signal, without the regular check."""
+    monkeypatch.setattr(module, "CHECK_S", 1000.0)
+    await desk.run("sleeper.service")
+    host.ctl("kill", "-s", "SEGV", "sleeper")
+    text = await desk.until(Serving.FAILED)
+    assert text.startswith("sleeper.service has failed: core-dump") or "signal" in text
+    desk.serve()
+    await desk.until(Serving.STOPPED)
+    await desk.run("sleeper.service")
+
+
+@pytest.mark.parametrize("desk", [["sleeper.service"]], indirect=True)
+async def test_manually_stopped_unit_counts_as_failed(desk: Desk, host: Host) -> None:
+    await desk.run("sleeper.service")
+    host.ctl("stop", "sleeper")
+    assert await desk.until(Serving.FAILED) == "sleeper.service has ended, or was stopped by another program or a user"
+
+
+async def test_manually_restarted_unit_does_not_count_as_failed(host: Host) -> None:
+    ended_s = 4.0  # longer than a restart takes on a busy machine
+    desk = Desk(host, "sleeper.service", times=dataclasses.replace(TIMES, ended_s=ended_s))
+    try:
+        await desk.run("sleeper.service")
+        for _ in range(3):
+            host.ctl("restart", "sleeper")
+            await asyncio.sleep(0.1)
+        await asyncio.sleep(ended_s + 0.3)  # a unit that stays ended for that time has failed
+        assert desk.state is Serving.RUNNING
+        assert Serving.FAILED not in [s.state for s in desk.reports]
+    finally:
+        await desk.close()
+
+
+@pytest.mark.parametrize("desk", [["once.service"]], indirect=True)
+async def test_oneshot_unit(desk: Desk, host: Host, fresh_log: Path) -> None:
+    await desk.run("once.service")
+    await asyncio.sleep(TIMES.ended_s + 0.3)
+    assert desk.state is Serving.RUNNING
+    assert log(host) == ["once"]
+    desk.serve()
+    await desk.until(Serving.STOPPED)
+    await desk.run("once.service")
+    assert log(host) == ["once"] * 2
+
+
+@pytest.mark.parametrize("desk", [["brief.service"]], indirect=True)
+async def test_unit_that_ends_by_itself(desk: Desk) -> None:
+    desk.serve("brief.service")
+    assert await desk.until(Serving.FAILED) == "brief.service has ended, or was stopped by another program or a user"
+    count = len(desk.reports)
+    await asyncio.sleep(1)
+    assert len(desk.reports) == count, "after a failure, the next try must wait"
+
+
+@pytest.mark.parametrize("desk", [["a.service", "b.service"]], indirect=True)
+async def test_unit_removed_from_the_configuration_is_stopped(desk: Desk, host: Host) -> None:
+    await desk.run("a.service", "b.service")
+    desk.slot.configure(config("b.service"))
+    desk.serve("b.service")
+    await until(lambda: host.active("a") == "inactive")
+    await desk.until(Serving.RUNNING)
+    assert host.active("b") == "active"
+    assert len(host.leases()) == 1, "there must be one new lease: the old one would also have stopped b"
+
+
+@pytest.mark.parametrize("left", [(), ("a.service",)])
+@pytest.mark.parametrize("desk", [["sleeper.service"]], indirect=True)
+async def test_unit_removed_from_the_configuration_of_a_standby_is_not_changed(
+    desk: Desk, host: Host, left: tuple[str, ...], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(module, "CHECK_S", 0.2)
+    desk.serve()
+    await desk.until(Serving.STOPPED)
+    desk.slot.configure(config(*left))
+    host.ctl("start", "sleeper")
+    await asyncio.sleep(LOOKS_S)
+    assert host.active("sleeper") == "active"
+
+
+@pytest.mark.parametrize("desk", [["a.service", "b.service"]], indirect=True)
+async def test_unit_removed_from_the_configuration_is_stopped_only_once(
+    desk: Desk, host: Host, fresh_log: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(module, "CHECK_S", 0.2)
+    await desk.run("a.service", "b.service")
+    desk.slot.configure(config("b.service"))
+    desk.serve("b.service")
+    await until(lambda: host.active("a") == "inactive")
+    await desk.until(Serving.RUNNING)
+    host.ctl("start", "a")
+    await asyncio.sleep(LOOKS_S)
+    desk.serve()
+    await desk.until(Serving.STOPPED)
+    await asyncio.sleep(LOOKS_S)
+    assert host.active("a") == "active", "a unit that is no longer configured must be stopped only once"
+    assert log(host) == ["start a", "start b", "stop a", "start a", "stop b"]
+
+
+@pytest.mark.rule("SERVICE-2")
+async def test_state_is_reported_again_for_a_group_that_is_removed_and_added_again(desk: Desk) -> None:
+    desk.serve()
+    await desk.until(Serving.STOPPED)
+    desk.slot.configure(config())
+    desk.reports.clear()
+    desk.slot.configure(config("a.service"))
+    desk.serve()
+    await desk.until(Serving.STOPPED)
+
+
+@pytest.mark.rule("SERVICE-2")
+async def test_services_of_a_group_without_this_member_are_reported_as_stopped(desk: Desk) -> None:
+    desk.serve(group="of-other-members")
+    await desk.until(Serving.STOPPED)
+    assert desk.reports[-1].group == "of-other-members"
+    assert not keeps_groups(desk)
+
+
+@pytest.mark.rule("SERVICE-2")
+async def test_services_are_checked_when_this_member_joins_the_group() -> None:
+    """The core requests no change then, because it wants none of the services before and after."""
+    reports: list[Served] = []
+    services = HostServices(allowed=HostUnits(()))  # it needs no systemd
+    slot = services.open("edge", reports.append, lambda error: None)
+    core = config("a.service")
+    slot.configure(dataclasses.replace(core, me="r3"))
+    slot.serve({"cluster": ()})
+    await until(lambda: len(reports) == 1)
+    assert slot.refused == {}
+    slot.configure(core)
+    await until(lambda: len(reports) == 2)
+    assert list(slot.refused["cluster"]) == ["a.service"]
+    await slot.close()
+
+
+@pytest.mark.parametrize("desk", [["sleeper.service"]], indirect=True)
+async def test_removed_group_is_not_reported(desk: Desk, host: Host) -> None:
+    await desk.run("sleeper.service")
+    desk.slot.configure(config())
+    desk.serve()
+    await desk.until(Serving.STOPPED)
+    assert host.active("sleeper") == "inactive"
+    assert not keeps_groups(desk)
+
+
+def keeps_groups(desk: Desk) -> bool:
+    return bool(desk.slot._groups)  # noqa: SLF001 - no interface shows a memory leak
+
+
+@pytest.mark.parametrize("desk", [["sleeper.service"]], indirect=True)
+async def test_dbus_restart_is_not_a_failure(desk: Desk, host: Host) -> None:
+    await desk.run("sleeper.service")
+    host.ctl("restart", "dbus.service")
+    await asyncio.sleep(0.5)
+    host.ctl("kill", "-s", "KILL", "sleeper")
+    await desk.until(Serving.FAILED)
+    assert "sleeper.service has failed" in desk.reports[-1].message, (
+        "the failure must be noticed over the new connection"
+    )
+
+
+async def test_long_dbus_outage_is_a_failure(host: Host) -> None:
+    """A bus that stays away is a failure.
+
+    The long dead interval keeps the service lease from ending meanwhile, which would stop the unit.
+    """
+    desk = Desk(host, "sleeper.service", keepalive_ms=1_000, dead_ms=29_000)
+    try:
+        await desk.run("sleeper.service")
+        host.ctl("stop", "dbus.socket", "dbus.service")
+        assert "cannot communicate with systemd" in await desk.until(Serving.FAILED)
+        host.ctl("start", "dbus.service")
+        await desk.until(Serving.RUNNING)
+    finally:
+        host.ctl("start", "dbus.service")
+        await desk.close()
+        host.ctl("stop", "sleeper")
+    assert [s.state for s in desk.reports] == [Serving.STARTING, Serving.RUNNING, Serving.FAILED, Serving.RUNNING]
+
+
+# -- when the agent is gone
+
+SHORT = {"dead_ms": 5000, "keepalive_ms": 500}
+SHORT_LIFE_S = service_lease.life_ms(**SHORT) / 1000
+
+
+async def test_systemd_stops_services_whose_lease_is_not_renewed(host: Host) -> None:
+    times = dataclasses.replace(TIMES, again_s=1000)  # the next try would begin with a new lease
+    desk = Desk(host, "sleeper.service", "a.service", times=times, **SHORT)
+    try:
+        await desk.run("sleeper.service", "a.service")
+        assert len(host.leases()) == 1
+        await asyncio.sleep(1.5 * SHORT_LIFE_S)
+        assert desk.state is Serving.RUNNING
+        desk.alive = False
+        at = time.monotonic()
+        await until(lambda: host.active("sleeper") != "active")
+        taken_ms = (host.stopped_s("sleeper") - at) * 1000
+        assert taken_ms < SHORT["dead_ms"] - SHORT["keepalive_ms"], (
+            "the service must stop before a peer's dead interval is over"
+        )
+        await until(lambda: host.active("a") == "inactive")
+        await desk.until(Serving.FAILED)
+        assert host.leases() == []
+        desk.alive = True
+        await asyncio.sleep(0.5)
+        assert host.leases() == [], "an agent that wakes up too late must not renew the lease"
+    finally:
+        await desk.close()
+
+
+async def test_restarted_agent_takes_over_the_lease(host: Host) -> None:
+    first, second = Desk(host, "sleeper.service", **SHORT), Desk(host, "sleeper.service", **SHORT)
+    try:
+        await first.run("sleeper.service")
+        (lease,) = host.leases()
+        await second.run("sleeper.service")
+        first.alive = False  # not earlier: on a busy machine, a new agent may start later than the lease ends
+        assert host.leases() == [lease]
+        await asyncio.sleep(SHORT_LIFE_S + 0.5)
+        assert host.active("sleeper") == "active"
+    finally:
+        await second.close()
+    assert host.active("sleeper") == "inactive", "a clean stop must stop the services"
+    assert host.leases() == []
+    await first.close()
+
+
+@pytest.mark.parametrize("desk", [["sleeper.service"]], indirect=True)
+async def test_lease_is_renewed_only_when_needed(desk: Desk, host: Host) -> None:
+    await desk.run("sleeper.service")
+    started = host.ctl("show", "-P", "ActiveEnterTimestampMonotonic", *host.leases())
+    await asyncio.sleep(1.5)
+    assert host.ctl("show", "-P", "ActiveEnterTimestampMonotonic", *host.leases()) == started
+
+
+@pytest.mark.parametrize("desk", [["sleeper.service"]], indirect=True)
+async def test_longer_intervals_extend_the_lease_immediately(desk: Desk, host: Host) -> None:
+    desk.slot.configure(config("sleeper.service", **SHORT))
+    await desk.run("sleeper.service")
+    before = host.leases()
+    desk.alive = False
+    desk.slot.renew()
+    desk.slot.configure(config("sleeper.service", keepalive_ms=5000, dead_ms=20_000))
+    await asyncio.sleep(SHORT_LIFE_S + 0.5)
+    assert host.active("sleeper") == "active", "the next heartbeat is 5 s away, so the lease must already be longer"
+    assert len(host.leases()) == 1
+    assert host.leases() != before
+    assert desk.state is Serving.RUNNING
+
+
+@pytest.mark.parametrize(
+    ("keepalive_ms", "dead_ms"), [(5000, 20_000), (500, 3000), (1000, 3000), (5000, 10_001), (100, 300), (10, 30)]
+)
+def test_lease_is_longer_than_the_renewal_interval(keepalive_ms: int, dead_ms: int) -> None:
+    life = service_lease.life_ms(dead_ms=dead_ms, keepalive_ms=keepalive_ms)
+    after_ms = min(life // 4, life - keepalive_ms - service_lease.STALL_MS)
+    assert after_ms + keepalive_ms + service_lease.STALL_MS <= life
+    if dead_ms >= 3 * keepalive_ms + service_lease.MARGIN_MS + service_lease.STALL_MS:
+        assert life + 2 * keepalive_ms < dead_ms

@@ -1,0 +1,224 @@
+"""The client for systemd, with a fake systemd on a real bus that hangs, refuses calls, and disappears."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import os
+import socket
+import subprocess
+from collections.abc import AsyncIterator, Iterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+from dbus_fast import Message, MessageType
+from dbus_fast.aio import MessageBus
+
+from daemon.support import hosts
+from daemon.support.observing import instances
+from testbed.lan.waiting import TIMEOUT_S, until, wait
+from vyos_agent.daemon.host import systemd
+from vyos_agent.daemon.host.service_lease import ServiceLease
+from vyos_agent.daemon.host.systemd import Systemd, SystemdRefused, SystemdUnreachable
+from vyos_agent.guardian import process as guardian
+
+pytestmark = pytest.mark.skipif(bool(hosts.possible()), reason=hosts.possible())
+ROW = ["a.service", "", "loaded", "active", "running", "", "/org/freedesktop/systemd1/unit/a", 0, "", "/"]
+
+
+class Fake:
+    """A fake systemd whose answers the test sets."""
+
+    def __init__(self, address: str) -> None:
+        self.address = address
+        self.bus: MessageBus | None = None
+        self.calls: list[str] = []
+        self.hangs: set[str] = set()
+        self.refuses: dict[str, str] = {}
+
+    async def start(self) -> None:
+        self.bus = await MessageBus(bus_address=self.address).connect()
+        self.bus.add_message_handler(self._handle)
+        await self.bus.request_name(systemd.SYSTEMD)
+
+    def stop(self) -> None:
+        assert self.bus is not None
+        self.bus.disconnect()
+
+    def _handle(self, message: Message) -> Message | bool | None:
+        if message.message_type is not MessageType.METHOD_CALL:
+            return None
+        member = message.member or ""
+        self.calls.append(member)
+        if member in self.hangs:
+            return True
+        if member in self.refuses:
+            return Message.new_error(message, self.refuses[member], "not you")
+        signature, body = self._answer(member)
+        return Message.new_method_return(message, signature, body)
+
+    def _answer(self, member: str) -> tuple[str, list[Any]]:
+        if member == "ListUnitsByNames":
+            return "a(ssssssouso)", [[ROW]]
+        if member == "ListUnitsByPatterns":
+            return "a(ssssssouso)", [[]]
+        return ("", []) if member == "Subscribe" else ("o", ["/org/freedesktop/systemd1/job/1"])
+
+
+def listens(path: Path) -> bool:
+    """Return whether the socket accepts connections. Its file exists slightly earlier."""
+    with socket.socket(socket.AF_UNIX) as sock:
+        return sock.connect_ex(str(path)) == 0
+
+
+@pytest.fixture
+def address(tmp_path: Path) -> Iterator[str]:
+    found = f"unix:path={tmp_path}/bus"
+    (tmp_path / "bus.conf").write_text(hosts.BUS_CONF.replace("unix:path=/run/user/bus", found))
+    daemon = subprocess.Popen(
+        ["dbus-daemon", f"--config-file={tmp_path}/bus.conf", "--nofork", "--nopidfile"], stderr=subprocess.DEVNULL
+    )
+    wait(lambda: listens(tmp_path / "bus"), "the bus")
+    yield found
+    daemon.kill()
+    daemon.wait()
+
+
+class Desk:
+    def __init__(self, address: str) -> None:
+        self.links: list[str | None] = []
+        self.fake = Fake(address)
+        self.systemd = Systemd(address, lambda: None, self.links.append)
+
+
+@pytest.fixture
+async def desk(address: str) -> AsyncIterator[Desk]:
+    desk = Desk(address)
+    await desk.fake.start()
+    desk.systemd.start()
+    await until(lambda: desk.links)
+    assert desk.links == [None]
+    yield desk
+    await desk.systemd.close()
+    desk.fake.stop()
+
+
+async def test_hanging_systemd_counts_as_disconnected(desk: Desk, monkeypatch: pytest.MonkeyPatch) -> None:
+    desk.fake.hangs.add("ListUnitsByNames")
+    with monkeypatch.context() as patch:  # only for this call, because others are answered later on a busy machine
+        patch.setattr(systemd, "CALL_S", 0.2)
+        with pytest.raises(SystemdUnreachable, match=r"no answer to ListUnitsByNames in 0\.2 s"):
+            await desk.systemd.state("a.service")
+    await until(lambda: len(desk.links) >= 3)
+    assert desk.links[-1] is None, "the client must connect again"
+    desk.fake.hangs.clear()
+    assert (await desk.systemd.state("a.service")).active == "active"
+
+
+async def test_refusal_has_the_dbus_error_name(desk: Desk) -> None:
+    desk.fake.refuses["StartUnit"] = "org.freedesktop.DBus.Error.AccessDenied"
+    with pytest.raises(SystemdRefused, match="not you") as refusal:
+        await desk.systemd.start_unit("a.service")
+    assert refusal.value.name == "org.freedesktop.DBus.Error.AccessDenied"
+
+
+async def test_subscription_is_renewed_after_a_systemd_restart(desk: Desk) -> None:
+    desk.fake.stop()
+    await asyncio.sleep(0.1)
+    with pytest.raises((SystemdUnreachable, SystemdRefused)):
+        await desk.systemd.state("a.service")
+    await desk.fake.start()
+    await until(lambda: desk.fake.calls.count("Subscribe") >= 2)
+    await until(lambda: desk.links[-1] is None)
+
+
+async def test_pending_call_is_not_refused_by_a_systemd_restart(desk: Desk) -> None:
+    """A refusal counts as a failure of the host services, and moves the group."""
+    desk.fake.hangs.add("ListUnitsByNames")
+    call = asyncio.create_task(desk.systemd.state("a.service"))
+    await until(lambda: "ListUnitsByNames" in desk.fake.calls)
+    desk.fake.stop()
+    with pytest.raises(SystemdUnreachable):
+        await call
+    await desk.fake.start()
+    await until(lambda: desk.links[1:] and desk.links[-1] is None)
+
+
+@pytest.fixture
+def buses(monkeypatch: pytest.MonkeyPatch) -> list[MessageBus]:
+    """Return the connections to the bus, in the order of their creation."""
+    return instances(monkeypatch, MessageBus)
+
+
+async def test_pending_call_ends_with_the_connection(buses: list[MessageBus], desk: Desk) -> None:
+    desk.fake.hangs.add("ListUnitsByNames")
+    call = asyncio.create_task(desk.systemd.state("a.service"))
+    await until(lambda: "ListUnitsByNames" in desk.fake.calls)
+    _, client = buses
+    client.disconnect()
+    with pytest.raises(SystemdUnreachable):
+        await asyncio.wait_for(call, 30)
+
+
+async def test_close_right_after_the_answer_to_hello(buses: list[MessageBus], address: str) -> None:
+    """dbus-fast then closes its socket, but still reports a connection, and never its end."""
+    client = Systemd(address, lambda: None, lambda _: None)
+    client.start()
+    async with asyncio.timeout(TIMEOUT_S):
+        while not (buses and buses[0].unique_name):  # noqa: ASYNC110 - this must run before `connect` continues
+            await asyncio.sleep(0)
+        await client.close()
+
+
+async def test_missing_bus(tmp_path: Path) -> None:
+    desk = Desk(f"unix:path={tmp_path}/nothing")
+    desk.systemd.start()
+    await until(lambda: desk.links)
+    assert desk.links[0] == "there is no system bus (is /run/dbus of the host mounted?)"
+    with pytest.raises(SystemdUnreachable, match="no system bus"):
+        await desk.systemd.state("a.service")
+    await desk.systemd.close()
+
+
+async def test_refused_lease_is_reported_once(desk: Desk, caplog: pytest.LogCaptureFixture) -> None:
+    desk.fake.refuses["StartTransientUnit"] = "org.freedesktop.DBus.Error.AccessDenied"
+    lease = ServiceLease(desk.systemd, "edge", "cluster")
+    for _ in range(3):
+        await lease.arm(("a.service",), 1500, 0)
+    lease.renew(10_000, 500)
+    assert caplog.text.count("will not be stopped if this process dies: systemd says: not you") == 1
+    assert "RestartUnit" not in desk.fake.calls
+
+
+async def test_file_descriptors_are_closed(address: str) -> None:
+    before = len(os.listdir("/proc/self/fd"))
+    for _ in range(5):
+        desk = Desk(address)
+        await desk.fake.start()
+        desk.systemd.start()
+        await until(lambda d=desk: d.links)
+        await desk.systemd.close()
+        desk.fake.stop()
+        with contextlib.suppress(Exception):
+            assert desk.fake.bus is not None
+            await desk.fake.bus.wait_for_disconnect()
+    assert len(os.listdir("/proc/self/fd")) <= before + 1
+
+
+async def test_guardian_ends_a_lease_without_the_daemon(tmp_path: Path) -> None:
+    """The services stop at once, although their lease is a minute long."""
+    with hosts.host(tmp_path / "host") as machine:
+        unit = machine.service("sleeper", "ExecStart=/bin/sleep 1000").removesuffix("\n")
+        machine.ctl("start", unit)
+        client = Systemd(machine.address, lambda: None, lambda _: None)
+        client.start()
+        await client.tried()
+        lease = ServiceLease(client, "edge", "cluster")
+        await lease.arm((unit,), 60_000, 0)
+        assert lease.unit is not None
+        assert machine.active(unit) == "active"
+        path, messages = systemd.socket_path(machine.address), systemd.prepared_kills((lease.unit, "nothing.service"))
+        await asyncio.to_thread(guardian.call, path, messages)
+        wait(lambda: machine.active(unit) == "inactive", "the lease's end to stop the service")
+        await client.close()

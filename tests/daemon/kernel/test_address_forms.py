@@ -1,0 +1,177 @@
+"""Edit the prefix, broadcast address or interface of a held address: the kernel gets the new form without a gap."""
+
+from __future__ import annotations
+
+import dataclasses
+import socket
+import threading
+import time
+from collections.abc import AsyncIterator, Iterator
+from contextlib import closing, contextmanager
+from unittest import mock
+
+import pytest
+
+from daemon.kernel.test_addresses import Desk, at_work
+from daemon.support.fakes import FakeKernel
+from testbed.instruments.sockets import be_prompt
+from testbed.netns import ip
+from vyos_agent.core.events import Held
+from vyos_agent.daemon.kernel.rtnetlink import Entry, Kernel, Path
+from vyos_agent.daemon.process.clock import now
+from vyos_api.agent.node_config import Address
+
+V4 = Address("10.77.0.1", 24, "eth0")
+V6 = Address("fd00::123", 64, "eth0")
+LIFE_MS = 30_000
+GAP_MS = 100
+"""Maximum gap for IPv6 on a busy machine.
+
+The kernel accepts no second prefix, so one message removes the address and the next adds it.
+"""
+
+
+class Watch(threading.Thread):
+    """Poll for an address in this namespace, and record the longest time for which it was missing."""
+
+    def __init__(self, address: str) -> None:
+        super().__init__(daemon=True)
+        self._address = address
+        self._over = threading.Event()
+        self.missing_ms = 0.0
+
+    def run(self) -> None:
+        with closing(Kernel()) as kernel:
+            gone: float | None = None
+            while not self._over.is_set():
+                at = time.monotonic()
+                if any(e.address == self._address for e in kernel.addresses()):
+                    gone = None
+                else:
+                    gone = at if gone is None else gone  # not earlier: this thread may have waited for a processor
+                    self.missing_ms = max(self.missing_ms, (time.monotonic() - gone) * 1000)
+
+    def stop(self) -> None:
+        self._over.set()
+        self.join()
+
+
+@contextmanager
+def watching(address: str) -> Iterator[Watch]:
+    watch = Watch(address)
+    watch.start()
+    try:
+        yield watch
+    finally:
+        watch.stop()
+
+
+def prompt_kernel() -> Kernel:
+    """Let the worker's thread run with real-time priority, as in a daemon."""
+    be_prompt()
+    return Kernel()
+
+
+@pytest.fixture
+async def desk(own_netns: None) -> AsyncIterator[Desk]:
+    async with at_work(prompt_kernel, now) as desk:
+        yield desk
+
+
+def shown(address: str) -> list[str]:
+    return [line.split(" scope")[0].split(maxsplit=1)[1] for line in ip("-o", "addr").splitlines() if address in line]
+
+
+@pytest.mark.netns
+@pytest.mark.parametrize(
+    ("old", "new", "expected"),
+    [
+        pytest.param(V4, {"prefix": 16}, "eth0    inet 10.77.0.1/16 brd 10.77.255.255", id="wider"),
+        pytest.param(V4, {"prefix": 28}, "eth0    inet 10.77.0.1/28 brd 10.77.0.15", id="narrower"),
+        pytest.param(V4, {"prefix": 32}, "eth0    inet 10.77.0.1/32", id="a host's"),
+        pytest.param(V4, {"broadcast": "10.77.0.99"}, "eth0    inet 10.77.0.1/24 brd 10.77.0.99", id="a broadcast"),
+        pytest.param(
+            dataclasses.replace(V4, broadcast="10.77.0.99"),
+            {"broadcast": None},
+            "eth0    inet 10.77.0.1/24 brd 10.77.0.255",
+            id="no broadcast",
+        ),
+        pytest.param(V4, {"interface": "eth1"}, "eth1    inet 10.77.0.1/24 brd 10.77.0.255", id="another interface"),
+        pytest.param(V6, {"prefix": 48}, "eth0    inet6 fd00::123/48", id="IPv6"),
+        pytest.param(V6, {"interface": "eth1"}, "eth1    inet6 fd00::123/64", id="IPv6, another interface"),
+    ],
+)  # fmt: skip
+async def test_new_form_replaces_the_former_one(
+    desk: Desk, old: Address, new: dict[str, object], expected: str
+) -> None:
+    ip("link", "add", "eth1", "type", "veth", "peer", "name", "peer1")
+    for name in ("eth1", "peer1"):
+        ip("link", "set", name, "up")
+    edited = dataclasses.replace(old, **new)  # type: ignore[arg-type]
+    desk.worker.rescope(desk.slot, frozenset({old}))
+    assert await desk.held({old: LIFE_MS}) == Held(frozenset({old}), {})
+    desk.worker.rescope(desk.slot, frozenset({edited}))
+    with watching(old.ip) as watch:
+        assert await desk.held({edited: 0}) == Held(frozenset({edited}), {}), (
+            "the new form keeps the remaining lifetime"
+        )
+        assert await desk.held({edited: LIFE_MS}) == Held(frozenset({edited}), {})
+    assert [line.strip() for line in shown(old.ip)] == [expected]
+    assert watch.missing_ms <= (GAP_MS if old is V6 and "prefix" in new else 0)
+    assert await desk.held({}) == Held(frozenset(), {})
+    assert shown(old.ip) == []
+
+
+@pytest.mark.netns
+async def test_subnet_added_to_the_node_later_changes_no_address(desk: Desk) -> None:
+    await desk.held({V4: LIFE_MS})
+    ip("addr", "add", "10.77.0.9/24", "dev", "eth0")
+    desk.worker.check(None)
+    await desk.held({V4: LIFE_MS})
+    assert shown("10.77.0.1/") == ["eth0    inet 10.77.0.1/24 brd 10.77.0.255"]
+
+
+class TestInMemory:
+    @pytest.fixture
+    def kernel(self) -> FakeKernel:
+        return FakeKernel()
+
+    @pytest.fixture
+    async def desk(self, kernel: FakeKernel) -> AsyncIterator[Desk]:
+        async with at_work(lambda: kernel) as desk:
+            yield desk
+
+    async def test_former_form_stays_without_authority(self, desk: Desk, kernel: FakeKernel) -> None:
+        await desk.held({V4: LIFE_MS})
+        desk.open_gate = False
+        wide = dataclasses.replace(V4, prefix=16)
+        assert await desk.held({wide: LIFE_MS}) == Held(frozenset(), {})
+        assert [e.prefix for e in kernel.held] == [24]
+        desk.open_gate = True
+        assert await desk.held({wide: LIFE_MS}) == Held(frozenset({wide}), {})
+        assert [e.prefix for e in kernel.held] == [16]
+
+    async def test_address_of_an_earlier_run_in_another_form_is_removed(self, desk: Desk, kernel: FakeKernel) -> None:
+        """An address that an earlier run left in another form is removed, not adopted.
+
+        The first request has no lifetime, with which the new form could be written.
+        """
+        kernel.held = {Entry(2, "10.77.0.1", 16, broadcast="10.77.255.255"): 5}
+        assert await desk.held({V4: 0}) == Held(frozenset(), {})
+        assert kernel.held == {}
+
+    async def test_refused_new_form_is_reported(self, desk: Desk, kernel: FakeKernel) -> None:
+        await desk.held({V4: LIFE_MS})
+        kernel.refuses["10.77.0.1"] = 22
+        held = await desk.held({dataclasses.replace(V4, prefix=16): LIFE_MS})
+        assert held is not None
+        assert set(held.failed.values()) == {"refused here"}
+
+
+async def test_ipv6_address_can_change_its_interface_before_it_has_a_local_route(desk: Desk) -> None:
+    """The kernel adds that route in the background. Until then, the address has the route of its subnet."""
+    ip("link", "add", "eth1", "type", "veth", "peer", "name", "peer1")
+    edited = dataclasses.replace(V6, interface="eth1")
+    assert await desk.held({V6: LIFE_MS}) == Held(frozenset({V6}), {})
+    with mock.patch.object(Kernel, "route", return_value=Path(local=False, index=socket.if_nametoindex("eth0"))):
+        assert await desk.held({edited: LIFE_MS}) == Held(frozenset({edited}), {})

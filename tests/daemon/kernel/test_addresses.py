@@ -1,0 +1,528 @@
+"""The address worker: authority checks, late calls, newest request first, repairs. In memory, then on a real kernel."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import dataclasses
+import threading
+from collections.abc import AsyncIterator, Callable, Mapping
+
+import pytest
+
+from daemon.support.fakes import Clock, FakeKernel
+from testbed.lan.waiting import TIMEOUT_S, until
+from testbed.netns import ip, run, veth
+from vyos_agent.core.events import Held
+from vyos_agent.daemon.kernel.addresses.address_diff import Grant
+from vyos_agent.daemon.kernel.addresses.address_worker import AddressScope, AddressWorker
+from vyos_agent.daemon.kernel.addresses.prepared_release import PreparedRelease
+from vyos_agent.daemon.kernel.links.link_monitor import Links
+from vyos_agent.daemon.kernel.rtnetlink import Entry, Kernel
+from vyos_agent.daemon.process.clock import now
+from vyos_agent.guardian.plan import ReleasePlans
+from vyos_api.agent.node_config import Address
+
+SHARED = Address("192.168.0.123", 24, "eth0")
+OTHER = Address("192.168.0.124", 24, "eth0")
+V6 = Address("fd00::123", 64, "eth0")
+ENTRY = Entry(2, "192.168.0.123", 24, broadcast="192.168.0.255")
+
+
+class Desk:
+    """A running address worker, and the answers that it gave."""
+
+    def __init__(self, make: Callable[[], object], clock: Callable[[], int] | None = None) -> None:
+        self.open_gate = True
+        self.gate_calls: list[int] = []
+        self.answers: list[Held] = []
+        self.crashes: list[Exception] = []
+        self.plans = ReleasePlans()
+        self.release = PreparedRelease(self.plans, "edge")
+        self.clock = clock or Clock()
+        self.worker = AddressWorker(
+            asyncio.get_running_loop(),
+            on_crash=self.crashes.append,
+            make=make,  # type: ignore[arg-type]
+            clock=self.clock,
+        )
+        self.slot = self.open("edge", SHARED, OTHER, V6)
+        self.worker.start()
+
+    def open(self, name: str, *scope: Address) -> AddressScope:
+        slot = AddressScope(name, frozenset(scope), self.gate, self.answers.append, self.release)
+        self.worker.open(slot)
+        return slot
+
+    def gate(self, at_ms: int) -> bool:
+        self.gate_calls.append(at_ms)
+        return self.open_gate
+
+    def hold(self, lifetimes: Mapping[Address, int], slot: AddressScope | None = None) -> None:
+        self.worker.hold(slot or self.slot, lifetimes, self.clock())
+
+    def advance(self, by_ms: int) -> None:
+        assert isinstance(self.clock, Clock)
+        self.clock.ms += by_ms
+
+    async def idle(self) -> Held | None:
+        """Wait until the worker has nothing left to do, and return its newest answer without `added`."""
+        done = asyncio.Event()
+        unused = PreparedRelease(ReleasePlans(), "")
+        probe = AddressScope("probe", frozenset(), lambda _: True, lambda _: done.set(), unused)
+        self.worker.open(probe)
+        self.worker.hold(probe, {}, 0)
+        await asyncio.wait_for(done.wait(), TIMEOUT_S)
+        self.worker.close(probe)
+        return dataclasses.replace(self.answers[-1], added=frozenset()) if self.answers else None
+
+    async def held(self, lifetimes: Mapping[Address, int]) -> Held | None:
+        self.hold(lifetimes)
+        return await self.idle()
+
+
+@contextlib.asynccontextmanager
+async def at_work(make: Callable[[], object], clock: Callable[[], int] | None = None) -> AsyncIterator[Desk]:
+    desk = Desk(make, clock)
+    try:
+        yield desk
+    finally:
+        await asyncio.to_thread(desk.worker.stop)
+        assert not desk.worker.is_alive()
+        assert desk.crashes == []
+
+
+@pytest.fixture
+def kernel() -> FakeKernel:
+    return FakeKernel()
+
+
+@pytest.fixture
+async def desk(kernel: FakeKernel) -> AsyncIterator[Desk]:
+    async with at_work(lambda: kernel) as desk:
+        yield desk
+
+
+def test_lifetime_is_rounded_down_to_seconds() -> None:
+    due = Grant(8000, 1000, due=True)
+    assert [due.seconds(1000 + late) for late in (0, 100, 101, 1001, 6999, 7999, 8000)] == [8, 8, 7, 6, 1, 1, 0]
+    assert [Grant(1000, 0, due=True).seconds(late) for late in (100, 999, 1000)] == [1, 1, 0]
+    written = Grant(8000, 1000, due=False)
+    assert [written.seconds(1000 + late) for late in (0, 1, 7000, 7001)] == [8, 7, 1, 0], (
+        "a repair must not extend the lifetime"
+    )
+
+
+async def test_addresses_of_an_earlier_run_can_be_kept(desk: Desk, kernel: FakeKernel) -> None:
+    kernel.held = {ENTRY: 5}
+    assert await desk.held({SHARED: 0}) == Held(frozenset({SHARED}), {})
+    assert kernel.puts == [], "a lifetime of 0 leaves the address unchanged"
+
+
+async def test_leftover_is_removed_when_a_configuration_names_it_again(desk: Desk, kernel: FakeKernel) -> None:
+    """Seed 2/108/any: the address left the spec while the daemon was down, and a standby sends no further Hold."""
+    kernel.held = {ENTRY: 30}
+    desk.worker.rescope(desk.slot, frozenset({OTHER}))
+    await desk.held({})
+    assert kernel.held
+    desk.worker.rescope(desk.slot, frozenset({OTHER, SHARED}))
+    await desk.idle()
+    assert not kernel.held
+
+
+async def test_add_renew_and_remove(desk: Desk, kernel: FakeKernel) -> None:
+    assert await desk.held({SHARED: 8000, OTHER: 8000}) == Held(frozenset({SHARED, OTHER}), {})
+    await desk.held({SHARED: 8000, OTHER: 8000})
+    assert len(desk.answers) == 1, "a renewal that changes nothing sends no new answer"
+    assert [[p.new for p in batch] for batch in kernel.puts] == [[True, True], [False, False]]
+    assert await desk.held({OTHER: 0}) == Held(frozenset({OTHER}), {})
+    assert [e.address for e in kernel.held] == [OTHER.ip]
+    assert len(kernel.puts) == 2
+
+
+@pytest.mark.rule("LEASE-5")
+async def test_authority_is_checked_before_every_add_and_renewal(desk: Desk, kernel: FakeKernel) -> None:
+    desk.open_gate = False
+    assert await desk.held({SHARED: 8000}) == Held(frozenset(), {})
+    assert kernel.puts == []
+    desk.open_gate = True
+    assert await desk.held({SHARED: 8000}) == Held(frozenset({SHARED}), {})
+    desk.open_gate = False
+    await desk.held({SHARED: 8000})
+    assert len(kernel.puts) == 1
+    assert ENTRY in kernel.held, "without authority an address is not renewed, but the worker does not remove it either"
+    assert await desk.held({}) == Held(frozenset(), {}), "a removal needs no authority"
+
+
+@pytest.mark.rule("LEASE-6")
+async def test_authority_is_checked_again_after_a_slow_call(desk: Desk, kernel: FakeKernel) -> None:
+    assert isinstance(desk.clock, Clock)
+
+    def stall() -> None:
+        desk.advance(150)
+        desk.open_gate = False
+
+    await desk.held({OTHER: 8000})
+    kernel.before_put = stall
+    assert await desk.held({SHARED: 8000, OTHER: 8000}) == Held(frozenset(), {})
+    assert kernel.held == {}, "an address that was written after the authority ended is deleted"
+    kernel.before_put = lambda: None
+    desk.open_gate = True
+    assert await desk.held({SHARED: 8000, OTHER: 8000}) == Held(frozenset({SHARED, OTHER}), {})
+
+
+@pytest.mark.rule("LEASE-6")
+async def test_authority_is_checked_again_after_a_slow_renewal(desk: Desk, kernel: FakeKernel) -> None:
+    def stall() -> None:
+        desk.advance(150)
+        desk.open_gate = False
+
+    await desk.held({SHARED: 8000})
+    kernel.before_put = stall
+    await desk.held({SHARED: 8000})
+    assert await desk.idle() == Held(frozenset(), {})
+    assert not kernel.held
+
+
+async def test_renewal_does_not_wait_for_the_event_loop(desk: Desk, kernel: FakeKernel) -> None:
+    desk.open("second", OTHER)
+    await desk.held({SHARED: 8000})
+    called = threading.Event()
+    kernel.before_put = called.set
+    desk.hold({SHARED: 8000})
+    assert called.wait(TIMEOUT_S)
+
+
+@pytest.mark.rule("LEASE-5")
+async def test_authority_is_checked_for_each_cluster(desk: Desk, kernel: FakeKernel) -> None:
+    second = desk.open("second", OTHER)
+    for _ in range(2):
+        desk.hold({SHARED: 8000})
+        desk.hold({OTHER: 3000}, second)
+        await desk.idle()
+        await desk.idle()
+        kernel.before_put = lambda: setattr(desk, "open_gate", False)
+    assert [put.life_s for batch in kernel.puts for put in batch] == [8, 3, 8]
+
+
+async def test_failed_renewal_is_repeated_despite_a_concurrent_check(desk: Desk, kernel: FakeKernel) -> None:
+    def fail() -> None:
+        kernel.before_put = lambda: None
+        desk.worker.check(None)
+        raise OSError
+
+    await desk.held({SHARED: 8000})
+    kernel.held[ENTRY], kernel.before_put = 3, fail
+    await desk.held({SHARED: 8000})
+    await desk.idle()
+    assert kernel.held == {ENTRY: 8}
+
+
+async def test_late_renewal_uses_the_remaining_lifetime(desk: Desk, kernel: FakeKernel) -> None:
+    await desk.held({SHARED: 8000})
+    desk.advance(5000)
+    desk.worker.hold(desk.slot, {SHARED: 8000}, desk.clock() - 1500)
+    await desk.idle()
+    await desk.idle()
+    assert kernel.puts[-1][0].life_s == 6
+
+
+async def test_repair_uses_the_lifetime_of_the_last_renewal(desk: Desk, kernel: FakeKernel) -> None:
+    for _ in range(3):
+        await desk.held({SHARED: 8000})
+        desk.advance(2000)
+    kernel.held.clear()
+    desk.worker.check(None)
+    await desk.idle()
+    assert kernel.held == {ENTRY: 6}
+
+
+async def test_address_added_by_a_slow_call_stays_with_authority(desk: Desk, kernel: FakeKernel) -> None:
+    kernel.before_put = lambda: desk.advance(150)
+    assert await desk.held({SHARED: 8000}) == Held(frozenset({SHARED}), {})
+    assert len(desk.gate_calls) == 2
+
+
+async def test_late_call_uses_the_remaining_lifetime(desk: Desk, kernel: FakeKernel) -> None:
+    desk.worker.hold(desk.slot, {SHARED: 8000, OTHER: 8000}, desk.clock() - 2500)
+    await desk.idle()
+    assert [p.life_s for p in kernel.puts[0]] == [5, 5]
+
+
+async def test_newest_request_replaces_earlier_ones(desk: Desk, kernel: FakeKernel) -> None:
+    await desk.held({SHARED: 8000, OTHER: 8000})
+    with desk.worker._lock:  # noqa: SLF001 - the worker must not run between the two requests
+        desk.hold({SHARED: 8000, OTHER: 8000})
+        desk.hold({SHARED: 0})
+    assert await desk.idle() == Held(frozenset({SHARED}), {})
+    assert [(p.entry.address, p.new) for p in kernel.puts[1]] == [(SHARED.ip, False)]
+    assert len(kernel.puts) == 2
+
+
+async def test_answer_to_an_older_request_is_not_delivered(desk: Desk, kernel: FakeKernel) -> None:
+    kernel.before_put = lambda: desk.hold({})
+    await desk.held({SHARED: 8000})
+    assert await desk.idle() == Held(frozenset(), {}), "the answer must belong to the newest request"
+    assert desk.answers == [Held(frozenset(), {})]
+    assert kernel.held == {}
+
+
+async def test_refused_address_is_reported_and_the_others_stay(
+    desk: Desk, kernel: FakeKernel, caplog: pytest.LogCaptureFixture
+) -> None:
+    kernel.refuses = {SHARED.ip: 13}
+    assert await desk.held({SHARED: 8000, OTHER: 8000}) == Held(frozenset({OTHER}), {SHARED: "refused here"})
+    await desk.held({SHARED: 8000, OTHER: 8000})
+    assert caplog.text.count("cannot hold 192.168.0.123/24/eth0: refused here") == 1
+    kernel.refuses = {}
+    assert await desk.held({SHARED: 8000, OTHER: 8000}) == Held(frozenset({SHARED, OTHER}), {})
+
+
+async def test_address_removed_externally_is_restored_with_its_remaining_lifetime(
+    desk: Desk, kernel: FakeKernel
+) -> None:
+    assert isinstance(desk.clock, Clock)
+    await desk.held({SHARED: 8000})
+    del kernel.held[ENTRY]
+    desk.clock.ms += 2500
+    desk.worker.check(2)
+    await desk.idle()
+    assert kernel.held == {ENTRY: 5}
+    await desk.held({SHARED: 8000})
+    assert desk.answers == 2 * [Held(frozenset({SHARED}), added=frozenset({SHARED}))], "a renewal is no addition"
+
+
+@pytest.mark.rule("LEASE-5")
+async def test_expired_address_is_not_restored(desk: Desk, kernel: FakeKernel) -> None:
+    assert isinstance(desk.clock, Clock)
+    await desk.held({SHARED: 8000})
+    del kernel.held[ENTRY]
+    desk.clock.ms += 8000
+    desk.worker.check(None)
+    assert await desk.idle() == Held(frozenset(), {})
+    assert kernel.held == {}
+
+
+async def test_events_on_other_interfaces_are_ignored(desk: Desk, kernel: FakeKernel) -> None:
+    await desk.held({SHARED: 8000})
+    del kernel.held[ENTRY]
+    desk.worker.check(9)
+    await desk.idle()
+    assert kernel.held == {}, "an event on another interface must not trigger a check"
+
+
+async def test_failed_address_dump_is_reported(desk: Desk, kernel: FakeKernel) -> None:
+    kernel.broken = True
+    assert await desk.held({SHARED: 8000}) == Held(frozenset(), {SHARED: "no room"})
+    kernel.broken = False
+    assert await desk.held({SHARED: 8000}) == Held(frozenset({SHARED}), {})
+
+
+async def test_address_that_could_not_be_removed_is_reported_when_it_expires(desk: Desk, kernel: FakeKernel) -> None:
+    """The core requests its removal only once, and then waits for this answer."""
+    await desk.held({SHARED: 8000})
+    kernel.broken = True
+    assert await desk.held({}) == Held(frozenset({SHARED}), {})
+    kernel.broken = False
+    kernel.held.clear()
+    desk.worker.check(2)
+    assert await desk.idle() == Held(frozenset(), {})
+
+
+async def test_clusters_have_independent_addresses(desk: Desk, kernel: FakeKernel) -> None:
+    second = desk.open("second", OTHER)
+    await desk.held({SHARED: 8000})
+    desk.hold({OTHER: 8000}, second)
+    await desk.idle()
+    desk.worker.rescope(desk.slot, frozenset({SHARED}))
+    await desk.held({})
+    assert [e.address for e in kernel.held] == [OTHER.ip]
+    desk.worker.close(second)
+    await desk.idle()
+    assert kernel.held == {}
+
+
+async def test_internal_error_is_reported(kernel: FakeKernel) -> None:
+    desk = Desk(lambda: kernel)
+    kernel.before_put = lambda: 1 / 0  # type: ignore[assignment, return-value]
+    desk.hold({SHARED: 8000})
+    await until(lambda: desk.crashes)
+    assert isinstance(desk.crashes[0], ZeroDivisionError)
+    desk.worker.join()
+
+
+# -- with a real kernel
+
+
+def addresses() -> str:
+    return ip("-o", "addr", "show", "dev", "eth0")
+
+
+@pytest.mark.netns
+@pytest.mark.usefixtures("own_netns")
+class TestRealKernel:
+    @pytest.fixture
+    async def desk(self, own_netns: None) -> AsyncIterator[Desk]:
+        async with at_work(Kernel, now) as desk:
+            yield desk
+
+    async def test_address_in_a_subnet_of_the_node_has_a_host_prefix(self, desk: Desk) -> None:
+        ip("addr", "add", "192.168.0.11/24", "dev", "eth0")
+        ip("addr", "add", "fd00::11/64", "dev", "eth0", "nodad")
+        ip("route", "add", "default", "via", "192.168.0.1")
+        assert await desk.held({SHARED: 60_000, V6: 60_000}) == Held(frozenset({SHARED, V6}), {})
+        assert "192.168.0.123/32" in addresses()
+        assert "fd00::123/128" in addresses()
+        for target in ("192.168.0.5", "10.9.9.9"):
+            assert "src 192.168.0.11 " in ip("route", "get", target), (
+                "the router's own connections must use its own address"
+            )
+        assert "src fd00::11 " in ip("route", "get", "fd00::5")
+        assert await desk.held({}) == Held(frozenset(), {})
+        assert "123" not in addresses()
+
+    async def test_removing_a_shared_address_keeps_the_others(self, desk: Desk) -> None:
+        """Other addresses survive the removal of a shared primary address, by request or by the end of its lifetime."""
+        run("sysctl", "-qw", "net.ipv4.conf.all.promote_secondaries=0", "net.ipv4.conf.eth0.promote_secondaries=0")
+        for end in ("removed", "expired"):
+            assert await desk.held({SHARED: 1000}) == Held(frozenset({SHARED}), {})
+            assert "192.168.0.123/24 brd 192.168.0.255" in addresses()
+            ip("addr", "add", "192.168.0.11/24", "dev", "eth0")
+            assert "192.168.0.11/24 scope global secondary" in addresses()
+            if end == "removed":
+                await desk.held({})
+            else:
+                await until(lambda: "192.168.0.123" not in addresses())
+            assert "192.168.0.11/24" in addresses(), end
+            ip("addr", "flush", "dev", "eth0")
+
+    @pytest.mark.parametrize("other_prefix", [24, 16, 25])
+    async def test_clusters_with_overlapping_subnets_keep_their_routes(self, desk: Desk, other_prefix: int) -> None:
+        other = Address("192.168.0.125", other_prefix, "eth0")
+        slot = desk.open("other", other)
+        await desk.held({SHARED: 60_000})
+        desk.hold({other: 60_000}, slot)
+        assert await desk.idle() == Held(frozenset({other}), {})
+        await desk.held({})
+        assert "192.168.0.123" not in addresses()
+        assert "dev eth0 src 192.168.0.125 " in ip("route", "get", "192.168.0.5")
+
+    @pytest.mark.parametrize(
+        ("own", "mistyped", "neighbor"),
+        [
+            ("192.168.0.11/24", Address("192.168.0.100", 25, "peer0"), "192.168.0.12"),
+            ("192.168.0.11/24", Address("192.168.0.100", 24, "peer0"), "192.168.0.12"),
+            ("fd00::11/64", Address("fd00::100", 64, "peer0"), "fd00::12"),
+        ],
+    )
+    async def test_subnet_of_another_interface_is_refused(
+        self, desk: Desk, own: str, mistyped: Address, neighbor: str
+    ) -> None:
+        """The route of such an address would cut the node off from its LAN. DHCP clients set such metrics."""
+        ip("addr", "add", own, "dev", "eth0", "metric", "1024")
+        held = await desk.held({mistyped: 60_000})
+        assert "dev eth0" in ip("route", "get", neighbor)
+        assert held is not None
+        assert held.addresses == frozenset()
+        assert "on another interface" in held.failed[mistyped]
+
+    async def test_edit_to_the_wrong_interface_is_refused(self, desk: Desk) -> None:
+        ip("addr", "add", "192.168.0.11/24", "dev", "eth0", "metric", "1024")
+        await desk.held({SHARED: 60_000})
+        mistyped = Address(SHARED.ip, 24, "peer0")
+        held = await desk.held({mistyped: 60_000})
+        assert "dev eth0" in ip("route", "get", "192.168.0.12")
+        assert held is not None
+        assert "subnet 192.168.0.0/24 on another interface" in held.failed[mistyped]
+
+    async def test_port_of_a_bridge_is_refused_for_the_subnet_of_the_bridge(self, desk: Desk) -> None:
+        ip("link", "add", "br0", "up", "type", "bridge")
+        ip("link", "set", "eth0", "master", "br0")
+        ip("addr", "add", "192.168.0.11/24", "dev", "br0")
+        held = await desk.held({SHARED: 60_000})
+        assert held is not None
+        assert "subnet 192.168.0.0/24 on another interface" in held.failed[SHARED]
+
+    async def test_default_route_without_a_gateway_is_no_subnet(self, desk: Desk) -> None:
+        """PPPoE and WireGuard have such routes."""
+        ip("addr", "add", "203.0.113.7/32", "dev", "peer0")
+        ip("route", "add", "default", "dev", "peer0")
+        assert await desk.held({SHARED: 60_000}) == Held(frozenset({SHARED}), {})
+
+    async def test_address_of_the_node_is_refused(self, desk: Desk) -> None:
+        ip("addr", "add", "192.168.0.123/24", "dev", "eth0")
+        ip("addr", "add", "192.168.0.124/32", "dev", "lo")
+        held = await desk.held({SHARED: 60_000, OTHER: 60_000})
+        assert held is not None
+        assert held.addresses == frozenset()
+        assert "not set by VyosCluster" in held.failed[SHARED]
+        assert "on another interface" in held.failed[OTHER]
+        await desk.held({})
+        assert "192.168.0.123/24" in addresses()
+        assert "forever" in ip("addr", "show", "dev", "eth0")
+
+    async def test_link_local_address_on_two_interfaces(self, desk: Desk) -> None:
+        one, two = Address("fe80::1", 64, "eth0"), Address("fe80::1", 64, "peer0")
+        second = desk.open("second", two)
+        assert await desk.held({one: 60_000}) == Held(frozenset({one}), {})
+        desk.hold({two: 60_000}, second)
+        assert await desk.idle() == Held(frozenset({two}), {})
+        assert await desk.held({one: 60_000, SHARED: 60_000}) == Held(frozenset({one, SHARED}), {})
+        desk.worker.close(second)
+        await desk.idle()
+        assert "inet6 fe80::1/" in addresses()
+        assert "inet6 fe80::1/" not in ip("addr", "show", "dev", "peer0")
+
+    async def test_restarted_worker_removes_former_addresses(self, desk: Desk) -> None:
+        ip("addr", "add", "192.168.0.11/24", "dev", "eth0")
+        await desk.held({SHARED: 60_000, V6: 60_000})
+        async with at_work(Kernel, now) as second:
+            assert await second.held({}) == Held(frozenset(), {})
+        assert "123" not in addresses()
+        assert "192.168.0.11/24" in addresses()
+
+    @pytest.mark.parametrize("address", [SHARED, V6])
+    async def test_address_removed_externally_is_restored(self, desk: Desk, address: Address) -> None:
+        def moved(index: int | None, port: int) -> None:
+            if port != desk.worker.port:
+                desk.worker.check(index)
+
+        links = Links(on_link=lambda name, link: None, on_address=moved)
+        links.start()
+        await desk.held({address: 60_000})
+        ip("addr", "del", f"{address.ip}/{address.prefix}", "dev", "eth0")
+        assert address.ip not in addresses()
+        await until(lambda: address.ip in addresses())
+        await links.close()
+
+    async def test_address_is_added_again_after_the_interface_was_recreated(self, desk: Desk) -> None:
+        await desk.held({SHARED: 60_000})
+        ip("link", "del", "eth0")
+        desk.worker.check(None)
+        assert await desk.idle() == Held(frozenset(), {SHARED: "there is no interface eth0"})
+        veth()
+        assert await desk.held({SHARED: 60_000}) == Held(frozenset({SHARED}), {})
+
+    async def test_interface_by_its_alternative_name(self, desk: Desk) -> None:
+        ip("link", "property", "add", "dev", "eth0", "altname", "the-lan-of-this-router")
+        address = Address("192.168.0.125", 24, "the-lan-of-this-router")
+        assert await desk.held({address: 60_000}) == Held(frozenset({address}), {})
+        assert "192.168.0.125/24" in addresses()
+
+
+@pytest.mark.parametrize("cause", ["gate", "removed", "lifetime"])
+async def test_renewal_is_written_after_a_change(kernel: FakeKernel, cause: str) -> None:
+    at_ms = 0
+    async with at_work(lambda: kernel, lambda: at_ms) as desk:
+        await desk.held({SHARED: 1000})
+        desk.open_gate = cause != "gate"
+        await desk.held({SHARED: 2000 if cause == "lifetime" else 1000})
+        desk.open_gate, at_ms = True, 10
+        if cause == "removed":
+            kernel.held.clear()
+            desk.worker.check(None)
+            await desk.idle()
+        kernel.puts.clear()
+        desk.worker.hold(desk.slot, {SHARED: 1000}, at_ms)
+        await desk.idle()
+    assert [put.life_s for (put,) in kernel.puts] == [1]

@@ -1,0 +1,103 @@
+"""The comparison of two rulesets, as the real nft and iptables load them."""
+
+from __future__ import annotations
+
+import contextlib
+import re
+
+import msgspec
+import pytest
+
+from sim.build import group
+from testbed import netns
+from testbed.programs import packages
+from testbed.shell import run
+from vyos_agent.daemon.gateway import profile
+from vyos_agent.daemon.gateway.profile import Inspection, Profile
+from vyos_agent.daemon.kernel.nftables import firewall
+from vyos_api.agent.node_config import Address
+
+pytestmark = pytest.mark.netns
+
+GROUP = group(address=Address("203.0.113.2", 30, "eth1", mac="00:00:5e:00:01:07"))
+NAT = "iptables-nft -t nat"
+CHAIN = "chain inet t c"
+
+
+def rule(text: str, before: str = "") -> str:
+    return f"nft 'table inet t {{ {before} chain c {{ type nat hook postrouting priority 0; {text}; }}; }}'"
+
+
+def inspect(script: str, *, second: bool = False) -> Inspection:
+    """Run a script in a new namespace. Of each <A|B> in it, the `second` router gets B, and it has other indexes."""
+    packages.install(["iptables", "nftables"])
+    with netns.private(), contextlib.closing(firewall.open_socket()) as netlink:
+        links = f"ip link add eth{int(second)} type veth peer name eth{int(not second)}; "
+        run("sh", "-ec", links + re.sub(r"<(.*?)\|(.*?)>", r"\2" if second else r"\1", script))
+        ruleset = firewall.read(netlink, ["t/local*"])
+    whole = firewall.digest(sorted(ruleset.digests.values()))
+    return Inspection(Profile(ruleset=whole, sketch=profile.sketch(ruleset)), ruleset)
+
+
+@pytest.mark.parametrize(
+    "script",
+    [
+        rule("counter packets <1|2> bytes 9 quota 9 mbytes used <1|2> bytes accept comment <a|b>"),
+        rule("meta l4proto tcp snat ip to 203.0.113.2:<1024-2000|3000-4000>; meta l4proto udp masquerade <to :9-99|>"),
+        rule("oif eth1 accept; oif { eth0, lo } accept; oif . mark { eth0 . 1 } accept"),
+        rule("accept", "chain d { fib saddr oif eth0 accept; };"),
+        rule("tcp dport { <1, 2, 3|3, 2, 1> } accept", "<chain local { tcp dport { 8, 9 } drop; };|>"),
+        rule("ip saddr @s drop", "set s { type ipv4_addr; flags <dynamic|timeout>; elements = { 10.0.0.<1|2> }; };"),
+        f"{NAT} -A POSTROUTING -p tcp -j SNAT --to 203.0.113.2:<1-9|10-19>",
+        f"<:|{NAT} -N KUBE-SERVICES; {NAT} -A KUBE-SERVICES -j RETURN; {NAT} -A OUTPUT -j KUBE-SERVICES>",
+        f"{NAT} -A POSTROUTING -s 10.244.<1|2>.0/24 -m comment --comment 'flanneld masq' -j MASQUERADE",
+    ],
+)
+def test_differences_that_are_left_out(script: str) -> None:
+    assert inspect(script).firewall.digests == inspect(script, second=True).firewall.digests
+
+
+@pytest.mark.parametrize(
+    ("script", "name"),
+    [
+        (rule("policy <drop|accept>"), CHAIN),
+        (rule("<accept; drop|drop; accept>"), CHAIN),
+        (rule("oif <eth0|eth1> accept"), CHAIN),
+        (rule("tcp dport { 1, <2|3> } accept"), CHAIN),
+        (rule("tcp dport <!=|> 1 accept"), CHAIN),
+        (rule("meta l4proto tcp snat ip to 203.0.113.<2|3>:1-9"), CHAIN),
+        (rule("drop", "<|flags dormant;>"), CHAIN),
+        (rule("accept", "chain d { tcp dport 1 dnat ip to 10.0.0.1:<1|2>; };"), "chain inet t d"),
+        (rule("accept", "map m { type inet_service : ipv4_addr; elements = { 1 : 10.0.0.<1|2> }; };"), "map inet t m"),
+        (rule("<drop|accept>", "".join(f"chain x{n} {{ drop; }};" for n in range(300))), CHAIN),
+        (f"{NAT} -A POSTROUTING -j SNAT --to 203.0.113.<2|3>", "chain ip nat POSTROUTING"),
+        ("<iptables-nft -P FORWARD DROP|:>", "chain ip filter FORWARD"),
+    ],
+    ids=range(12),
+)
+def test_difference_names_only_its_chain(script: str, name: str) -> None:
+    received = msgspec.msgpack.decode(msgspec.msgpack.encode(inspect(script, second=True).profile), type=Profile)
+    (problem,) = profile.compare(GROUP, "r1", inspect(script), "r2", received)
+    assert re.findall(r"(?:chain|map) \w+ \w+ \w+", problem.message) == [name]
+    assert not problem.unfit
+
+
+@pytest.mark.parametrize(
+    ("script", "has_nat", "misses_macvlan"),
+    [
+        (rule("oif eth1 snat ip to 203.0.113.2"), True, True),
+        (rule('oifname "eth1*" masquerade'), True, False),
+        (rule("ip saddr 10.244.0.0/16 masquerade; oifname { eth0, eth1 } drop"), False, True),
+        (rule("ip saddr 203.0.113.0/30 masquerade"), True, False),
+        (rule("oifname eth7 snat ip to 203.0.113.2; ct status dnat snat ip to 203.0.113.2"), False, False),
+        (rule("oifname { eth1, eth1v7v4 } drop"), False, False),
+        (rule('oifname { "eth1*", lo } drop'), False, False),
+        (rule("oifname eth1 udp dport 694 accept"), False, False),
+        (f"{NAT} -A POSTROUTING -j SNAT --to 203.0.113.2", True, False),
+        (f"{NAT} -A POSTROUTING -o eth1 -j MASQUERADE", True, True),
+    ],
+)
+def test_rules_for_the_group(script: str, has_nat: bool, misses_macvlan: bool) -> None:
+    mine = inspect(script)
+    assert profile.has_nat(mine.firewall, GROUP) == has_nat
+    assert bool(list(profile.own_problems(GROUP, "r1", mine, 694))) == misses_macvlan

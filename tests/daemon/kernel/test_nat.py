@@ -1,0 +1,39 @@
+"""The NAT of a node, as the real nft and iptables load it."""
+
+from __future__ import annotations
+
+import pytest
+
+from testbed import netns
+from testbed.programs import packages
+from testbed.shell import run
+from vyos_agent.conntrack import nat
+
+pytestmark = pytest.mark.netns
+
+V4, V6 = "203.0.113.2", "2001:db8::2"
+NFT = "nft 'add table inet t; add chain inet t a { type nat hook %s priority 0; }; add chain inet t b; %s'"
+IPTABLES = "iptables-nft -t nat"
+
+
+@pytest.mark.parametrize(
+    ("script", "expected"),
+    [
+        (NFT % ("postrouting", f"add rule inet t a snat ip to {V4}"), [V4]),
+        (NFT % ("postrouting", f"add rule inet t a meta l4proto tcp snat ip6 to [{V6}]:1024-2048"), [V6]),
+        (NFT % ("postrouting", f"add rule inet t b snat ip to {V4}; add rule inet t a goto b"), [V4]),
+        (NFT % ("postrouting", f"add rule inet t b snat ip to {V4}"), []),
+        (NFT % ("postrouting", f"add rule inet t a ip daddr {V4} masquerade"), []),
+        (NFT % ("prerouting", f"add rule inet t a ip daddr {V4} dnat ip to 10.0.0.1"), []),
+        (f"{IPTABLES} -N WAN; {IPTABLES} -A POSTROUTING -j WAN; {IPTABLES} -A WAN -j SNAT --to {V4}", [V4]),
+        ("iptables-legacy -t nat -A POSTROUTING -j MASQUERADE", []),
+    ],
+)
+def test_only_reachable_rules_for_source_nat_count(script: str, expected: list[str]) -> None:
+    packages.install(["iptables", "nftables"])
+    with netns.private():
+        assert not nat.read().enabled
+        run("sh", "-ec", script)
+        found = nat.read()
+    assert found.enabled
+    assert list(filter(found.translates_to, (V4, V6))) == expected

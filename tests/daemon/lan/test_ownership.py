@@ -1,0 +1,119 @@
+"""The reaction to an address conflict: one announcement, but none during a handover, and with a rate limit."""
+
+from __future__ import annotations
+
+import dataclasses
+from typing import Any
+
+import msgspec
+import pytest
+
+from daemon.support import values
+from daemon.support.fakes import Clock
+from vyos_agent.core.report import GroupReport
+from vyos_agent.daemon.lan.prober import AddressProbe, ClusterProbes, Role
+from vyos_agent.daemon.lan.verifier import GAP_MS, Verifier
+from vyos_api.agent.node_config import Address
+from vyos_api.states_and_reasons import Reason, State
+
+SHARED = Address("192.168.0.123", 24, "eth0")
+MAC = bytes(6)
+
+
+class Stub:
+    """A fake for the prober, the announcer and the node, with only the methods that the tests need."""
+
+    def __init__(self) -> None:
+        self.roles: dict[Address, Role] = {}
+        self.announced: list[Address] = []
+        self.state = State.OWNER
+        self.authority = True
+        self.conflicts: list[bytes] = []
+        self.answers: dict[str, str] = {}
+
+    def set(self, watch: ClusterProbes, roles: dict[Address, Role]) -> None:
+        self.on_rival = watch.on_rival
+        self.roles = dict(roles)
+        watch.probes = {address: AddressProbe(address, watch) for address in roles}
+        for address, probe in watch.probes.items():
+            probe.role = roles[address]
+
+    def announce(self, addresses: tuple[Address, ...]) -> None:
+        self.announced += addresses
+
+    def may_hold(self, at_ms: int) -> bool:
+        return self.authority
+
+    def report(self) -> Any:
+        group = GroupReport("cluster", self.state, "r1", 7, Reason.PEER_DEAD, 0, (SHARED,))
+
+        class Report:
+            groups = (group,)
+
+        return Report
+
+
+@pytest.fixture
+def stub() -> Stub:
+    return Stub()
+
+
+@pytest.fixture
+def clock() -> Clock:
+    return Clock()
+
+
+@pytest.fixture
+def ownership(stub: Stub, clock: Clock) -> Verifier:
+    made = Verifier(
+        stub,  # type: ignore[arg-type]
+        lambda address: stub.announce((address,)),
+        "edge",
+        beacon=lambda member, interface: None,
+        on_change=lambda: None,
+        on_conflict=lambda address, mac: stub.conflicts.append(mac),
+        on_verified=lambda address, owner: None,
+        clock=clock,
+    )
+    made.update(values.desired().core, stub)  # type: ignore[arg-type]
+    return made
+
+
+@pytest.mark.rule("ARP-4")
+def test_conflict_is_answered_at_most_once_in_ten_seconds(ownership: Verifier, stub: Stub, clock: Clock) -> None:
+    for _ in range(5):
+        stub.on_rival(SHARED, MAC)
+        clock.ms += GAP_MS // 5
+    assert stub.announced == [SHARED]
+    stub.on_rival(SHARED, MAC)
+    assert stub.announced == [SHARED, SHARED]
+    assert stub.conflicts == [MAC, MAC]
+
+
+@pytest.mark.rule("ARP-4")
+@pytest.mark.parametrize("state", [s for s in State if s is not State.OWNER])
+def test_only_an_owner_without_a_pending_move_answers_a_conflict(ownership: Verifier, stub: Stub, state: State) -> None:
+    stub.state = state
+    stub.on_rival(SHARED, MAC)
+    assert stub.announced == []
+
+
+def test_owner_without_authority_does_not_answer_a_conflict(ownership: Verifier, stub: Stub) -> None:
+    stub.authority = False
+    stub.on_rival(SHARED, MAC)
+    assert stub.announced == []
+    ownership.close()
+    stub.authority = True
+    stub.on_rival(SHARED, MAC)
+    assert stub.announced == []
+
+
+def test_expected_owner_of_each_address(ownership: Verifier, stub: Stub) -> None:
+    assert stub.roles == {SHARED: Role("r1", mine=True)}
+    stub.state = State.STANDBY
+    ownership.update(values.desired().core, stub)  # type: ignore[arg-type]
+    assert stub.roles == {SHARED: Role("r1", mine=False)}
+    core = values.desired().core
+    lost = msgspec.structs.replace(core.groups[0], addresses=(dataclasses.replace(SHARED, interface=None),))
+    ownership.update(dataclasses.replace(core, groups=(lost,)), stub)  # type: ignore[arg-type]
+    assert stub.roles == {}

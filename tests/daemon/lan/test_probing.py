@@ -1,0 +1,479 @@
+"""Address probes: requests and answers with a real kernel, verdicts, rivals, and probes before a first claim."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import dataclasses
+import errno
+import ipaddress
+import secrets
+import socket
+import threading
+import time
+from collections.abc import AsyncIterator, Iterator
+from unittest import mock
+
+import pytest
+
+from daemon.support import wire
+from daemon.support.observing import packet_sockets
+from testbed import netns
+from testbed.lan.waiting import until, wait
+from testbed.netns import ip
+from vyos_agent.daemon.kernel.rtnetlink import ARPHRD_ETHER, Kernel, Link
+from vyos_agent.daemon.lan import announcer, prober
+from vyos_agent.daemon.lan import listener as neighbours
+from vyos_agent.daemon.lan.listener import NeighborListener, NeighborQuery
+from vyos_agent.daemon.lan.prober import ClusterProbes, Prober, Role, WrongAnswer
+from vyos_agent.netlink import socket_filter
+from vyos_api.agent.node_config import Address
+from vyos_api.states_and_reasons import VerifiedReason
+
+pytestmark = [pytest.mark.netns, pytest.mark.usefixtures("own_netns")]
+
+SHARED, SHARED6 = Address("192.0.2.99", 24, "eth0"), Address("2001:db8::99", 64, "eth0")
+FREE = Address("192.0.2.98", 24, "eth0")
+OWNER, RIVAL = "192.0.2.2", "192.0.2.3"
+
+FLOOD = 60
+
+
+class Lan:
+    """eth0 in this namespace, and two neighbours on the same link, each in its own namespace."""
+
+    def __init__(self, owner: str, rival: str) -> None:
+        self.owner = owner
+        self.rival = rival
+        kernel = Kernel()
+        found = kernel.link("eth0")
+        kernel.close()
+        assert found is not None
+        self.link: Link | None = found
+
+    def has(self, place: str, *addresses: Address) -> None:
+        for address in addresses:
+            ip("addr", "add", f"{address.ip}/{address.prefix}", "dev", "eth0", *_nodad(address), netns=place or None)
+
+    def loses(self, place: str, *addresses: Address) -> None:
+        for address in addresses:
+            ip("addr", "del", f"{address.ip}/{address.prefix}", "dev", "eth0", netns=place)
+
+    def mac(self, place: str) -> str:
+        return netns.run("ip", "netns", "exec", place, "cat", "/sys/class/net/eth0/address").strip()
+
+
+def _nodad(address: Address) -> list[str]:
+    return ["nodad"] if ":" in address.ip else []
+
+
+@pytest.fixture
+def lan() -> Iterator[Lan]:
+    with netns.private():
+        ip("link", "add", "br0", "type", "bridge", "mcast_snooping", "0")
+        ip("link", "set", "br0", "up", "addrgenmode", "none")
+        tag = secrets.token_hex(3)
+        with netns.named(f"edge-{tag}-owner", f"edge-{tag}-rival") as names:
+            ip("link", "add", "eth0", "type", "veth", "peer", "name", "p0")
+            for name, port in zip(names, ("p1", "p2"), strict=True):
+                ip("link", "add", port, "type", "veth", "peer", "name", "eth0", "netns", name)
+            for place in (None, *names):
+                ip("link", "set", "eth0", "addrgenmode", "none", netns=place)
+                ip("link", "set", "eth0", "up", netns=place)
+            for port in ("p0", "p1", "p2"):
+                ip("link", "set", port, "master", "br0", "up", "addrgenmode", "none")
+            for place, last in ((None, 1), (names[0], 2), (names[1], 3)):
+                ip("addr", "add", f"192.0.2.{last}/24", "dev", "eth0", netns=place)
+                ip("addr", "add", f"fe80::{last}/64", "dev", "eth0", "nodad", netns=place)
+                ip("addr", "add", f"2001:db8::{last}/64", "dev", "eth0", "nodad", netns=place)
+            yield Lan(*names)
+
+
+class Desk:
+    def __init__(self, lan: Lan) -> None:
+        self.lan = lan
+        self.changes = 0
+        self.rivals: list[Address] = []
+        self.verified: set[tuple[Address, str]] = set()
+        self.beacons: dict[str, str] = {"r2": OWNER}
+        self.other_links: dict[str | None, Link | None] = {}
+        self.prober = Prober(lambda name: lan.link if name == "eth0" else self.other_links.get(name))
+        self.watch = ClusterProbes(
+            self.prober,
+            "edge",
+            beacon=lambda member, interface: self.beacons.get(member),
+            on_change=self._changed,
+            on_rival=lambda address, mac: self.rivals.append(address),
+            on_verified=lambda address, owner: self.verified.add((address, owner)),
+        )
+
+    def _changed(self) -> None:
+        self.changes += 1
+
+    def follows(self, *addresses: Address, owner: str | None = "r2", mine: bool = False) -> None:
+        self.watch.set({address: Role(owner, mine=mine) for address in addresses})
+
+    async def says(self, answers: dict[str, str]) -> None:
+        try:
+            await until(lambda: self.watch.answers == answers)
+        except AssertionError:
+            raise AssertionError(f"{self.watch.answers}, not {answers}") from None
+
+    async def rounds(self, count: int) -> None:
+        """Wait until each address was probed this often."""
+        for _ in range(count):
+            probes = list(self.watch.probes.values())
+            await until(lambda found=probes: all(p.begun_ms is not None for p in found))  # type: ignore[misc]
+            await until(lambda found=probes: all(p.begun_ms is None for p in found))  # type: ignore[misc]
+
+
+@pytest.fixture
+async def desk(lan: Lan, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Desk]:
+    for name, value in (
+        ("ROUND_MS", 300), ("FIRST_MS", 100), ("AGAIN_MS", 200), ("ASK_GAP_MS", 30), ("WAIT_MS", 150),
+        ("GRAIN_MS", 5),
+    ):  # fmt: skip
+        monkeypatch.setattr(prober, name, value)
+    desk = Desk(lan)
+    yield desk
+    desk.prober.close()
+
+
+async def test_answer_of_the_owner_is_not_reported(desk: Desk, lan: Lan) -> None:
+    lan.has(lan.owner, SHARED, SHARED6)
+    desk.follows(SHARED, SHARED6)
+    await desk.rounds(3)
+    assert desk.watch.answers == {}
+    assert desk.changes == 0
+    heard = {p.address: p.heard for p in desk.watch.probes.values()}
+    assert heard == {address: {bytes.fromhex(lan.mac(lan.owner).replace(":", ""))} for address in (SHARED, SHARED6)}, (
+        "the owner must have been probed"
+    )
+    assert desk.verified == {(SHARED, "r2"), (SHARED6, "r2")}
+
+
+async def test_addresses_are_checked_in_batches(desk: Desk) -> None:
+    desk.follows(*(Address(f"192.0.2.{100 + n}", 24, "eth0") for n in range(prober.BATCH_SIZE)), mine=True)
+    for _ in range(2):
+        assert len({probe.next_ms for probe in desk.watch.probes.values()}) == 1
+        await desk.rounds(1)
+
+
+async def test_missing_answer_is_reported(desk: Desk, lan: Lan) -> None:
+    desk.follows(SHARED, SHARED6)
+    await desk.rounds(1)
+    assert desk.watch.answers == {}, "one probe without an answer must not be reported"
+    await desk.says({SHARED.ip: "NoAnswer", SHARED6.ip: "NoAnswer"})
+    lan.has(lan.owner, SHARED, SHARED6)
+    await desk.says({})
+
+
+async def test_answer_of_another_host_is_reported(desk: Desk, lan: Lan, caplog: pytest.LogCaptureFixture) -> None:
+    lan.has(lan.rival, SHARED, SHARED6)
+    desk.follows(SHARED, SHARED6)
+    await desk.says({SHARED.ip: "WrongMAC", SHARED6.ip: "WrongMAC"})
+    assert lan.mac(lan.rival) in caplog.text
+    assert desk.verified == set()
+    lan.loses(lan.rival, SHARED, SHARED6)
+    lan.has(lan.owner, SHARED, SHARED6)
+    await desk.says({})
+
+
+async def test_probe_with_an_unknown_owner(desk: Desk, lan: Lan) -> None:
+    desk.beacons.clear()
+    lan.has(lan.rival, SHARED)
+    desk.follows(SHARED)
+    await desk.rounds(3)
+    assert desk.watch.answers == {}, "if the owner is unknown, a single answer must not be reported"
+    assert desk.verified == set()
+
+
+async def test_answers_of_two_hosts_are_reported(desk: Desk, lan: Lan) -> None:
+    lan.has(lan.owner, SHARED, SHARED6)
+    lan.has(lan.rival, SHARED, SHARED6)
+    desk.follows(SHARED, SHARED6)
+    await desk.says({SHARED.ip: "TwoMACs", SHARED6.ip: "TwoMACs"})
+    assert desk.verified == set()
+
+
+async def test_owner_detects_a_conflicting_answer(desk: Desk, lan: Lan) -> None:
+    desk.follows(SHARED, SHARED6, owner="r1", mine=True)
+    await desk.rounds(2)
+    assert desk.watch.answers == {}
+    lan.has(lan.rival, SHARED, SHARED6)
+    await desk.says({SHARED.ip: "TwoMACs", SHARED6.ip: "TwoMACs"})
+    assert set(desk.rivals) == {SHARED, SHARED6}
+    lan.loses(lan.rival, SHARED, SHARED6)
+    await desk.says({})
+
+
+async def test_owner_detects_a_conflicting_announcement(desk: Desk, lan: Lan, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(prober, "ROUND_MS", 60_000)
+    desk.follows(SHARED, owner="r1", mine=True)
+    await desk.rounds(1)
+    mac = bytes.fromhex("020000000099")
+
+    def announce() -> None:
+        with socket.socket(socket.AF_PACKET, socket.SOCK_RAW, 0) as sock:
+            frame = announcer.gratuitous(ipaddress.IPv4Address(SHARED.ip), mac, announcer.ARP_REQUEST)
+            sock.sendto(frame, ("eth0", 0))
+
+    netns.within(lan.rival, announce)
+    await desk.says({SHARED.ip: "TwoMACs"})
+    assert desk.rivals == [SHARED]
+    await desk.says({})
+
+
+async def test_arp_flood_causes_few_interface_lookups(desk: Desk, lan: Lan, monkeypatch: pytest.MonkeyPatch) -> None:
+    """A flood of ARP messages does not cause a lookup of the node's interfaces for each message.
+
+    A node can have hundreds of interfaces, and the event loop must send heartbeats.
+    """
+    lookups: list[int] = []
+    monkeypatch.setattr(prober, "own_macs", lambda: lookups.append(1) or frozenset())
+    monkeypatch.setattr(prober, "ROUND_MS", 60_000)
+    monkeypatch.setattr(prober, "AGAIN_MS", 60_000)
+    desk.follows(SHARED, owner="r1", mine=True)
+    await desk.rounds(1)
+
+    def announce() -> None:
+        with socket.socket(socket.AF_PACKET, socket.SOCK_RAW, 0) as sock:
+            for last in range(FLOOD):
+                frame = announcer.gratuitous(
+                    ipaddress.IPv4Address(SHARED.ip), bytes([2, 0, 0, 0, 0, last]), announcer.ARP_REQUEST
+                )
+                sock.sendto(frame, ("eth0", 0))
+
+    lookups.clear()
+    netns.within(lan.rival, announce)
+    await desk.says({SHARED.ip: "TwoMACs"})
+    await until(lambda: len(desk.rivals) >= FLOOD)
+    assert [len(p.heard) for p in desk.watch.probes.values()] == [prober.HEARD_MAX]
+    assert 0 < len(lookups) <= FLOOD // 4, "lookups must be once per iteration of the event loop, not once per message"
+
+
+async def test_new_owner_is_probed_again(desk: Desk, lan: Lan) -> None:
+    desk.follows(SHARED)
+    await desk.says({SHARED.ip: "NoAnswer"})
+    desk.follows(SHARED, owner=None)
+    assert desk.watch.answers == {}
+    await desk.rounds(0)
+    desk.follows(SHARED, owner="r3")
+    assert desk.watch.answers == {}
+    await desk.says({SHARED.ip: "NoAnswer"})
+
+
+async def test_no_result_without_a_link(desk: Desk, lan: Lan) -> None:
+    for_sending = packet_sockets()
+    desk.follows(SHARED)
+    await desk.says({SHARED.ip: "NoAnswer"})
+    lan.link = None
+    await desk.says({})
+    await until(lambda: packet_sockets() == for_sending)
+
+
+async def test_carrier_loss_does_not_reopen_sockets(desk: Desk, lan: Lan) -> None:
+    """A lost carrier does not close and reopen the sockets.
+
+    Closing one blocks for a grace period of the kernel, at the moment when a claim may be due.
+    """
+    for_sending = packet_sockets()
+    desk.follows(SHARED)
+    before = packet_sockets() - for_sending
+    assert before
+    assert lan.link is not None
+    lan.link = dataclasses.replace(lan.link, up=False)
+    desk.follows(SHARED, owner="r3")
+    await asyncio.sleep(2 * prober.GRAIN_MS / 1000)  # the deferred update of the listeners runs first
+    assert packet_sockets() - for_sending == before
+    lan.link = dataclasses.replace(lan.link, index=lan.link.index + 1)
+    desk.follows(SHARED, owner="r2")
+    await until(lambda: before.isdisjoint(packet_sockets()))
+
+
+async def test_probe_does_not_change_neighbour_tables(desk: Desk, lan: Lan) -> None:
+    lan.has(lan.owner, SHARED)
+    ip("neigh", "flush", "all", netns=lan.owner)
+    desk.beacons.clear()
+    desk.follows(SHARED)
+    await desk.rounds(2)
+    assert "192.0.2.1" not in ip("neigh", "show", netns=lan.owner)
+
+
+async def test_answer_of_another_interface_of_the_node_is_not_a_conflict(desk: Desk, lan: Lan) -> None:
+    """With arp_ignore 0, Linux answers on each interface for the addresses of all interfaces."""
+    ip("link", "add", "eth1", "type", "veth", "peer", "name", "p9")
+    for name in ("eth1", "p9"):
+        ip("link", "set", name, "up")
+    ip("link", "set", "p9", "master", "br0")
+    lan.has("", SHARED)
+    desk.follows(SHARED, owner="r1", mine=True)
+    await desk.rounds(3)
+    assert desk.watch.answers == {}
+    lan.has(lan.rival, SHARED)
+    await desk.says({SHARED.ip: "TwoMACs"})
+
+
+# -- before an address is used for the first time
+
+
+@pytest.mark.rule("ELECT-17")
+async def test_address_in_use_is_detected(desk: Desk, lan: Lan) -> None:
+    lan.has(lan.rival, SHARED, SHARED6)
+    desk.follows(SHARED, SHARED6, owner="r1", mine=True)  # so that only the questions before a claim are about FREE
+    assert lan.link is not None
+    question = neighbours.question(ipaddress.ip_address(FREE.ip), lan.link, None)
+    with wire.listening(lan.owner) as ear:
+        found = await desk.prober.strangers(desk.watch, [SHARED, SHARED6, FREE])
+        end_s = time.time()
+        asked = [at for at, data in ear.frames() if data == question]
+    assert len(asked) == prober.PROBES
+    assert end_s - asked[-1] > 0.9 * prober.PROBE_GAP_MS / 1000, "the last question needs time for an answer, too"
+    assert {address: mac.hex(":") for address, mac in found.items()} == dict.fromkeys(
+        (SHARED, SHARED6), lan.mac(lan.rival)
+    )
+    desk.prober.report(desk.watch, found)
+    assert desk.watch.answers == {SHARED.ip: "TwoMACs", SHARED6.ip: "TwoMACs"}
+    assert set(desk.rivals) == {SHARED, SHARED6}
+
+
+@pytest.mark.rule("ELECT-17")
+async def test_link_local_address_in_use_on_one_of_two_interfaces(desk: Desk, lan: Lan) -> None:
+    ip("link", "add", "eth1", "type", "veth", "peer", "name", "peer1")
+    for name in ("eth1", "peer1"):
+        ip("link", "set", name, "up")
+    kernel = Kernel()
+    links = {name: kernel.link(name) for name in ("eth0", "eth1")}
+    kernel.close()
+    desk.other_links.update(links)
+    one, two = (Address("fe80::99", 64, name) for name in links)
+    lan.has(lan.rival, one)
+    found = await desk.prober.strangers(desk.watch, [one, two])
+    assert found.keys() == {one}
+    desk.follows(one, two, owner="r1", mine=True)
+    desk.prober.report(desk.watch, found)
+    assert desk.watch.answers == {"fe80::99%eth0": "TwoMACs"}
+
+
+@pytest.mark.rule("ELECT-20")
+async def test_address_of_a_living_member_is_not_in_use(desk: Desk, lan: Lan) -> None:
+    """What a living member owns is known, so such an address is left from its earlier incarnation."""
+    lan.has(lan.owner, SHARED, SHARED6)
+    assert await desk.prober.strangers(desk.watch, [SHARED, SHARED6], ["r2", "r3"]) == {}
+    assert (await desk.prober.strangers(desk.watch, [SHARED, SHARED6], ["r3"])).keys() == {SHARED, SHARED6}
+
+
+@pytest.mark.rule("ELECT-17")
+async def test_address_in_use_on_an_interface_with_an_alternative_name(desk: Desk, lan: Lan) -> None:
+    desk.other_links["uplink"] = lan.link
+    address = Address(SHARED.ip, SHARED.prefix, "uplink")
+    lan.has(lan.rival, address)
+    assert (await desk.prober.strangers(desk.watch, [address])).keys() == {address}
+
+
+@pytest.mark.rule("ELECT-17")
+@pytest.mark.parametrize("together", [True, False], ids=["one cluster", "a cluster each"])
+async def test_hundreds_of_addresses_in_use_are_detected_with_one_listener(
+    desk: Desk, lan: Lan, together: bool
+) -> None:
+    addresses = [Address(f"10.0.{n // 200}.{n % 200 + 1}", 32, "eth0") for n in range(400)]
+    ip("route", "add", "local", "10.0.0.0/23", "dev", "lo", netns=lan.rival)
+    ip("link", "set", "lo", "up", netns=lan.rival)
+    before = packet_sockets()
+    roles = [addresses] if together else [[address] for address in addresses]
+    checks = asyncio.gather(*(desk.prober.strangers(desk.watch, role, ["r2"]) for role in roles))
+    await asyncio.sleep(0)  # one turn of the event loop, in which every check starts
+    assert len(packet_sockets() - before) == len(neighbours.KINDS)
+    assert {address for found in await checks for address in found} == set(addresses)
+    await until(lambda: packet_sockets() == before)
+
+
+@pytest.mark.rule("ELECT-17")
+async def test_answer_from_before_the_check_does_not_count(desk: Desk, lan: Lan) -> None:
+    desk.follows(SHARED)
+    lan.has(lan.owner, SHARED)
+    await desk.rounds(1)
+    assert lan.link is not None
+    with contextlib.closing(NeighborQuery()) as query:
+        query.ask(ipaddress.ip_address(SHARED.ip), lan.link)  # the answer stays queued, because nothing is awaited
+    lan.loses(lan.owner, SHARED)
+    assert await desk.prober.strangers(desk.watch, [SHARED]) == {}
+
+
+@pytest.mark.rule("ELECT-17")
+async def test_address_in_use_is_detected_after_the_interface_has_returned(desk: Desk, lan: Lan) -> None:
+    lan.has(lan.rival, SHARED)
+    desk.follows(SHARED)
+    ip("link", "set", "eth0", "down", "name", "away")
+    ip("link", "set", "away", "netns", lan.owner)
+    ip("link", "set", "away", "netns", str(threading.get_native_id()), netns=lan.owner)
+    ip("link", "set", "away", "name", "eth0")
+    ip("link", "set", "eth0", "up")
+    assert lan.link is not None
+    assert socket.if_nametoindex("eth0") == lan.link.index
+    wait(lambda: "state forwarding" in netns.run("bridge", "link", "show", "dev", "p0"), "the bridge to forward")
+    assert (await desk.prober.strangers(desk.watch, [SHARED])).keys() == {SHARED}
+
+
+@pytest.mark.rule("ELECT-17")
+async def test_refused_filter_skips_one_check_with_a_warning(
+    desk: Desk, lan: Lan, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    lan.has(lan.rival, SHARED)
+    desk.follows(FREE)
+    with monkeypatch.context() as patch:
+        patch.setattr(socket_filter, "attach", mock.Mock(side_effect=OSError(errno.ENOMEM, "no memory")))
+        assert await desk.prober.strangers(desk.watch, [SHARED]) == {}
+    assert "eth0: cannot check whether its addresses are in use" in caplog.text
+    assert (await desk.prober.strangers(desk.watch, [SHARED])).keys() == {SHARED}
+
+
+async def test_probe_without_ethernet_returns_immediately(desk: Desk, lan: Lan) -> None:
+    assert lan.link is not None
+    lan.link = dataclasses.replace(lan.link, type=ARPHRD_ETHER + 1)
+    with pytest.raises(StopIteration) as done:
+        desk.prober.strangers(desk.watch, [SHARED, SHARED6]).send(None)  # fails if it waits for anything
+    assert done.value.value == {}
+
+
+# -- frames on the link
+
+
+async def test_socket_filter_passes_only_requested_addresses(lan: Lan) -> None:
+    assert lan.link is not None
+    lan.has(lan.owner, SHARED, SHARED6)
+    listener, mouth = NeighborListener(lan.link), NeighborQuery()
+    other = ipaddress.ip_address(OWNER)
+    try:
+        listener.want([ipaddress.ip_address(SHARED.ip)])
+        for address in (SHARED.ip, SHARED6.ip, OWNER):
+            assert mouth.ask(ipaddress.ip_address(address), lan.link)
+        found: list[object] = []
+        await until(lambda: found.extend(listener.hear()) or found)
+        await until(lambda: not list(listener.hear()))
+        assert len(found) == 1
+        listener.want([other, ipaddress.ip_address(SHARED6.ip)])
+        mouth.ask(other, lan.link)
+        mouth.ask(ipaddress.ip_address(SHARED6.ip), lan.link)
+        both: list[object] = []
+        await until(lambda: both.extend(listener.hear()) or len(both) == 2)
+    finally:
+        listener.close()
+        mouth.close()
+
+
+async def test_socket_filter_for_many_addresses(lan: Lan) -> None:
+    assert lan.link is not None
+    netns.limit_options()
+    listener = NeighborListener(lan.link)
+    try:
+        for first in (1, 2):  # the kernel has both filters while it replaces one
+            listener.want(
+                [ipaddress.ip_address(base) + i for base in ("10.0.0.0", "fd00::") for i in range(first, first + 256)]
+            )
+    finally:
+        listener.close()
+
+
+def test_names_of_the_results() -> None:
+    assert {str(a) for a in WrongAnswer} <= set(VerifiedReason)

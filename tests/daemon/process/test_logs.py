@@ -1,0 +1,111 @@
+"""The log: a stalled reader delays nothing, and only messages that do not fit into the queue are lost."""
+
+from __future__ import annotations
+
+import io
+import json
+import logging
+import os
+import re
+import threading
+import time
+from collections.abc import Iterator
+
+import pytest
+
+from vyos_agent.daemon.process import logs
+from vyos_api.runtime import log_format
+
+logger = logging.getLogger("vyos_agent.test")
+
+
+@pytest.fixture(autouse=True)
+def root() -> Iterator[None]:
+    before, level = logging.getLogger().handlers[:], logging.getLogger().level
+    yield
+    logging.getLogger().handlers[:] = before
+    logging.getLogger().setLevel(level)
+
+
+class Pipe:
+    """A log whose reader can stall."""
+
+    def __init__(self) -> None:
+        self._out, end = os.pipe()
+        self.stream = os.fdopen(end, "w", buffering=1)
+        self.lines: list[str] = []
+        self._reader = threading.Thread(target=self._read, daemon=True)
+
+    def read(self) -> None:
+        self._reader.start()
+
+    def _read(self) -> None:
+        with os.fdopen(self._out) as out:
+            self.lines.extend(out)
+
+    def close(self) -> None:
+        self.stream.close()
+        self._reader.join(10)
+
+
+def test_stalled_log_reader_does_not_block_the_process() -> None:
+    pipe = Pipe()
+    log = logs.configure("INFO", "text", pipe.stream)
+    begin = time.monotonic()
+    for number in range(5 * logs.RECORDS_MAX):
+        logger.info("%d %s", number, "x" * 200)
+    assert time.monotonic() - begin < 10, "writing a megabyte into a pipe of 64 KiB without a reader must not block"
+    pipe.read()
+    deadline = time.monotonic() + 10
+    while len(pipe.lines) < logs.RECORDS_MAX and time.monotonic() < deadline:
+        time.sleep(0.01)
+    logger.info("well again")
+    log.finish()
+    pipe.close()
+    # The notice is not always last: the writing thread may get its first turn late, and then makes room once.
+    dropped = [int(found[1]) for line in pipe.lines if (found := re.search(r"(\d+) log lines were dropped", line))]
+    assert sum(dropped) + sum("xxx" in line for line in pipe.lines) == 5 * logs.RECORDS_MAX
+    assert dropped
+    assert "well again" in pipe.lines[-1]
+
+
+def test_process_exit_waits_a_limited_time_for_the_log() -> None:
+    out = io.StringIO()
+    log = logs.configure("INFO", "text", out)
+    logger.info("last words")
+    log.finish()
+    assert out.getvalue().endswith("INFO last words\n")
+    pipe = Pipe()
+    stalled = logs.configure("INFO", "text", pipe.stream)
+    for _ in range(3):
+        logger.info("x" * 100_000)
+    begin = time.monotonic()
+    stalled.finish()
+    assert time.monotonic() - begin < 3 * logs.CLOSE_S + 4
+    pipe.read()
+    stalled.finish()
+    pipe.close()
+
+
+def test_json_log_lines_have_exception_fields_and_time() -> None:
+    out, words = io.StringIO(), ["now"]
+    log = logs.configure("INFO", "json", out)
+    try:
+        raise KeyError("x")
+    except KeyError:
+        logger.exception("failed at %s", words)
+    log_format.About(logger, "edge/wan", epoch=7, peer=None).info("taken at %s", words)
+    words[0] = "later"
+    log.finish()
+    line, about = map(json.loads, out.getvalue().splitlines())
+    assert (line["level"], line["message"]) == ("ERROR", "failed at ['now']")
+    assert "KeyError: 'x'" in line["exception"]
+    assert about["message"] == "edge/wan: taken at ['now']"
+    assert {name: about.get(name) for name in log_format.FIELDS} == {
+        "cluster": "edge",
+        "group": "wan",
+        "epoch": 7,
+        "peer": None,
+        "reason": None,
+    }
+    assert "peer" not in about, "fields without a value must be left out"

@@ -1,0 +1,125 @@
+"""`vyos-cluster drill` on real routers, judged by a client. `-s` shows the results."""
+
+from __future__ import annotations
+
+import json
+import signal
+import subprocess
+import sys
+import time
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from testbed.lan.gateway import gateway
+from testbed.lan.mistakes import MISTAKES, await_green, await_report, example, shell
+from testbed.lan.routers import Router
+from testbed.lan.waiting import wait
+
+pytestmark = pytest.mark.netns
+long = pytest.mark.e2e_long
+on_either_router = pytest.mark.parametrize("name", ["r1", "r2"])
+DROPS = MISTAKES["iptables-legacy drops"]
+COUNT = 1_000
+
+
+def begin(router: Router) -> subprocess.Popen[bytes]:
+    command = [sys.executable, "-m", "vyos_cluster", "drill", f"--socket={router.socket}", "--output=json"]
+    return subprocess.Popen(command, stdout=subprocess.PIPE)
+
+
+def results(drill: subprocess.Popen[bytes], code: int, **expected: str) -> list[dict[str, Any]]:
+    """Wait for the end of a drill, compare its exit code and the result of each member, and return its output."""
+    trials: list[dict[str, Any]] = json.loads(drill.communicate()[0])
+    print(trials)
+    assert (drill.returncode, {trial["member"]: trial["result"] for trial in trials}) == (code, expected)
+    assert all(trial["returned"] for trial in trials)
+    return trials
+
+
+@long
+@on_either_router
+def test_healthy_pair_loses_no_connection(tmp_path: Path, name: str) -> None:
+    with example(tmp_path) as routers:
+        r1, r2 = routers.routers
+        connections = routers.connect(COUNT)
+        (trial,) = results(begin(routers.lan[name]), 0, r2="Passed")
+        assert (trial["checks"]["internet"], r1.owner(), len(routers.claims(r2))) == (True, "r1", 1)
+        assert connections.check().survived == COUNT
+
+
+@long
+@on_either_router
+def test_broken_standby_fails_until_it_is_repaired(tmp_path: Path, name: str) -> None:
+    with example(tmp_path) as routers:
+        r1, r2 = routers.routers
+        connections = routers.connect(COUNT)
+        shell(routers, r2, DROPS.make)
+        since_s = time.monotonic()
+        (trial,) = results(begin(routers.lan[name]), 3, r2="Failed")
+        assert trial["checks"]["internet"] is False
+        routers.settle(r1)
+        print(f"clients waited {routers.traffic.outage_s(since_s):.1f} s")
+        assert 0 < routers.traffic.outage_s(since_s) <= 15
+        assert connections.check().survived == COUNT
+        shell(routers, r2, DROPS.undo)
+        results(begin(routers.lan[name]), 0, r2="Passed")
+        await_green(routers)
+
+
+@long
+@on_either_router
+def test_failback_is_neither_a_failure_nor_a_proof(tmp_path: Path, name: str) -> None:
+    with example(tmp_path, autoFailback=True, failbackDelay="2s") as routers:
+        r1, r2 = routers.routers
+        results(begin(routers.lan[name]), 0, r2="Passed")
+        shell(routers, r2, DROPS.make)
+        results(begin(routers.lan[name]), 3, r2="Failed")
+        routers.settle(r1)
+
+
+@long
+def test_check_that_only_an_owner_runs_gets_the_time_to_fail(tmp_path: Path) -> None:
+    check = {"name": "web", "tcp": {"port": 1}, "when": "Owner", "members": ["r2"]}
+    with gateway(tmp_path, group={"checks": [check]}) as routers:
+        routers.start_all()
+        (trial,) = results(begin(routers.routers[1]), 3, r2="Failed")
+        assert trial["checks"] == {"web": False}
+
+
+@long
+def test_socket_tests_one_of_two_standbys_and_only_if_the_group_can_return(tmp_path: Path) -> None:
+    with gateway(tmp_path, ("r1", "r2", "r3")) as routers:
+        r1, r2, r3 = routers.routers
+        routers.start_all()
+        results(begin(r1), 0, r2="Passed", r3="Skipped")
+        results(begin(r3), 0, r2="Skipped", r3="Passed")
+        assert r1.owner() == "r1"
+        routers.move_to(r2)
+        results(begin(r3), 3, r1="Skipped", r3="Skipped")
+        routers.edit(maintenance=["r1"])
+        routers.port(r3, "down", 1)
+        results(begin(r3), 3, r1="Skipped", r3="Failed")
+        assert len(routers.claims(r3)) == 1
+
+
+def test_group_moves_back_after_ctrl_c(tmp_path: Path) -> None:
+    with gateway(tmp_path) as routers:
+        r1, r2 = routers.routers
+        routers.start_all()
+        drill = begin(r1)
+        wait(lambda: r2.state() == "Owner", "the move")
+        drill.send_signal(signal.SIGINT)
+        results(drill, 130, r2="Interrupted")
+        assert r1.state() == "Owner"
+
+
+@long
+def test_difference_that_spares_pings_is_named(tmp_path: Path) -> None:
+    with example(tmp_path) as routers:
+        r1, r2 = routers.routers
+        shell(routers, r2, MISTAKES["no port forward"].make)
+        await_report(routers, "RulesetDiffers")
+        (trial,) = results(begin(r1), 0, r2="Passed")
+        assert any("port_forwards" in message for message in trial["messages"])

@@ -1,0 +1,318 @@
+"""Complete daemons on a LAN: the basic scenarios, checked from outside."""
+
+from __future__ import annotations
+
+import json
+import re
+import signal
+import subprocess
+import sys
+import time
+from collections.abc import Iterator
+from pathlib import Path
+
+import msgspec
+import pytest
+
+from daemon.support import values
+from testbed import netns
+from testbed.lan.routers import LATE_MS, START_S, Lan, Router, lan
+from testbed.lan.waiting import wait
+from vyos_api.agent.control_protocol import Report
+from vyos_api.agent.node_config import NodeConfig
+
+pytestmark = pytest.mark.netns
+
+SHARED, SHARED6 = "192.168.0.123", "fd00::123"
+K, D = 300, 2500
+"""Intervals with address lifetimes of 1 s, which tolerate one lost frame: floor((D - L - 1.1 s) / K) = 1
+(docs/protocol.md [LEASE-7]).
+"""
+SERVICES = (f"{SHARED}/24/eth0", f"{SHARED6}/64/eth0")
+
+
+def config(node: str, members: tuple[str, ...], **changes: object) -> NodeConfig:
+    built = values.config(
+        node, values.group("cluster", *SERVICES, members=members), keepalive_ms=K, dead_ms=D, init_dead_ms=4000
+    )
+    return msgspec.structs.replace(built, **changes)  # type: ignore[arg-type]
+
+
+@pytest.fixture
+def two(tmp_path: Path) -> Iterator[Lan]:
+    with lan(tmp_path, "r1", "r2") as found:
+        for router in found.routers.values():
+            router.start()
+            router.configure(values.entry(config(router.name, ("r1", "r2"))))
+        found.held_by("r1")
+        found.all_hear_all()
+        yield found
+
+
+@pytest.fixture
+def three(tmp_path: Path) -> Iterator[Lan]:
+    with lan(tmp_path, "r1", "r2", "r3") as found:
+        for router in found.routers.values():
+            router.start()
+            router.configure(values.entry(config(router.name, ("r1", "r2", "r3"))))
+        found.held_by("r1")
+        found.all_hear_all()
+        yield found
+
+
+def took_over_at_once(router: Router, since_ms: float) -> bool:
+    """Return whether the router has taken over without waiting for the dead interval, as its daemon recorded it."""
+    return int(router.moves()[0]["atMs"]) - since_ms < D - K
+
+
+def reason(router: Router) -> str:
+    (group,) = router.cluster()["groups"]
+    text: str = group["reason"]
+    return text
+
+
+def test_all_members_report_the_same_single_owner(three: Lan) -> None:
+    assert [r.state() for r in three.routers.values()] == ["Owner", "Standby", "Standby"]
+    wait(lambda: [r.owner() for r in three.routers.values()] == ["r1"] * 3, "all to name r1")
+    assert all(r.deviations() == [] for r in three.routers.values())
+    (group,) = three["r1"].cluster()["groups"]
+    assert sorted(group["addresses"]) == sorted(SERVICES)
+    since = time.monotonic()
+    time.sleep(1.2 * D / 1000)
+    assert three.watcher.holders(SHARED) == three.watcher.holders(SHARED6) == {"r1"}
+    assert three.watcher.without_holder_s(SHARED, since) == three.watcher.without_holder_s(SHARED6, since) == 0, (
+        "the address must be renewed, not removed and added again"
+    )
+    three["r1"].logged("added", 2)
+
+
+def test_killed_owner_leaves_no_stale_address_with_the_fence_lifetime(two: Lan) -> None:
+    at = time.monotonic()
+    two["r1"].end(signal.SIGKILL)
+    for address in (SHARED, SHARED6):
+        two.held_by("r2", address=address)
+        assert two.watcher.most(address, at) == 1, "the kernel must remove the address before the standby takes over"
+        assert two.watcher.without_holder_s(address, at) < two["r2"].takeover_ms() / 1000, (
+            "the kernel must not remove it at once"
+        )
+    assert D <= two["r2"].takeover_ms() < D + LATE_MS
+    assert reason(two["r2"]) == "PeerDead"
+    assert ("Peer", "r1", "Dead") in two["r2"].deviations()
+    two["r2"].logged("edge/cluster: Standby -> Owner (PeerDead, epoch 2, r1)")
+    two["r1"].start()
+    wait(lambda: two["r1"].state() == "Standby", "r1 to come back, as the disk says")
+    assert two["r1"].owner() == "r2"
+    assert two.watcher.holders(SHARED) == {"r2"}
+
+
+def test_sigterm_hands_over_immediately(two: Lan) -> None:
+    at = time.monotonic()
+    assert two["r1"].end(signal.SIGTERM) == 0
+    two.held_by("r2")
+    assert two.watcher.without_holder_s(SHARED, at) == 0
+    assert reason(two["r2"]) == "PeerLeft", "r2 must not have waited for the dead interval"
+    assert two["r2"].deviations() == [("Peer", "r1", "Left")]
+    assert not two["r1"].socket.exists()
+
+
+def test_lost_carrier_moves_the_group(two: Lan) -> None:
+    two.cable("r1", plugged=False)
+    wait(lambda: ("Interface", "eth0", "Down") in two["r1"].deviations(), "the lost carrier to be reported")
+    wait(lambda: "r2" in two.watcher.holders(SHARED), "the standby to take over")
+    assert D <= two["r2"].takeover_ms() < D + LATE_MS
+    plugged = time.monotonic()
+    two.cable("r1", plugged=True)
+    wait(lambda: len(two.watcher.holders(SHARED)) == 1, "one to release it")
+    wait(lambda: {r.owner() for r in two.routers.values()} == two.watcher.holders(SHARED), "both to agree")
+    assert two.watcher.without_holder_s(SHARED, plugged) == 0
+    wait(lambda: ("Interface", "eth0", "Down") not in two["r1"].deviations(), "the carrier to be reported")
+
+
+def test_one_owner_remains_after_a_partition(two: Lan) -> None:
+    two.isolate("r2", cut=True)
+    two.held_by("r1", "r2")
+    healing = time.monotonic()
+    two.isolate("r2", cut=False)
+    healed_ms = time.time() * 1000
+    two.held_by("r2")
+    assert two.watcher.without_holder_s(SHARED, healing) == 0
+    assert reason(two["r1"]) == "Settled"
+    assert two["r1"].moves()[0]["atMs"] - healed_ms < K + LATE_MS, "the first frame must settle it"
+
+
+def test_frames_with_a_wrong_secret_are_ignored_and_counted(two: Lan) -> None:
+    """Frames with a wrong secret are ignored and counted.
+
+    This member never had another secret; test_lan_edits changes one at runtime.
+    """
+    two["r2"].end()
+    for path in (two["r2"].directory / "state").iterdir():
+        path.unlink()
+    two["r2"].start()
+    two["r2"].configure(values.entry(config("r2", ("r1", "r2"), generation=2), values.keys(bytes(32))))
+    wait(lambda: two["r1"].cluster()["drops"].get("BadTag", 0) > 3, "r1 to count")
+    wait(lambda: two["r2"].cluster()["drops"].get("BadTag", 0) > 3, "r2 to count")
+    assert ("Peer", "r2", "Left") in two["r1"].deviations()
+    assert two["r1"].state() == "Owner"
+    two["r2"].configure(values.entry(config("r2", ("r1", "r2"), generation=3)))
+    two.all_hear_all()
+    wait(
+        lambda: {r.owner() for r in two.routers.values()} == two.watcher.holders(SHARED), "both to agree on one holder"
+    )
+
+
+def test_truncated_state_file_is_reported_and_other_clusters_run(two: Lan) -> None:
+    two["r2"].end()
+    state = two["r2"].directory / "state"
+    for path in state.iterdir():
+        path.write_bytes(path.read_bytes()[:100])
+    two["r2"].start()
+    assert two["r2"].cluster()["groups"] == []
+    torn = "is ignored: it is damaged"
+    wait(lambda: two["r2"].log.count(torn) == 3, "configuration, groups and endpoints to be called torn")
+    two["r2"].configure(values.entry(config("r2", ("r1", "r2"))))
+    wait(lambda: two["r2"].log.count(torn) == 4, "the epochs, too")
+    wait(lambda: two["r2"].owner() == "r1", "r2 to hear r1")
+    two.held_by("r1")
+
+
+def test_second_daemon_for_the_same_cluster_is_refused(two: Lan) -> None:
+    place = two["r1"].place
+    twin = Router("r1", place, two["r1"].directory / "twin")
+    twin.directory.mkdir()
+    try:
+        twin.start()
+        answer = twin.ask("configure", clusters=[values.entry(config("r1", ("r1", "r2")))])
+        assert answer is not None
+        assert "another heartbeat daemon in this network namespace" in answer["refused"][0]["message"]
+        two.held_by("r1")
+        assert two["r1"].end() == 0
+        wait(lambda: twin.state() in ("Standby", "Owner"), "the second agent to replace the first")
+    finally:
+        twin.end()
+
+
+def test_second_daemon_on_the_same_socket_is_refused(two: Lan) -> None:
+    rival = Router("r1", two["r1"].place, two["r1"].directory)
+    rival.start()
+    assert rival.process is not None
+    assert rival.process.wait(START_S) == 1
+    two["r1"].logged("another daemon listens on")
+    two.held_by("r1")
+
+
+def test_kube_sync_can_parse_the_daemons_report(two: Lan) -> None:
+    """kube-sync can read the daemon's report, and the kubelet's probe succeeds."""
+    for router in two.routers.values():
+        answer = router.ask("report")
+        assert answer is not None
+        found = msgspec.convert(answer["report"], Report)
+        assert found.node == router.name
+        assert found.clusters[0].groups[0].owner == "r1"
+        assert found.clusters[0].peers.text == "1/1"
+        probe = [sys.executable, "-I", "-m", "vyos_agent.kube_sync.probe", str(router.socket)]
+        assert subprocess.run(probe, check=False).returncode == 0
+
+
+def test_keys_are_in_no_log_or_report(two: Lan) -> None:
+    secret = re.compile(rf"{values.SECRET.hex()}|AAECAwQF|\\x00\\x01\\x02")
+    for router in two.routers.values():
+        assert not secret.search(router.log)
+        assert not secret.search(str(router.ask("report")))
+        for path in (router.directory / "state").iterdir():
+            assert path.stat().st_mode & 0o077 == 0
+
+
+def test_daemon_needs_only_three_capabilities(tmp_path: Path) -> None:
+    """The daemon works with the chart's three capabilities, without CHOWN and DAC_OVERRIDE.
+
+    The control socket's group is a supplementary one.
+    """
+    given = "-all,+net_admin,+net_raw,+net_bind_service"
+    with lan(tmp_path, "r1") as found:
+        router = found["r1"]
+        router.under = ("setpriv", "--groups=65532", f"--bounding-set={given}", "--inh-caps=-all", "--no-new-privs")
+        router.start("--control-gid", "65532")
+        router.configure(values.entry(config("r1", ("r1", "r2"), init_dead_ms=D)))
+        found.held_by("r1")
+        status = router.socket.stat()
+        assert (status.st_mode & 0o777, status.st_gid) == (0o660, 65532)
+        assert list((router.directory / "state").glob("*.config"))
+        assert "WARNING" not in router.log
+        assert router.end() == 0
+
+
+MANIFEST = f"""\
+apiVersion: cluster.vyos.io/v1alpha1
+kind: VyosCluster
+metadata: {{name: edge}}
+spec:
+  interfaces: [eth0]
+  keepaliveInterval: {K}
+  deadInterval: {D}
+  initDeadInterval: 4s
+  mcastGroup: ff05::694
+  preSharedSecret: {{value: "S3cr#t"}}
+  groups:
+    - name: cluster
+      primary: r1
+      secondaries: [r2]
+      services: [{SERVICES[0]}]
+"""
+
+
+def test_two_routers_without_kubernetes(tmp_path: Path) -> None:
+    """Two routers run from the same file over IPv6. The file is edited at runtime, once with an error."""
+    file = tmp_path / "cluster.yaml"
+    file.write_text(MANIFEST)
+    with lan(tmp_path, "r1", "r2") as found:
+        for router in found.routers.values():
+            router.start("--config", str(file))
+        found.held_by("r1")
+        assert found.watcher.holders(SHARED6) == frozenset()
+        answer = found["r1"].ask("configure", clusters=[])
+        assert answer is not None
+        assert f"configured by {file}" in answer["error"]
+        at = time.monotonic()
+        file.write_text(MANIFEST.replace("services: [", f"services: [{SERVICES[1]}, "))
+        for router in found.routers.values():
+            router.send(signal.SIGHUP)
+        found.held_by("r1", address=SHARED6)
+        file.write_text(MANIFEST.replace("primary: r1", "primary: r2"))
+        found["r1"].send(signal.SIGHUP)
+        wait(lambda: "the file is invalid" in found["r1"].log, "the bad file to be refused")
+        found["r1"].logged("spec.groups[0]")
+        assert "S3cr#t" not in found["r1"].log
+        found.held_by("r1")
+        found.held_by("r1", address=SHARED6)
+        assert found.watcher.without_holder_s(SHARED, at) == 0, "an edit at runtime must not interrupt the address"
+        assert not list((found["r1"].directory / "state").glob("*.config")), (
+            "no configuration may be saved in the state directory: the file is the configuration"
+        )
+        assert found["r1"].end() == 0
+        found.held_by("r2")
+
+
+def test_json_lines_in_the_log(tmp_path: Path) -> None:
+    with lan(tmp_path, "r1") as found:
+        found["r1"].start("--log-format", "json", "--log-level", "DEBUG")
+        found["r1"].configure(values.entry(config("r1", ("r1", "r2"), init_dead_ms=D)))
+        found.held_by("r1")
+        assert found["r1"].deviations() == [("Peer", "r2", "Unheard")]
+        assert found["r1"].end() == 0  # the daemon writes its log in a separate thread, and completes it when it ends
+        lines = [json.loads(line) for line in found["r1"].log.splitlines()]
+        assert "edge/cluster: Standby -> Owner (FirstClaim, epoch 1)" in [line["message"] for line in lines]
+
+
+def test_release_keeps_other_secondary_addresses(two: Lan) -> None:
+    """A release keeps an ordinary address that is secondary to the shared one (promote_secondaries)."""
+    place = two["r2"].place
+    netns.ip("addr", "flush", "dev", "eth0", "to", "192.168.0.0/24", netns=place)
+    two["r1"].end()
+    two.held_by("r2")
+    assert f"{SHARED}/24" in netns.ip("addr", "show", "dev", "eth0", netns=place)
+    netns.ip("addr", "add", "192.168.0.12/24", "dev", "eth0", netns=place)
+    assert "192.168.0.12/24 scope global secondary" in netns.ip("addr", "show", "dev", "eth0", netns=place)
+    two["r2"].end(signal.SIGKILL)
+    two.held_by()
+    assert "192.168.0.12/24" in netns.ip("addr", "show", "dev", "eth0", netns=place)

@@ -1,0 +1,300 @@
+"""Complete daemons on a LAN: no first claim while no heartbeat can pass, or a member has the address permanently."""
+
+from __future__ import annotations
+
+import contextlib
+import dataclasses
+import ipaddress
+import signal
+import time
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from daemon.support import values, wire
+from daemon.support.fakes import ETH0
+from testbed.lan.routers import Lan, Router, lan
+from testbed.lan.waiting import wait
+from vyos_agent.daemon.lan import listener, prober
+
+pytestmark = pytest.mark.netns
+
+SHARED, SHARED6, OTHER = "192.168.0.123", "fd00::123", "192.168.0.124"
+K, D, INIT = 100, 1000, 1500
+QUIET_S = (INIT + 2 * D) / 1000
+"""Long enough for a first claim that nothing prevents."""
+MEMBERS = ("r1", "r2")
+
+
+@contextlib.contextmanager
+def routers(directory: Path, **changes: Any) -> Iterator[Lan]:
+    """Start two routers with their daemons, which are not configured yet."""
+    with lan(directory, *MEMBERS) as found:
+        for name in MEMBERS:
+            found[name].start()
+        yield found
+
+
+def configure(found: Lan, *names: str, addresses: tuple[str, ...] = (f"{SHARED}/24/eth0",), **changes: Any) -> None:
+    group = values.group("cluster", *addresses, members=MEMBERS)
+    for name in names or MEMBERS:
+        times = {"keepalive_ms": K, "dead_ms": D, "init_dead_ms": INIT}
+        found[name].configure(values.entry(values.config(name, group, **{**times, **changes})))
+
+
+def stays_unclaimed(found: Lan, address: str = SHARED) -> None:
+    time.sleep(QUIET_S)
+    assert found.watcher.holders(address) == frozenset()
+    assert [r.owner() for r in found.routers.values()] == [None, None]
+
+
+def heartbeat(router: Router) -> list[tuple[str, str]]:
+    return [(name, state) for kind, name, state in router.deviations() if kind == "Heartbeat"]
+
+
+def why(router: Router) -> list[str]:
+    answer = router.ask("status")
+    assert answer is not None
+    return list(answer["clusters"][0]["groups"][0]["waits"])
+
+
+# -- without a link
+
+
+def test_no_first_claim_without_the_heartbeat_interface(tmp_path: Path) -> None:
+    with routers(tmp_path) as found:
+        configure(found, interfaces=("eth9",))
+        stays_unclaimed(found)
+        message = "eth9: there is no such interface: correct spec.interfaces, or create eth9"
+        for router in found.routers.values():
+            assert heartbeat(router) == [(message, "Missing")]
+            assert why(router) == ["no heartbeat link carries a frame here", message]
+        configure(found, generation=2)
+        found.held_by("r1")
+        found.all_hear_all()
+        wait(lambda: all(r.deviations() == [] for r in found.routers.values()), "all deviations to go")
+        assert why(found["r2"]) == []
+
+
+def test_no_first_claim_with_ipv4_multicast_on_an_ipv6_only_lan(tmp_path: Path) -> None:
+    with routers(tmp_path) as found:
+        for router in found.routers.values():
+            router.ip("-4", "addr", "flush", "dev", "eth0")
+        configure(found, addresses=(f"{SHARED6}/64/eth0",))
+        stays_unclaimed(found, SHARED6)
+        lacks = "eth0: it has no IPv4 address of its own for mcastGroup 239.251.252.253: give it one, or set "
+        for router in found.routers.values():
+            assert heartbeat(router) == [(lacks + "spec.mcastGroup to an IPv6 group", "NoAddress")]
+        for number, name in enumerate(MEMBERS, 1):
+            found[name].ip("addr", "add", f"192.168.0.1{number}/24", "dev", "eth0")
+        found.held_by("r1", address=SHARED6)
+        found.all_hear_all()
+        wait(lambda: all(r.deviations() == [] for r in found.routers.values()), "all deviations to go")
+        assert found.watcher.most(SHARED6, 0) == 1
+
+
+def test_first_claim_with_ipv6_multicast_on_an_ipv6_only_lan(tmp_path: Path) -> None:
+    with routers(tmp_path) as found:
+        for router in found.routers.values():
+            router.ip("-4", "addr", "flush", "dev", "eth0")
+        configure(found, addresses=(f"{SHARED6}/64/eth0",), mcast_group="ff05::4:2")
+        found.held_by("r1", address=SHARED6)
+        found.all_hear_all()
+
+
+def test_single_member_waits_for_its_carrier_and_then_listens(tmp_path: Path) -> None:
+    with routers(tmp_path) as found:
+        found.cable("r1", plugged=False)
+        configure(found, "r1")
+        stays_unclaimed(found)
+        message = "eth0: it has no carrier: connect it and set it up, or name another in spec.interfaces"
+        assert heartbeat(found["r1"]) == [(message, "Down")]
+        plugged = time.monotonic()
+        found.cable("r1", plugged=True)
+        found.held_by("r1")
+        assert time.monotonic() - plugged > 0.9 * INIT / 1000, (
+            "after its carrier is up, the member must listen for initDeadInterval"
+        )
+
+
+def test_heartbeats_rejected_by_a_firewall_are_reported(tmp_path: Path) -> None:
+    """Heartbeats that a firewall rejects are reported.
+
+    An nftables rule rejects each frame at once.
+    """
+    with routers(tmp_path) as found:
+        for router in found.routers.values():
+            router.exec("nft", "add table ip t; add chain ip t o { type filter hook output priority 0; }")
+            router.exec("nft", "add rule ip t o ip daddr 239.251.252.253 reject")
+        configure(found)
+        stays_unclaimed(found)
+        message = "eth0: the kernel refuses heartbeats (EPERM): look at the node's firewall and log"
+        for router in found.routers.values():
+            assert heartbeat(router) == [(message, "Refused")]
+            router.exec("nft", "delete table ip t")
+        found.held_by("r1")
+        assert found.watcher.most(SHARED, 0) == 1
+
+
+# -- a member's own address
+
+
+def occupied(router: Router) -> list[str]:
+    return [name for kind, name, state in router.deviations() if (kind, state) == ("Address", "Occupied")]
+
+
+@pytest.mark.parametrize(("address", "prefix"), [(SHARED, 24), (SHARED6, 64)])
+@pytest.mark.parametrize("member", MEMBERS)
+@pytest.mark.parametrize("device", ["eth0", "lo"])
+def test_no_first_claim_of_an_address_that_a_member_has_permanently(
+    tmp_path: Path, address: str, prefix: int, member: str, device: str
+) -> None:
+    text = f"{address}/{prefix}/eth0"
+    with routers(tmp_path) as found:
+        found[member].ip("addr", "add", f"{address}/{prefix}", "dev", device)
+        other = found["r1" if member == "r2" else "r2"]
+        configure(found, member, other.name, addresses=(text,))  # alone, the other member would claim after INIT
+        stays_unclaimed(found, address)
+        cure = f"{text}: {device} has it permanently: remove it there, or take it out of the cluster"
+        assert occupied(found[member]) == [cure]
+        assert occupied(other) == []
+        for router in found.routers.values():
+            assert why(router) == [f"{member} has one of its addresses permanently, not set by VyosCluster"]
+        assert f"{address}/{prefix}" in found[member].ip("addr", "show", "dev", device), (
+            "the permanent address must stay"
+        )
+        found[member].ip("addr", "del", f"{address}/{prefix}", "dev", device)
+        found.held_by("r1", address=address)
+        wait(lambda: not occupied(found[member]), "the deviation to go")
+
+
+@pytest.mark.parametrize(("prefix", "device"), [(32, "lo"), (24, "eth0")])
+def test_address_configured_permanently_at_runtime(tmp_path: Path, prefix: int, device: str) -> None:
+    """The owner keeps its group. The standby reports the address, and is no longer a candidate until it is removed."""
+    with routers(tmp_path) as found:
+        configure(found)
+        found.held_by("r1")
+        found.all_hear_all()
+        since = time.monotonic()
+        found["r2"].ip("addr", "add", f"{SHARED}/32", "dev", "eth0")
+        wait(lambda: occupied(found["r2"]), "r2 to report it")
+        found["r1"].ip("addr", "add", f"{SHARED}/{prefix}", "dev", device)
+        wait(lambda: occupied(found["r1"]), "the owner to report it")
+        time.sleep(QUIET_S)
+        assert found["r1"].state() == "Owner"
+        assert found.watcher.holders(SHARED) == {"r1"}
+        assert found.watcher.without_holder_s(SHARED, since) == 0
+        found["r1"].end()
+        assert f"{SHARED}/{prefix}" in found["r1"].ip("addr", "show", "dev", device), "the permanent address must stay"
+        time.sleep(QUIET_S)
+        assert found["r2"].state() == "Standby"
+        assert f"{SHARED}/32" in found["r2"].ip("addr", "show", "dev", "eth0"), "the permanent address must stay"
+        found["r2"].ip("addr", "del", f"{SHARED}/32", "dev", "eth0")
+        found.held_by("r2")
+
+
+def imitate_ipvs(router: Router, address: str, *, strict_arp: bool) -> None:
+    """Do what kube-proxy does for a Service in IPVS mode. Not every kernel has dummy interfaces, so use a bridge."""
+    router.exec("sysctl", f"net.ipv4.conf.all.arp_ignore={int(strict_arp)}")
+    router.ip("link", "add", "kube-ipvs0", "type", "bridge")
+    router.ip("addr", "add", address, "dev", "kube-ipvs0")
+
+
+@pytest.mark.parametrize(("address", "prefix", "strict_arp"), [(SHARED, 24, True), (SHARED6, 64, False)])
+def test_address_that_kube_proxy_has_added_to_every_node_is_claimed_and_moves(
+    tmp_path: Path, address: str, prefix: int, strict_arp: bool
+) -> None:
+    with routers(tmp_path) as found:
+        for router in found.routers.values():
+            imitate_ipvs(router, address, strict_arp=strict_arp)
+        configure(found, addresses=(f"{address}/{prefix}/eth0",), conflict_policy="Refuse")
+        found.held_by("r1", address=address)
+        found.all_hear_all()
+        found["r1"].end()
+        found.held_by("r2", address=address)
+        assert occupied(found["r2"]) == []
+        assert address in found["r1"].ip("addr", "show", "dev", "kube-ipvs0"), "kube-proxy's copy must stay"
+
+
+def test_no_first_claim_in_ipvs_mode_without_strict_arp(tmp_path: Path) -> None:
+    with routers(tmp_path) as found:
+        imitate_ipvs(found["r2"], SHARED, strict_arp=False)
+        configure(found, "r2", "r1")  # alone, r1 would claim after INIT
+        stays_unclaimed(found)
+        (message,) = occupied(found["r2"])
+        assert "set strictARP in kube-proxy" in message
+
+
+# -- an address of another host
+
+
+def in_use(router: Router) -> list[str]:
+    return [name for kind, name, state in router.deviations() if (kind, state) == ("Address", "InUse")]
+
+
+@pytest.mark.parametrize(("address", "prefix"), [(SHARED, 24), (SHARED6, 64)])
+def test_address_in_use_by_another_host_is_not_added(tmp_path: Path, address: str, prefix: int) -> None:
+    """The group's other address is served, also by the next owner. The last one gets the address when it is free."""
+    texts = (f"{address}/{prefix}/eth0", f"{OTHER}/24/eth0")
+    with lan(tmp_path, *MEMBERS, "stranger") as found:
+        stranger = found["stranger"]
+        stranger.ip("addr", "add", f"{address}/{prefix}", "dev", "eth0", *(["nodad"] if ":" in address else []))
+        mac = stranger.exec("cat", "/sys/class/net/eth0/address").strip()
+        for name in MEMBERS:
+            found[name].start()
+        configure(found, addresses=texts, conflict_policy="Refuse")
+        found.held_by("r1", address=OTHER)
+        found.all_hear_all()
+        message = f"{texts[0]}: {mac} has it: remove it there, or take it out of the cluster"
+        wait(lambda: in_use(found["r1"]) == [message], "r1 to report it")
+        assert in_use(found["r2"]) == []
+        found["r1"].send(signal.SIGKILL)
+        found.held_by("r2", address=OTHER)
+        message = message.replace("remove it", "if that is r1, repair the heartbeats; otherwise remove it")
+        wait(lambda: in_use(found["r2"]) == [message], "r2 to report it")
+        assert address not in found.watcher.spans, "no member may have added the address"
+        stranger.ip("addr", "del", f"{address}/{prefix}", "dev", "eth0")
+        found.held_by("r2", address=address)
+        wait(lambda: in_use(found["r2"]) == [], "the deviation to go")
+
+
+def test_only_a_first_claim_probes_the_address(tmp_path: Path) -> None:
+    """Between its claim and its address, the first owner asks the LAN three times. The next owner does not ask."""
+    with routers(tmp_path) as found, wire.listening(found["r2"].place) as ear:
+        configure(found, conflict_policy="Refuse")
+        found.held_by("r1")
+        found.all_hear_all()
+        asked = questions(found["r1"], list(ear.frames()))
+        assert len(asked) == prober.PROBES
+        assert asked[-1] - asked[0] > (prober.PROBES - 1) * prober.PROBE_GAP_MS / 2000
+        found["r1"].send(signal.SIGKILL)
+        found.held_by("r2")
+        assert questions(found["r2"], list(ear.frames())) == []
+
+
+def questions(router: Router, frames: list[tuple[float, bytes]]) -> list[float]:
+    """Return when the router asked who has the address, from its last claim until its kernel had the address."""
+    wait(lambda: "addresses" in router.moves()[0]["stepsMs"], "the address")
+    move = router.moves()[0]
+    begin_s, took_s = move["atMs"] / 1000, move["stepsMs"]["addresses"] / 1000
+    mac = bytes.fromhex(router.exec("cat", "/sys/class/net/eth0/address").strip().replace(":", ""))
+    question = listener.question(ipaddress.ip_address(SHARED), dataclasses.replace(ETH0, mac=mac), None)
+    return [at for at, data in frames if data == question and begin_s <= at <= begin_s + took_s]
+
+
+# -- unicast
+
+
+def test_unicast_heartbeats_work_without_the_configured_interface(tmp_path: Path) -> None:
+    nodes = {"r1": ("192.168.0.11",), "r2": ("192.168.0.12",)}
+    with routers(tmp_path) as found:
+        configure(found, "r1", interfaces=("eth9",), unicast=True, nodes=nodes)
+        found.held_by("r1")
+        assert heartbeat(found["r1"]) == [], "a member that is alone and can send its frames must report no problem"
+        configure(found, "r2", interfaces=("eth9",), unicast=True, nodes=nodes)
+        found.all_hear_all()
+        time.sleep(QUIET_S)
+        assert found.watcher.holders(SHARED) == {"r1"}
+        assert found.watcher.most(SHARED, 0) == 1

@@ -1,0 +1,375 @@
+"""Complete daemons on a LAN: how monitors, host services and unicast heartbeats affect a group."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import re
+import signal
+import socket
+import subprocess
+import time
+from collections.abc import Iterator
+from pathlib import Path
+
+import msgspec
+import pytest
+
+from daemon.scenarios.test_lan import SERVICES, SHARED, D, K
+from daemon.scenarios.test_lan_reload import MANIFEST
+from daemon.support import hosts, values, wire
+from daemon.support.hosts import Host
+from testbed.instruments.probe import Probe
+from testbed.lan.routers import Lan, lan
+from testbed.lan.waiting import wait
+from vyos_agent.daemon.components import fence
+from vyos_agent.daemon.health.icmp import ECHO_REPLY
+from vyos_agent.daemon.host import service_lease
+from vyos_api import host_units
+from vyos_api.agent.node_config import NodeConfig
+
+pytestmark = pytest.mark.netns
+
+GATEWAY, GATEWAY6 = "192.168.0.1", "fd00::1"
+UNIT = "sleeper.service"
+TICK_MS = 15
+"""Longer than one tick of the kernel's clock (10 ms at 100 Hz), with which a fence ends."""
+
+
+def config(node: str, *, group: dict[str, object] | None = None, **changes: object) -> NodeConfig:
+    built = values.config(
+        node,
+        values.group("cluster", *SERVICES, members=("r1", "r2"), **(group or {})),
+        keepalive_ms=K,
+        dead_ms=D,
+        init_dead_ms=4000,
+        monitor_dead_ms=1000,
+    )
+    return msgspec.structs.replace(built, **changes)  # type: ignore[arg-type]
+
+
+def reason(found: Lan, name: str) -> str:
+    (group,) = found[name].cluster()["groups"]
+    return str(group["reason"])
+
+
+@pytest.fixture
+def routers(tmp_path: Path) -> Iterator[Lan]:
+    with lan(tmp_path, "r1", "r2") as found:
+        for address in (f"{GATEWAY}/24", f"{GATEWAY6}/64"):
+            found.bridge("addr", "add", address, "dev", "br0", *(["nodad"] if ":" in address else []))
+        yield found
+
+
+def run(found: Lan, **changes: object) -> None:
+    for router in found.routers.values():
+        router.start()
+        router.configure(values.entry(config(router.name, **changes)))  # type: ignore[arg-type]
+    found.held_by("r1")
+    found.all_hear_all()
+
+
+def test_lost_monitor_moves_the_group_without_interruption(routers: Lan) -> None:
+    run(routers, group={"monitors": (GATEWAY, GATEWAY6)})
+    wait(lambda: routers["r1"].cluster()["monitors"] == {"ready": 2, "all": 2}, "both monitors to answer")
+    at = time.monotonic()
+    routers["r1"].ip("route", "add", "blackhole", f"{GATEWAY}/32")
+    routers.held_by("r2")
+    assert routers.watcher.without_holder_s(SHARED, at) == 0
+    assert reason(routers, "r2") == "MonitorsLost"
+    assert ("Monitor", GATEWAY, "Unreachable") in routers["r1"].deviations()
+    assert routers["r1"].cluster()["monitors"] == {"ready": 1, "all": 2}
+    routers["r1"].ip("route", "del", "blackhole", f"{GATEWAY}/32")
+    wait(lambda: routers["r1"].deviations() == [], "the monitor to answer again")
+    assert routers.watcher.holders(SHARED) == {"r2"}, "a tie must not move the group"
+
+
+def test_force_moves_the_group_without_interruption(routers: Lan) -> None:
+    run(routers)
+    at = time.monotonic()
+    for name, to, other in (("r1", "Standby", "r2"), ("r1", "Active", "r1"), ("r2", "Active", "r2")):
+        answer = routers[name].ask("force", to=to, group="cluster")
+        assert answer is not None
+        assert answer["clusters"] == ["edge"]
+        routers.held_by(other)
+        assert reason(routers, other) == "HandoverRequested"
+    assert routers.watcher.without_holder_s(SHARED, at) == 0
+
+
+def test_planned_moves_wait_for_a_slow_hook_without_losing_a_ping(routers: Lan, tmp_path: Path) -> None:
+    """The hook takes longer than the 0.8 s that an answer may take at this keepalive interval."""
+    hooks = tmp_path / "hooks"
+    hooks.mkdir(mode=0o755)
+    (hooks / "before-acquire").write_text("#!/bin/sh\nsleep 1.5\n")
+    (hooks / "before-acquire").chmod(0o755)
+    manifest = tmp_path / "edge.yaml"  # a daemon that reads a manifest runs hooks without systemd
+    manifest.write_text(
+        MANIFEST.replace(f"keepaliveInterval: {K}", "keepaliveInterval: 200ms").replace(
+            f"initDeadInterval: {D}", "initDeadInterval: 60s"
+        )
+    )
+    for router in routers.routers.values():
+        router.start("--config", str(manifest), "--hooks", str(hooks))
+        router.logged("hook before-acquire found")
+    routers.held_by("r1")
+    routers.all_hear_all()
+    with Probe(SHARED, place=routers.place) as probe:
+        for name, to, other in (("r1", "Standby", "r2"), ("r1", "Active", "r1")):
+            routers[name].ask("force", to=to, group="cluster")
+            routers.held_by(other)
+            wait(lambda: {routers[name].state() for name in routers.routers} == {"Owner", "Standby"}, "the move's end")
+        assert routers["r1"].end() == 0
+        routers.held_by("r2")
+    assert probe.answered > 0
+    assert probe.lost == 0, probe
+    assert not re.search("AddFailed|Cancelled|TakenBack", routers["r1"].log + routers["r2"].log)
+    routers["r2"].logged("hook before-acquire: done", 2)
+
+
+# -- unicast
+
+
+NODES = {"r1": ("192.168.0.11", "fd00::11"), "r2": ("192.168.0.12",)}
+
+
+def links(found: Lan, name: str) -> list[str]:
+    """Return the links over which the router hears its only peer."""
+    answer = found[name].ask("status")
+    assert answer is not None
+    ((peer,),) = [c["peers"] for c in answer["clusters"]]
+    return list(peer["links"])
+
+
+def multicast(found: Lan, *, passes: bool) -> None:
+    for name in found.routers:
+        found.bridge_port(name, "mcast_flood", "on" if passes else "off")
+
+
+def test_unicast_heartbeats_keep_one_owner_without_multicast(routers: Lan) -> None:
+    run(routers, unicast=True, nodes=NODES)
+    assert all(r.deviations() == [] for r in routers.routers.values())
+    wait(lambda: links(routers, "r1") == ["eth0", "unicast"], "both links to carry frames")
+    at = time.monotonic()
+    multicast(routers, passes=False)
+    for name, other in (("r1", "r2"), ("r2", "r1")):
+        wait(lambda n=name, o=other: routers[n].deviations() == [("Multicast", o, "Lost")], "its report")  # type: ignore[misc]
+    assert links(routers, "r1") == ["unicast"]
+    time.sleep(1.5 * D / 1000)
+    assert routers.watcher.most(SHARED, at) == 1
+    assert routers.watcher.without_holder_s(SHARED, at) == 0, (
+        "the members hear each other by unicast, so the address must stay"
+    )
+    assert routers["r1"].end(signal.SIGTERM) == 0
+    routers.held_by("r2")
+    assert routers.watcher.without_holder_s(SHARED, at) == 0, "a handover must work without multicast"
+    routers["r1"].start()
+    routers.all_hear_all()
+    multicast(routers, passes=True)
+    wait(lambda: all(r.deviations() == [] for r in routers.routers.values()), "multicast to be heard again")
+    assert {r.cluster()["drops"].get("Old", 0) for r in routers.routers.values()} == {0}, (
+        "a copy of a frame over a second link must not count as a replay"
+    )
+
+
+def test_lost_multicast_without_unicast_causes_two_owners(routers: Lan) -> None:
+    """Without unicast, both members own the group. This also shows that the test above would detect a failure."""
+    run(routers)
+    multicast(routers, passes=False)
+    routers.held_by("r1", "r2")
+
+
+# -- host services
+
+
+@pytest.fixture
+def machines(tmp_path: Path) -> Iterator[dict[str, Host]]:
+    if reason := hosts.possible():
+        pytest.skip(reason)
+    (tmp_path / "m1").mkdir()
+    (tmp_path / "m2").mkdir()
+    with hosts.host(tmp_path / "m1") as first, hosts.host(tmp_path / "m2") as second:
+        for machine in (first, second):
+            machine.service("sleeper", "ExecStart=/bin/sleep 1000")
+        yield {"r1": first, "r2": second}
+
+
+@pytest.fixture
+def serving(routers: Lan, machines: dict[str, Host]) -> Lan:
+    for name, machine in machines.items():
+        routers[name].environment["DBUS_SYSTEM_BUS_ADDRESS"] = machine.address
+    machines["r2"].ctl("start", UNIT)  # as if it were enabled at boot
+    run(routers, group={"units": (UNIT,)})
+    wait(lambda: running(machines) == {"r1"}, "the service to run at the owner only")
+    return routers
+
+
+def running(machines: dict[str, Host]) -> set[str]:
+    return {name for name, machine in machines.items() if machine.active(UNIT) in ("active", "deactivating")}
+
+
+def test_host_service_follows_its_group(serving: Lan, machines: dict[str, Host]) -> None:
+    wait(lambda: serving["r1"].cluster()["groups"][0]["services"] == [UNIT], "the report to list the service")
+    at = time.monotonic()
+    assert serving["r1"].end(signal.SIGTERM) == 0
+    assert machines["r1"].active(UNIT) == "inactive", "the service must have been stopped before the group moved"
+    assert machines["r1"].leases() == []
+    serving.held_by("r2")
+    wait(lambda: running(machines) == {"r2"}, "the service to run at the new owner")
+    assert serving.watcher.without_holder_s(SHARED, at) == 0
+    serving["r1"].start()
+    wait(lambda: serving["r1"].state() == "Standby", "r1 to come back")
+    time.sleep(0.5)
+    assert running(machines) == {"r2"}
+
+
+@pytest.mark.parametrize("number", [signal.SIGKILL, signal.SIGSTOP])
+def test_host_service_never_runs_on_two_members(
+    serving: Lan, machines: dict[str, Host], number: signal.Signals
+) -> None:
+    """After a kill or freeze of the agent, systemd stops the service before the standby takes over."""
+    serving["r1"].send(number)
+    wait(lambda: running(machines) == {"r2"}, "the service to run at the new owner")
+    assert machines["r1"].stopped_s(UNIT) < machines["r2"].started_s(UNIT)
+    if number is signal.SIGSTOP:
+        serving["r1"].send(signal.SIGCONT)
+        wait(lambda: serving["r1"].state() == "Standby", "r1 to see that it was deposed")
+        time.sleep(1)
+        assert running(machines) == {"r2"}
+
+
+def test_guardian_ends_the_service_lease(serving: Lan, machines: dict[str, Host]) -> None:
+    before, dead_ms = machines["r1"].leases(), 10_000
+    for router in serving.routers.values():
+        router.configure(values.entry(config(router.name, group={"units": (UNIT,)}, generation=2, dead_ms=dead_ms)))
+    wait(lambda: machines["r1"].leases() not in ([], before), "a longer lease")
+    heard = serving["r2"].frames()
+    wait(lambda: serving["r2"].frames() > heard + 1, "r1 to send another frame, and to prepare the end of that lease")
+    killed_s = time.monotonic()
+    os.kill(serving["r1"].daemon, signal.SIGKILL)
+    serving.held_by("r2")
+    assert reason(serving, "r2") == "PeerLeft"
+    wait(lambda: running(machines) == {"r2"}, "the service to run at the new owner")
+    left_s = 0.75 * service_lease.life_ms(dead_ms=dead_ms, keepalive_ms=K) / 1000 - K / 1000
+    assert machines["r1"].stopped_s(UNIT) - killed_s < left_s, (
+        "the service must not run until its lease ends, which is renewed after a quarter of its time"
+    )
+
+
+def test_failed_host_service_moves_the_group(serving: Lan, machines: dict[str, Host]) -> None:
+    machines["r1"].ctl("kill", "-s", "KILL", UNIT)
+    serving.held_by("r2")
+    wait(lambda: running(machines) == {"r2"}, "the service to run at the new owner")
+    assert reason(serving, "r2") in ("ServiceFailed", "PeerReleased")
+
+
+def test_member_without_the_unit_is_not_a_candidate(routers: Lan, machines: dict[str, Host]) -> None:
+    for name, machine in machines.items():
+        routers[name].environment["DBUS_SYSTEM_BUS_ADDRESS"] = machine.address
+    (machines["r1"].directory / "systemd/user" / UNIT).unlink()
+    machines["r1"].ctl("daemon-reload")
+    for router in routers.routers.values():
+        router.start()
+        router.configure(values.entry(config(router.name, group={"units": (UNIT,)})))
+    routers.held_by("r2")
+    wait(
+        lambda: ("Service", f"cluster: {UNIT} does not exist on this node", "Absent") in routers["r1"].deviations(),
+        "the report to name the unit",
+    )
+
+
+def test_unit_that_is_not_allowed_is_not_changed(routers: Lan, machines: dict[str, Host]) -> None:
+    for name, machine in machines.items():
+        routers[name].environment["DBUS_SYSTEM_BUS_ADDRESS"] = machine.address
+        machine.ctl("start", UNIT)
+    for router in routers.routers.values():
+        router.start("--host-services=ssh,openvpn@*")
+        router.configure(values.entry(config(router.name, group={"units": (UNIT,)})))
+    routers.held_by("r1")
+    name = f"cluster: {UNIT}: the list of allowed units does not have it: {host_units.CURE}"
+    for router in routers.routers.values():
+        wait(
+            lambda router=router: ("Service", name, "NotAllowed") in router.deviations(), "the report to name the unit"
+        )
+    assert routers["r1"].cluster()["groups"][0]["services"] == []
+    assert routers["r1"].end(signal.SIGTERM) == 0
+    routers.held_by("r2")
+    assert running(machines) == {"r1", "r2"}
+
+
+# -- the fence, with intervals that are too short for address lifetimes
+
+
+FENCED = """
+apiVersion: cluster.vyos.io/v1alpha1
+kind: VyosCluster
+metadata: {name: edge}
+spec:
+  interfaces: [eth0]
+  keepaliveInterval: 100ms
+  deadInterval: 300ms
+  monitorDeadInterval: 300ms
+  initDeadInterval: 4s
+  fence: Nftables
+  preSharedSecret: {value: S3cr#t}
+  groups:
+    - name: cluster
+      primary: r1
+      secondaries: [r2]
+      services: [192.168.0.123/24/eth0]
+"""
+
+
+@pytest.mark.skipif(not Path(fence.NFT).exists(), reason="there is no nft")
+def test_fence_silences_a_frozen_owner(routers: Lan, tmp_path: Path) -> None:
+    """The kernel of a frozen owner still holds the address, but the fence drops its answers."""
+    file = tmp_path / "edge.yaml"
+    file.write_text(FENCED)
+    for router in routers.routers.values():
+        router.start("--config", str(file))
+    routers.held_by("r1")
+    for router in routers.routers.values():
+        wait(lambda r=router: "fence is up" in r.log, "the fence")  # type: ignore[misc]
+    routers.all_hear_all()
+    mac = routers["r1"].exec("cat", "/sys/class/net/eth0/address").strip()
+    routers.bridge("neigh", "replace", SHARED, "lladdr", mac, "dev", "br0", "nud", "permanent")
+    answers: list[float] = []
+
+    def hear() -> int:
+        answers.extend(at for at, data in ear.frames() if is_answer(data))
+        return len(answers)
+
+    with wire.listening(routers["r1"].place) as ear, pinging(routers, SHARED):
+        wait(lambda: hear() > 10, "r1 to answer")
+        at = time.monotonic()
+        routers["r1"].send(signal.SIGSTOP)
+        frozen_s = time.time()
+        wait(lambda: (hear(), "r2" in routers.watcher.holders(SHARED))[1], "the standby to take over")
+        assert routers.watcher.most(SHARED, at) == 2, (
+            "both kernels must hold the address, or the test does not show that the fence works"
+        )
+        time.sleep(1)  # for answers that must not come
+        hear()
+    taken_s = routers["r2"].moves()[0]["atMs"] / 1000
+    assert answers[-1] - frozen_s < (fence.life_ms(dead_ms=300, keepalive_ms=100) + TICK_MS) / 1000
+    assert answers[-1] < taken_s, "r1 must not answer any more when r2 takes over"
+    routers["r1"].send(signal.SIGCONT)
+    assert routers["r1"].end() == 0
+    assert routers["r2"].end() == 0
+    for router in routers.routers.values():
+        assert "vyos-cluster" not in router.exec(fence.NFT, "list", "tables")
+
+
+def is_answer(data: bytes) -> bool:
+    """Return whether this is an answer to a ping of the shared address."""
+    return data[12:14] == b"\x08\x00" and data[23] == socket.IPPROTO_ICMP and data[34] == ECHO_REPLY
+
+
+@contextlib.contextmanager
+def pinging(found: Lan, address: str) -> Iterator[None]:
+    """Ping an address every 5 ms from the bridge's namespace."""
+    process = subprocess.Popen(found.inside("ping", "-q", "-n", "-i0.005", address), stdout=subprocess.DEVNULL)
+    try:
+        yield
+    finally:
+        process.kill()
+        process.wait()

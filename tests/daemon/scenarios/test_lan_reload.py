@@ -1,0 +1,85 @@
+"""Edit a router's configuration file while its daemon runs: settings outside the core's configuration apply, too."""
+
+from __future__ import annotations
+
+import signal
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from daemon.scenarios.test_lan import SHARED, D, K
+from testbed.lan.routers import START_S, Lan, lan
+from testbed.lan.waiting import wait
+from vyos_agent.daemon.components import fence
+
+pytestmark = pytest.mark.netns
+
+GATEWAY = "192.168.0.1"
+LATE_S = 10.0
+"""Time for an applied edit to take effect. It is much shorter than the monitors' initial dead interval."""
+MANIFEST = f"""
+apiVersion: cluster.vyos.io/v1alpha1
+kind: VyosCluster
+metadata: {{name: edge}}
+spec:
+  interfaces: [eth0]
+  keepaliveInterval: {K}
+  deadInterval: {D}
+  monitorDeadInterval: 29s
+  initDeadInterval: {D}
+  fence: None
+  preSharedSecret: {{value: S3cr#t}}
+  groups:
+    - name: cluster
+      primary: r1
+      secondaries: [r2]
+      monitors: [{GATEWAY}]
+      services: [{SHARED}/24/eth0]
+"""
+
+
+@pytest.fixture
+def file(tmp_path: Path) -> Path:
+    path = tmp_path / "edge.yaml"
+    path.write_text(MANIFEST)
+    return path
+
+
+@pytest.fixture
+def alone(tmp_path: Path, file: Path) -> Iterator[Lan]:
+    """Start one router, which owns the group."""
+    with lan(tmp_path, "r1") as found:
+        found.bridge("addr", "add", f"{GATEWAY}/24", "dev", "br0")
+        found["r1"].start("--config", str(file))
+        found.held_by("r1")
+        yield found
+
+
+def edit(found: Lan, file: Path, old: str, new: str) -> None:
+    """Edit the manifest, and wait until the daemon has applied it. A separate process reads the file."""
+    assert MANIFEST.count(old) == 1
+    file.write_text(MANIFEST.replace(old, new))
+    before = found["r1"].log.count(" applied")
+    found["r1"].send(signal.SIGHUP)
+    wait(lambda: found["r1"].log.count(" applied") > before, "the edit to be applied", START_S)
+
+
+@pytest.mark.skipif(not Path(fence.NFT).exists(), reason="there is no nft")
+def test_fence_can_be_enabled_and_disabled_at_runtime(alone: Lan, file: Path) -> None:
+    def fenced() -> bool:
+        return SHARED in alone["r1"].exec(fence.NFT, "list", "ruleset")
+
+    assert not fenced()
+    edit(alone, file, "fence: None", "fence: Nftables")
+    wait(fenced, "the fence", LATE_S)
+    assert alone.watcher.holders(SHARED) == {"r1"}
+    edit(alone, file, "fence: None", "fence: None # again")
+    wait(lambda: not fenced(), "the fence to be gone", LATE_S)
+
+
+def test_monitor_dead_interval_can_be_changed_at_runtime(alone: Lan, file: Path) -> None:
+    wait(lambda: alone["r1"].cluster()["monitors"] == {"ready": 1, "all": 1}, "the monitor to answer")
+    edit(alone, file, "monitorDeadInterval: 29s", "monitorDeadInterval: 1s")
+    alone.bridge("addr", "del", f"{GATEWAY}/24", "dev", "br0")
+    wait(lambda: ("Monitor", GATEWAY, "Unreachable") in alone["r1"].deviations(), "its loss to be reported", LATE_S)

@@ -1,0 +1,117 @@
+"""Real daemons whose configuration comes from a file, the state directory and kube-sync, and what weakens them."""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import os
+from collections.abc import Iterator
+from pathlib import Path
+
+import msgspec
+import pytest
+
+from daemon.support import values
+from testbed.lan.routers import Router, lan
+from testbed.lan.waiting import wait
+from testbed.product import group, manifest
+from vyos_agent.daemon.config import standalone_config
+from vyos_agent.kube_sync.status import status_entries
+from vyos_api.agent.control_protocol import Report
+from vyos_api.agent.node_config import KeySet
+
+pytestmark = pytest.mark.netns
+SHARED = "192.168.0.123"
+
+
+def report(router: Router) -> Report:
+    return msgspec.convert((router.ask("report") or {})["report"], Report)
+
+
+def served(router: Router) -> dict[str, str]:
+    return {each.cluster: each.uid for each in report(router).clusters}
+
+
+def test_kubernetes_takes_over_from_a_file_one_member_at_a_time(tmp_path: Path) -> None:
+    """The same then happens with a restored backup, which has another UID and key number, and a lower generation."""
+    (file := tmp_path / "cluster.yaml").write_text(
+        json.dumps(manifest("edge", group("cluster", ("r1", "r2"), f"{SHARED}/24/eth0")))
+    )
+    with lan(tmp_path, "r1", "r2") as network:
+        routers = [network["r1"], network["r2"]]
+        for router in routers:
+            router.start("--initial-config", str(file))
+        network.held_by("r1", address=SHARED)
+        changes = network.watcher.changes()
+        routers[0].configure()
+        assert served(routers[0]) == {"edge": "file"}, "kube-sync does not know the cluster yet"
+        for uid, generation, number in (("first", 7, 3), ("restored", 1, 1)):
+            for router in routers:
+                found = standalone_config.load(file, router.name)
+                config = msgspec.structs.replace(found.config, uid=uid, generation=generation)
+                router.configure({"config": {"cluster": "edge", "uid": uid}, "keys": None})
+                router.configure(
+                    values.entry(config, KeySet(uid, (msgspec.structs.replace(found.keys.send, id=number),)))
+                )
+                heard = [each.frames() for each in routers]
+                wait(lambda: all(each.frames() > n + 5 for each, n in zip(routers, heard, strict=True)), "frames")  # noqa: B023 - it is called here
+        assert (served(routers[0]), network.watcher.changes()) == ({"edge": "restored"}, changes)
+        assert (routers[1].ask("force", to="Active") or {})["ok"]
+        network.held_by("r2", address=SHARED)
+        routers[0].configure()
+        wait(lambda: not served(routers[0]), "the deletion")
+        routers[0].end()
+        routers[0].start("--initial-config", str(file))
+        routers[0].logged("is ignored, because Kubernetes has taken over")
+        assert not served(routers[0])
+
+
+def test_new_pod_serves_only_the_saved_clusters_that_kube_sync_confirms(tmp_path: Path) -> None:
+    names = {"edge": "192.168.0.123", "deleted": "192.168.0.124", "recreated": "192.168.0.125"}
+    configs = [values.config("r1", values.group("g", f"{ip}/24/eth0"), cluster=n, uid=n) for n, ip in names.items()]
+    with lan(tmp_path, "r1") as network:
+        router = network["r1"]
+        router.start("--pod=one")
+        router.configure(*map(values.entry, configs))
+        router.end()
+        router.start("--pod=one")
+        wait(lambda: served(router).keys() == names.keys(), "a restarted container to serve all at once")
+        router.end()
+        router.start("--pod=two")
+        assert not served(router)
+        router.configure(
+            *({"config": {"cluster": n, "uid": uid}} for n, uid in (("edge", "edge"), ("recreated", "new")))
+        )
+        assert served(router) == {"edge": "edge"}
+        wait(lambda: len(list((router.directory / "state").glob("*.config"))) == 1, "the others to be deleted")
+
+
+@contextlib.contextmanager
+def cpu_limit(pid: int) -> Iterator[None]:
+    """Let a process run for 1 ms in each 100 ms."""
+    v1 = Path("/sys/fs/cgroup/cpu")
+    root = v1 if v1.exists() else v1.parent
+    (own := root / f"vyos-cluster-test-{os.getpid()}").mkdir()
+    settings = {"cpu.cfs_quota_us": "1000"} if root is v1 else {"cpu.max": "1000 100000"}
+    try:
+        for name, text in {**settings, "cgroup.procs": str(pid)}.items():
+            (own / name).write_text(text)
+        yield
+    finally:
+        (root / "cgroup.procs").write_text(str(pid))
+        own.rmdir()
+
+
+def test_weaknesses_are_reported(tmp_path: Path) -> None:
+    with lan(tmp_path, "r1") as network:
+        router = network["r1"]
+        # `ip netns exec` hides /sys/fs/cgroup
+        router.under = ("nsenter", f"--mount=/proc/{os.getpid()}/ns/mnt", "setpriv", "--bounding-set=-sys_nice")
+        router.start()
+        (router.directory / "state").rmdir()
+        router.configure(values.entry(values.config(dead_ms=900)))
+        with cpu_limit(router.daemon):
+            wait(lambda: "Throttled" in str(router.ask("metrics")), "the throttling to be noticed", 60)
+        older = msgspec.structs.replace(report(router), agent_version="0.0.9")
+        found = {(each.name, each.state) for each in status_entries.weaknesses(older)}
+        assert found == {("", "StateNotSaved"), ("", "Throttled"), ("edge", "NotRealTime"), ("", "DaemonOutdated")}

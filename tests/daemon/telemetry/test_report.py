@@ -1,0 +1,242 @@
+"""The JSON of the report: state, counters, deviations, and times that do not change without a reason."""
+
+from __future__ import annotations
+
+import dataclasses
+import re
+from typing import Any
+
+import msgspec
+import pytest
+
+from daemon.support import values
+from daemon.support.fakes import Clock
+from vyos_agent.core.model import Keyring
+from vyos_agent.core.quorum_rule import QuorumReport
+from vyos_agent.core.report import GroupReport, NodeReport, PeerReport
+from vyos_agent.daemon.kernel.rtnetlink import Link
+from vyos_agent.daemon.process import clock as clocks
+from vyos_agent.daemon.telemetry import status
+from vyos_agent.daemon.telemetry.report import ClusterReporter
+from vyos_agent.daemon.transport import link_check
+from vyos_api.agent.control_protocol import Count, Deviation
+from vyos_api.agent.node_config import Address
+from vyos_api.states_and_reasons import Liveness, Reason, Serving, State, WitnessState
+
+SHARED = Address("192.168.0.123", 24, "eth0")
+REPORT = NodeReport(
+    generation=2,
+    groups=(GroupReport("cluster", State.OWNER, "r1", 7, Reason.PEER_DEAD, 999_000, (SHARED,)),),
+    peers=(PeerReport("r2", Liveness.ALIVE, 998_000),),
+    links={"eth0": True},
+)
+
+
+@pytest.fixture
+def reporter(monkeypatch: pytest.MonkeyPatch) -> ClusterReporter:
+    clock = Clock()
+    monkeypatch.setattr(clocks, "now", clock)
+    return ClusterReporter(lambda name: name != "gone", clock)
+
+
+def build(reporter: ClusterReporter, *failed: str, **changes: Any) -> dict[str, Any]:
+    built = reporter.build(
+        values.config(),
+        Keyring(2, {1: b"old", 2: b"new"}),
+        dataclasses.replace(REPORT, **changes),
+        [Deviation("Address", text, "Failed") for text in failed],
+    )
+    found: dict[str, Any] = msgspec.json.decode(msgspec.json.encode(built))
+    return found
+
+
+def test_no_deviations_in_normal_operation(reporter: ClusterReporter) -> None:
+    built = build(reporter)
+    since = built["groups"][0].pop("sinceMs")
+    assert 1.6e12 < since < 4e12
+    assert built == {
+        "cluster": "edge",
+        "uid": values.UID,
+        "generation": 2,
+        "keys": {"send": 2, "accept": [1, 2]},
+        "groups": [
+            {
+                "name": "cluster",
+                "state": "Owner",
+                "owner": "r1",
+                "epoch": 7,
+                "reason": "PeerDead",
+                "addresses": ["192.168.0.123/24/eth0"],
+                "services": [],
+                "inSync": None,
+                "connectionsLost": False,
+                "favored": False,
+                "uplinks": None,
+            }
+        ],
+        "catchingUp": False,
+        "peers": {"ready": 1, "all": 1},
+        "monitors": {"ready": 0, "all": 0},
+        "interfaces": {"ready": 1, "all": 1},
+        "checks": None,
+        "votes": None,
+        "fastTakeover": None,
+        "deviations": [],
+        "drops": {},
+    }
+
+
+def test_time_of_a_continuing_deviation_does_not_change(
+    reporter: ClusterReporter, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    first = build(reporter, "192.168.0.123/24/eth0", links={"eth0": False})
+    monkeypatch.setattr(clocks.time, "time_ns", lambda: 5)
+    assert build(reporter, "192.168.0.123/24/eth0", links={"eth0": False}) == first
+
+
+def test_returning_deviation_has_a_new_time(reporter: ClusterReporter, monkeypatch: pytest.MonkeyPatch) -> None:
+    first = build(reporter, links={"eth0": False})["deviations"]
+    build(reporter)
+    monkeypatch.setattr(clocks.time, "time_ns", lambda: 5_000_000)
+    again = build(reporter, links={"eth0": False})["deviations"]
+    assert again == [{**first[0], "sinceMs": 5}]
+
+
+def test_health_checks(reporter: ClusterReporter) -> None:
+    checks = {"cluster": {"web": False, "dns": True, "bgp": None}}
+    failed = [Deviation("Check", "web", "Failed", "cluster", "port 80: Connection refused")]
+    found = reporter.build(values.config(), Keyring(2, {2: b"new"}), dataclasses.replace(REPORT, checks=checks), failed)
+    assert found.checks == Count(1, 3)
+    (deviation,) = found.deviations
+    assert [msgspec.structs.replace(deviation, since_ms=0)] == failed
+
+
+def test_missing_votes(reporter: ClusterReporter) -> None:
+    enough, few = QuorumReport(2, 2, WitnessState.UNUSED), QuorumReport(1, 2, WitnessState.REFUSED)
+    assert build(reporter)["votes"] is None
+    assert build(reporter, quorum=enough)["votes"] == {"present": 2, "needed": 2, "witness": "Unused"}
+    assert build(reporter, quorum=enough)["deviations"] == []
+    (deviation,) = build(reporter, quorum=few)["deviations"]
+    assert (deviation["kind"], deviation["message"], deviation["state"]) == ("Quorum", "1 of 2 votes", "Missing")
+    listening = dataclasses.replace(REPORT.groups[0], state=State.LISTENING)
+    assert build(reporter, quorum=few, groups=(listening,))["deviations"] == [], "it has just started"
+
+
+def test_last_answer_of_the_witness_is_kept_while_it_is_asked_again(reporter: ClusterReporter) -> None:
+    states = ("Asked", "Refused", "Asked", "Unreachable", "Asked", "Granted", "Asked")
+    shown = [build(reporter, quorum=QuorumReport(1, 2, WitnessState(state)))["votes"]["witness"] for state in states]
+    assert shown == ["Asked", "Refused", "Refused", "Unreachable", "Unreachable", "Granted", "Asked"]
+
+
+def test_reason_why_a_member_without_votes_claims_no_group(reporter: ClusterReporter) -> None:
+    unowned = dataclasses.replace(REPORT.groups[0], state=State.STANDBY, owner=None)
+    report = dataclasses.replace(REPORT, groups=(unowned,), quorum=QuorumReport(1, 2, WitnessState.REFUSED))
+    reported = reporter.build(values.config(), Keyring(2, {2: b"new"}), report, ())
+    (group,) = status.cluster(values.config(), reported, report, {}).groups
+    assert group.waits == ("it has 1 of 2 votes; the vote of the Kubernetes API is Refused",)
+    assert status.cluster(values.config(), reported, report, {}).votes == reported.votes
+
+
+def test_host_service_that_is_not_allowed(reporter: ClusterReporter) -> None:
+    group = values.group("cluster", "192.168.0.123/24/eth0", members=("r1", "r2"))
+    config = msgspec.structs.replace(
+        values.config(), groups=(msgspec.structs.replace(group, units=("a.service", "b.service")),)
+    )
+    groups = (dataclasses.replace(REPORT.groups[0], services=Serving.RUNNING),)
+    refused = [Deviation("Service", "b.service", "NotAllowed", "cluster")]
+    built = reporter.build(config, Keyring(2, {2: b"new"}), dataclasses.replace(REPORT, groups=groups), refused)
+    assert built.groups[0].services == ("a.service",)
+    assert [(d.group, d.name, d.state) for d in built.deviations] == [("cluster", "b.service", "NotAllowed")]
+
+
+@pytest.mark.parametrize("withheld", [(), (SHARED,)])
+def test_address_in_use_is_reported_only_while_it_is_withheld(
+    reporter: ClusterReporter, withheld: tuple[Address, ...]
+) -> None:
+    report = dataclasses.replace(REPORT, groups=(dataclasses.replace(REPORT.groups[0], withheld=withheld),))
+    in_use = [Deviation("Address", SHARED.text, "InUse")]
+    built = reporter.build(values.config(), Keyring(2, {2: b"new"}), report, in_use)
+    assert [d.name for d in built.deviations] == [address.text for address in withheld]
+
+
+@pytest.mark.parametrize("state", [Liveness.DEAD, Liveness.LEFT, Liveness.UNHEARD])
+def test_missing_peer(reporter: ClusterReporter, state: Liveness) -> None:
+    built = build(reporter, peers=(PeerReport("r2", state, 998_000),))
+    assert built["peers"] == {"ready": 0, "all": 1}
+    assert [(d["kind"], d["name"], d["state"]) for d in built["deviations"]] == [("Peer", "r2", state)]
+
+
+def test_listening_member_reports_no_missing_peer(reporter: ClusterReporter) -> None:
+    listening = (dataclasses.replace(REPORT.groups[0], state=State.LISTENING, owner=None, epoch=0, reason=None),)
+    built = build(reporter, groups=listening, peers=(PeerReport("r2", Liveness.UNHEARD, 998_000),))
+    assert built["deviations"] == []
+    assert built["peers"] == {"ready": 0, "all": 1}
+    assert (built["groups"][0]["owner"], built["groups"][0]["epoch"], built["groups"][0]["reason"]) == (None,) * 3
+
+
+def test_listening_peer_is_not_a_deviation(reporter: ClusterReporter) -> None:
+    built = build(reporter, peers=(PeerReport("r2", Liveness.LISTENING, 998_000),))
+    assert (built["peers"]["ready"], built["deviations"]) == (0, [])
+
+
+def test_interfaces_and_addresses(reporter: ClusterReporter) -> None:
+    built = build(reporter, SHARED.text, links={"eth0": False, "gone": False, "eth1": True})
+    assert built["interfaces"] == {"ready": 1, "all": 3}
+    assert [(d["kind"], d["name"], d["state"]) for d in built["deviations"]] == [
+        ("Interface", "eth0", "Down"),
+        ("Interface", "gone", "Missing"),
+        ("Address", "192.168.0.123/24/eth0", "Failed"),
+    ]
+
+
+MISSING = Deviation("Interface", "gone", "Missing", message="there is no such interface: …")
+LACKING = Deviation("Interface", "eth0", "NoAddress", message="it has no IPv4 address of its own: …")
+
+
+@pytest.mark.parametrize(
+    ("mute", "troubles", "expected"),
+    [
+        (False, [], []),
+        (False, [MISSING], []),
+        (False, [LACKING], [("Interface", LACKING.text, "NoAddress")]),
+        (
+            True,
+            [MISSING, LACKING],
+            [("Heartbeat", LACKING.text, "NoAddress"), ("Heartbeat", MISSING.text, "Missing")],
+        ),
+        (
+            True,
+            [],
+            [("Heartbeat", "no heartbeat is accepted for sending: look at the node's firewall and log", "Refused")],
+        ),
+    ],
+)
+def test_links_that_carry_no_heartbeats(
+    reporter: ClusterReporter, mute: bool, troubles: list[Deviation], expected: list[tuple[str, str, str]]
+) -> None:
+    report = dataclasses.replace(REPORT, mute=mute)
+    built = reporter.build(values.config(), Keyring(2, {2: b"new"}), report, troubles)
+    assert [(d.kind, d.text, d.state) for d in built.deviations] == expected
+
+
+@pytest.mark.parametrize(
+    ("group", "families", "refusal", "state", "text"),
+    [
+        ("239.1.1.1", {4, 6}, None, None, ""),
+        ("239.1.1.1", None, None, None, ""),
+        ("239.1.1.1", {6}, None, "NoAddress", "no IPv4 address of its own for mcastGroup 239.1.1.1: give it one, or "),
+        ("ff05::1", {4}, None, "NoAddress", "no IPv6 address of its own for mcastGroup ff05::1: .* an IPv4 group"),
+        ("ff05::1", set(), None, "NoAddress", "no IPv6 address"),
+        ("ff05::1", {6}, "EPERM", "Refused", "the kernel refuses heartbeats .EPERM.: look at the node's firewall"),
+    ],
+)
+def test_reasons_why_a_link_carries_no_heartbeats(
+    group: str, families: set[int] | None, refusal: str | None, state: str | None, text: str
+) -> None:
+    link = Link(3, "eth0", b"", 1, up=True, promotes=True)
+    found = link_check.trouble("eth0", link, group, families, refusal)
+    assert (found.state if found else None) == state
+    assert found is None or re.search(text, found.text)
+    down = link_check.trouble("eth0", dataclasses.replace(link, up=False), group, families, refusal)
+    gone = link_check.trouble("eth0", None, group, families, refusal)
+    assert [t and t.state for t in (down, gone)] == ["Down", "Missing"]

@@ -1,0 +1,474 @@
+"""Health checks: verdicts, TCP and HTTP servers of all kinds, executables, and when a check runs."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import os
+import socket
+import statistics
+import subprocess
+import threading
+import time
+from collections.abc import AsyncIterator, Awaitable, Callable
+from pathlib import Path
+
+import pytest
+
+from daemon.support import values
+from daemon.support.observing import calling_threads
+from testbed.lan.waiting import until
+from vyos_agent.core.events import Results
+from vyos_agent.daemon.health import probes
+from vyos_agent.daemon.health import scheduled_check as scheduled_module
+from vyos_agent.daemon.health.checks import Checks, ClusterChecks, Problems
+from vyos_agent.daemon.health.verdict import CALM_MS, DOUBLINGS_MAX, CheckVerdict
+from vyos_agent.daemon.host.child_process import ChildProcesses
+from vyos_agent.daemon.host.hooks import Hooks
+from vyos_agent.daemon.host.services import HostServices
+from vyos_api.agent.node_config import Check, ExecProbe, HttpProbe, TcpProbe
+
+LOCAL = "127.0.0.1"
+
+
+# -- verdicts
+
+
+def feed(verdict: CheckVerdict, results: str, at_ms: int = 0) -> str:
+    """Feed results ("+" for success), and return the verdict after each."""
+    found = ""
+    for each in results:
+        verdict.record(each == "+", at_ms)
+        found += {None: "?", True: "+", False: "-"}[verdict.passes]
+    return found
+
+
+@pytest.mark.parametrize(
+    ("results", "verdicts"),
+    [
+        ("+", "+"),
+        ("--+", "??+"),
+        ("---", "??-"),
+        ("+--+--+---", "+++++++++-"),
+        ("---+-+-++", "??------+"),
+    ],
+)
+def test_consecutive_results_change_the_verdict(results: str, verdicts: str) -> None:
+    assert feed(CheckVerdict(fall=3, rise=2), results) == verdicts
+
+
+def test_flapping_check_needs_more_successes_each_time() -> None:
+    verdict, needed = CheckVerdict(fall=1, rise=2), []
+    feed(verdict, "+-")
+    for _ in range(DOUBLINGS_MAX + 3):
+        count = 0
+        while verdict.passes is False:
+            feed(verdict, "+")
+            count += 1
+        needed.append(count)
+        feed(verdict, "-")
+    assert needed == [2, 4, 8, 16, 32, 64, 64, 64]
+    feed(verdict, "+" * 64)
+    feed(verdict, "-", at_ms=CALM_MS)
+    assert feed(verdict, "++", at_ms=CALM_MS) == "-+", "after a calm time, it begins again"
+
+
+# -- servers
+
+
+Answer = Callable[[asyncio.StreamReader, asyncio.StreamWriter], Awaitable[None]]
+
+
+@contextlib.asynccontextmanager
+async def server(answer: Answer, address: str = LOCAL, port: int = 0) -> AsyncIterator[int]:
+    """Run a TCP server, and yield its port."""
+    tasks = set()
+
+    async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        task = asyncio.current_task()
+        assert task is not None
+        tasks.add(task)
+        with contextlib.suppress(OSError, asyncio.CancelledError):
+            await answer(reader, writer)
+        writer.transport.abort()
+
+    found = await asyncio.start_server(serve, address, port)
+    try:
+        yield found.sockets[0].getsockname()[1]
+    finally:
+        found.close()
+        for task in tasks:
+            task.cancel()
+
+
+def says(*lines: str, then: str = "") -> Answer:
+    async def answer(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        await reader.readuntil(b"\r\n\r\n")
+        writer.write("\r\n".join((*lines, "", then)).encode())
+        await writer.drain()
+
+    return answer
+
+
+async def test_tcp_check() -> None:
+    async def hangs_up(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        writer.transport.abort()
+
+    async with server(hangs_up) as port:
+        assert await probes.tcp(TcpProbe(LOCAL, port)) == ""
+    assert await probes.tcp(TcpProbe(LOCAL, port)) == f"port {port}: Connection refused"
+    async with server(hangs_up, "::1") as port:
+        assert await probes.tcp(TcpProbe("::1", port)) == ""
+
+
+@pytest.mark.parametrize(
+    ("line", "expect", "problem"),
+    [
+        ("HTTP/1.1 200 OK", None, ""),
+        ("HTTP/1.0 302 Found", None, ""),
+        ("HTTP/1.1 204 No Content", 204, ""),
+        ("HTTP/1.1 200 OK", 204, "status 200, not 204"),
+        ("HTTP/1.1 503 Service Unavailable", None, "status 503, not 200 to 399"),
+        ("HTTP/1.1 401 Unauthorized", 401, ""),
+        ("SSH-2.0-OpenSSH_9.2", None, "the answer is not HTTP"),
+        ("", None, "the answer is not HTTP"),
+        ("HTTP/1.1 " + "2" * 10_000, None, "the answer is not HTTP"),
+    ],
+    ids=lambda value: str(value)[:20],
+)
+async def test_http_check_status_codes(line: str, expect: int | None, problem: str) -> None:
+    async with server(says(line, "Content-Length: 0")) as port:
+        found = await probes.http(HttpProbe(LOCAL, port, "/healthz", "www", expect=expect))
+    assert found.removeprefix(f"port {port}: ") == problem
+
+
+async def test_http_request() -> None:
+    requests = []
+
+    async def answer(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        requests.append(await reader.readuntil(b"\r\n\r\n"))
+        writer.write(b"HTTP/1.1 200 OK\r\n\r\n")
+
+    async with server(answer) as port:
+        await probes.http(HttpProbe(LOCAL, port, "/a?b=c", "www.example.org:81"))
+    assert requests == [
+        b"GET /a?b=c HTTP/1.1\r\nHost: www.example.org:81\r\nUser-Agent: vyos-cluster\r\nConnection: close\r\n\r\n"
+    ]
+
+
+async def test_server_that_floods_or_keeps_the_connection_open() -> None:
+    """Only the status line counts, and the rest costs neither time nor memory."""
+
+    async def floods(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        writer.write(b"HTTP/1.1 200 OK\r\n")
+        while True:
+            writer.write(bytes(100_000))
+            await writer.drain()
+
+    async def keeps(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        writer.write(b"HTTP/1.1 200 OK\r\n\r\n")
+        await asyncio.sleep(60)
+
+    for answer in (floods, keeps):
+        async with server(answer) as port:
+            at = time.monotonic()
+            assert await probes.http(HttpProbe(LOCAL, port, "/", "www")) == ""
+            assert time.monotonic() - at < 30, "the server keeps the connection for a minute"
+
+
+async def test_https_check_accepts_self_signed_certificates(tmp_path: Path) -> None:
+    """Self-signed certificates are normal inside a router."""
+    import ssl
+
+    key, certificate = tmp_path / "key", tmp_path / "certificate"
+    command = ["openssl", "req", "-x509", "-newkey", "rsa:2048", "-nodes", "-subj", "/CN=x", "-days", "1"]
+    files = ["-keyout", str(key), "-out", str(certificate)]
+    await asyncio.to_thread(subprocess.run, [*command, *files], check=True, capture_output=True)
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.load_cert_chain(certificate, key)
+
+    async def answer(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        await reader.readuntil(b"\r\n\r\n")
+        writer.write(b"HTTP/1.1 200 OK\r\n\r\n")
+        await writer.drain()
+
+    found = await asyncio.start_server(answer, LOCAL, 0, ssl=context)
+    port = found.sockets[0].getsockname()[1]
+    for host in ("www.example.org", "www.example.org:8443", LOCAL, "[::1]:8443", "::1"):
+        assert await probes.http(HttpProbe(LOCAL, port, "/", host, tls=True)) == "", host
+    assert "port" in await probes.http(HttpProbe(LOCAL, port, "/", ".www", tls=True)), "TLS cannot send this name"
+    found.close()
+    async with server(ok) as port:
+        assert "port" in await probes.http(HttpProbe(LOCAL, port, "/", "www", tls=True)), "a server without TLS"
+
+
+# -- the thread of the checks
+
+
+class Desk:
+    """The checks of one cluster, and what they report."""
+
+    def __init__(self, hooks: Path | None = None) -> None:
+        self.directory = hooks
+        self.hooks = Hooks(hooks, ChildProcesses())
+        self.checks = Checks(self.hooks, HostServices().connection, lambda name: None)
+        self.results: Results = {}
+        self.problems: Problems = {}
+        self.answers = 0
+        self.watch: ClusterChecks = self.checks.open("edge", self._note)
+
+    def _note(self, results: Results, problems: Problems) -> None:
+        self.results, self.problems = results, problems
+        self.answers += 1
+
+    def set(self, *checks: Check) -> None:
+        self.watch.set(values.config("r1", values.group("cluster", checks=checks)))
+
+    def passes(self, name: str = "web") -> bool | None:
+        return self.results.get("cluster", {}).get(name)
+
+    def problem(self, name: str = "web") -> str:
+        return self.problems.get("cluster", {}).get(name, "")
+
+
+@pytest.fixture
+async def desk(tmp_path: Path) -> AsyncIterator[Desk]:
+    directory = tmp_path / "hooks"
+    directory.mkdir()
+    made = Desk(directory)
+    yield made
+    made.watch.close()
+    await made.checks.close()
+    await made.hooks.close()
+
+
+def check(probe: TcpProbe | HttpProbe | ExecProbe, name: str = "web", **changes: object) -> Check:
+    fields = {"interval_ms": 20, "timeout_ms": 200, "fall": 2, "rise": 2, **changes}
+    return Check(name, probe, **fields)  # type: ignore[arg-type]
+
+
+async def ok(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    writer.write(b"HTTP/1.1 200 OK\r\n\r\n")
+
+
+async def test_check_follows_a_server_that_stops_and_restarts(desk: Desk) -> None:
+    async with server(ok) as port:
+        desk.set(check(TcpProbe(LOCAL, port)))
+        await until(lambda: desk.passes() is True)
+    await until(lambda: desk.passes() is False)
+    assert desk.problem() == f"port {port}: Connection refused"
+    async with server(ok, port=port):
+        await until(lambda: desk.passes() is True)
+    assert desk.problem() == ""
+
+
+@pytest.mark.parametrize(
+    ("results", "reported"),
+    [
+        (["refused", "refused", "503", "503", "503"], ["refused", "503"]),
+        (["refused", "refused", "503", "refused", "503", "refused"], ["refused"]),
+        (["refused", "refused", "503", "", "503"], ["refused"]),
+        (["", "refused", "", "refused"], [""]),
+    ],
+)
+async def test_failed_check_reports_a_new_cause_that_lasts(results: list[str], reported: list[str]) -> None:
+    left: list[str | None] = [*results, None]  # when None is taken, all results have been processed
+    found: list[str] = []
+
+    async def probe() -> str | None:
+        return left.pop(0) if left else None
+
+    spec = check(TcpProbe(LOCAL, 1), interval_ms=1)
+    scheduled = scheduled_module.ScheduledCheck("edge/cluster", spec, lambda: found.append(scheduled.problem))
+    scheduled.start(spec, probe, 0)
+    await until(lambda: not left)
+    scheduled.stop()
+    assert found == reported
+
+
+async def test_hanging_server_fails_the_check(desk: Desk) -> None:
+    async def hangs(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        await asyncio.sleep(60)
+
+    async with server(hangs) as port:
+        desk.set(check(HttpProbe(LOCAL, port, "/", "www")))
+        await until(lambda: desk.passes() is False)
+    assert desk.problem() == "no answer in 0.2 s"
+
+
+async def test_edit_keeps_existing_results(desk: Desk) -> None:
+    async with server(ok) as port, server(ok) as other:
+        probe = TcpProbe(LOCAL, port)
+        desk.set(check(probe), check(probe, "gone"))
+        await until(lambda: desk.passes() and desk.passes("gone"))
+        answers = desk.answers
+        desk.set(check(TcpProbe(LOCAL, other), interval_ms=60_000), check(probe, "new"))
+        await until(lambda: desk.answers > answers)
+        assert (desk.passes(), desk.passes("gone")) == (True, None)
+        await until(lambda: desk.passes("new"))
+        desk.set()
+        await until(lambda: desk.results == {})
+
+
+async def test_closed_cluster_reports_nothing(desk: Desk) -> None:
+    async with server(ok) as port:
+        desk.set(check(TcpProbe(LOCAL, port)))
+        await until(desk.passes)
+        desk.watch.close()
+        answers = desk.answers
+    await asyncio.sleep(0.2)
+    assert desk.answers == answers
+
+
+async def test_check_that_runs_only_on_the_owner(desk: Desk, monkeypatch: pytest.MonkeyPatch) -> None:
+    """A check of the owner passes on the other members. After a failure, it passes again only after a backoff."""
+    monkeypatch.setattr("vyos_agent.core.ownership.backoff.BACKOFF_MS", 400)
+    requests: list[float] = []
+
+    async def count(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        requests.append(time.monotonic())
+
+    async with server(count) as port:
+        desk.set(check(TcpProbe(LOCAL, port), when="Owner"))
+        await until(desk.passes)
+        await asyncio.sleep(0.1)
+        assert requests == []
+        desk.watch.own("cluster", owns=True)
+        await until(lambda: requests)
+    await until(lambda: desk.passes() is False)
+    desk.watch.own("cluster", owns=False)
+    await until(desk.passes)
+    assert time.monotonic() - requests[-1] > 0.4, "the failure followed the last request that was answered"
+    assert desk.problem() == ""
+
+
+async def cost(seconds: float) -> tuple[float, float, float]:
+    """Return the used share of a core in percent, and how late the event loop is in ms: the median and the most."""
+    loop, late_ms = asyncio.get_running_loop(), []
+    used, at = time.process_time(), loop.time()
+    while loop.time() < at + seconds:
+        due = loop.time() + 0.01
+        await asyncio.sleep(0.01)
+        late_ms.append(1000 * (loop.time() - due))
+    return 100 * (time.process_time() - used) / (loop.time() - at), statistics.median(late_ms), max(late_ms)
+
+
+@pytest.mark.slow
+async def test_hundreds_of_checks_need_little_cpu_time(desk: Desk) -> None:
+    """200 checks each second, of which one hangs and one floods its output. The limits allow for a busy machine."""
+    write(desk, "sleep 4713", "hangs")
+    write(desk, "yes", "floods")
+    before = await cost(2)
+    # The kernel accepts the connections, so that only the checks are measured
+    with socket.create_server((LOCAL, 0), backlog=4096) as server:
+        tcp = TcpProbe(LOCAL, server.getsockname()[1])
+        probes = [ExecProbe("hangs"), ExecProbe("floods"), *[tcp] * 198]
+        checks = [check(probe, f"c{i}", interval_ms=1_000) for i, probe in enumerate(probes)]
+        groups = [values.group(f"g{i}", checks=tuple(checks[i : i + 8])) for i in range(0, 200, 8)]
+        desk.watch.set(values.config("r1", *groups))
+        await until(lambda: sum(map(len, desk.results.values())) == 200)
+        share, median_ms, most_ms = await cost(5)
+    assert (desk.results["g0"]["c0"], desk.results["g0"]["c1"]) == (False, False)
+    print(f"200 checks at 1 s: {share:.1f} % of a core, loop late by {median_ms:.1f} ms, at most {most_ms:.1f} ms")
+    print("without checks: {:.1f} % of a core, loop late by {:.1f} ms, at most {:.1f} ms".format(*before))
+    assert share < 60
+    assert median_ms < 100
+
+
+# -- executables
+
+
+needs_root = pytest.mark.skipif(os.geteuid() != 0, reason="hooks must belong to root")
+
+
+def write(desk: Desk, text: str, name: str = "check-web") -> Path:
+    assert desk.directory is not None
+    path = desk.directory / name
+    path.write_text(f"#!/bin/sh\n{text}\n")
+    path.chmod(0o755)
+    return path
+
+
+@needs_root
+async def test_executable_check(desk: Desk, tmp_path: Path) -> None:
+    log = tmp_path / "log"
+    write(desk, f'echo "$*" >> {log}; env | grep VYOS | sort >> {log}; test -e {tmp_path}/works')
+    (tmp_path / "works").touch()
+    desk.set(check(ExecProbe("check-web"), timeout_ms=30_000))
+    await until(desk.passes)
+    words = ["CHECK=web", "CLUSTER=edge", "EVENT=check", "GROUP=cluster", "NODE=r1"]
+    assert log.read_text().splitlines()[:6] == ["check edge cluster", *(f"VYOS_CLUSTER_{word}" for word in words)]
+    (tmp_path / "works").unlink()
+    await until(lambda: desk.passes() is False)
+    assert desk.problem() == "check-web: exit code 1"
+
+
+@needs_root
+@pytest.mark.parametrize(
+    ("text", "timeout_ms", "problem"),
+    [
+        ("yes", 200, "killed: it did not end in 0.2 s"),
+        ("trap '' TERM; sleep 4713 & wait; sleep 4713", 200, "killed: it did not end in 0.2 s"),
+        ("exit 3", 30_000, "exit code 3"),
+    ],
+    ids=["floods", "hangs", "fails"],
+)
+async def test_misbehaving_executable_fails_the_check(desk: Desk, text: str, timeout_ms: int, problem: str) -> None:
+    write(desk, text)
+    desk.set(check(ExecProbe("check-web"), timeout_ms=timeout_ms))
+    await until(lambda: desk.passes() is False)
+    assert desk.problem() == f"check-web: {problem}"
+
+
+@needs_root
+async def test_executable_that_cannot_be_run(desk: Desk) -> None:
+    desk.set(check(ExecProbe("check-web")))
+    await until(lambda: desk.passes() is False)
+    assert desk.problem() == f"check-web: not in {desk.directory}, or not allowed to run (see the agent's log)"
+    other = Desk()
+    other.set(check(ExecProbe("check-web")))
+    await until(lambda: other.passes() is False)
+    assert other.problem() == "check-web: this daemon has no directory of hooks (--hooks)"
+    other.watch.close()
+    await other.checks.close()
+
+
+@needs_root
+async def test_slow_process_start_does_not_block_the_event_loop(desk: Desk, monkeypatch: pytest.MonkeyPatch) -> None:
+    starters = calling_threads(monkeypatch, subprocess, "Popen")
+    write(desk, "exit 0")
+    desk.set(check(ExecProbe("check-web"), timeout_ms=30_000))
+    await until(desk.passes)
+    assert starters
+    assert threading.current_thread() not in starters
+
+
+async def test_run_that_does_not_end_fails_and_is_not_repeated(desk: Desk, monkeypatch: pytest.MonkeyPatch) -> None:
+    """A process that waits for a dead disk cannot be killed."""
+    monkeypatch.setattr(scheduled_module, "GRACE_S", 0.05)
+    runs = []
+
+    async def never(*arguments: object) -> str:
+        runs.append(1)
+        await asyncio.sleep(60)
+        return ""
+
+    monkeypatch.setattr(desk.hooks, "check", never)
+    desk.set(check(ExecProbe("check-web"), timeout_ms=50))
+    await until(lambda: desk.passes() is False)
+    assert desk.problem() == "no result in 0.05 s"
+    assert len(runs) == 1
+
+
+async def test_check_that_could_not_run_keeps_its_result(desk: Desk, monkeypatch: pytest.MonkeyPatch) -> None:
+    """While systemd is restarted, no executable can be run."""
+    answers: list[str | None] = ["", None, None, None, None, None, "exit code 1", "exit code 1"]
+
+    async def canned(*arguments: object) -> str | None:
+        return answers.pop(0) if len(answers) > 1 else answers[0]
+
+    monkeypatch.setattr(desk.hooks, "check", canned)
+    desk.set(check(ExecProbe("check-web")))
+    await until(desk.passes)
+    await until(lambda: desk.passes() is False)
+    assert len(answers) == 1

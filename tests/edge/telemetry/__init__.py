@@ -1,1 +1,0 @@
-"""Tests of `vyos_agent.edge.telemetry`."""

@@ -1,0 +1,425 @@
+"""Fakes: a heartbeat daemon that only speaks the control protocol, an API in memory, and small configurations.
+
+The daemon accepts every configuration by default, and reports the group states that the test sets.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import copy
+import dataclasses
+import itertools
+import json
+import re
+import secrets
+from collections.abc import AsyncIterator, Mapping
+from pathlib import Path
+from typing import Any
+
+from vyos_agent.kube_sync import desired
+from vyos_agent.kube_sync.api.kube_client import (
+    ApiProblem,
+    Counts,
+    NoSuchCluster,
+    NoSuchType,
+    WatchedKind,
+    WatchedObject,
+)
+from vyos_api import names
+from vyos_api.agent import node_config
+from vyos_api.keys import sealed_keys
+
+NODE = "node1"
+PRIVATE_KEY = sealed_keys.new_private_key()
+PUBLIC_KEY = sealed_keys.public_key(PRIVATE_KEY)
+_versions = itertools.count(1)
+CONTRACT = Path(__file__).parents[2] / "docs/control-socket.md"
+
+
+def config(
+    cluster: str = "edge",
+    *,
+    uid: str = "uid-1",
+    generation: int = 1,
+    node: str = NODE,
+    groups: Mapping[str, tuple[str, ...]] | None = None,
+) -> node_config.NodeConfig:
+    """Return a NodeConfig. Groups are given as name: members."""
+    return node_config.NodeConfig(
+        cluster=cluster,
+        uid=uid,
+        generation=generation,
+        node=node,
+        interfaces=("eth0",),
+        keepalive_ms=200,
+        dead_ms=1000,
+        monitor_dead_ms=1000,
+        init_dead_ms=2000,
+        mcast_group="239.251.252.253",
+        port=694,
+        ttl=1,
+        announcements=node_config.Announcements(),
+        groups=tuple(
+            node_config.Group(
+                name=name,
+                members=members,
+                auto_failback=False,
+                failback_delay_ms=1000,
+                addresses=(node_config.Address("192.168.0.123", 24, "eth0"),),
+            )
+            for name, members in (groups or {"g1": ("node1", "node2")}).items()
+        ),
+    )
+
+
+def keys(uid: str = "uid-1", fill: int = 7) -> node_config.KeySet:
+    """Return a KeySet with one key."""
+    return node_config.KeySet(uid, (node_config.Key(1, "send", bytes([fill]) * node_config.KEY_BYTES),))
+
+
+def config_map(found: node_config.NodeConfig) -> dict[str, Any]:
+    """Return the ConfigMap that the operator writes for a NodeConfig."""
+    return {
+        "apiVersion": "v1",
+        "kind": "ConfigMap",
+        "metadata": {
+            "name": names.config_map(found.cluster, found.node),
+            "labels": {names.LABEL_CLUSTER: found.cluster, names.LABEL_NODE: names.short(found.node)},
+            "annotations": {names.ANNOTATION_NODE: found.node},
+        },
+        "data": {names.CONFIG_KEY: node_config.to_json(found)},
+    }
+
+
+def entry(found: node_config.NodeConfig, its_keys: node_config.KeySet) -> desired.Entry:
+    """Return both as kube-sync reads them from the ConfigMap."""
+    written = config_map(found)
+    config = desired.config_of(written["metadata"]["labels"], written["data"], found.node)
+    assert isinstance(config, desired.Config), config
+    sealed = {names.SEALED_KEYS_KEY: sealed_keys.seal(its_keys, found.node, PUBLIC_KEY, "1")}
+    read = desired.keys_of(config, sealed, PRIVATE_KEY)
+    assert isinstance(read, desired.Keys), read
+    return desired.Entry(config, read)
+
+
+def vyos_cluster(found: node_config.NodeConfig, status: Mapping[str, Any] | None = None) -> dict[str, Any]:
+    """Return the VyosCluster that belongs to a NodeConfig."""
+    return {
+        "metadata": {
+            "name": found.cluster,
+            "uid": found.uid,
+            "generation": found.generation,
+            "resourceVersion": str(next(_versions)),
+        },
+        "spec": {
+            "groups": [{"name": g.name, "primary": g.members[0], "secondaries": g.members[1:]} for g in found.groups]
+        },
+        **({"status": dict(status)} if status else {}),
+    }
+
+
+def documented_metrics() -> dict[str, Any]:
+    """Return the documented answer to a `metrics` request (docs/control-socket.md)."""
+    text = CONTRACT.read_text().split("## metrics")[1].split("```text\n")[1].split("```")[0]
+    found: dict[str, Any] = json.loads(re.sub(r"\s+# .*", "", text))
+    return found
+
+
+class Daemon:
+    """A daemon on a control socket. `life` is one run of it; `running` keeps its configurations between runs."""
+
+    def __init__(self, path: Path, node: str = NODE) -> None:
+        self.path = path
+        self.node = node
+        self.running: dict[str, node_config.NodeConfig] = {}
+        self.requests: list[dict[str, Any]] = []
+        """Every `configure` request that the daemon received and that had the keys of all clusters."""
+        self.waiting: list[dict[str, Any]] = []
+        """The other requests."""
+        self.refuse: dict[str, str] = {}
+        """By cluster: the message with which its configuration is refused."""
+        self.takes = asyncio.Event()
+        """While this is cleared, the daemon neither applies nor answers `configure` requests."""
+        self.takes.set()
+        self.groups: dict[tuple[str, str], dict[str, Any]] = {}
+        """By (cluster, group): the differences from a standby that knows no owner."""
+        self._revision = 0
+        self._changed = asyncio.Condition()
+        self._instance = ""
+        self._refused: list[dict[str, Any]] = []
+
+    @contextlib.asynccontextmanager
+    async def life(self) -> AsyncIterator[Daemon]:
+        """Run the daemon and serve the control socket."""
+        self._instance = secrets.token_hex(4)
+        self._revision = 1
+        handlers: set[asyncio.Task[Any]] = set()
+
+        async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+            task = asyncio.current_task()
+            assert task is not None
+            handlers.add(task)
+            try:
+                while line := await reader.readline():
+                    answer = await self._answer(json.loads(line))
+                    writer.write(json.dumps(answer).encode() + b"\n")
+                    await writer.drain()
+            except (OSError, asyncio.CancelledError):
+                pass
+            finally:
+                writer.close()
+                with contextlib.suppress(OSError):
+                    await writer.wait_closed()
+
+        self.path.unlink(missing_ok=True)
+        server = await asyncio.start_unix_server(serve, str(self.path), limit=1 << 20)
+        try:
+            yield self
+        finally:
+            await asyncio.sleep(0.01)  # a connection that was just accepted gets its handler first
+            server.close()
+            for task in handlers:
+                task.cancel()
+            await asyncio.gather(*handlers, return_exceptions=True)
+            self.path.unlink(missing_ok=True)
+
+    async def own(self, cluster: str, group: str, epoch: int, reason: str = "FirstClaim") -> None:
+        """Make this node the owner of a group."""
+        await self.becomes(
+            cluster,
+            group,
+            state="Owner",
+            owner=self.node,
+            epoch=epoch,
+            reason=reason,
+            addresses=["192.168.0.123/24/eth0"],
+        )
+
+    async def becomes(self, cluster: str, group: str, **change: Any) -> None:
+        """Change the reported state of a group."""
+        self.groups[cluster, group] = {**self.groups.get((cluster, group), {}), **change}
+        await self._bump()
+
+    @property
+    def generations(self) -> dict[str, int]:
+        """Return the generation of each cluster in the last request, or nothing before the first request."""
+        return {c["config"]["cluster"]: c["config"]["generation"] for c in self._last_clusters}
+
+    @property
+    def claims(self) -> dict[str, dict[str, dict[str, Any]]]:
+        """Return the claims of each cluster in the last request, or nothing before the first request."""
+        return {c["config"]["cluster"]: c["claims"] for c in self._last_clusters}
+
+    @property
+    def _last_clusters(self) -> list[dict[str, Any]]:
+        return list(self.requests[-1]["clusters"]) if self.requests else []
+
+    async def _bump(self) -> None:
+        async with self._changed:
+            self._revision += 1
+            self._changed.notify_all()
+
+    async def _answer(self, request: dict[str, Any]) -> dict[str, Any]:
+        match request["op"]:
+            case "configure":
+                return await self._configure(request)
+            case "report":
+                with contextlib.suppress(TimeoutError):
+                    async with asyncio.timeout(request.get("timeoutMs", 0) / 1000), self._changed:
+                        await self._changed.wait_for(lambda: self._revision != request.get("after"))
+                return {"ok": True, "report": self._report()}
+            case other:
+                return {"ok": False, "error": f"unknown op {other!r}"}
+
+    async def _configure(self, request: dict[str, Any]) -> dict[str, Any]:
+        complete = all(entry["keys"] is not None for entry in request["clusters"])
+        (self.requests if complete else self.waiting).append(request)
+        await self.takes.wait()
+        entries = {
+            c["config"]["cluster"]: node_config.from_dict(node_config.NodeConfig, c["config"])
+            for c in request["clusters"]
+            if c["keys"] is not None and node_config.from_dict(node_config.KeySet, c["keys"])
+        }
+        unchanged = {c["config"]["cluster"] for c in request["clusters"]} & self.running.keys() - entries.keys()
+        entries |= {c: self.running[c] for c in unchanged}
+        self._refused = [
+            {"cluster": c, "generation": entries[c].generation, "message": m}
+            for c, m in self.refuse.items()
+            if c in entries
+        ]
+        kept = {c: f for c, f in self.running.items() if c in self.refuse and c in entries}
+        before, self.running = self.running, {**{c: f for c, f in entries.items() if c not in self.refuse}, **kept}
+        gone = {c for c, f in before.items() if c not in self.running or self.running[c].uid != f.uid}
+        self.groups = {key: group for key, group in self.groups.items() if key[0] not in gone}
+        await self._bump()
+        return {"ok": True, "refused": self._refused}
+
+    def _report(self) -> dict[str, Any]:
+        return {
+            "revision": self._revision,
+            "node": self.node,
+            "agentVersion": "0.1.0",
+            "instance": self._instance,
+            "clusters": [self._cluster(f) for f in self.running.values()],
+            "refused": self._refused,
+        }
+
+    def _cluster(self, found: node_config.NodeConfig) -> dict[str, Any]:
+        return {
+            "cluster": found.cluster,
+            "uid": found.uid,
+            "generation": found.generation,
+            "groups": [
+                {
+                    "name": g.name,
+                    "state": "Standby",
+                    "owner": None,
+                    "epoch": 0,
+                    "sinceMs": 1_790_000_000_000,
+                    "reason": None,
+                    "addresses": [],
+                    "services": [],
+                    **self.groups.get((found.cluster, g.name), {}),
+                }
+                for g in found.groups
+                if self.node in g.members
+            ],
+            "peers": {"ready": 1, "all": 1},
+            "monitors": {"ready": 0, "all": 0},
+            "interfaces": {"ready": 1, "all": 1},
+            "deviations": [],
+            "drops": {},
+        }
+
+
+class FakeApi:
+    """The part of `Api` that kube-sync's loops use, in memory.
+
+    It validates nothing. `down` makes every request fail. Like the operator, it encrypts the heartbeat keys for the
+    public key in a status entry.
+    """
+
+    def __init__(self) -> None:
+        self.clusters: dict[str, dict[str, Any]] = {}
+        self.served = True
+        """Whether the type VyosCluster exists."""
+        self.down = False
+        self.refuse: dict[str, ApiProblem] = {}
+        """By field manager: the error with which its applies are refused."""
+        self.applied: list[tuple[str, str, dict[str, Any]]] = []
+        """Every successful apply: cluster, manager, entry."""
+        self.requests = 0
+        self.renewals = 0
+        self.version = "1"
+        """The resource version of lists."""
+        self.counts = Counts()
+        self._keys: dict[str, node_config.KeySet] = {}
+        self._objects: dict[WatchedKind, dict[str, WatchedObject]] = {k: {} for k in WatchedKind}
+        self._events: dict[WatchedKind, list[asyncio.Queue[tuple[str, WatchedObject]]]] = {k: [] for k in WatchedKind}
+
+    def put(self, manifest: Mapping[str, Any]) -> None:
+        """Create or replace a ConfigMap."""
+        kind = WatchedKind(manifest["kind"])
+        meta = manifest["metadata"]
+        found = WatchedObject(meta["name"], meta["labels"], manifest["data"])
+        self._objects[kind][found.name] = found
+        self._tell(kind, "MODIFIED", found)
+        self._seal(found.labels[names.LABEL_CLUSTER])
+
+    def delete(self, manifest: Mapping[str, Any]) -> None:
+        """Delete a ConfigMap."""
+        kind = WatchedKind(manifest["kind"])
+        self._tell(kind, "DELETED", self._objects[kind].pop(manifest["metadata"]["name"]))
+
+    def add(self, found: node_config.NodeConfig, status: Mapping[str, Any] | None = None, fill: int = 7) -> None:
+        """Create or edit a cluster: the resource, this node's ConfigMap, and the keys."""
+        status = status or self.clusters.get(found.cluster, {}).get("status")
+        self.clusters[found.cluster] = vyos_cluster(found, status)
+        self.put(config_map(found))
+        self.give_keys(found.cluster, keys(found.uid, fill))
+
+    def give_keys(self, cluster: str, its_keys: node_config.KeySet) -> None:
+        """Add keys to this node's ConfigMap, now or when its public key is in the status."""
+        self._keys[cluster] = its_keys
+        self._seal(cluster)
+
+    def _seal(self, cluster: str) -> None:
+        found = self._objects[WatchedKind.CONFIG_MAP].get(names.config_map(cluster, NODE))
+        status = self.clusters.get(cluster, {}).get("status", {})
+        public_key = next((n.get("publicKey") for n in status.get("nodes", []) if n["name"] == NODE), None)
+        if found is not None and cluster in self._keys and public_key is not None:
+            text = sealed_keys.seal(self._keys[cluster], NODE, public_key, "1")
+            found = dataclasses.replace(found, data={**found.data, names.SEALED_KEYS_KEY: text})
+            self._objects[WatchedKind.CONFIG_MAP][found.name] = found
+            self._tell(WatchedKind.CONFIG_MAP, "MODIFIED", found)
+
+    def remove(self, found: node_config.NodeConfig) -> None:
+        """Delete a cluster with its children, as the garbage collector does."""
+        del self.clusters[found.cluster]
+        self.delete(config_map(found))
+
+    def entries(self, manager: str) -> list[dict[str, Any]]:
+        """Return the entries that a field manager applied."""
+        return [entry for _, m, entry in self.applied if m == manager]
+
+    def status(self, cluster: str) -> dict[str, Any]:
+        """Return the status of a cluster."""
+        found: dict[str, Any] = self.clusters[cluster].setdefault("status", {})
+        return found
+
+    async def list(self, kind: WatchedKind) -> tuple[str, dict[str, WatchedObject]]:
+        self._check()
+        return self.version, dict(self._objects[kind])
+
+    async def watch(self, kind: WatchedKind, version: str, timeout_s: int) -> AsyncIterator[tuple[str, WatchedObject]]:
+        queue: asyncio.Queue[tuple[str, WatchedObject]] = asyncio.Queue()
+        self._events[kind].append(queue)
+        try:
+            while True:
+                yield await queue.get()
+                self._check()
+        finally:
+            self._events[kind].remove(queue)
+
+    async def cluster(self, name: str) -> Mapping[str, Any]:
+        self._check()
+        if not self.served:
+            raise NoSuchType(name)
+        if name not in self.clusters:
+            raise NoSuchCluster(name)
+        return copy.deepcopy(self.clusters[name])
+
+    async def apply_status(self, name: str, manager: str, document: Mapping[str, Any]) -> Mapping[str, Any]:
+        self._check()
+        if name not in self.clusters:
+            raise NoSuchCluster(name)
+        if manager in self.refuse:
+            raise self.refuse[manager]
+        metadata = self.clusters[name]["metadata"]
+        if document["metadata"].get("resourceVersion", metadata["resourceVersion"]) != metadata["resourceVersion"]:
+            raise ApiProblem("the object has been modified", 409)
+        metadata["resourceVersion"] = str(next(_versions))
+        ((field, (entry,)),) = copy.deepcopy(document["status"]).items()
+        listed = self.status(name).setdefault(field, [])
+        known = {e.get("publicKey") for e in listed}
+        self.status(name)[field] = [*(e for e in listed if e["name"] != entry["name"]), entry]
+        self.applied.append((name, manager, copy.deepcopy(entry)))
+        if field == "nodes" and entry["publicKey"] not in known:
+            self._seal(name)
+        return copy.deepcopy(self.clusters[name])
+
+    async def renew_agent_lease(self, node: str) -> None:
+        self.renewals += 1
+
+    def is_watched(self, kind: WatchedKind) -> bool:
+        return bool(self._events[kind])
+
+    def _tell(self, kind: WatchedKind, event: str, found: WatchedObject) -> None:
+        for queue in self._events[kind]:
+            queue.put_nowait((event, found))
+
+    def _check(self) -> None:
+        self.requests += 1
+        if self.down:
+            raise ApiProblem("down", None)
