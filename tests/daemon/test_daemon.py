@@ -25,9 +25,9 @@ from vyos_agent.core.ownership.group import GroupMachine
 from vyos_agent.daemon import daemon, supervisor
 from vyos_agent.daemon.cluster import Cluster
 from vyos_agent.daemon.components.fence import Fence
-from vyos_agent.daemon.components.hooks import HookFollower
+from vyos_agent.daemon.components.hooks import HookComponent
 from vyos_agent.daemon.components.journal import Journal
-from vyos_agent.daemon.components.lan import LanFollower
+from vyos_agent.daemon.components.lan import LanComponent
 from vyos_agent.daemon.control.handlers import handlers
 from vyos_agent.daemon.control.server import RequestError
 from vyos_agent.daemon.host.services import HostServices
@@ -576,8 +576,8 @@ async def test_failing_observers_do_not_stop_a_cluster(
     def fault(*_: object) -> None:
         raise KeyError("a counter")
 
-    for follower in (HookFollower, Journal, LanFollower):
-        monkeypatch.setattr(follower, "observe", fault)
+    for component in (HookComponent, Journal, LanComponent):
+        monkeypatch.setattr(component, "observe", fault)
     await desk.configure(first())
     await desk.owns("edge")
     (cluster,) = started

@@ -16,7 +16,7 @@ PATTERN = re.compile(r"[A-Za-z0-9:_.\\@*?\[\]!-]+")
 """The characters of a unit's name (systemd.unit(5)) and of a glob."""
 NOT_ALLOWED = "NotAllowed"
 """State of a Service deviation for a unit that is not allowed."""
-CURE = "remove it from the group, or allow it (agents.hostServices.allow)"
+HINT = "remove it from the group, or allow it (agents.hostServices.allow)"
 ALL = ("*",)
 """The list that allows every unit except those of NEEDED."""
 

@@ -19,7 +19,7 @@ from kubernetes.aio.config import ConfigException
 from vyos_api import __version__
 from vyos_api.runtime import env_settings
 from vyos_api.runtime.env_settings import SettingsError
-from vyos_api.runtime.log_format import About
+from vyos_api.runtime.log_format import ClusterLogger
 from vyos_operator import handlers, logs, plan, settings
 from vyos_operator.http_server import ProcessHealth
 from vyos_operator.kube import kube_client, resources
@@ -172,7 +172,7 @@ async def _reconcile(name: str, store: Store, api: KubeClient, queue: WorkQueue)
     todo = plan.plan_for(world)
     store.record_contradiction(name, contradicted=todo.contradicted)
     if todo.unreadable_status:
-        About(logger, name).warning("the status cannot be read, so keys, status and Events stay unchanged")
+        ClusterLogger(logger, name).warning("the status cannot be read, so keys, status and Events stay unchanged")
     if todo.holds is not None:  # before any request, so that no other worker assigns the same address
         store.plan_to_hold(name, todo.holds)
     store.plan_to_protect(name, todo.protected)

@@ -22,7 +22,7 @@ from daemon.support.observing import calling_threads, instances
 from testbed.lan.waiting import until
 from vyos_agent.core.effects import Acquired, Decided, Offer, Prepare
 from vyos_agent.daemon.components.component import Conflict
-from vyos_agent.daemon.components.hooks import HookFollower
+from vyos_agent.daemon.components.hooks import HookComponent
 from vyos_agent.daemon.host import hooks as module
 from vyos_agent.daemon.host.child_process import ChildProcesses
 from vyos_agent.daemon.host.hooks import Call, Hooks
@@ -262,12 +262,12 @@ def decided(before: State, after: State, reason: Reason = Reason.PEER_DEAD) -> D
 
 
 class Cluster:
-    """What the follower needs of its cluster."""
+    """What the component needs of its cluster."""
 
     def __init__(self, hooks: Hooks) -> None:
         self.desired = values.desired()
         self.node = SimpleNamespace(state=lambda group: State.STANDBY)
-        self.moves = HookFollower(self, hooks)  # type: ignore[arg-type]
+        self.moves = HookComponent(self, hooks)  # type: ignore[arg-type]
         self.moves.configure()
         self.preparation_changed()
 

@@ -94,7 +94,7 @@ def test_json_log_lines_have_exception_fields_and_time() -> None:
         raise KeyError("x")
     except KeyError:
         logger.exception("failed at %s", words)
-    log_format.About(logger, "edge/wan", epoch=7, peer=None).info("taken at %s", words)
+    log_format.ClusterLogger(logger, "edge/wan", epoch=7, peer=None).info("taken at %s", words)
     words[0] = "later"
     log.finish()
     line, about = map(json.loads, out.getvalue().splitlines())

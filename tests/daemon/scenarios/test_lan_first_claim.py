@@ -157,8 +157,8 @@ def test_no_first_claim_of_an_address_that_a_member_has_permanently(
         other = found["r1" if member == "r2" else "r2"]
         configure(found, member, other.name, addresses=(text,))  # alone, the other member would claim after INIT
         stays_unclaimed(found, address)
-        cure = f"{text}: {device} has it permanently: remove it there, or take it out of the cluster"
-        assert occupied(found[member]) == [cure]
+        hint = f"{text}: {device} has it permanently: remove it there, or take it out of the cluster"
+        assert occupied(found[member]) == [hint]
         assert occupied(other) == []
         for router in found.routers.values():
             assert why(router) == [f"{member} has one of its addresses permanently, not set by VyosCluster"]

@@ -285,7 +285,7 @@ def test_unit_that_is_not_allowed_is_not_changed(routers: Lan, machines: dict[st
         router.start("--host-services=ssh,openvpn@*")
         router.configure(values.entry(config(router.name, group={"units": (UNIT,)})))
     routers.held_by("r1")
-    name = f"cluster: {UNIT}: the list of allowed units does not have it: {host_units.CURE}"
+    name = f"cluster: {UNIT}: the list of allowed units does not have it: {host_units.HINT}"
     for router in routers.routers.values():
         wait(
             lambda router=router: ("Service", name, "NotAllowed") in router.deviations(), "the report to name the unit"

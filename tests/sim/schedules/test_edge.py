@@ -1,4 +1,4 @@
-"""Schedules in which the daemon's followers matter: hooks, the fence, host services, and the machine's clocks."""
+"""Schedules in which the daemon's components matter: hooks, the fence, host services, and the machine's clocks."""
 
 from __future__ import annotations
 

@@ -168,7 +168,7 @@ class Uplink:
 class Route(msgspec.Struct, frozen=True, rename="camel", tag_field="kind", tag="route"):
     """A route, with the fields of `routing.Route`."""
 
-    CURE: ClassVar[str] = "remove one, or give them different metrics or tables"
+    HINT: ClassVar[str] = "remove one, or give them different metrics or tables"
 
     to: str
     via: str | None = None
@@ -210,7 +210,7 @@ class Route(msgspec.Struct, frozen=True, rename="camel", tag_field="kind", tag="
 class RoutingRule(msgspec.Struct, frozen=True, rename="camel", tag_field="kind", tag="rule"):
     """A rule of policy routing for one IP version, with the fields of `routing.RoutingRule`."""
 
-    CURE: ClassVar[str] = "remove one, or give them different priorities"
+    HINT: ClassVar[str] = "remove one, or give them different priorities"
 
     version: Annotated[int, Meta(ge=4, le=6, multiple_of=2)]
     table: Positive

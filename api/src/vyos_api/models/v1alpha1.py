@@ -420,7 +420,7 @@ class Spec(ApiModel):
                     self.groups[former[0]].members
                 ):
                     path = validation_errors.path(("spec", "groups", *former))
-                    raise blame((("groups", *at), f"a member's kernel could not tell it from {path}: {found.CURE}"))
+                    raise blame((("groups", *at), f"a member's kernel could not tell it from {path}: {found.HINT}"))
             tables[found.table].append((at, found))
         return self
 

@@ -30,7 +30,7 @@ class JsonFormatter(logging.Formatter):
         return json.dumps(line)
 
 
-class About(logging.LoggerAdapter[logging.Logger]):
+class ClusterLogger(logging.LoggerAdapter[logging.Logger]):
     """A logger that adds the cluster, and optionally the group, to each line."""
 
     def __init__(self, logger: logging.Logger, name: str, **fields: str | int | None) -> None:

@@ -61,8 +61,8 @@ class AgentPod:
         if done.text.startswith("{"):
             return done.text
         if any(text in done.words for text in UNREACHABLE):
-            cure = "check whether it is on (kubectl get nodes), or use --socket there"
-            raise KubectlError(f"the API server cannot reach {self.node}: {cure}")
+            hint = "check whether it is on (kubectl get nodes), or use --socket there"
+            raise KubectlError(f"the API server cannot reach {self.node}: {hint}")
         raise KubectlError(done.words or f"{self} did not return JSON")
 
 
@@ -108,8 +108,8 @@ def of_node(kubectl: Kubectl, node: str) -> AgentPod:
         sockets = [a.removeprefix(SOCKET) for a in container.get("args", ()) if a.startswith(SOCKET)]
         if container["name"] == CONTAINER and sockets:
             return AgentPod(kubectl, node, pod["metadata"]["name"], sockets[0])
-    cure = "check its static pod" if living else "check the name, or select another namespace with -n"
-    raise KubectlError(f"node {node} has no running daemon in namespace {namespace}: {cure}")
+    hint = "check its static pod" if living else "check the name, or select another namespace with -n"
+    raise KubectlError(f"node {node} has no running daemon in namespace {namespace}: {hint}")
 
 
 def of_owner(kubectl: Kubectl, target: str | None) -> tuple[AgentPod, Selection]:

@@ -146,12 +146,12 @@ def _renewals(spec: Spec) -> Iterator[Advice]:
     every_ms = lease_timing.renewal_interval_ms(dead_ms=spec.dead_interval.ms, keepalive_ms=spec.keepalive_interval.ms)
     if lease_timing.is_quiet(spec.effective_fence, spec.quorum) or every_ms >= CALM_MS:
         return
-    field, cause, cure = "spec.fence", "fence: Lifetime", "set fence to None or Nftables"
+    field, cause, hint = "spec.fence", "fence: Lifetime", "set fence to None or Nftables"
     if spec.quorum != "None":
-        field, cause, cure = "spec.quorum", "a quorum", "use the default intervals"
+        field, cause, hint = "spec.quorum", "a quorum", "use the default intervals"
     text = (
         f"with {cause}, the owner renews its addresses at least every {every_ms}ms: daemons that wait for a pause in "
-        f"address changes, such as ntpd and radvd, may never use them; if the routers run such daemons, {cure}"
+        f"address changes, such as ntpd and radvd, may never use them; if the routers run such daemons, {hint}"
     )
     yield Advice(field, AdviceRule.FREQUENT_RENEWALS, text)
 
@@ -183,7 +183,7 @@ def _group(at: str, group: Group) -> Iterator[Advice]:
     for j, text in enumerate(group.services):
         unit = services.parse(text)
         if isinstance(unit, services.Unit) and host_units.is_needed(unit.name):
-            text = f"a node needs {unit.name}: the agents leave it as it is; {host_units.CURE}"
+            text = f"a node needs {unit.name}: the agents leave it as it is; {host_units.HINT}"
             yield Advice(f"{at}.services[{j}]", AdviceRule.NEEDED_UNIT, text)
     left = [m for m in group.members if m not in group.maintenance]
     if len(left) < 2:

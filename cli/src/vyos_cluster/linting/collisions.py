@@ -80,7 +80,7 @@ def _kernel_objects(mine: VyosCluster, other: VyosCluster) -> Iterator[Collision
     ):
         clash = found.table == taken.table and found.clashes(taken)
         if clash and (nodes := _common(mine.spec.groups[i].members, other.spec.groups[at[0]].members)):
-            yield Collision(f"spec.groups[{i}].{field}[{j}]", f"{found.text} on {nodes}", found.CURE)
+            yield Collision(f"spec.groups[{i}].{field}[{j}]", f"{found.text} on {nodes}", found.HINT)
 
 
 def _common(members: Iterable[str], others: Iterable[str]) -> str:

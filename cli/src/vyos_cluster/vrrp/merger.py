@@ -29,8 +29,8 @@ def merge(routers: Sequence[Router], names: Names, files: HookFiles, report: Con
             report.fault(group.at, f"{text}; name the other router too, enable it there, or remove {group.name} here")
     if len(groups) > limits.GROUPS:
         text = f"there are {len(groups)} groups, and a cluster has at most {limits.GROUPS}"
-        cure = f"use sync groups of at most {limits.SERVICES} addresses, or convert some with another --name"
-        report.fault(groups[limits.GROUPS].at, f"{text}; {cure}")
+        hint = f"use sync groups of at most {limits.SERVICES} addresses, or convert some with another --name"
+        report.fault(groups[limits.GROUPS].at, f"{text}; {hint}")
     _refuse(report)
     interfaces = links.heartbeat_interfaces(groups, report)
     unicast = links.unicast(groups, interfaces, report)

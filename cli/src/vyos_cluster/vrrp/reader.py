@@ -186,7 +186,7 @@ class Reader:
         known = instance.addresses.get(network)
         if interface and known and known.interface not in (None, interface):
             text = f"{network.ip} is also on {known.interface} ({known.at.text()}), and an instance has it once"
-            cure = "use an instance for each interface" if is_link_local(str(network.ip)) else "remove one"
-            self.report.fault(word.at, f"{text}; {cure}")
+            hint = "use an instance for each interface" if is_link_local(str(network.ip)) else "remove one"
+            self.report.fault(word.at, f"{text}; {hint}")
         if interface or known is None or not known.interface:
             instance.addresses[network] = Address(network, word.at, interface, broadcast)

@@ -61,8 +61,8 @@ def unsupported(table: Table) -> str:
 def owner_lacks(mine: Host, group: GroupOrder) -> dict[str, str]:
     """Return what the owner lacks, by FailoverReason. Its standbys only compare themselves with it."""
     if missing := [FORWARDING[v] for v in _versions(group.networks) if v not in mine.forwards]:
-        cure = f"set {' and '.join(missing)} to 1, or list only routed networks in connectionSync.networks"
-        return {FailoverReason.OWNER_UNHEALTHY: f"the owner, {group.owner}, does not forward: {cure}"}
+        hint = f"set {' and '.join(missing)} to 1, or list only routed networks in connectionSync.networks"
+        return {FailoverReason.OWNER_UNHEALTHY: f"the owner, {group.owner}, does not forward: {hint}"}
     return {}
 
 
@@ -77,12 +77,12 @@ def compare(mine: Host, owners: Host, group: GroupOrder) -> dict[str, str]:
     elif address := _missing_snat(mine, owners):
         found[FailoverReason.NO_NAT] = f"no rule translates to {address} there: load the same firewall as on {owner}"
     if address := _missing_snat(owners, mine):
-        cure = "load the same firewall as on its standby"
-        found[FailoverReason.OWNER_UNHEALTHY] = f"the owner, {owner}, has no rule that translates to {address}: {cure}"
+        hint = "load the same firewall as on its standby"
+        found[FailoverReason.OWNER_UNHEALTHY] = f"the owner, {owner}, has no rule that translates to {address}: {hint}"
     if mine.table_max < owners.table_max:
-        cure = f"set {TABLE_MAX} to {owners.table_max}, as on {owner}"
-        cure += "; kube-proxy overwrites it at each start unless its conntrack.maxPerCore is 0"
-        found[FailoverReason.TABLE_TOO_SMALL] = f"its conntrack table holds only {mine.table_max} entries: {cure}"
+        hint = f"set {TABLE_MAX} to {owners.table_max}, as on {owner}"
+        hint += "; kube-proxy overwrites it at each start unless its conntrack.maxPerCore is 0"
+        found[FailoverReason.TABLE_TOO_SMALL] = f"its conntrack table holds only {mine.table_max} entries: {hint}"
     return found
 
 

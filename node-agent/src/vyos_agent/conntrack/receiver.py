@@ -81,8 +81,8 @@ class Receiver:
             problems |= host.compare(self._context.settings.of(group), self.pong.host, group)
         if refused := max(self._refused, self._refused_before):
             why = CAUSES.get(self._error) or os.strerror(self._error)
-            cure = f"compare its table size, firewall and modules for NAT and helpers with those of {self.owner}"
-            problems[FailoverReason.ENTRIES_REFUSED] = f"it skips conntrack entries ({why}): {cure}"
+            hint = f"compare its table size, firewall and modules for NAT and helpers with those of {self.owner}"
+            problems[FailoverReason.ENTRIES_REFUSED] = f"it skips conntrack entries ({why}): {hint}"
             if refused * REFUSED_SHARE > max(REFUSED_SHARE, (self.pong and self.pong.entries) or 0):
                 problems[FailoverReason.NOT_IN_SYNC] = "it skips too many conntrack entries"
         if asymmetry := self._asymmetry.problem:
@@ -141,8 +141,8 @@ class Receiver:
             return f"{self.owner} does not prove that it has the heartbeat key ({error.reason}): see the key rotation"
         except OSError as error:
             why = os.strerror(error.errno) if error.errno else "no answer"
-            cure = f"allow TCP port {cluster.port} between the members, unless its sync process is just starting"
-            return f"it cannot connect to {self.owner} ({why}): {cure}"
+            hint = f"allow TCP port {cluster.port} between the members, unless its sync process is just starting"
+            return f"it cannot connect to {self.owner} ({why}): {hint}"
         self._stream, self._ping_s, self._lag_s = secured, None, 0.0
         offers = self._merges.is_due(self._key), group.without_copy
         secured.send(Kind.HELLO, Hello(group.name, cluster.node, self.owner, group.epoch, *offers, entry.LIFETIME_S))

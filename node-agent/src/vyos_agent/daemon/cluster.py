@@ -1,4 +1,4 @@
-"""Run one cluster on this node: connect its core to the heartbeat sockets, the guardian and the followers.
+"""Run one cluster on this node: connect its core to the heartbeat sockets, the guardian and the components.
 
 This module makes no decisions; the core does. Everything here runs in the event loop's thread.
 """
@@ -29,18 +29,18 @@ from vyos_agent.core.events import (
 from vyos_agent.core.lifecycle import RELEASE_LIMIT_MS, STOP_LIMIT_MS
 from vyos_agent.core.model import Ending
 from vyos_agent.core.node import Node
-from vyos_agent.daemon.components.addresses import AddressFollower
-from vyos_agent.daemon.components.component import Change, Follower, Notice, PeerAddress
-from vyos_agent.daemon.components.connections import ConnectionFollower
-from vyos_agent.daemon.components.fast_takeover import FastTakeoverFollower
-from vyos_agent.daemon.components.fence import FenceFollower
-from vyos_agent.daemon.components.gateway import GatewayFollower
-from vyos_agent.daemon.components.health import HealthFollower
-from vyos_agent.daemon.components.hooks import HookFollower
+from vyos_agent.daemon.components.addresses import AddressComponent
+from vyos_agent.daemon.components.component import Change, Component, Notice, PeerAddress
+from vyos_agent.daemon.components.connections import ConnectionComponent
+from vyos_agent.daemon.components.fast_takeover import FastTakeoverComponent
+from vyos_agent.daemon.components.fence import FenceComponent
+from vyos_agent.daemon.components.gateway import GatewayComponent
+from vyos_agent.daemon.components.health import HealthComponent
+from vyos_agent.daemon.components.hooks import HookComponent
 from vyos_agent.daemon.components.journal import Journal
-from vyos_agent.daemon.components.lan import LanFollower
-from vyos_agent.daemon.components.routing import RoutingFollower
-from vyos_agent.daemon.components.services import ServiceFollower
+from vyos_agent.daemon.components.lan import LanComponent
+from vyos_agent.daemon.components.routing import RoutingComponent
+from vyos_agent.daemon.components.services import ServiceComponent
 from vyos_agent.daemon.config.configure_request import DesiredCluster
 from vyos_agent.daemon.gateway.inspector import Inspector
 from vyos_agent.daemon.gateway.uplinks import Uplinks
@@ -71,13 +71,13 @@ from vyos_agent.daemon.transport.unicast import Unicast
 from vyos_agent.daemon.witness import WitnessQueue
 from vyos_agent.guardian.plan import ReleasePlans
 from vyos_api.agent import control_protocol
-from vyos_api.runtime.log_format import About
+from vyos_api.runtime.log_format import ClusterLogger
 from vyos_api.states_and_reasons import Force
 
 logger = logging.getLogger(__name__)
 
 COMPLAIN_MS = 60_000
-"""Shortest interval between two log lines about followers that fail to observe."""
+"""Shortest interval between two log lines about components that fail to observe."""
 STOP_S = (STOP_LIMIT_MS + RELEASE_LIMIT_MS) / 1000 + 1
 """Limit for leaving a cluster. The core's own limits are shorter (core/lifecycle.py)."""
 
@@ -110,7 +110,7 @@ class SharedResources:
 class Cluster:
     """One cluster that this node serves. Call `start` once, then `update` and `link_changed`, and `stop` at the end.
 
-    It is the `Member` of its followers, and the `Ports` of its runner.
+    It is the `Member` of its components, and the `Ports` of its runner.
     """
 
     def __init__(
@@ -132,20 +132,20 @@ class Cluster:
         self._heartbeats = StagedHeartbeats(desired, shared.links, shared.addresses, shared.unicast, self.turn)
         self._link_states = LinkStates(shared.links, shared.addresses, self._heartbeats, self.turn)
         self._release = PreparedRelease(shared.plans, desired.config.cluster)
-        self._services = ServiceFollower(self, shared.services)
+        self._services = ServiceComponent(self, shared.services)
         uplinks = Uplinks(shared.links, shared.addresses)
-        self._connections = ConnectionFollower(self, shared.sync, shared.links, uplinks)
+        self._connections = ConnectionComponent(self, shared.sync, shared.links, uplinks)
         self._journal = Journal(self)
-        self._fast_takeover = FastTakeoverFollower(self, shared.links)
-        self._followers: list[Follower] = [
+        self._fast_takeover = FastTakeoverComponent(self, shared.links)
+        self._components: list[Component] = [
             # The fence is first, so that a new address answers at once.
-            FenceFollower(self, shared.executor, shared.ruleset, shared.links.get),
-            AddressFollower(self, shared.worker, shared.addresses, self._release),
-            RoutingFollower(self, shared.links, shared.addresses, shared.worker.check_objects),
-            LanFollower(self, shared.prober, shared.announcer),
-            HealthFollower(self, shared.monitors, shared.checks, shared.links, self._link_states.scope),
-            GatewayFollower(self, shared.inspector),
-            HookFollower(self, shared.hooks),
+            FenceComponent(self, shared.executor, shared.ruleset, shared.links.get),
+            AddressComponent(self, shared.worker, shared.addresses, self._release),
+            RoutingComponent(self, shared.links, shared.addresses, shared.worker.check_objects),
+            LanComponent(self, shared.prober, shared.announcer),
+            HealthComponent(self, shared.monitors, shared.checks, shared.links, self._link_states.scope),
+            GatewayComponent(self, shared.inspector),
+            HookComponent(self, shared.hooks),
             self._services,
             self._connections,
             self._journal,
@@ -210,10 +210,10 @@ class Cluster:
         self._release.close()
         self._shared.witness.forget(self.desired.uid)
         self._link_states.close()
-        followers, self._followers = self._followers, []
+        components, self._components = self._components, []
         with contextlib.closing(self._lock):
             # Together, so that neither an error nor a slow host service keeps the addresses in the kernel.
-            closing = [*(follower.close(keep=keep) for follower in followers), self._heartbeats.close()]
+            closing = [*(component.close(keep=keep) for component in components), self._heartbeats.close()]
             for error in await asyncio.gather(*closing, return_exceptions=True):
                 if error is not None:
                     raise error
@@ -223,18 +223,18 @@ class Cluster:
         for edit in self.desired.deferred:
             self._log.warning("deferred an edit of group %s", edit.text)
         self._save_endpoints()
-        events = [event for follower in self._followers for event in follower.configure()]
+        events = [event for component in self._components for event in component.configure()]
         return [*self._link_states.events(self.desired), *events, self._unprepared()]
 
     def _unprepared(self) -> Unprepared:
-        return Unprepared(frozenset(group for follower in self._followers for group in follower.unprepared()))
+        return Unprepared(frozenset(group for component in self._components for group in component.unprepared()))
 
     def _save_endpoints(self) -> None:
         self._shared.state.save_endpoints(self.desired.core.cluster_id, self._heartbeats.endpoints)
 
     @property
-    def _log(self) -> About:
-        return About(logger, self.desired.config.cluster)
+    def _log(self) -> ClusterLogger:
+        return ClusterLogger(logger, self.desired.config.cluster)
 
     # -- queries and commands
 
@@ -243,7 +243,7 @@ class Cluster:
         if self._runner is None:
             return None
         if self._report is None:
-            deviations = [*self._link_states.deviations(), *(d for f in self._followers for d in f.deviations())]
+            deviations = [*self._link_states.deviations(), *(d for f in self._components for d in f.deviations())]
             deviations += self.desired.deferred
             config, keyring = self.desired.config, self.desired.core.keyring
             built = self._reporter.build(config, keyring, self.node.report(), deviations)
@@ -280,7 +280,7 @@ class Cluster:
         mine = [g.name for g in self.desired.core.my_groups]
         if not mine or group not in (None, *mine):
             return False
-        About(logger, f"{self.desired.config.cluster}/{group or '*'}").info("%s requested", command.value)
+        ClusterLogger(logger, f"{self.desired.config.cluster}/{group or '*'}").info("%s requested", command.value)
         self.turn(Forced(command, group))
         return True
 
@@ -309,7 +309,7 @@ class Cluster:
         self._link_states.review()
         self.notify(Change.NODE_ADDRESSES)
 
-    # -- for the followers (`Member` describes these methods)
+    # -- for the components (`Member` describes these methods)
 
     @property
     def node(self) -> Node:
@@ -334,9 +334,9 @@ class Cluster:
             self._runner.turn(*events)
 
     def notify(self, notice: Notice) -> None:
-        for follower in self._followers:
+        for component in self._components:
             try:
-                follower.observe(notice)
+                component.observe(notice)
             except Exception:
                 if now() >= self._complain_ms:
                     self._complain_ms = now() + COMPLAIN_MS
@@ -388,8 +388,8 @@ class Cluster:
                 if ending is not Ending.LEFT:
                     self._on_end(self, ending)
             case _:
-                for follower in self._followers:
-                    follower.perform(effect, at_ms)
+                for component in self._components:
+                    component.perform(effect, at_ms)
 
     def end_turn(self, at_ms: int) -> None:
         node = self.node

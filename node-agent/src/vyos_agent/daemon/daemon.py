@@ -52,7 +52,7 @@ from vyos_agent.guardian.plan import PLANS_MAX, ReleasePlans
 from vyos_api import __version__
 from vyos_api.agent import control_protocol as protocol
 from vyos_api.agent.node_config import ConfigError
-from vyos_api.runtime.log_format import About
+from vyos_api.runtime.log_format import ClusterLogger
 from vyos_api.states_and_reasons import Force
 
 logger = logging.getLogger(__name__)
@@ -175,7 +175,7 @@ class Daemon:
             try:
                 wanted.append(configure_request.validate(saved.config, saved.keys, {}, self.node))
             except ConfigError as error:
-                About(logger, saved.config.cluster).error("its saved state is ignored: %s", error)
+                ClusterLogger(logger, saved.config.cluster).error("its saved state is ignored: %s", error)
         if pod is not None and self._state.is_new_pod(pod):
             self._saved = tuple(wanted)
             self._spawn(self._resume_unconfirmed())
@@ -262,7 +262,9 @@ class Daemon:
                 if cluster_id not in self._supervisors:
                     self._supervisors[cluster_id] = Supervisor(desired, self._shared, self._ports)
                 elif former[cluster_id].from_file and not desired.from_file:
-                    About(logger, desired.config.cluster).info("Kubernetes has taken over: the file no longer applies")
+                    ClusterLogger(logger, desired.config.cluster).info(
+                        "Kubernetes has taken over: the file no longer applies"
+                    )
                     self._state.retire_manifest(cluster_id)
                 await self._supervisors[cluster_id].configure(desired)
             await self._track()
@@ -270,7 +272,7 @@ class Daemon:
             await self._sweep()
             self._refused = tuple(refused)
             for refusal in self._refusals():
-                About(logger, refusal.cluster or "?").error("refused: %s", refusal.message)
+                ClusterLogger(logger, refusal.cluster or "?").error("refused: %s", refusal.message)
             self._report_revision.compare_soon()
             return self._refusals()
 
@@ -312,7 +314,7 @@ class Daemon:
         await supervisor.stop()
         del self._supervisors[cluster_id], self._leaving[cluster_id]
         self._state.forget(cluster_id)
-        About(logger, supervisor.desired.config.cluster).info("no longer served on this node")
+        ClusterLogger(logger, supervisor.desired.config.cluster).info("no longer served on this node")
         self._spawn(self._track_remaining())
         self._report_revision.compare_soon()
 

@@ -57,11 +57,11 @@ class Weaknesses:
             effect = "so it would restart with an old configuration and old keys"
             yield "", DegradedReason.STATE_NOT_SAVED, f"the daemon {problem}, {effect}: make room there"
         if now() < self._throttled_until_ms:
-            cure = "remove the limit, which a LimitRange may have set"
-            yield "", DegradedReason.THROTTLED, f"a CPU limit has paused the daemon in the last 10 minutes: {cure}"
+            hint = "remove the limit, which a LimitRange may have set"
+            yield "", DegradedReason.THROTTLED, f"a CPU limit has paused the daemon in the last 10 minutes: {hint}"
         for config in (config for config in configs if config.dead_ms < SHORT_DEAD_MS and not self._tuning.real_time):
-            cure = "allow it (agents.heartbeat.realTime), or set deadInterval to 1s or more"
-            yield config.cluster, DegradedReason.NOT_REAL_TIME, f"the daemon lacks real-time scheduling: {cure}"
+            hint = "allow it (agents.heartbeat.realTime), or set deadInterval to 1s or more"
+            yield config.cluster, DegradedReason.NOT_REAL_TIME, f"the daemon lacks real-time scheduling: {hint}"
 
 
 def _throttled_periods() -> int:

@@ -23,7 +23,7 @@ from vyos_agent.daemon.kernel import deferred_edits
 from vyos_agent.daemon.process.clock import now
 from vyos_agent.daemon.process.cluster_lock import ClusterLocked
 from vyos_api.runtime.backoff import Backoff
-from vyos_api.runtime.log_format import About
+from vyos_api.runtime.log_format import ClusterLogger
 
 logger = logging.getLogger(__name__)
 
@@ -257,5 +257,5 @@ class Supervisor:
             self._log.exception("cannot end it; the kernel removes its addresses when their lifetimes end")
 
     @property
-    def _log(self) -> About:
-        return About(logger, self.desired.config.cluster)
+    def _log(self) -> ClusterLogger:
+        return ClusterLogger(logger, self.desired.config.cluster)

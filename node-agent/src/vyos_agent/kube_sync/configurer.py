@@ -19,7 +19,7 @@ from vyos_agent.kube_sync.state import Attempts, SharedState, now_ms
 from vyos_agent.kube_sync.status import status_entries
 from vyos_api import names
 from vyos_api.agent.control_protocol import ConfigureAnswer, ConfigureRequest, Refusal, Report
-from vyos_api.runtime.log_format import About
+from vyos_api.runtime.log_format import ClusterLogger
 
 logger = logging.getLogger(__name__)
 
@@ -130,7 +130,7 @@ class Configurer:
                 continue
             match await self._clusters.judge(question[0]):
                 case OrphanVerdict.GONE:
-                    log = About(logger, question[0])
+                    log = ClusterLogger(logger, question[0])
                     log.info("deleted, or this node is no longer a member: releasing it")
                     self._gone.add(question)
                     return 0
@@ -147,7 +147,7 @@ class Configurer:
     def _show_problems(self, problems: Mapping[str, str]) -> None:
         for cluster, problem in problems.items():
             if self._problems.get(cluster) != problem:
-                log = About(logger, cluster) if cluster else logger
+                log = ClusterLogger(logger, cluster) if cluster else logger
                 # If only the keys are missing, a cluster or this agent is new, and the operator is about to add them
                 waits = isinstance((self._shared.configs or {}).get(cluster), desired.Config)
                 log.log(logging.INFO if waits else logging.WARNING, "%s; running clusters are not affected", problem)
@@ -156,6 +156,6 @@ class Configurer:
     def _show_refused(self, refused: tuple[Refusal, ...]) -> None:
         for refusal in refused:
             if refusal not in self._refused:
-                log = About(logger, refusal.cluster or "?")
+                log = ClusterLogger(logger, refusal.cluster or "?")
                 log.error("the daemon refused generation %d: %s", refusal.generation, refusal.message)
         self._refused = refused

@@ -20,7 +20,7 @@ from vyos_agent.kube_sync.http_server import MarkActive
 from vyos_agent.kube_sync.state import Attempts, SharedState, Signal, now_ms
 from vyos_api import names
 from vyos_api.agent.control_protocol import WitnessQuestion, WitnessQuestions, WitnessReply, WitnessRequest
-from vyos_api.runtime.log_format import About
+from vyos_api.runtime.log_format import ClusterLogger
 from vyos_api.runtime.resource_version import is_newer
 from vyos_api.states_and_reasons import Quorum, WitnessAnswer
 
@@ -144,7 +144,7 @@ class WitnessClient:
         text = f"{answer} ({why})" if why else str(answer)
         level = logging.DEBUG if text == self._logged.get(question.cluster) else logging.INFO
         self._logged[question.cluster] = text
-        About(logger, question.cluster).log(level, "vote of the Kubernetes API: %s", text)
+        ClusterLogger(logger, question.cluster).log(level, "vote of the Kubernetes API: %s", text)
         return WitnessReply(question.request, answer)
 
     async def _ask(self, question: WitnessQuestion) -> tuple[WitnessAnswer, str]:

@@ -17,7 +17,7 @@ import aiohttp
 from kubernetes.aio import client, config
 
 from vyos_api import names
-from vyos_api.runtime.log_format import About
+from vyos_api.runtime.log_format import ClusterLogger
 from vyos_operator import manifests
 from vyos_operator.kube import resources
 from vyos_operator.kube.cache import Store, Version
@@ -272,7 +272,9 @@ class KubeClient:
             await self.request("POST", resources.EVENTS.path(namespace), body=event, what=f"Event {name}")
             about = event["regarding"]
             if about["kind"] == names.KIND:
-                About(logger, about["name"], reason=event["reason"]).info("%s: %s", event["reason"], event["note"])
+                ClusterLogger(logger, about["name"], reason=event["reason"]).info(
+                    "%s: %s", event["reason"], event["note"]
+                )
             else:
                 where = f"{about['kind']} {about['namespace']}/{about['name']}"
                 logger.info("%s: %s: %s", where, event["reason"], event["note"], extra={"reason": event["reason"]})

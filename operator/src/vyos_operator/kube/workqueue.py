@@ -12,7 +12,7 @@ import random
 from collections.abc import Awaitable, Callable
 
 from vyos_api.runtime.backoff import Backoff
-from vyos_api.runtime.log_format import About
+from vyos_api.runtime.log_format import ClusterLogger
 
 logger = logging.getLogger(__name__)
 
@@ -127,7 +127,7 @@ class WorkQueue:
             if timer := self._timers.pop(name, None):
                 timer.cancel()
         self.mark(name, delay_s=wait_s)
-        About(logger, name).warning(
+        ClusterLogger(logger, name).warning(
             "try %d failed, next in %.1f s: %s: %s",
             backoff.failures,
             wait_s,

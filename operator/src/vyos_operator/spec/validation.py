@@ -110,7 +110,7 @@ def addresses_free(world: World, rendering: Rendering, cluster: VyosCluster) -> 
     lost = {(conflict.place.node, conflict.place.text) for conflict in taken}
     for (i, kind, j), item in cluster.spec.kernel_objects():
         if any((member, item.text) in lost for member in cluster.spec.groups[i].members):
-            fields[item.text], hints[item.text] = f"spec.groups[{i}].{kind}[{j}]", item.CURE
+            fields[item.text], hints[item.text] = f"spec.groups[{i}].{kind}[{j}]", item.HINT
     orphans = {claim.cluster: claim.orphans for claim in world.other_claims}
     parts = []
     for (address, winner, held), nodes in by_winner.items():

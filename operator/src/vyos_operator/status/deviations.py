@@ -120,8 +120,8 @@ def _sentence(found: Reported, members: str, spec: Spec | None) -> str:
     if kind == DeviationKind.ANSWER:
         return _answer(name, state, found.cause, members)
     if kind == DeviationKind.PEER:
-        cure = "check the network between them, and that the firewalls allow spec.port and IGMP or MLD"
-        return f"Heartbeats from {name} do not reach {members}: {cure}."
+        hint = "check the network between them, and that the firewalls allow spec.port and IGMP or MLD"
+        return f"Heartbeats from {name} do not reach {members}: {hint}."
     if kind == DeviationKind.MULTICAST:
         return (
             f"Multicast heartbeats from {name} do not reach {members}, only unicast does: check IGMP snooping on the "
@@ -201,8 +201,8 @@ def _address(found: Reported, members: str, spec: Spec | None) -> str:
     if state == AddressProblem.IN_USE:
         other = f"{holder} on the LAN" if holder else "another host on the LAN"
         taken = f"{text.partition('/')[0]} belongs to {other}"
-        cure = f"if that is a member, repair the heartbeats; otherwise remove it there, or remove {field}"
-        return f"{taken}, so {members} does not add it: {cure}."
+        hint = f"if that is a member, repair the heartbeats; otherwise remove it there, or remove {field}"
+        return f"{taken}, so {members} does not add it: {hint}."
     if state == AddressProblem.NO_INTERFACE:
         return f"No interface of {members} is in the subnet of {text}: add the interface's name to {field}."
     return f"{members} cannot add {text}: the log of the agent's heartbeat container there gives the reason."

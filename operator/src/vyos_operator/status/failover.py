@@ -60,8 +60,8 @@ def _of_group(group: Group, living: list[NodeStatus], explained: set[tuple[str, 
     standbys = _standbys(group, living)
     if not standbys:
         resting = [entry.name for entry in living if entry.name in group.maintenance]
-        cure = f"end the maintenance of {wording.names(resting)}" if resting else "see the Degraded condition"
-        yield FailoverReason.NO_STANDBY, f"Group {group.name} has no standby that could take over: {cure}."
+        hint = f"end the maintenance of {wording.names(resting)}" if resting else "see the Degraded condition"
+        yield FailoverReason.NO_STANDBY, f"Group {group.name} has no standby that could take over: {hint}."
     for entry in (entry for entry in standbys if group.connection_sync and not entry.in_sync(group.name)):
         if explained.isdisjoint({(entry.name, group.name), (entry.name, "")}):
             yield FailoverReason.NOT_IN_SYNC, f"{entry.name} does not have the connections of group {group.name} yet."

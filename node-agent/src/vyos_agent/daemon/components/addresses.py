@@ -6,7 +6,7 @@ from collections.abc import Iterator, Mapping
 
 from vyos_agent.core.effects import Effect, Hold
 from vyos_agent.core.events import Held, Occupied
-from vyos_agent.daemon.components.component import Change, Follower, Member, Notice
+from vyos_agent.daemon.components.component import Change, Component, Member, Notice
 from vyos_agent.daemon.kernel.addresses import kube_proxy
 from vyos_agent.daemon.kernel.addresses.address_worker import AddressScope, AddressWorker
 from vyos_agent.daemon.kernel.addresses.node_addresses import NodeAddresses
@@ -17,7 +17,7 @@ from vyos_api.agent.node_config import Address, Macvlan, is_link_local
 from vyos_api.states_and_reasons import AddressProblem, DeviationKind, State
 
 
-class AddressFollower(Follower):
+class AddressComponent(Component):
     """The shared addresses of one cluster in the kernel."""
 
     def __init__(
@@ -64,10 +64,10 @@ class AddressFollower(Follower):
         for address in (a for a in self._member.desired.core.addresses if a.interface is None):
             yield Deviation(DeviationKind.ADDRESS, f"{address.ip}/{address.prefix}", AddressProblem.NO_INTERFACE)
         for address, interface in self._occupied.items():
-            cure = "remove it there, or take it out of the cluster"
+            hint = "remove it there, or take it out of the cluster"
             if interface == kube_proxy.INTERFACE:
-                cure = "set strictARP in kube-proxy, then restart this agent"
-            message = f"{interface} has it permanently: {cure}"
+                hint = "set strictARP in kube-proxy, then restart this agent"
+            message = f"{interface} has it permanently: {hint}"
             yield Deviation(
                 DeviationKind.ADDRESS, address.text, AddressProblem.OCCUPIED, message=message, cause=interface
             )

@@ -1,7 +1,7 @@
-"""The interface between a cluster and its followers.
+"""The interface between a cluster and its components.
 
-A follower is one concern of a cluster on this node, such as its addresses or its hooks. It makes no decisions about
-ownership: it carries out the core's effects, and reports the results as events. Followers do not know each other. To
+A component is one concern of a cluster on this node, such as its addresses or its hooks. It makes no decisions about
+ownership: it carries out the core's effects, and reports the results as events. Components do not know each other. To
 add one, see docs/architecture.md.
 """
 
@@ -56,7 +56,7 @@ class PeerAddress:
 
 
 class Change(enum.Enum):
-    """Something that a follower may have to read again."""
+    """Something that a component may have to read again."""
 
     REPORT = enum.auto()
     """The core's report."""
@@ -65,11 +65,11 @@ class Change(enum.Enum):
 
 
 Notice = Decided | Held | Announced | Conflict | Verified | Change
-"""Something that has happened. Every follower learns of it."""
+"""Something that has happened. Every component learns of it."""
 
 
 class Member(Protocol):
-    """This node as a member of one cluster: all that a follower may use of it. No method waits."""
+    """This node as a member of one cluster: all that a component may use of it. No method waits."""
 
     desired: DesiredCluster
     """The configuration in use."""
@@ -88,19 +88,19 @@ class Member(Protocol):
         """Report events to the core."""
 
     def notify(self, notice: Notice) -> None:
-        """Pass a notice to all followers."""
+        """Pass a notice to all components."""
 
     def deviations_changed(self) -> None:
-        """Ask all followers for their deviations again."""
+        """Ask all components for their deviations again."""
 
     def preparation_changed(self) -> None:
-        """Ask all followers again for which groups they are unprepared."""
+        """Ask all components again for which groups they are unprepared."""
 
     def crashed(self, error: Exception) -> None:
         """End the cluster because of an internal error. The daemon starts it again."""
 
 
-class Follower:
+class Component:
     """One concern of a cluster. All methods are optional, and run in the event loop's thread. Only `close` waits."""
 
     def configure(self) -> Iterable[Event]:
@@ -108,13 +108,13 @@ class Follower:
         return ()
 
     def perform(self, effect: Effect, at_ms: int) -> None:
-        """Begin to carry out an effect of the turn at `at_ms`, if it is this follower's. An error ends the cluster."""
+        """Begin to carry out an effect of the turn at `at_ms`, if it is this component's. An error ends the cluster."""
 
     def observe(self, notice: Notice) -> None:
         """React to a notice. An error is only logged, so that a mere observer cannot take the addresses away."""
 
     def unprepared(self) -> Iterable[str]:
-        """Return the groups whose addresses must wait for this follower (docs/protocol.md [HAND-19])."""
+        """Return the groups whose addresses must wait for this component (docs/protocol.md [HAND-19])."""
         return ()
 
     def deviations(self) -> Iterable[Deviation]:
@@ -122,4 +122,4 @@ class Follower:
         return ()
 
     async def close(self, *, keep: bool) -> None:
-        """End, and undo what this follower has set up. With `keep`, leave that to the next incarnation instead."""
+        """End, and undo what this component has set up. With `keep`, leave that to the next incarnation instead."""

@@ -12,7 +12,7 @@ import msgspec
 from vyos_agent.core.effects import Decided
 from vyos_agent.core.events import Event, InSync, Listing
 from vyos_agent.core.report import GroupReport
-from vyos_agent.daemon.components.component import Change, Follower, Member, Notice, PeerAddress
+from vyos_agent.daemon.components.component import Change, Component, Member, Notice, PeerAddress
 from vyos_agent.daemon.gateway import profile
 from vyos_agent.daemon.gateway.uplinks import AddressHistory, Uplinks, ips
 from vyos_agent.daemon.host.sync_process import SyncProcess
@@ -21,7 +21,7 @@ from vyos_agent.daemon.process.clock import now
 from vyos_agent.sync_protocol import MERGE_S, ClusterOrder, GroupOrder, GroupState, Path
 from vyos_api.agent.control_protocol import Deviation
 from vyos_api.agent.node_config import Group, subnets
-from vyos_api.runtime.log_format import About
+from vyos_api.runtime.log_format import ClusterLogger
 from vyos_api.states_and_reasons import (
     CONNECTIONS_LOST,
     OWNING,
@@ -49,7 +49,7 @@ class _Merge(NamedTuple):
     """Whether there were two owners. Otherwise, the next owner reports whether it lacks connections."""
 
 
-class ConnectionFollower(Follower):
+class ConnectionComponent(Component):
     """The connection sync of one cluster."""
 
     def __init__(self, member: Member, process: SyncProcess, links: Links, uplinks: Uplinks) -> None:
@@ -235,5 +235,5 @@ class ConnectionFollower(Follower):
         for name, (_, problem) in self._failed_merges.items():
             yield Deviation(kind, "", CONNECTIONS_LOST, name, problem)
 
-    def _log(self, group: str) -> About:
-        return About(logger, f"{self._member.desired.config.cluster}/{group}")
+    def _log(self, group: str) -> ClusterLogger:
+        return ClusterLogger(logger, f"{self._member.desired.config.cluster}/{group}")

@@ -7,12 +7,12 @@ import logging
 
 from vyos_agent.core.events import EchoesChanged
 from vyos_agent.core.report import FastTakeoverReport
-from vyos_agent.daemon.components.component import Change, Follower, Member, Notice
+from vyos_agent.daemon.components.component import Change, Component, Member, Notice
 from vyos_agent.daemon.health.owner_pings import OwnerPings
 from vyos_agent.daemon.health.ping_thread import PingThread
 from vyos_agent.daemon.kernel.links.link_monitor import Links
 from vyos_api.agent.control_protocol import Silences
-from vyos_api.runtime.log_format import About
+from vyos_api.runtime.log_format import ClusterLogger
 from vyos_api.states_and_reasons import Arming
 
 logger = logging.getLogger(__name__)
@@ -21,7 +21,7 @@ BOUNDS_MS = (1, 2, 5, 10, 20, 30, 50, 100, 150, 200, 300, 500, 1_000, 3_000)
 """Upper bounds of the histogram: the common timeouts, and half of each."""
 
 
-class FastTakeoverFollower(Follower):
+class FastTakeoverComponent(Component):
     """The pings of one cluster."""
 
     def __init__(self, member: Member, links: Links) -> None:
@@ -75,7 +75,7 @@ class FastTakeoverFollower(Follower):
 
     def _log_changes(self, report: FastTakeoverReport) -> None:
         before, self._logged = self._logged, report
-        log = About(logger, self._member.desired.config.cluster)
+        log = ClusterLogger(logger, self._member.desired.config.cluster)
         if report.false_takeover is not None and report.false_takeover != before.false_takeover:
             self._record_silence(report.false_takeover.silence_ms)
             text = "false takeover: the owner was silent for %d ms, but is alive; raise fastTakeover.timeout"

@@ -26,7 +26,7 @@ from collections.abc import Callable, Iterable
 
 from vyos_agent.core.effects import Effect, Hold, RenewFence
 from vyos_agent.core.model import Config
-from vyos_agent.daemon.components.component import Change, Follower, Member, Notice
+from vyos_agent.daemon.components.component import Change, Component, Member, Notice
 from vyos_agent.daemon.host import hooks
 from vyos_agent.daemon.host.hooks import Executor
 from vyos_agent.daemon.kernel.nftables import fence_rules
@@ -37,7 +37,7 @@ from vyos_agent.daemon.lan import announcer
 from vyos_agent.daemon.process.clock import now
 from vyos_api.agent.control_protocol import Deviation
 from vyos_api.agent.node_config import Address
-from vyos_api.runtime.log_format import About
+from vyos_api.runtime.log_format import ClusterLogger
 from vyos_api.states_and_reasons import DeviationKind
 from vyos_api.states_and_reasons import Fence as FenceKind
 
@@ -67,7 +67,7 @@ FOREIGN = Wanted(frozenset(), frozenset(), 0)
 packets for the addresses for good."""
 
 
-class FenceFollower(Follower):
+class FenceComponent(Component):
     """Keeps the fence in step with the configuration, and opens it for the addresses that the core holds."""
 
     def __init__(
@@ -175,7 +175,9 @@ class Fence:
     def _tables_changed(self, tables: Tables) -> None:
         """Restore the table if a firewall has changed it, and remove a saved copy that is no longer wanted."""
         if self._task is None and tables.get(self._table) != self._known:
-            About(logger, self._name).warning("another program has changed the table of the fence: correcting it")
+            ClusterLogger(logger, self._name).warning(
+                "another program has changed the table of the fence: correcting it"
+            )
             self._loaded = FOREIGN
             self._begin()
 
@@ -197,7 +199,7 @@ class Fence:
                 since_ms = max(began_ms, self._clock() - self._keepalive_ms)
                 for address in [address for address, at_ms in self._renewed_ms.items() if at_ms >= since_ms]:
                     self._send(address)
-                About(logger, self._name).info("fence %s", "is up" if wanted else "is removed")
+                ClusterLogger(logger, self._name).info("fence %s", "is up" if wanted else "is removed")
             self._set_problem(f"nft: {text}" if text and wanted is not None else "")
             if text and wanted is None:
                 break  # the host is shutting down or has no nft: nothing can be removed
@@ -223,7 +225,7 @@ class Fence:
     def _set_problem(self, problem: str) -> None:
         if problem != self.problem:
             if problem:
-                About(logger, self._name).error("no fence: %s; trying again", problem)
+                ClusterLogger(logger, self._name).error("no fence: %s; trying again", problem)
             self.problem = problem
             self._on_change()
 

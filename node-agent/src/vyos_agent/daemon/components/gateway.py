@@ -5,17 +5,17 @@ from __future__ import annotations
 import logging
 
 from vyos_agent.core.events import Examined
-from vyos_agent.daemon.components.component import Change, Follower, Member, Notice
+from vyos_agent.daemon.components.component import Change, Component, Member, Notice
 from vyos_agent.daemon.gateway.examiner import Examiner
 from vyos_agent.daemon.gateway.inspector import Inspector
 from vyos_api.agent.control_protocol import Deviation
-from vyos_api.runtime.log_format import About
+from vyos_api.runtime.log_format import ClusterLogger
 from vyos_api.states_and_reasons import DeviationKind
 
 logger = logging.getLogger(__name__)
 
 
-class GatewayFollower(Follower):
+class GatewayComponent(Component):
     """The gateways of one cluster."""
 
     def __init__(self, member: Member, inspector: Inspector) -> None:
@@ -71,7 +71,7 @@ class GatewayFollower(Follower):
     def _log_changes(self, before: list[Deviation]) -> None:
         lasting = {(d.group, d.name, d.state) for d in self._deviations}
         for deviation in (d for d in (*before, *self._deviations) if d.kind == DeviationKind.GATEWAY):
-            log = About(logger, f"{self._member.desired.config.cluster}/{deviation.group}")
+            log = ClusterLogger(logger, f"{self._member.desired.config.cluster}/{deviation.group}")
             if deviation not in before:
                 log.warning("%s: %s", deviation.state, deviation.message)
             elif (deviation.group, deviation.name, deviation.state) not in lasting:

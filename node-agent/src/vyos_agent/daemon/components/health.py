@@ -7,20 +7,20 @@ from collections.abc import Callable, Iterator
 
 from vyos_agent.core.effects import Decided
 from vyos_agent.core.events import Checked, Monitored, Results
-from vyos_agent.daemon.components.component import Change, Follower, Member, Notice
+from vyos_agent.daemon.components.component import Change, Component, Member, Notice
 from vyos_agent.daemon.health import probes
 from vyos_agent.daemon.health.checks import Checks, ClusterChecks, Problems
 from vyos_agent.daemon.health.monitors import Monitors
 from vyos_agent.daemon.kernel.links.link_monitor import Links
 from vyos_api.agent.control_protocol import Deviation
 from vyos_api.agent.node_config import Check, LinkProbe
-from vyos_api.runtime.log_format import About
+from vyos_api.runtime.log_format import ClusterLogger
 from vyos_api.states_and_reasons import OWNING, DeviationKind
 
 logger = logging.getLogger(__name__)
 
 
-class HealthFollower(Follower):
+class HealthComponent(Component):
     """The monitors and health checks of one cluster."""
 
     def __init__(
@@ -86,7 +86,7 @@ class HealthFollower(Follower):
         for group, check in self._configured():
             if isinstance(check.probe, LinkProbe) and check.immediate and check.runs_on(config.node):
                 why = self._carriers[group, check.name] = probes.link(check.probe, self._links.get)
-                log = About(logger, f"{config.cluster}/{group}")
+                log = ClusterLogger(logger, f"{config.cluster}/{group}")
                 if why and why != before.get((group, check.name)):
                     log.warning("check %s fails: %s", check.name, why)
                 elif not why and before.get((group, check.name)):

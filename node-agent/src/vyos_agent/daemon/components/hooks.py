@@ -6,14 +6,14 @@ import asyncio
 from collections.abc import Mapping
 
 from vyos_agent.core.effects import Acquired, Decided, Effect, Offer, Prepare
-from vyos_agent.daemon.components.component import Conflict, Follower, Member, Notice
+from vyos_agent.daemon.components.component import Component, Conflict, Member, Notice
 from vyos_agent.daemon.host import hooks
 from vyos_agent.daemon.host.hooks import Call, Hooks
 from vyos_api.agent.node_config import Address
 from vyos_api.states_and_reasons import OWNING, HookEvent, Reason, State
 
 
-class HookFollower(Follower):
+class HookComponent(Component):
     """The hooks of one cluster."""
 
     def __init__(self, member: Member, programs: Hooks) -> None:

@@ -6,17 +6,17 @@ import logging
 
 from vyos_agent.core.effects import Decided
 from vyos_agent.core.events import Held
-from vyos_agent.daemon.components.component import Announced, Follower, Member, Notice, Verified
+from vyos_agent.daemon.components.component import Announced, Component, Member, Notice, Verified
 from vyos_agent.daemon.process.clock import now, wall_ms
 from vyos_agent.daemon.telemetry.counters import TransitionCounter
 from vyos_agent.daemon.telemetry.history import History, MoveContext
 from vyos_api.agent.control_protocol import ClusterHistory
-from vyos_api.runtime.log_format import About
+from vyos_api.runtime.log_format import ClusterLogger
 
 logger = logging.getLogger(__name__)
 
 
-class Journal(Follower):
+class Journal(Component):
     """What has happened to the groups of one cluster since it was started here."""
 
     def __init__(self, member: Member) -> None:
@@ -45,7 +45,7 @@ class Journal(Follower):
     def _decided(self, d: Decided) -> None:
         desired = self._member.desired
         facts = [d.reason.value, f"epoch {d.epoch}", *([d.peer] if d.peer else [])]
-        log = About(logger, f"{desired.config.cluster}/{d.group}", epoch=d.epoch, peer=d.peer, reason=d.reason)
+        log = ClusterLogger(logger, f"{desired.config.cluster}/{d.group}", epoch=d.epoch, peer=d.peer, reason=d.reason)
         log.info("%s -> %s (%s)", d.before, d.after, ", ".join(facts))
         self.transitions.decided(d)
         heard_ms = None if d.peer is None else self._member.node.last_heard_ms(d.peer)

@@ -10,14 +10,14 @@ from collections.abc import Collection, Iterator, Mapping
 
 from vyos_agent.core.effects import Announce, AskLan, Decided, Effect
 from vyos_agent.core.events import Held, LanAnswered
-from vyos_agent.daemon.components.component import Announced, Change, Conflict, Follower, Member, Notice, Verified
+from vyos_agent.daemon.components.component import Announced, Change, Component, Conflict, Member, Notice, Verified
 from vyos_agent.daemon.lan.announcer import Announcer
 from vyos_agent.daemon.lan.prober import Prober
 from vyos_agent.daemon.lan.verifier import Verifier
 from vyos_agent.daemon.process.clock import now
 from vyos_api.agent.control_protocol import Deviation
 from vyos_api.agent.node_config import Address, Macvlan, macvlans
-from vyos_api.runtime.log_format import About
+from vyos_api.runtime.log_format import ClusterLogger
 from vyos_api.states_and_reasons import AWAY, AddressProblem, DeviationKind, Reason, State
 
 logger = logging.getLogger(__name__)
@@ -27,7 +27,7 @@ TEACH_S = 1.0
 switch that has forgotten it, or has learned it from a former owner."""
 
 
-class LanFollower(Follower):
+class LanComponent(Component):
     """ARP and neighbor discovery for one cluster."""
 
     def __init__(self, member: Member, prober: Prober, announcer: Announcer) -> None:
@@ -70,10 +70,10 @@ class LanFollower(Follower):
 
     def deviations(self) -> Iterator[Deviation]:
         for address, mac in self._in_use.items():
-            cure = "remove it there, or take it out of the cluster"
+            hint = "remove it there, or take it out of the cluster"
             if unheard := [peer.name for peer in self._member.node.report().peers if peer.state in AWAY]:
-                cure = f"if that is {' or '.join(unheard)}, repair the heartbeats; otherwise {cure}"
-            message = f"{mac.hex(':')} has it: {cure}"
+                hint = f"if that is {' or '.join(unheard)}, repair the heartbeats; otherwise {hint}"
+            message = f"{mac.hex(':')} has it: {hint}"
             yield Deviation(
                 DeviationKind.ADDRESS, address.text, AddressProblem.IN_USE, message=message, cause=mac.hex(":")
             )
@@ -115,7 +115,7 @@ class LanFollower(Follower):
         for address, mac in strangers.items():
             self._in_use[address] = known.get(address, mac)
             if address not in known:
-                about = About(logger, self._member.desired.config.cluster)
+                about = ClusterLogger(logger, self._member.desired.config.cluster)
                 about.warning("%s has %s, so it is not added here", mac.hex(":"), address.ip)
                 self._member.notify(Conflict(address, mac))
         self._member.turn(LanAnswered(frozenset(asked), frozenset(strangers)))

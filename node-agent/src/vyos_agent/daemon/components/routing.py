@@ -1,7 +1,7 @@
 """Report the routes, rules and macvlans that the kernel refuses, and let the address worker try them again.
 
 A refusal counts as a failed check, so a better member gets the group. The former owner cannot try again, and would get
-the group back only to fail again. It therefore keeps the refusal until something has changed that may cure it, or until
+the group back only to fail again. It therefore keeps the refusal until something has changed that may hint it, or until
 a back-off ends. A standby has the macvlans too, and sees most routes of other programs that are in the way, so those
 are always current.
 """
@@ -15,14 +15,14 @@ import logging
 from collections.abc import Callable, Iterator, Mapping
 
 from vyos_agent.core.events import Held, Refused
-from vyos_agent.daemon.components.component import Change, Follower, Member, Notice
+from vyos_agent.daemon.components.component import Change, Component, Member, Notice
 from vyos_agent.daemon.kernel.addresses.node_addresses import NodeAddresses
 from vyos_agent.daemon.kernel.links.link_monitor import Links
 from vyos_agent.daemon.kernel.routing.objects import Refusals
 from vyos_agent.daemon.process.clock import now
 from vyos_api.agent.control_protocol import Deviation
 from vyos_api.agent.node_config import Group, KernelObject, Macvlan, Route
-from vyos_api.runtime.log_format import About
+from vyos_api.runtime.log_format import ClusterLogger
 from vyos_api.states_and_reasons import DeviationKind
 
 logger = logging.getLogger(__name__)
@@ -66,7 +66,7 @@ class _Backoff:
         return is_over
 
 
-class RoutingFollower(Follower):
+class RoutingComponent(Component):
     """The refused kernel objects of one cluster."""
 
     def __init__(self, member: Member, links: Links, addresses: NodeAddresses, try_again: Callable[[], None]) -> None:
@@ -146,7 +146,7 @@ class RoutingFollower(Follower):
             if reasons and (known is not None or now() >= self._since_ms.get(name, now()) + GRACE_MS - 1):
                 self._refusals[name] = _Refusal(reasons, self._circumstances(group))
                 for found in reasons.keys() - (known.reasons if known else {}).keys():
-                    log = About(logger, f"{self._member.desired.config.cluster}/{name}")
+                    log = ClusterLogger(logger, f"{self._member.desired.config.cluster}/{name}")
                     log.warning("cannot add %s: %s; trying again", found.text, reasons[found])
         return self._refusals != before
 

@@ -6,14 +6,14 @@ from collections.abc import Iterator
 
 from vyos_agent.core.effects import Effect, Serve
 from vyos_agent.core.events import Served
-from vyos_agent.daemon.components.component import Follower, Member
+from vyos_agent.daemon.components.component import Component, Member
 from vyos_agent.daemon.host.services import HostServices
 from vyos_api import host_units
 from vyos_api.agent.control_protocol import Deviation
 from vyos_api.states_and_reasons import DeviationKind
 
 
-class ServiceFollower(Follower):
+class ServiceComponent(Component):
     """The host services of one cluster."""
 
     def __init__(self, member: Member, services: HostServices) -> None:
@@ -32,7 +32,7 @@ class ServiceFollower(Follower):
     def deviations(self) -> Iterator[Deviation]:
         for group, units in self.units.refused.items():
             for unit, why in units.items():
-                message = f"{why}: {host_units.CURE}"
+                message = f"{why}: {host_units.HINT}"
                 yield Deviation(DeviationKind.SERVICE, unit, host_units.NOT_ALLOWED, group, message, cause=why)
 
     async def close(self, *, keep: bool) -> None:

@@ -183,7 +183,7 @@ def apart(new: DesiredCluster, other: DesiredCluster) -> None:
         raise ConfigError(f"groups: {text} belongs to cluster {other.config.cluster} here; remove one")
     pairs = itertools.product(new.core.objects, other.core.objects)
     for found in (mine for mine, theirs in pairs if mine.table == theirs.table and mine.clashes(theirs)):
-        raise ConfigError(f"groups: {found.text} belongs to cluster {other.config.cluster} here; {found.CURE}")
+        raise ConfigError(f"groups: {found.text} belongs to cluster {other.config.cluster} here; {found.HINT}")
 
 
 def shared_ips(clusters: Iterable[DesiredCluster]) -> set[str]:

@@ -19,7 +19,7 @@ from vyos_agent.daemon.gateway.profile import Inspection, Problem, Profile
 from vyos_agent.daemon.process.clock import now
 from vyos_api.agent.control_protocol import Deviation
 from vyos_api.agent.node_config import ForwardingProbe, Group, NodeConfig
-from vyos_api.runtime.log_format import About
+from vyos_api.runtime.log_format import ClusterLogger
 from vyos_api.states_and_reasons import OWNING, DeviationKind, FailoverReason, State
 
 logger = logging.getLogger(__name__)
@@ -168,7 +168,9 @@ class Examiner:
             try:
                 await self._inspect()
             except Exception:  # an unforeseen rule of the firewall must not keep this member from being ready
-                About(logger, f"{self._config.cluster}/{self._group.name}").exception("cannot examine the gateway")
+                ClusterLogger(logger, f"{self._config.cluster}/{self._group.name}").exception(
+                    "cannot examine the gateway"
+                )
                 self._mine = _UNKNOWN
             self._on_change()
             with contextlib.suppress(TimeoutError):

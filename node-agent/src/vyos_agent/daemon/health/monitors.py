@@ -17,7 +17,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from vyos_agent.daemon.health.icmp import Pinger, Reply
 from vyos_agent.daemon.kernel.rtnetlink import IpAddress
 from vyos_agent.daemon.process.clock import now
-from vyos_api.runtime.log_format import About
+from vyos_api.runtime.log_format import ClusterLogger
 
 logger = logging.getLogger(__name__)
 
@@ -175,7 +175,7 @@ class Monitors:
         for target in self._due(at_ms):
             if target.judge(at_ms):
                 changed[target.watch] = None
-                About(logger, target.watch.name).warning("monitor %s does not answer", target.ip)
+                ClusterLogger(logger, target.watch.name).warning("monitor %s does not answer", target.ip)
             if target.next_ms <= at_ms:
                 self._ask(target, at_ms)
             self._queue_up(target)
@@ -244,7 +244,7 @@ class Monitors:
             if target.heard(reply.sequence):
                 changed[target.watch] = None
                 if dead:
-                    About(logger, target.watch.name).info("monitor %s answers again", target.ip)
+                    ClusterLogger(logger, target.watch.name).info("monitor %s answers again", target.ip)
         return changed
 
     def _of(self, reply: Reply) -> Target | None:

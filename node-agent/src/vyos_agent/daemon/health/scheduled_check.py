@@ -10,7 +10,7 @@ from vyos_agent.core.ownership.backoff import FailureBackoff
 from vyos_agent.daemon.health.verdict import CheckVerdict
 from vyos_agent.daemon.process.clock import now
 from vyos_api.agent.node_config import Check
-from vyos_api.runtime.log_format import About
+from vyos_api.runtime.log_format import ClusterLogger
 
 logger = logging.getLogger(__name__)
 
@@ -103,7 +103,7 @@ class ScheduledCheck:
         except Exception:
             if not self._broken:
                 self._broken = True
-                About(logger, self._name).exception("check %s cannot be run", self.spec.name)
+                ClusterLogger(logger, self._name).exception("check %s cannot be run", self.spec.name)
         finally:
             running.cancel()
 
@@ -118,7 +118,7 @@ class ScheduledCheck:
             return
         before, self.problem = self.problem, problem
         if problem:
-            About(logger, self._name).warning("check %s fails: %s", self.spec.name, problem)
+            ClusterLogger(logger, self._name).warning("check %s fails: %s", self.spec.name, problem)
         elif before:
-            About(logger, self._name).info("check %s passes again", self.spec.name)
+            ClusterLogger(logger, self._name).info("check %s passes again", self.spec.name)
         self._on_change()

@@ -28,7 +28,7 @@ from pathlib import Path
 from typing import Protocol
 
 from vyos_agent.daemon.process import realtime
-from vyos_api.runtime.log_format import About
+from vyos_api.runtime.log_format import ClusterLogger
 from vyos_api.states_and_reasons import HookEvent
 
 logger = logging.getLogger(__name__)
@@ -119,7 +119,9 @@ class Hooks:
             self._tasks[key] = asyncio.get_running_loop().create_task(self._work(key, queue), name=f"hooks of {key}")
         if queue.qsize() >= QUEUE_MAX:
             lost, waiter = queue.get_nowait()
-            About(logger, f"{lost.cluster}/{lost.group}").error("hook %s skipped: too many are waiting", lost.event)
+            ClusterLogger(logger, f"{lost.cluster}/{lost.group}").error(
+                "hook %s skipped: too many are waiting", lost.event
+            )
             _end(waiter)
         queue.put_nowait((call, done))
         return done
@@ -163,7 +165,7 @@ class Hooks:
             try:
                 await self._run(call)
             except Exception:
-                About(logger, f"{call.cluster}/{call.group}").exception("hook %s cannot be run", call.event)
+                ClusterLogger(logger, f"{call.cluster}/{call.group}").exception("hook %s cannot be run", call.event)
             finally:
                 _end(done)
         del self._queues[key], self._tasks[key]
@@ -177,7 +179,7 @@ class Hooks:
         text = await self._executor.run(call.argv(path), call.environment(), limit_s)
         took_ms = int((asyncio.get_running_loop().time() - began) * 1000)
         level = logging.WARNING if text else logging.INFO
-        About(logger, f"{call.cluster}/{call.group}").log(
+        ClusterLogger(logger, f"{call.cluster}/{call.group}").log(
             level, "hook %s: %s (%d ms)", call.event, text or "done", took_ms
         )
 

@@ -22,7 +22,7 @@ from vyos_agent.daemon.host.systemd import (
     SystemdRefused,
     SystemdUnreachable,
 )
-from vyos_api.runtime.log_format import About
+from vyos_api.runtime.log_format import ClusterLogger
 
 logger = logging.getLogger(__name__)
 
@@ -76,7 +76,7 @@ class ServiceLease:
             if not self._logged:
                 self._logged = True
                 text = "its host services will not be stopped if this process dies: systemd says: %s"
-                About(logger, self._group).error(text, error)
+                ClusterLogger(logger, self._group).error(text, error)
 
     @property
     def unit(self) -> str | None:
@@ -124,7 +124,7 @@ class ServiceLease:
         except SystemdRefused as error:
             if error.name == NO_SUCH_UNIT and self._armed == lease:
                 self._armed = None
-                About(logger, self._group).warning(
+                ClusterLogger(logger, self._group).warning(
                     "its host services were stopped because the lease was renewed too late"
                 )
         except SystemdUnreachable:
@@ -143,7 +143,7 @@ class ServiceLease:
             await self._systemd.stop_unit(lease)
         except SystemdRefused as error:
             if error.name != NO_SUCH_UNIT:
-                About(logger, self._group).warning("cannot end %s: %s", lease, error)
+                ClusterLogger(logger, self._group).warning("cannot end %s: %s", lease, error)
 
     def _lease(self, stopper: str, life: int) -> Properties:
         return {

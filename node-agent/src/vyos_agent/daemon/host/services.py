@@ -19,7 +19,7 @@ from vyos_agent.daemon.host.units import Times, UnitGroup
 from vyos_agent.daemon.process.clock import now
 from vyos_agent.guardian.plan import Calls
 from vyos_api.host_units import HostUnits
-from vyos_api.runtime.log_format import About
+from vyos_api.runtime.log_format import ClusterLogger
 from vyos_api.states_and_reasons import Serving
 
 logger = logging.getLogger(__name__)
@@ -140,7 +140,9 @@ class ClusterServices:
                 for group in stopping:
                     await group.rested.wait()
         except TimeoutError:
-            About(logger, self.name).error("its host services do not stop in %g s; their lease ends them", CLOSE_S)
+            ClusterLogger(logger, self.name).error(
+                "its host services do not stop in %g s; their lease ends them", CLOSE_S
+            )
         for group in groups:
             group.task.cancel()
         await asyncio.gather(*(group.task for group in groups), return_exceptions=True)

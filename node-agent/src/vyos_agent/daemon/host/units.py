@@ -21,7 +21,7 @@ from vyos_agent.daemon.host.systemd import AFFECTED_MAX, AffectedUnits, Row, Sys
 from vyos_api import host_units
 from vyos_api.host_units import HostUnits
 from vyos_api.runtime.backoff import Backoff
-from vyos_api.runtime.log_format import About
+from vyos_api.runtime.log_format import ClusterLogger
 from vyos_api.states_and_reasons import Serving
 
 logger = logging.getLogger(__name__)
@@ -182,7 +182,7 @@ class UnitGroup:
     async def _failed(self, state: Serving, text: str) -> None:
         """Report a failure, and wait before the next attempt unless the wanted units change."""
         if self._reported is None or self._reported != (state, text):
-            About(logger, self.name).warning("%s", text)
+            ClusterLogger(logger, self.name).warning("%s", text)
         self._report(state, text)
         self._ran.clear()
         self._over.clear()
@@ -256,7 +256,7 @@ class UnitGroup:
             raise Superseded
         if found != self._refused:
             for unit, why in sorted(found.items() - self._refused.items()):
-                About(logger, self.name).error("left as it is: %s: %s: %s", unit, why, host_units.CURE)
+                ClusterLogger(logger, self.name).error("left as it is: %s: %s: %s", unit, why, host_units.HINT)
             self._refused = found
             self._on_refused(found)
         if found and not self._swept and not self._allowed.none:
@@ -295,11 +295,11 @@ class UnitGroup:
         await self._systemd.stop_unit(unit)
         row = await self._settle(unit, lambda r: r.at_rest, self.times.stop_s)
         if not row.at_rest:
-            About(logger, self.name).error("%s did not stop in %g s: killing it", unit, self.times.stop_s)
+            ClusterLogger(logger, self.name).error("%s did not stop in %g s: killing it", unit, self.times.stop_s)
             await self._systemd.kill_unit(unit, signal.SIGKILL)
             row = await self._settle(unit, lambda r: r.at_rest, self.times.kill_s)
         if row.at_rest:
-            About(logger, self.name).info("stopped %s", unit)
+            ClusterLogger(logger, self.name).info("stopped %s", unit)
         else:
             problems.append(f"{unit} does not stop, even after SIGKILL")
 
@@ -323,7 +323,7 @@ class UnitGroup:
             self._acted = True
             raise Problem(Serving.FAILED, await self._how_it_started(unit, row))
         if unit not in self._ran:
-            About(logger, self.name).info("%s runs", unit)
+            ClusterLogger(logger, self.name).info("%s runs", unit)
         self._ran.add(unit)
 
     async def _runs_once(self, unit: str, row: Row) -> bool:

@@ -23,7 +23,7 @@ from vyos_agent.daemon.kernel.rtnetlink import IpAddress, Link, packed
 from vyos_agent.daemon.lan.listener import NeighborListener, NeighborQuery, NeighborReply, own_macs
 from vyos_agent.daemon.process.clock import now
 from vyos_api.agent.node_config import Address
-from vyos_api.runtime.log_format import About
+from vyos_api.runtime.log_format import ClusterLogger
 
 logger = logging.getLogger(__name__)
 
@@ -238,7 +238,7 @@ class Prober:
         asked = [*own, *beacons - own.keys()]
         with self._recording(asked) as macs:
             for name in links.keys() - self._listeners.keys():
-                About(logger, watch.name).warning("%s: cannot check whether its addresses are in use", name)
+                ClusterLogger(logger, watch.name).warning("%s: cannot check whether its addresses are in use", name)
             for _ in range(PROBES):
                 sent = False
                 for name, ip in asked:
@@ -343,10 +343,10 @@ class Prober:
         probe.verdict = verdict
         name, address = probe.watch.name, probe.address.ip
         if verdict is None:
-            About(logger, name).info("%s: the answers on the LAN are correct again", address)
+            ClusterLogger(logger, name).info("%s: the answers on the LAN are correct again", address)
         else:
             macs = ", ".join(sorted(mac.hex(":") for mac in probe.heard)) or "no answer"
-            About(logger, name).warning("%s: %s (heard: %s)", address, verdict, macs)
+            ClusterLogger(logger, name).warning("%s: %s (heard: %s)", address, verdict, macs)
         return True
 
     # -- listeners

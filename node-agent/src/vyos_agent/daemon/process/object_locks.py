@@ -35,7 +35,7 @@ class ObjectLocks:
         """Raise ConfigError if another daemon has locked an object of this configuration."""
         for used in _objects(config):
             if _name(used) not in self._locks and self.is_locked(used):
-                text, hint = (used, "change one virtualMAC") if isinstance(used, str) else (used.text, used.CURE)
+                text, hint = (used, "change one virtualMAC") if isinstance(used, str) else (used.text, used.HINT)
                 raise ConfigError(f"groups: {text} belongs to a cluster of another heartbeat daemon here; {hint}")
 
     def is_locked(self, used: KernelObject | str) -> bool:

@@ -24,7 +24,7 @@ from vyos_agent.daemon.transport.multicast import Multicast, open_socket
 from vyos_agent.daemon.transport.sources import Sources
 from vyos_agent.daemon.transport.unicast import Unicast
 from vyos_agent.guardian.plan import PreparedDatagram
-from vyos_api.runtime.log_format import About
+from vyos_api.runtime.log_format import ClusterLogger
 
 logger = logging.getLogger(__name__)
 
@@ -262,7 +262,7 @@ class Heartbeats:
         if self._listening:
             self._listen(name)
         cluster = self._desired.config.cluster
-        About(logger, cluster).info("heartbeats on %s (%s port %d)", name, endpoints.group, endpoints.port)
+        ClusterLogger(logger, cluster).info("heartbeats on %s (%s port %d)", name, endpoints.group, endpoints.port)
 
     def _cannot_open(self, name: str, error: OSError) -> None:
         text = error.strerror or str(error)
@@ -270,4 +270,6 @@ class Heartbeats:
             text += f" (a port below 1024, such as {self.endpoints.port}, needs NET_BIND_SERVICE)"
         if self._unopened.get(name) != text:
             self._unopened[name] = text
-            About(logger, self._desired.config.cluster).warning("no heartbeats on %s: %s; trying again", name, text)
+            ClusterLogger(logger, self._desired.config.cluster).warning(
+                "no heartbeats on %s: %s; trying again", name, text
+            )

@@ -28,8 +28,8 @@ def trouble(
     version = 6 if ":" in group else 4
     if families is not None and version not in families:
         lacks, has = f"IPv{version}", "IPv6" if version == 4 else "IPv4"
-        cure = f"give it one, or set spec.mcastGroup to an {has} group"
-        message = f"it has no {lacks} address of its own for mcastGroup {group}: {cure}"
+        hint = f"give it one, or set spec.mcastGroup to an {has} group"
+        message = f"it has no {lacks} address of its own for mcastGroup {group}: {hint}"
         return Deviation(kind, name, "NoAddress", message=message)
     if refusal is not None:
         message = f"the kernel refuses heartbeats ({refusal}): look at the node's firewall and log"

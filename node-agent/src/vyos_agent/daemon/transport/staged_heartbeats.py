@@ -25,7 +25,7 @@ from vyos_agent.daemon.transport.endpoints import Endpoints, endpoints_of
 from vyos_agent.daemon.transport.heartbeats import Heartbeats
 from vyos_agent.daemon.transport.unicast import Unicast
 from vyos_agent.guardian.plan import PreparedDatagram
-from vyos_api.runtime.log_format import About
+from vyos_api.runtime.log_format import ClusterLogger
 
 logger = logging.getLogger(__name__)
 
@@ -124,7 +124,7 @@ class StagedHeartbeats:
             current = self._heartbeats_of(desired, new)
             former = [self._new_former(self._endpoints, self.current), *self._former]
             text = "heartbeats also use the former endpoints until every member has the new configuration"
-            About(logger, desired.config.cluster).info(text)
+            ClusterLogger(logger, desired.config.cluster).info(text)
         kept = [f for f in former if not new.reaches(f.endpoints, desired.core.keyring)][:FORMER_MAX]
         await self._open(desired, new, current, kept)
         self._end([f for f in former if f not in kept and f.heartbeats is not current])
@@ -146,7 +146,7 @@ class StagedHeartbeats:
 
     def forget(self) -> None:
         """Close the former endpoints and remove their links from `core`."""
-        About(logger, self._desired.config.cluster).info(
+        ClusterLogger(logger, self._desired.config.cluster).info(
             "every member has the new configuration: former endpoints closed"
         )
         self._end(self._former)

@@ -22,7 +22,7 @@ from vyos_agent.daemon.process import clock
 from vyos_agent.daemon.transport import datagrams
 from vyos_agent.guardian.plan import Ancillary, PreparedDatagram
 from vyos_agent.netlink import socket_filter
-from vyos_api.runtime.log_format import About
+from vyos_api.runtime.log_format import ClusterLogger
 
 logger = logging.getLogger(__name__)
 
@@ -137,10 +137,10 @@ class UnicastPort:
             if self._failing.get(address) != name:
                 self._failing[address] = name
                 text = "cannot send heartbeats to %s: %s (logged once per change)"
-                About(logger, self.name).warning(text, address, error.strerror)
+                ClusterLogger(logger, self.name).warning(text, address, error.strerror)
             return False
         if self._failing.pop(address, None):
-            About(logger, self.name).info("heartbeats to %s are sent again", address)
+            ClusterLogger(logger, self.name).info("heartbeats to %s are sent again", address)
         return True
 
 

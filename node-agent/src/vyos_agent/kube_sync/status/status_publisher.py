@@ -22,7 +22,7 @@ from vyos_agent.kube_sync.status import status_entries
 from vyos_api import names
 from vyos_api.agent.control_protocol import ClusterReport, Report
 from vyos_api.runtime.backoff import Backoff
-from vyos_api.runtime.log_format import About
+from vyos_api.runtime.log_format import ClusterLogger
 
 logger = logging.getLogger(__name__)
 
@@ -183,7 +183,7 @@ class Publisher:
         before = self._refused.get(key)
         if before is None or before.wanted != entry.value:
             level = logging.DEBUG if problem.status == CONFLICT else logging.WARNING  # another member wrote meanwhile
-            About(logger, key[0]).log(level, "the status entry of %s was refused: %s", key[1], problem)
+            ClusterLogger(logger, key[0]).log(level, "the status entry of %s was refused: %s", key[1], problem)
             before = _Refused(entry.value, retry_delays(REFUSED_MAX_MS), 0)
             self._refused[key] = before
         wait_ms = before.backoff.failed()

@@ -34,7 +34,7 @@ from vyos_agent.daemon.process import realtime
 from vyos_agent.daemon.process.clock import now
 from vyos_agent.guardian.process import GONE
 from vyos_api.agent.node_config import Address, KernelObject, Macvlan
-from vyos_api.runtime.log_format import About
+from vyos_api.runtime.log_format import ClusterLogger
 
 logger = logging.getLogger(__name__)
 
@@ -249,7 +249,7 @@ class AddressWorker(threading.Thread):
         if not late or scope.gate(after_ms):
             return False
         text = "netlink took %d ms, and this node may no longer hold the addresses"
-        About(logger, scope.name).warning(text, after_ms - at_ms)
+        ClusterLogger(logger, scope.name).warning(text, after_ms - at_ms)
         kernel.remove([put.entry for put in puts])
         return True
 
@@ -267,7 +267,7 @@ class AddressWorker(threading.Thread):
         try:
             failed = self._write(kernel, scope, wanted) if renews else self._apply(kernel, scope, wanted, named)
         except OSError as error:
-            About(logger, scope.name).error("cannot read addresses from the kernel: %s", error.strerror)
+            ClusterLogger(logger, scope.name).error("cannot read addresses from the kernel: %s", error.strerror)
             failed = dict.fromkeys(wanted, error.strerror or str(error))
             self._doubt(scope)
         scope.macvlans.set_down_unless(kernel, (*scope.placed.values(), *scope.leftovers), uplinks)
@@ -358,7 +358,9 @@ class AddressWorker(threading.Thread):
                 del found.absent[address]
         for primary in subnet_routes.missing(kernel, (*found.there, *found.absent), seen):
             if subnet_routes.restore(kernel, primary):
-                About(logger, scope.name).warning("restored the missing route to the subnet %s", primary.network)
+                ClusterLogger(logger, scope.name).warning(
+                    "restored the missing route to the subnet %s", primary.network
+                )
             elif primary.ip.version == 6:
                 renewed = {address for address, entry in found.there.items() if entry == primary}
                 found = dataclasses.replace(found, outdated=found.outdated | renewed)
@@ -369,16 +371,16 @@ class AddressWorker(threading.Thread):
             kernel.promote(index)
         except OSError as error:
             text = "cannot set promote_secondaries (%s): adding addresses without their subnet"
-            About(logger, scope.name).warning(text, error.strerror)
+            ClusterLogger(logger, scope.name).warning(text, error.strerror)
             alone = {v: address_diff.alone(e) for v, e in found.absent.items() if e.index == index}
             found.absent.update(alone)
 
     def _remove(self, kernel: Kernel, scope: AddressScope, entries: Sequence[Entry]) -> None:
         for entry, refusal in zip(entries, kernel.remove(entries), strict=True):
             if refusal is None:
-                About(logger, scope.name).info("removed %s/%d", entry.address, entry.prefix)
+                ClusterLogger(logger, scope.name).info("removed %s/%d", entry.address, entry.prefix)
             elif refusal.errno not in GONE:
-                About(logger, scope.name).error(
+                ClusterLogger(logger, scope.name).error(
                     "cannot remove %s/%d: %s", entry.address, entry.prefix, refusal.strerror
                 )
 
@@ -419,7 +421,7 @@ class AddressWorker(threading.Thread):
                 scope.added.add(address)
                 device = address.interface if address.macvlan in scope.macvlans.refused else address.device
                 text = "added %s/%d to %s for %d s"
-                About(logger, scope.name).info(text, address.ip, put.entry.prefix, device, put.life_s)
+                ClusterLogger(logger, scope.name).info(text, address.ip, put.entry.prefix, device, put.life_s)
         if link_locals := scope.macvlans.link_locals(todo, wanted):
             kernel.put(link_locals)
         if former:
@@ -490,6 +492,6 @@ class AddressWorker(threading.Thread):
         scope.first, scope.unreported = False, frozenset()
         for address, text in held.failed.items():
             if scope.reported is None or scope.reported.failed.get(address) != text:
-                About(logger, scope.name).warning("cannot hold %s: %s", address.text, text)
+                ClusterLogger(logger, scope.name).warning("cannot hold %s: %s", address.text, text)
         scope.reported = dataclasses.replace(held, left_ms={}, added=frozenset())
         scope.answer(held)

@@ -15,7 +15,7 @@ from vyos_agent.daemon.kernel import rtnetlink
 from vyos_agent.daemon.kernel.links import link_requests
 from vyos_agent.daemon.kernel.rtnetlink import Entry
 from vyos_agent.guardian.plan import Calls, PreparedDatagram, ReleasePlans
-from vyos_api.runtime.log_format import About
+from vyos_api.runtime.log_format import ClusterLogger
 
 logger = logging.getLogger(__name__)
 
@@ -155,4 +155,4 @@ class PreparedRelease:
 
     def _warn(self, why: str) -> None:
         text = "if this process dies, the kernel removes the addresses when their lifetimes end: %s for the guardian"
-        About(logger, self._name).warning(text, why)
+        ClusterLogger(logger, self._name).warning(text, why)

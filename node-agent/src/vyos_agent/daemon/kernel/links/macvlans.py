@@ -26,7 +26,7 @@ from vyos_agent.daemon.kernel.links import link_requests
 from vyos_agent.daemon.kernel.rtnetlink import Entry, Kernel, Link, Put
 from vyos_agent.netlink.netlink_socket import encode
 from vyos_api.agent.node_config import VRRP_MACS, Address, Macvlan, is_link_local
-from vyos_api.runtime.log_format import About
+from vyos_api.runtime.log_format import ClusterLogger
 
 logger = logging.getLogger(__name__)
 
@@ -72,7 +72,7 @@ class Macvlans:
     def __init__(self, name: str, release: PreparedRelease) -> None:
         self.refused: dict[Macvlan, str] = {}
         """Those that cannot be used, and why."""
-        self._log = About(logger, name)
+        self._log = ClusterLogger(logger, name)
         self._release = release
         self._links: dict[str, Link] = {}
         """Those that the kernel has, by name."""

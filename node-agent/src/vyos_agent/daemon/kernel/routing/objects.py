@@ -21,7 +21,7 @@ from vyos_agent.daemon.kernel.routing.routes import RouteState
 from vyos_agent.daemon.kernel.rtnetlink import KINDS, Entry, Kernel
 from vyos_agent.guardian.process import GONE
 from vyos_api.agent.node_config import KernelObject, Route
-from vyos_api.runtime.log_format import About
+from vyos_api.runtime.log_format import ClusterLogger
 
 logger = logging.getLogger(__name__)
 
@@ -41,7 +41,7 @@ class GroupObjects:
     """The routes and rules of one cluster in the kernel. Only the address worker uses it."""
 
     def __init__(self, name: str, release: PreparedRelease) -> None:
-        self._log = About(logger, name)
+        self._log = ClusterLogger(logger, name)
         self._release = release
         self._present: dict[object, KernelObject] = {}
         """What the kernel may have, by key."""
@@ -151,7 +151,7 @@ def sweep(is_used: Callable[[KernelObject | str], bool]) -> None:
 
 
 def _conflict(found: KernelObject) -> str:
-    return f"another program has added one like it; {found.CURE}"
+    return f"another program has added one like it; {found.HINT}"
 
 
 def _concerned(found: KernelObject, paths: Iterable[MemberPath]) -> list[MemberPath]:
