@@ -21,7 +21,7 @@ from testbed import netns
 from testbed.lan.waiting import wait
 from vyos_agent.conntrack import entry, stream, table
 from vyos_agent.conntrack.tls import Credentials
-from vyos_agent.sync_protocol import ClusterOrder, GroupOrder, GroupState, Orders, Path, SyncReport
+from vyos_agent.sync_protocol import ClusterOrder, GroupOrder, GroupState, Orders, PeerPath, SyncReport
 
 CLUSTER, SECRET, PORT = "ab" * 16, bytes(32), 694
 KEY = CLUSTER, "gateway"
@@ -35,7 +35,7 @@ _PORTS = itertools.count(20_000)
 def orders(node: str, owner: str | None, *others: GroupOrder, **fields: Any) -> Orders:
     """Return the orders for a member. `fields` replace those of GROUP."""
     (peer,) = (address for name, address in LINK.items() if name != node)
-    group = msgspec.structs.replace(GROUP, owner=owner, paths=(Path(peer, LINK[node], 0),), **fields)
+    group = msgspec.structs.replace(GROUP, owner=owner, paths=(PeerPath(peer, LINK[node], 0),), **fields)
     group = msgspec.structs.replace(group, held=group.addresses * (owner == node))
     cluster = ClusterOrder(CLUSTER, node, PORT, (SECRET,), (peer,), (group, *others), ("direct",))
     return Orders((LINK[node], "10.0.1.11", "10.244.0.1", "203.0.113.11"), (cluster,))

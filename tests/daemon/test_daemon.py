@@ -24,7 +24,7 @@ from vyos_agent.core.node import Node
 from vyos_agent.core.ownership.group import GroupMachine
 from vyos_agent.daemon import daemon, supervisor
 from vyos_agent.daemon.cluster import Cluster
-from vyos_agent.daemon.components.fence import Fence
+from vyos_agent.daemon.components.fence import NftablesFence
 from vyos_agent.daemon.components.hooks import HookComponent
 from vyos_agent.daemon.components.journal import Journal
 from vyos_agent.daemon.components.lan import LanComponent
@@ -98,8 +98,8 @@ async def test_core_decides_whether_frames_are_deferred(desk: Desk) -> None:
 
 async def test_fence_is_renewed_between_renewals_of_the_addresses(desk: Desk) -> None:
     with (
-        mock.patch.object(Fence, "configure"),
-        mock.patch.object(Fence, "renew") as fence_renewals,
+        mock.patch.object(NftablesFence, "configure"),
+        mock.patch.object(NftablesFence, "renew") as fence_renewals,
         mock.patch.object(AddressWorker, "hold", autospec=True, side_effect=AddressWorker.hold) as holds,
     ):
         assert await desk.configure(first(fence="Nftables", dead_ms=300)) == []

@@ -26,7 +26,7 @@ from testbed.lan.waiting import until
 from testbed.netns import ip
 from vyos_agent.core.model import Config
 from vyos_agent.daemon.components import fence as module
-from vyos_agent.daemon.components.fence import Fence, life_ms
+from vyos_agent.daemon.components.fence import NftablesFence, life_ms
 from vyos_agent.daemon.health.icmp import ECHO_REPLY, ECHO_REQUEST
 from vyos_agent.daemon.host.child_process import ChildProcesses
 from vyos_agent.daemon.kernel.nftables.ruleset import Ruleset
@@ -91,7 +91,7 @@ class Desk:
         # One thread, as in the daemon: two would read each other's answers from the netlink socket.
         self.ruleset = Ruleset(functools.partial(asyncio.get_running_loop().run_in_executor, ThreadPoolExecutor(1)))
         self.ruleset.start()
-        self.fence = Fence("edge", self.executor, self.ruleset, self.look, self._changed)
+        self.fence = NftablesFence("edge", self.executor, self.ruleset, self.look, self._changed)
 
     def look(self, name: str) -> Link | None:
         return self.link if name == "eth0" else self.other_links.get(name)
@@ -288,7 +288,7 @@ async def test_renewal_is_not_repeated_after_the_address_is_released(monkeypatch
             return ""
 
     ruleset = mock.Mock(listeners=set(), tables=mock.AsyncMock(return_value=mock.Mock()))
-    fence = Fence("edge", Slow(), ruleset, lambda name: None, lambda: None, lambda: now_ms[0])  # type: ignore[arg-type]
+    fence = NftablesFence("edge", Slow(), ruleset, lambda name: None, lambda: None, lambda: now_ms[0])  # type: ignore[arg-type]
     monkeypatch.setattr(fence, "_send", sent.append)
     fence.configure(core())
     await until(applied)

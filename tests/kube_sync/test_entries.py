@@ -11,7 +11,7 @@ from kube_sync import fakes
 from vyos_agent.daemon.config import configure_request
 from vyos_agent.kube_sync import desired
 from vyos_agent.kube_sync.status import status_entries
-from vyos_agent.kube_sync.status.status_entries import StatusClaim
+from vyos_agent.kube_sync.status.status_entries import RecordedClaim
 from vyos_api import limits
 from vyos_api.agent.control_protocol import ClusterReport, Count, Deviation, GroupReport, Refusal, Report, Votes
 from vyos_api.models.status import GroupStatus, NodeStatus
@@ -130,13 +130,13 @@ def test_other_states_do_not_write_the_group_entry(state: str) -> None:
         pytest.param("node2", 6, 7, {}, id="takeover"),
         pytest.param("node1", 7, 7, {}, id="still mine"),
         pytest.param("node1", 6, 7, {}, id="taken again"),
-        pytest.param("node2", 9, None, {"g1": StatusClaim(9, "node2")}, id="the other one is ahead"),
-        pytest.param("node1", 9, None, {"g1": StatusClaim(9, "node1")}, id="this one's disk is behind"),
-        pytest.param("node2", 7, None, {"g1": StatusClaim(7, "node2")}, id="two claimed the same epoch"),
+        pytest.param("node2", 9, None, {"g1": RecordedClaim(9, "node2")}, id="the other one is ahead"),
+        pytest.param("node1", 9, None, {"g1": RecordedClaim(9, "node1")}, id="this one's disk is behind"),
+        pytest.param("node2", 7, None, {"g1": RecordedClaim(7, "node2")}, id="two claimed the same epoch"),
     ],
 )
 def test_written_epoch_is_never_lowered(
-    owner: str, epoch: int, written: int | None, claims: dict[str, StatusClaim]
+    owner: str, epoch: int, written: int | None, claims: dict[str, RecordedClaim]
 ) -> None:
     made = found(cluster(OWNER), showing(owner, epoch)).get("vyos-cluster-group-g1", {})
     assert made.get("epoch") == written
@@ -165,7 +165,7 @@ def test_much_higher_epoch_is_written_in_steps_that_the_policy_allows() -> None:
 def test_epochs_above_the_daemons_maximum_are_not_sent(shown: status_entries.NodeView, hint: int) -> None:
     """kube-sync sends no epoch above the daemon's maximum. The daemon would refuse the entry with the whole cluster."""
     claims = status_entries.unknown_claims("node1", cluster(OWNER), shown)
-    assert claims == {"g1": StatusClaim(hint, "node2")}
+    assert claims == {"g1": RecordedClaim(hint, "node2")}
     request = desired.configure_fields((fakes.entry(fakes.config(), fakes.keys()),), {"edge": claims})
     assert configure_request.read(request["clusters"], "node1").refused == ()
 
@@ -173,7 +173,7 @@ def test_epochs_above_the_daemons_maximum_are_not_sent(shown: status_entries.Nod
 def test_maximum_epoch_is_not_exceeded() -> None:
     last = msgspec.structs.replace(OWNER, epoch=limits.EPOCH_MAX)
     claims = status_entries.unknown_claims("node1", cluster(last), showing("node2", limits.EPOCH_MAX))
-    assert claims == {"g1": StatusClaim(limits.EPOCH_MAX, "node2")}
+    assert claims == {"g1": RecordedClaim(limits.EPOCH_MAX, "node2")}
 
 
 @pytest.mark.parametrize(
@@ -188,7 +188,7 @@ def test_maximum_epoch_is_not_exceeded() -> None:
 def test_unknown_claims_are_sent_to_a_standby(group: GroupReport | None, claimed: list[int]) -> None:
     reported = cluster(group) if group else None
     found = status_entries.unknown_claims("node1", reported, showing("node2", 7))
-    assert list(found.items()) == [("g1", StatusClaim(epoch, "node2")) for epoch in claimed]
+    assert list(found.items()) == [("g1", RecordedClaim(epoch, "node2")) for epoch in claimed]
 
 
 def test_refused_configuration_is_reported() -> None:

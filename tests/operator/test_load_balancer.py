@@ -13,7 +13,7 @@ from vyos_api.agent.node_config import Requirement
 from vyos_operator import load_balancer
 from vyos_operator.kube import resources
 from vyos_operator.kube.cache import SERVICES, Store
-from vyos_operator.load_balancer import Assignment, Groups, Offer
+from vyos_operator.load_balancer import AddressPool, Assignment, Groups
 from vyos_operator.settings import Settings
 
 from .kube.test_store import body, child, news
@@ -22,8 +22,12 @@ Json = dict[str, Any]
 NOW = datetime.datetime(2026, 11, 24, 12, 0, 0, tzinfo=datetime.UTC)
 V4, V4B, V6 = "192.168.0.123", "192.168.0.124", "2001:db8::1"
 CLUSTERS: dict[str, Groups | None] = {
-    "edge": {"cluster": Offer((V4, V4B, V6), ()), "v4": Offer(("10.0.0.1",), ()), "units": Offer((), ())},
-    "closed": {"cluster": Offer((V4,), None)},
+    "edge": {
+        "cluster": AddressPool((V4, V4B, V6), ()),
+        "v4": AddressPool(("10.0.0.1",), ()),
+        "units": AddressPool((), ()),
+    },
+    "closed": {"cluster": AddressPool((V4,), None)},
     "new": None,
 }
 DUAL = ("IPv4", "IPv6")
@@ -178,7 +182,7 @@ def test_service_keeps_its_ports_against_an_older_one(older: Json) -> None:
     ("operator", "allowed"), [("In", "a"), ("NotIn", "b-"), ("Exists", "ab"), ("DoesNotExist", "-")]
 )
 def test_selector_decides_by_the_labels_of_the_namespace(operator: Any, allowed: str) -> None:
-    clusters = {"edge": {"cluster": Offer((V4,), (Requirement("team", operator, ("a",)),))}}
+    clusters = {"edge": {"cluster": AddressPool((V4,), (Requirement("team", operator, ("a",)),))}}
     found = load_balancer.of_body(service())
     assert found is not None
     for team in "ab-":

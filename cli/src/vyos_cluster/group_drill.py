@@ -40,7 +40,7 @@ HOLD_S = 3.0
 ERRORS = (ControlError, CommandError)
 
 
-class Outcome(enum.StrEnum):
+class DrillOutcome(enum.StrEnum):
     """The result for one standby."""
 
     PASSED = "Passed"
@@ -56,7 +56,7 @@ class Trial(msgspec.Struct, rename="camel"):
     group: str
     owner: str
     member: str
-    result: Outcome = Outcome.FAILED
+    result: DrillOutcome = DrillOutcome.FAILED
     checks: dict[str, bool | None] = {}
     messages: list[str] = []
     move_ms: int | None = None
@@ -87,7 +87,7 @@ class GroupDrill:
                 return
             trial = Trial(*self._names, self._owner, member)
             if reason := self._reason_to_skip(member):
-                trial.result, trial.messages = Outcome.SKIPPED, [reason]
+                trial.result, trial.messages = DrillOutcome.SKIPPED, [reason]
             else:
                 self._test(trial)
             yield trial
@@ -113,14 +113,14 @@ class GroupDrill:
                 self._await_checks(trial)
             finally:
                 trial.checks_ms = _since_ms(began_s)
-            trial.result = Outcome.PASSED
+            trial.result = DrillOutcome.PASSED
         except ERRORS as error:
-            trial.result = Outcome.INTERRUPTED if self._interrupted() else Outcome.FAILED
+            trial.result = DrillOutcome.INTERRUPTED if self._interrupted() else DrillOutcome.FAILED
             trial.messages.append(str(error))
         finally:
             if epoch is not None:
                 self._move_back(trial)
-        if trial.result is not Outcome.INTERRUPTED:  # the checks may pass although a ruleset differs
+        if trial.result is not DrillOutcome.INTERRUPTED:  # the checks may pass although a ruleset differs
             trial.messages += self._problems(trial)
 
     # -- the steps
@@ -194,11 +194,13 @@ class GroupDrill:
                     trial.return_ms = None if trial.move_ms is None else _since_ms(began_s)
                     return
                 # Clients of a broken member must not wait for a copy. The owner still has its previous connections.
-                if elapsed_s >= repeat_s and self._request(self._owner, group, insist=trial.result is Outcome.FAILED):
+                if elapsed_s >= repeat_s and self._request(
+                    self._owner, group, insist=trial.result is DrillOutcome.FAILED
+                ):
                     repeat_s = elapsed_s + REPEAT_S
             except ERRORS as error:  # the path to the API server may lead through this very group
                 problem = str(error)
-        trial.result, trial.returned = Outcome.FAILED, False
+        trial.result, trial.returned = DrillOutcome.FAILED, False
         trial.messages.append(f"the group has not moved back ({problem}); use force active on {self._owner}")
 
     def _end_if_interrupted(self) -> None:
@@ -241,7 +243,7 @@ class GroupDrill:
         except ERRORS as error:
             return [str(error)]
         cluster, group = self._names
-        if status.node != member and trial.result is Outcome.FAILED:
+        if status.node != member and trial.result is DrillOutcome.FAILED:
             groups = (g for c in status.clusters if c.cluster == cluster for g in c.groups if g.name == group)
             known = [g.peer_problems[member] for g in groups if member in g.peer_problems and not moved]
             return known or [f"vyos-cluster status on {member} has the details"]

@@ -21,7 +21,7 @@ GroupKey = tuple[str, str]
 """The ID of a cluster in hexadecimal digits, and the name of a group."""
 
 
-class Path(msgspec.Struct, frozen=True):
+class PeerPath(msgspec.Struct, frozen=True):
     """A way to another member."""
 
     address: str
@@ -41,7 +41,7 @@ class GroupOrder(msgspec.Struct, frozen=True):
     """Empty unless the group has connection sync, and this node is a member of it."""
     owner: str | None = None
     epoch: int = 0
-    paths: tuple[Path, ...] = ()
+    paths: tuple[PeerPath, ...] = ()
     """To the owner, best first."""
     subnets: tuple[str, ...] = ()
     """Of the addresses, except link-local ones. They are the default of `networks`."""

@@ -27,7 +27,7 @@ ADDRESSES_TEXT = limits.SERVICES * (limits.ADDRESS_TEXT + 2)
 """Length of a list with every address that a group can have."""
 
 
-class Offer(NamedTuple):
+class AddressPool(NamedTuple):
     """What a group offers to Services."""
 
     addresses: tuple[str, ...]
@@ -36,7 +36,7 @@ class Offer(NamedTuple):
     """What the labels of a Service's namespace must meet; None: no namespace may use the group."""
 
 
-Groups = Mapping[str, Offer]
+Groups = Mapping[str, AddressPool]
 
 
 class Port(NamedTuple):
@@ -192,7 +192,7 @@ def of_body(body: Body) -> Service | None:
 def groups(config: NodeConfig) -> Groups:
     """Return what each group offers. Link-local addresses are left out: clients outside the link cannot use them."""
     return {
-        group.name: Offer(
+        group.name: AddressPool(
             tuple(
                 dict.fromkeys(str(ip) for a in group.addresses if not (ip := ipaddress.ip_address(a.ip)).is_link_local)
             ),

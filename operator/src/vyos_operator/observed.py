@@ -55,7 +55,7 @@ class Protection(enum.StrEnum):
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
-class AgentPod:
+class ObservedAgent:
     """The agent on a Node, as far as it matters for a rollout."""
 
     name: str | None
@@ -105,7 +105,7 @@ class World:
     node_uids: Mapping[str, str] = dataclasses.field(default_factory=dict)
     contradicted_s: float = math.inf
     """For how long each plan has been `Plan.contradicted`."""
-    pods: Mapping[str, AgentPod] = dataclasses.field(default_factory=dict)
+    pods: Mapping[str, ObservedAgent] = dataclasses.field(default_factory=dict)
     """By member, without terminating pods. Empty if rollouts are not restricted."""
     witness: Body | None = None
     """The Lease with the vote of the Kubernetes API, without its spec."""

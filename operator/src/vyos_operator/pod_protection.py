@@ -9,7 +9,7 @@ from collections.abc import Collection, Iterable, Mapping
 from vyos_api import names
 from vyos_api.agent.node_config import Requirement
 from vyos_api.member_liveness import milliseconds
-from vyos_operator.observed import AgentPod, Body, Protection
+from vyos_operator.observed import Body, ObservedAgent, Protection
 from vyos_operator.status.conditions import timestamp
 
 CONDITION = f"{names.GROUP}/Protected"
@@ -38,7 +38,7 @@ def conditions(pod: Body) -> dict[str, Body]:
     return {c["type"]: c for c in listed if c["type"] in ("Ready", CONDITION) and c["status"] == "True"}
 
 
-def of_node(node: Body, pods: Iterable[Body], revisions: Collection[Body]) -> AgentPod | None:
+def of_node(node: Body, pods: Iterable[Body], revisions: Collection[Body]) -> ObservedAgent | None:
     """Return the agent on a Node, from cached objects; None if it has no pod that is not terminating."""
     remaining = [pod for pod in pods if "deletionTimestamp" not in pod["metadata"]]
     if not remaining:
@@ -47,14 +47,14 @@ def of_node(node: Body, pods: Iterable[Body], revisions: Collection[Body]) -> Ag
     ready_since = max(map(datetime.datetime.fromisoformat, times)) if all(times) else None
     pod = next((pod for pod in remaining if pod["half"] is None), None)
     if pod is None:
-        return AgentPod(name=None, ready_since=ready_since)
-    return AgentPod(pod["metadata"]["name"], ready_since, _outdated(pod, node, revisions), _protection(pod))
+        return ObservedAgent(name=None, ready_since=ready_since)
+    return ObservedAgent(pod["metadata"]["name"], ready_since, _outdated(pod, node, revisions), _protection(pod))
 
 
 def plan(
     decisions: Collection[Mapping[str, Protection] | None],
     pods: Mapping[str, Body],
-    agents: Collection[AgentPod],
+    agents: Collection[ObservedAgent],
     now: datetime.datetime,
 ) -> ProtectionPlan:
     """Protect pods first, and then release the others.

@@ -20,7 +20,7 @@ from vyos_api.states_and_reasons import (
     FailoverReason,
     Serving,
 )
-from vyos_operator.observed import AgentPod, Protection, World
+from vyos_operator.observed import ObservedAgent, Protection, World
 from vyos_operator.status import deviations, failover, wording
 from vyos_operator.status.deviations import Reported
 from vyos_operator.status.health import READY, Health
@@ -106,7 +106,7 @@ def _needs(world: World, running: NodeConfig, health: Health, status: Status) ->
         yield _Need("the quorum", needed, running.members, down, running_daemons[:needed])
 
 
-def _down(member: str, pod: AgentPod | None, health: Health) -> str | None:
+def _down(member: str, pod: ObservedAgent | None, health: Health) -> str | None:
     """Return a sentence that says why a member is not known to run; None if it runs."""
     if why := health.gone.get(member) or health.stale.get(member):
         return why

@@ -21,7 +21,7 @@ from daemon.support.hosts import Host
 from daemon.support.observing import calling_threads, instances
 from testbed.lan.waiting import until
 from vyos_agent.core.effects import Acquired, Decided, Offer, Prepare
-from vyos_agent.daemon.components.component import Conflict
+from vyos_agent.daemon.components.component import DuplicateAddress
 from vyos_agent.daemon.components.hooks import HookComponent
 from vyos_agent.daemon.host import hooks as module
 from vyos_agent.daemon.host.child_process import ChildProcesses
@@ -366,7 +366,7 @@ async def test_standby_runs_at_the_start_and_not_after_a_stall(desk: Desk, hooks
     cluster = Cluster(hooks)
     for before, after in itertools.pairwise((State.LISTENING, State.STANDBY, State.LISTENING, State.STANDBY)):
         cluster.decided(before, after)
-    cluster.moves.observe(Conflict(SHARED, bytes(6)))
+    cluster.moves.observe(DuplicateAddress(SHARED, bytes(6)))
     await until(lambda: "conflict" in desk.events())
     assert desk.events() == ["standby", "conflict"]
 
@@ -380,7 +380,7 @@ async def test_change_between_owning_states_runs_no_hook(desk: Desk, hooks: Hook
         (State.SUSPENDED, State.OWNER),
     ):
         cluster.decided(before, after)
-    cluster.moves.observe(Conflict(SHARED, bytes.fromhex("0200000000ff")))
+    cluster.moves.observe(DuplicateAddress(SHARED, bytes.fromhex("0200000000ff")))
     await until(lambda: desk.events() == ["conflict"])
     assert desk.calls()[0][1]["VYOS_CLUSTER_MAC"] == "02:00:00:00:00:ff"
 

@@ -17,7 +17,7 @@ from daemon.support.fakes import FakeKernel
 from testbed.instruments.sockets import be_prompt
 from testbed.netns import ip
 from vyos_agent.core.events import Held
-from vyos_agent.daemon.kernel.rtnetlink import Entry, Kernel, Path
+from vyos_agent.daemon.kernel.rtnetlink import Egress, Kernel, KernelAddress
 from vyos_agent.daemon.process.clock import now
 from vyos_api.agent.node_config import Address
 
@@ -156,7 +156,7 @@ class TestInMemory:
 
         The first request has no lifetime, with which the new form could be written.
         """
-        kernel.held = {Entry(2, "10.77.0.1", 16, broadcast="10.77.255.255"): 5}
+        kernel.held = {KernelAddress(2, "10.77.0.1", 16, broadcast="10.77.255.255"): 5}
         assert await desk.held({V4: 0}) == Held(frozenset(), {})
         assert kernel.held == {}
 
@@ -173,5 +173,5 @@ async def test_ipv6_address_can_change_its_interface_before_it_has_a_local_route
     ip("link", "add", "eth1", "type", "veth", "peer", "name", "peer1")
     edited = dataclasses.replace(V6, interface="eth1")
     assert await desk.held({V6: LIFE_MS}) == Held(frozenset({V6}), {})
-    with mock.patch.object(Kernel, "route", return_value=Path(local=False, index=socket.if_nametoindex("eth0"))):
+    with mock.patch.object(Kernel, "route", return_value=Egress(local=False, index=socket.if_nametoindex("eth0"))):
         assert await desk.held({edited: LIFE_MS}) == Held(frozenset({edited}), {})

@@ -18,7 +18,7 @@ from vyos_agent.daemon.kernel.addresses.address_diff import Grant
 from vyos_agent.daemon.kernel.addresses.address_worker import AddressScope, AddressWorker
 from vyos_agent.daemon.kernel.addresses.prepared_release import PreparedRelease
 from vyos_agent.daemon.kernel.links.link_monitor import Links
-from vyos_agent.daemon.kernel.rtnetlink import Entry, Kernel
+from vyos_agent.daemon.kernel.rtnetlink import Kernel, KernelAddress
 from vyos_agent.daemon.process.clock import now
 from vyos_agent.guardian.plan import ReleasePlans
 from vyos_api.agent.node_config import Address
@@ -26,7 +26,7 @@ from vyos_api.agent.node_config import Address
 SHARED = Address("192.168.0.123", 24, "eth0")
 OTHER = Address("192.168.0.124", 24, "eth0")
 V6 = Address("fd00::123", 64, "eth0")
-ENTRY = Entry(2, "192.168.0.123", 24, broadcast="192.168.0.255")
+ENTRY = KernelAddress(2, "192.168.0.123", 24, broadcast="192.168.0.255")
 
 
 class Desk:

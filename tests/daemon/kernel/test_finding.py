@@ -7,13 +7,13 @@ import pytest
 from daemon.support import values
 from vyos_agent.daemon.config.configure_request import DesiredCluster
 from vyos_agent.daemon.kernel.addresses.interface_lookup import Finder, Subnet, find
-from vyos_agent.daemon.kernel.rtnetlink import Entry
+from vyos_agent.daemon.kernel.rtnetlink import KernelAddress
 from vyos_api.agent.node_config import Address
 
 
 def subnet(interface: str, text: str, index: int = 2) -> Subnet:
     address, prefix = text.split("/")
-    return Subnet(interface, Entry(index, address, int(prefix), marked=False))
+    return Subnet(interface, KernelAddress(index, address, int(prefix), marked=False))
 
 
 WIDE, NARROW = subnet("eth0", "10.0.0.1/8", 2), subnet("eth1", "10.1.2.1/24", 3)

@@ -16,7 +16,7 @@ from daemon.support.observing import instances
 from testbed.lan.waiting import wait
 from testbed.netns import ip, run
 from vyos_agent.daemon.kernel import rtnetlink
-from vyos_agent.daemon.kernel.rtnetlink import Entry, Kernel, Put
+from vyos_agent.daemon.kernel.rtnetlink import Kernel, KernelAddress, Put
 from vyos_agent.netlink import netlink_socket
 
 pytestmark = [pytest.mark.netns, pytest.mark.usefixtures("own_netns")]
@@ -52,13 +52,13 @@ def test_link_is_found_by_each_of_its_names(kernel: Kernel) -> None:
 
 def test_addresses_are_marked_and_have_a_lifetime(kernel: Kernel) -> None:
     eth0 = index(kernel)
-    four, six = Entry(eth0, "10.0.0.1", 24), Entry(eth0, "fd00::1", 128)
+    four, six = KernelAddress(eth0, "10.0.0.1", 24), KernelAddress(eth0, "fd00::1", 128)
     ip("addr", "add", "192.168.0.11/24", "dev", "eth0")
     assert kernel.put([Put(four, 60, True, "10.0.0.255"), Put(six, 60, True, deprecated=True)]) == [None, None]
     found = kernel.addresses(eth0)
     assert four in found
     assert six in found
-    assert Entry(eth0, "192.168.0.11", 24, marked=False) in found
+    assert KernelAddress(eth0, "192.168.0.11", 24, marked=False) in found
     shown = ip("-o", "addr", "show", "dev", "eth0")
     assert "10.0.0.1/24 brd 10.0.0.255 scope global dynamic" in shown
     assert "fd00::1/128 scope global nodad deprecated dynamic noprefixroute" in shown
@@ -70,7 +70,7 @@ def test_addresses_are_marked_with_ifa_proto(kernel: Kernel) -> None:
     Other programs read it; a kernel before 5.18 does not store it.
     """
     ip("addr", "add", "192.168.0.11/24", "dev", "eth0")
-    assert kernel.put([Put(Entry(index(kernel), "10.0.0.1", 24), 60, True)]) == [None]
+    assert kernel.put([Put(KernelAddress(index(kernel), "10.0.0.1", 24), 60, True)]) == [None]
     with IPRoute() as route:
         marks = {m.get_attr("IFA_ADDRESS"): m.get_attr("IFA_PROTO") for m in route.get_addr(family=socket.AF_INET)}
     assert marks["10.0.0.1"] == ord("v")
@@ -78,7 +78,7 @@ def test_addresses_are_marked_with_ifa_proto(kernel: Kernel) -> None:
 
 
 def test_existing_address_can_be_renewed_but_not_added(kernel: Kernel) -> None:
-    entry = Entry(index(kernel), "10.0.0.1", 32)
+    entry = KernelAddress(index(kernel), "10.0.0.1", 32)
     (first,) = kernel.put([Put(entry, 9, True)])
     (second,) = kernel.put([Put(entry, 9, True)])
     (third,) = kernel.put([Put(entry, 900, False)])
@@ -91,7 +91,7 @@ def test_existing_address_can_be_renewed_but_not_added(kernel: Kernel) -> None:
 
 def test_refusals_have_the_order_of_the_requests(kernel: Kernel) -> None:
     eth0 = index(kernel)
-    entries = [Entry(eth0 if i % 3 else 9999, f"10.{i // 250}.0.{i % 250 + 1}", 32) for i in range(200)]
+    entries = [KernelAddress(eth0 if i % 3 else 9999, f"10.{i // 250}.0.{i % 250 + 1}", 32) for i in range(200)]
     refusals = kernel.put([Put(e, 60, True) for e in entries])
     assert [r is None for r in refusals] == [bool(i % 3) for i in range(200)]
     assert {r.errno for r in refusals if r is not None} == {errno.ENODEV}
@@ -102,15 +102,15 @@ def test_only_the_exact_address_is_removed(kernel: Kernel) -> None:
     eth0 = index(kernel)
     for prefix in (24, 32):
         ip("addr", "add", f"10.0.0.1/{prefix}", "dev", "eth0")
-    assert kernel.remove([Entry(eth0, "10.0.0.1", 32)]) == [None]
-    (refusal,) = kernel.remove([Entry(eth0, "10.0.0.1", 32)])
+    assert kernel.remove([KernelAddress(eth0, "10.0.0.1", 32)]) == [None]
+    (refusal,) = kernel.remove([KernelAddress(eth0, "10.0.0.1", 32)])
     assert refusal is not None
     assert refusal.errno == errno.EADDRNOTAVAIL
     assert "10.0.0.1/24" in ip("addr", "show", "dev", "eth0")
 
 
 def test_missing_interface(kernel: Kernel) -> None:
-    gone = Entry(9999, "10.0.0.1", 24)
+    gone = KernelAddress(9999, "10.0.0.1", 24)
     assert kernel.addresses(gone.index) == []
     refusals = (*kernel.put([Put(gone, 9, True)]), *kernel.remove([gone]))
     assert [r and (r.errno, r.strerror) for r in refusals] == [
@@ -120,7 +120,7 @@ def test_missing_interface(kernel: Kernel) -> None:
 
 
 def test_missing_capability(kernel: Kernel) -> None:
-    entry = Entry(index(kernel), "10.0.0.1", 24)
+    entry = KernelAddress(index(kernel), "10.0.0.1", 24)
     os.seteuid(65534)
     try:
         refusals = kernel.put([Put(entry, 9, True)])
@@ -137,7 +137,7 @@ def sockets(own_netns: None, monkeypatch: pytest.MonkeyPatch) -> list[socket.soc
 
 
 def test_lost_and_late_netlink_answers(sockets: list[socket.socket], kernel: Kernel) -> None:
-    gone = [Put(Entry(9999, f"10.0.0.{i + 1}", 32), 60, True) for i in range(60)]
+    gone = [Put(KernelAddress(9999, f"10.0.0.{i + 1}", 32), 60, True) for i in range(60)]
     (sock,) = sockets
     room = sock.getsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF) // 2  # the kernel doubles the configured value
     sock.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 1)
@@ -145,7 +145,7 @@ def test_lost_and_late_netlink_answers(sockets: list[socket.socket], kernel: Ker
         kernel.put(gone)
     assert caught.value.errno == errno.ENOBUFS
     sock.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, room)
-    assert kernel.put([Put(Entry(index(kernel), "10.0.0.1", 32), 60, True)]) == [None]
+    assert kernel.put([Put(KernelAddress(index(kernel), "10.0.0.1", 32), 60, True)]) == [None]
 
 
 def test_renewal_is_encoded_once(kernel: Kernel, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -156,7 +156,7 @@ def test_renewal_is_encoded_once(kernel: Kernel, monkeypatch: pytest.MonkeyPatch
     eth0 = index(kernel)
 
     def renew(life_s: int) -> list[OSError | None]:
-        return kernel.put([Put(Entry(eth0, f"10.0.0.{i + 1}", 32), life_s, False) for i in range(32)])
+        return kernel.put([Put(KernelAddress(eth0, f"10.0.0.{i + 1}", 32), life_s, False) for i in range(32)])
 
     assert renew(60) == [None] * 32
     monkeypatch.setattr(rtnetlink, "encode", None)
@@ -171,8 +171,8 @@ def test_netlink_messages_leave_no_reference_cycles(kernel: Kernel) -> None:
     gc.collect()
     gc.disable()
     try:
-        kernel.put([Put(Entry(eth0, f"10.9.0.{i + 1}", 32), 77, True) for i in range(9)])
-        kernel.put([Put(Entry(9999, "10.9.0.1", 32), 77, True)])
+        kernel.put([Put(KernelAddress(eth0, f"10.9.0.{i + 1}", 32), 77, True) for i in range(9)])
+        kernel.put([Put(KernelAddress(9999, "10.9.0.1", 32), 77, True)])
         assert kernel.link("eth0") is not None
         assert len(kernel.addresses()) > 9
         assert gc.collect() == 0
@@ -197,7 +197,7 @@ def test_inconsistent_dump_is_requested_again(kernel: Kernel, monkeypatch: pytes
 
 def test_kernel_error_message_is_reported(kernel: Kernel) -> None:
     run("sysctl", "-qw", "net.ipv6.conf.eth0.disable_ipv6=1")
-    (refusal,) = kernel.put([Put(Entry(index(kernel), "fd00::1", 64), 9, True)])
+    (refusal,) = kernel.put([Put(KernelAddress(index(kernel), "fd00::1", 64), 9, True)])
     assert refusal is not None
     assert refusal.strerror == "ipv6: IPv6 is disabled on this device"
 
@@ -237,8 +237,10 @@ def test_connections_of_the_node_use_its_own_address(kernel: Kernel) -> None:
     eth0 = index(kernel)
     ip("addr", "add", "192.168.0.11/24", "dev", "eth0")
     ip("addr", "add", "fd00::11/64", "dev", "eth0", "nodad")
-    shared = [Entry(eth0, text, 32 if "." in text else 128) for text in ("192.168.0.2", "192.168.0.123", "fd00::2")]
-    shared += [Entry(eth0, "10.7.0.9", 24), Entry(eth0, "fd07::9", 64)]
+    shared = [
+        KernelAddress(eth0, text, 32 if "." in text else 128) for text in ("192.168.0.2", "192.168.0.123", "fd00::2")
+    ]
+    shared += [KernelAddress(eth0, "10.7.0.9", 24), KernelAddress(eth0, "fd07::9", 64)]
     assert kernel.put([Put(e, 60, True, deprecated=e.ip.version == 6) for e in shared]) == [None] * len(shared)
     for family, gateway in (("-4", "192.168.0.1"), ("-6", "fd00::1")):
         ip(family, "route", "add", "default", "via", gateway, "dev", "eth0")

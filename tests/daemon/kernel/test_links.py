@@ -14,7 +14,7 @@ from testbed.netns import ip, veth
 from vyos_agent.daemon.kernel.addresses.node_addresses import NodeAddresses
 from vyos_agent.daemon.kernel.links import link_monitor
 from vyos_agent.daemon.kernel.links.link_monitor import Links
-from vyos_agent.daemon.kernel.rtnetlink import Entry, Kernel, Link, Put
+from vyos_agent.daemon.kernel.rtnetlink import Kernel, KernelAddress, Link, Put
 from vyos_api.agent.node_config import Address
 
 pytestmark = [pytest.mark.netns, pytest.mark.usefixtures("own_netns")]
@@ -114,7 +114,7 @@ async def test_renewal_of_a_shared_ipv6_address_is_no_change(log: Log) -> None:
     """Each change makes the address worker read everything again, and a handover renews every 50 ms."""
     with contextlib.closing(Kernel()) as kernel:
         for new in (True, False, False):
-            assert kernel.put([Put(Entry(LOOPBACK, "fd00::1", 128), 60, new)]) == [None]
+            assert kernel.put([Put(KernelAddress(LOOPBACK, "fd00::1", 128), 60, new)]) == [None]
     ip("addr", "add", "10.0.0.1/32", "dev", "eth0")
     await until(lambda: bool(log.changed))
     assert LOOPBACK not in log.changed
@@ -143,7 +143,7 @@ async def test_subnets_of_the_node(log: Log) -> None:
     ip("addr", "add", "10.0.0.2/32", "dev", "eth0")
     ip("addr", "add", "10.1.0.1/16", "dev", "peer0")
     kernel = Kernel()
-    kernel.put([Put(Entry(socket.if_nametoindex("eth0"), "10.2.0.1", 24), 60, new=True)])
+    kernel.put([Put(KernelAddress(socket.if_nametoindex("eth0"), "10.2.0.1", 24), 60, new=True)])
     kernel.close()
     addresses = NodeAddresses(log.table)
     await addresses.read()

@@ -6,35 +6,41 @@ import pytest
 
 from vyos_agent.daemon.kernel.addresses import address_diff
 from vyos_agent.daemon.kernel.addresses.address_diff import Placing, Seen
-from vyos_agent.daemon.kernel.rtnetlink import Entry, Link
+from vyos_agent.daemon.kernel.rtnetlink import KernelAddress, Link
 from vyos_api.agent.node_config import Address
 
 ETH0 = Link(2, "eth0", bytes(6), 1, up=True, promotes=False)
-OWN = Entry(2, "192.168.0.11", 24, marked=False)
+OWN = KernelAddress(2, "192.168.0.11", 24, marked=False)
 SHARED = Address("192.168.0.123", 24, "eth0")
 V6 = Address("fd00::123", 64, "eth0")
 
 
 def place(
-    *entries: Entry,
+    *entries: KernelAddress,
     wanted: tuple[Address, ...] = (SHARED,),
     scope: tuple[Address, ...] = (SHARED, V6),
-    own: tuple[Entry, ...] = (),
+    own: tuple[KernelAddress, ...] = (),
 ) -> Placing:
     return address_diff.place(wanted, scope, own, Seen({"eth0": ETH0}, {2: entries}))
 
 
 def test_host_prefix_if_the_interface_is_in_the_subnet() -> None:
     found = place(OWN)
-    assert found.absent == {SHARED: Entry(2, "192.168.0.123", 32)}
+    assert found.absent == {SHARED: KernelAddress(2, "192.168.0.123", 32)}
     assert not found.promote
-    assert place(Entry(2, "fd00::11", 64, marked=False), wanted=(V6,)).absent == {V6: Entry(2, "fd00::123", 128)}
+    assert place(KernelAddress(2, "fd00::11", 64, marked=False), wanted=(V6,)).absent == {
+        V6: KernelAddress(2, "fd00::123", 128)
+    }
 
 
 def test_configured_prefix_if_the_interface_is_not_in_the_subnet() -> None:
-    for others in ((), (Entry(2, "10.0.0.1", 8, marked=False),), (Entry(2, "192.168.0.11", 28, marked=False),)):
+    for others in (
+        (),
+        (KernelAddress(2, "10.0.0.1", 8, marked=False),),
+        (KernelAddress(2, "192.168.0.11", 28, marked=False),),
+    ):
         found = place(*others)
-        assert found.absent == {SHARED: Entry(2, "192.168.0.123", 24)}
+        assert found.absent == {SHARED: KernelAddress(2, "192.168.0.123", 24)}
         assert found.promote == {2}, (
             "without promote_secondaries, the kernel would remove other secondary addresses together with this one"
         )
@@ -46,36 +52,36 @@ def test_promote_secondaries_is_not_set_again() -> None:
 
 
 def test_other_shared_addresses_do_not_count_as_subnet() -> None:
-    assert place(Entry(2, "192.168.0.124", 24)).absent == {SHARED: Entry(2, "192.168.0.123", 24)}
+    assert place(KernelAddress(2, "192.168.0.124", 24)).absent == {SHARED: KernelAddress(2, "192.168.0.123", 24)}
 
 
 @pytest.mark.parametrize("prefix", [24, 32])
 def test_existing_address_is_kept(prefix: int) -> None:
-    there = Entry(2, "192.168.0.123", prefix, broadcast="192.168.0.255" if prefix == 24 else None)
+    there = KernelAddress(2, "192.168.0.123", prefix, broadcast="192.168.0.255" if prefix == 24 else None)
     found = place(OWN, there)
     assert found.there == {SHARED: there}
     assert (found.absent, found.surplus, found.failed) == ({}, (), {})
 
 
 def test_duplicate_forms_of_an_address_are_merged() -> None:
-    first, second = Entry(2, "192.168.0.123", 32), Entry(2, "192.168.0.123", 24)
+    first, second = KernelAddress(2, "192.168.0.123", 32), KernelAddress(2, "192.168.0.123", 24)
     found = place(OWN, first, second)
     assert found.there == {SHARED: first}
     assert found.surplus == (second,)
 
 
 def test_only_addresses_of_an_earlier_run_are_removed() -> None:
-    left, other = Entry(2, "192.168.0.123", 32), Entry(2, "192.168.0.200", 32)
-    found = place(OWN, left, other, Entry(2, "fd00::123", 128, marked=False), wanted=())
+    left, other = KernelAddress(2, "192.168.0.123", 32), KernelAddress(2, "192.168.0.200", 32)
+    found = place(OWN, left, other, KernelAddress(2, "fd00::123", 128, marked=False), wanted=())
     assert found.surplus == (left,), "addresses of another cluster, of the node, and without our mark must stay"
 
 
 def test_kernel_without_ifa_proto() -> None:
-    bare = Entry(2, "192.168.0.123", 32, marked=False)
+    bare = KernelAddress(2, "192.168.0.123", 32, marked=False)
     assert SHARED in place(OWN, bare).failed
-    found = place(OWN, bare, own=(Entry(2, "192.168.0.123", 32),))
+    found = place(OWN, bare, own=(KernelAddress(2, "192.168.0.123", 32),))
     assert found.there == {SHARED: bare}
-    assert place(OWN, bare, wanted=(), own=(Entry(2, "192.168.0.123", 32),)).surplus == (bare,)
+    assert place(OWN, bare, wanted=(), own=(KernelAddress(2, "192.168.0.123", 32),)).surplus == (bare,)
 
 
 def test_address_of_the_node_is_never_changed() -> None:
@@ -90,17 +96,17 @@ def test_missing_interface() -> None:
 
 
 def test_broadcast_address() -> None:
-    assert address_diff.put(SHARED, Entry(2, SHARED.ip, 24), 1, new=True).broadcast == "192.168.0.255"
-    assert address_diff.put(SHARED, Entry(2, SHARED.ip, 32), 1, new=True).broadcast is None
+    assert address_diff.put(SHARED, KernelAddress(2, SHARED.ip, 24), 1, new=True).broadcast == "192.168.0.255"
+    assert address_diff.put(SHARED, KernelAddress(2, SHARED.ip, 32), 1, new=True).broadcast is None
     written = dataclasses.replace(SHARED, broadcast="192.168.255.255")
-    assert address_diff.put(written, Entry(2, SHARED.ip, 32), 1, new=True).broadcast == "192.168.255.255"
-    assert address_diff.put(V6, Entry(2, V6.ip, 64), 1, new=True).broadcast is None
+    assert address_diff.put(written, KernelAddress(2, SHARED.ip, 32), 1, new=True).broadcast == "192.168.255.255"
+    assert address_diff.put(V6, KernelAddress(2, V6.ip, 64), 1, new=True).broadcast is None
 
 
 def test_link_local_address_of_another_interface_is_another_address() -> None:
     eth1 = dataclasses.replace(ETH0, index=3, name="eth1")
     mine, other = Address("fe80::1", 64, "eth0"), Address("fe80::1", 64, "eth1")
-    there = {2: [Entry(2, "fe80::1", 64)], 3: [Entry(3, "fe80::1", 64)]}
+    there = {2: [KernelAddress(2, "fe80::1", 64)], 3: [KernelAddress(3, "fe80::1", 64)]}
     seen = Seen({"eth0": ETH0, "eth1": eth1}, there)
     assert address_diff.place((mine, other), (mine, other), (), seen).there == {mine: there[2][0], other: there[3][0]}
     assert address_diff.place((mine,), (mine, other), (), seen).surplus == (there[3][0],)

@@ -12,7 +12,7 @@ import pytest
 
 from vyos_agent.daemon.kernel import rtnetlink
 from vyos_agent.daemon.kernel.addresses.prepared_release import PreparedRelease
-from vyos_agent.daemon.kernel.rtnetlink import Entry
+from vyos_agent.daemon.kernel.rtnetlink import KernelAddress
 from vyos_agent.guardian import plan as release_plan
 from vyos_agent.guardian import process as guardian
 from vyos_agent.guardian.plan import Plan, ReleasePlans
@@ -77,7 +77,7 @@ def test_too_many_clusters_for_the_shared_memory(caplog: pytest.LogCaptureFixtur
 def test_plan_has_every_address_that_the_kernel_may_have() -> None:
     plans = ReleasePlans()
     release = PreparedRelease(plans, "edge")
-    mine, other = (Entry(2, address.ip, 24) for address in (SHARED, OTHER))
+    mine, other = (KernelAddress(2, address.ip, 24) for address in (SHARED, OTHER))
 
     def removed() -> set[bytes]:
         found = plans.read(0)
@@ -96,7 +96,7 @@ def test_plan_has_every_address_that_the_kernel_may_have() -> None:
 def test_link_local_address_is_kept_on_one_interface_only() -> None:
     plans = ReleasePlans()
     release = PreparedRelease(plans, "edge")
-    kept, other = (Entry(index, "fe80::1", 64) for index in (2, 3))
+    kept, other = (KernelAddress(index, "fe80::1", 64) for index in (2, 3))
     release.cover({kept, other})
     release.prepare([FRAME], [kept.place])
     found = plans.read(0)
@@ -186,7 +186,7 @@ def test_guardian_memory_is_limited() -> None:
 @pytest.mark.rule("GUARD-1")
 @pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
 def test_missing_address_counts_as_removed_but_other_errors_do_not() -> None:
-    absent = rtnetlink.removal(Entry(1, "192.0.2.7", 32))
+    absent = rtnetlink.removal(KernelAddress(1, "192.0.2.7", 32))
     assert guardian.remove(tuple([absent] * 70))
     unknown = absent[:4] + b"\xff\0" + absent[6:]
     assert not guardian.remove((absent, unknown))

@@ -7,7 +7,7 @@ import errno
 import threading
 from collections.abc import Callable, Sequence
 
-from vyos_agent.daemon.kernel.rtnetlink import Entry, Link, Path, Put
+from vyos_agent.daemon.kernel.rtnetlink import Egress, KernelAddress, Link, Put
 
 ETH0 = Link(2, "eth0", b"\x02\x00\x00\x00\x00\x01", 1, up=True, promotes=True)
 
@@ -27,9 +27,9 @@ class FakeKernel:
 
     def __init__(self) -> None:
         self.links: dict[str, Link] = {"eth0": ETH0}
-        self.held: dict[Entry, int] = {}
+        self.held: dict[KernelAddress, int] = {}
         self.puts: list[list[Put]] = []
-        self.removed: list[Entry] = []
+        self.removed: list[KernelAddress] = []
         self.refuses: dict[str, int] = {}
         self.before_put: Callable[[], None] = lambda: None
         self.broken = False
@@ -43,11 +43,11 @@ class FakeKernel:
             raise OSError(errno.ENOBUFS, "no room")
         return self.links.get(name)
 
-    def addresses(self, index: int = 0) -> list[Entry]:
+    def addresses(self, index: int = 0) -> list[KernelAddress]:
         return [e for e in self.held if index in (0, e.index)]
 
-    def route(self, address: str) -> Path | None:
-        return next((Path(local=True, index=1) for e in self.held if e.address == address), None)
+    def route(self, address: str) -> Egress | None:
+        return next((Egress(local=True, index=1) for e in self.held if e.address == address), None)
 
     def put(self, puts: Sequence[Put]) -> list[OSError | None]:
         self.before_put()
@@ -65,7 +65,7 @@ class FakeKernel:
             answers.append(OSError(number, "refused here") if number else None)
         return answers
 
-    def remove(self, entries: Sequence[Entry]) -> list[OSError | None]:
+    def remove(self, entries: Sequence[KernelAddress]) -> list[OSError | None]:
         answers: list[OSError | None] = []
         for entry in entries:
             there = self.held.pop(entry, None)

@@ -8,25 +8,25 @@ import datetime
 import pytest
 
 from vyos_operator import plan, pod_protection
-from vyos_operator.observed import AgentPod, Plan, Protection
+from vyos_operator.observed import ObservedAgent, Plan, Protection
 
 from ..worlds import NOW, Json, at, carried_out, cluster, conditions, group, node_entry, owned, reported, world
 
 Faults = tuple[tuple[str, ...], ...]
-OLD = AgentPod("pod", NOW - datetime.timedelta(hours=1), outdated=True)
+OLD = ObservedAgent("pod", NOW - datetime.timedelta(hours=1), outdated=True)
 KEPT = dataclasses.replace(OLD, protection=Protection.WORKING)
-NEW = AgentPod("pod", NOW)
+NEW = ObservedAgent("pod", NOW)
 UNPLUGGED = ("Check", "uplink", "Failed", "cluster")
 NOT_FORWARDED = ("Gateway", "internet", "ForwardingFailed", "cluster")
 NO_NAT = ("Gateway", "", "NoNAT", "cluster")
 THREE = group("cluster", "node1", "node2", "node3")
 
 
-def unready(pod: AgentPod) -> AgentPod:
+def unready(pod: ObservedAgent) -> ObservedAgent:
     return dataclasses.replace(pod, ready_since=None)
 
 
-def planned(*pods: AgentPod | None, body: Json | None = None, owner: str = "node1", **faults: Faults) -> Plan:
+def planned(*pods: ObservedAgent | None, body: Json | None = None, owner: str = "node1", **faults: Faults) -> Plan:
     """Plan a cluster with these pods on node1, node2, and so on."""
     nodes = {f"node{number}": pod for number, pod in enumerate(pods, 1)}
     groups = [entry["name"] for entry in (body or cluster())["spec"]["groups"]]
@@ -54,10 +54,10 @@ def outcome(result: Plan) -> str:
         pytest.param(KEPT, NEW, "node2", id="the new standby works"),
         pytest.param(unready(KEPT), unready(KEPT), "node1 waits", id="both need a repair"),
         pytest.param(unready(KEPT), OLD, "node2 waits", id="the protected pod needs a repair"),
-        pytest.param(KEPT, AgentPod(None, NOW), "", id="static pod"),
+        pytest.param(KEPT, ObservedAgent(None, NOW), "", id="static pod"),
     ],
 )
-def test_one_member_is_protected(first: AgentPod | None, second: AgentPod | None, expected: str) -> None:
+def test_one_member_is_protected(first: ObservedAgent | None, second: ObservedAgent | None, expected: str) -> None:
     assert outcome(planned(first, second)) == expected
 
 
@@ -102,7 +102,7 @@ def test_outage_of_the_provider_does_not_block() -> None:
 def test_restart_does_not_make_up_for_a_failed_forwarding_check() -> None:
     body = cluster(group() | {"checks": [{"name": "internet", "forwarding": {"addresses": ["198.51.100.1"]}}]})
     kept = dataclasses.replace(OLD, protection=planned(KEPT, OLD, body=body, node2=(NOT_FORWARDED,)).protected["node1"])
-    after_move, before_move = (AgentPod("pod", NOW - datetime.timedelta(seconds=age_s)) for age_s in (50, 70))
+    after_move, before_move = (ObservedAgent("pod", NOW - datetime.timedelta(seconds=age_s)) for age_s in (50, 70))
     for successor in (None, after_move):
         assert planned(kept, successor, body=body).protected == {"node1": kept.protection}
     assert outcome(planned(kept, before_move, body=body)) == "node2"
@@ -150,4 +150,6 @@ def test_pod_is_outdated_if_its_node_is_no_longer_selected(labels: dict[str, str
     template = {"spec": {"nodeSelector": {"router": "yes"}, "affinity": affinity}}
     revision = {"metadata": meta, "revision": 1, "data": {"spec": {"template": template}}}
     pod = {"metadata": meta, "half": None, "conditions": {"Ready": {"lastTransitionTime": at(0)}}}
-    assert pod_protection.of_node({"metadata": {"labels": labels}}, [pod], [revision]) == AgentPod("pod", NOW, outdated)
+    assert pod_protection.of_node({"metadata": {"labels": labels}}, [pod], [revision]) == ObservedAgent(
+        "pod", NOW, outdated
+    )

@@ -11,7 +11,7 @@ from collections.abc import Callable, Collection, Iterable, Sequence
 from typing import Any
 
 from vyos_agent.daemon.kernel.routing.routes import RouteState
-from vyos_agent.daemon.kernel.rtnetlink import ARPHRD_ETHER, Entry, Link, Path, Put, object_removals, removal
+from vyos_agent.daemon.kernel.rtnetlink import ARPHRD_ETHER, Egress, KernelAddress, Link, Put, object_removals, removal
 from vyos_api.agent.node_config import Address, KernelObject, Route
 
 if typing.TYPE_CHECKING:
@@ -40,7 +40,7 @@ class Lease:
 class Tables:
     """What the daemon has put into the kernel, by the machine's clock. It survives the daemon, but not a power loss."""
 
-    leases: dict[Entry, Lease] = dataclasses.field(default_factory=dict)
+    leases: dict[KernelAddress, Lease] = dataclasses.field(default_factory=dict)
     objects: dict[object, KernelObject] = dataclasses.field(default_factory=dict)
     """Routes and rules, by key."""
     fenced: dict[str, int] = dataclasses.field(default_factory=dict)
@@ -112,12 +112,12 @@ class Kernel:
             return None
         return Link(INTERFACES.index(name), name, bytes(6), ARPHRD_ETHER, self.carrier.get(name, True), promotes=True)
 
-    def entries(self) -> list[Entry]:
+    def entries(self) -> list[KernelAddress]:
         """Return all addresses as netlink reports them, with whole seconds of their lifetimes."""
         now = self._host.now
         own = [(i, f"100.64.{i}.1") for i, name in enumerate(INTERFACES) if name not in self.mute]
         own += [(0, ip) for ip in sorted(self.occupied)]
-        return [Entry(index, ip, 32, marked=False, left_s=PERMANENT_S) for index, ip in own] + [
+        return [KernelAddress(index, ip, 32, marked=False, left_s=PERMANENT_S) for index, ip in own] + [
             dataclasses.replace(entry, left_s=max(0, -((now - lease.ends_ms) // 1000)), broadcast=lease.broadcast)
             for entry, lease in self.tables.leases.items()
         ]
@@ -139,7 +139,7 @@ class Kernel:
         self.update()
         return refusals
 
-    def delete(self, entries: Sequence[Entry]) -> list[OSError | None]:
+    def delete(self, entries: Sequence[KernelAddress]) -> list[OSError | None]:
         """Remove addresses for the daemon, which gets no event for its own changes."""
         found = [self.tables.leases.pop(entry, None) for entry in entries]
         self.update()
@@ -193,7 +193,7 @@ class Kernel:
             self._check_ms = None
             self._remove([entry for entry, lease in self.tables.leases.items() if lease.gone_ms <= self._host.now])
 
-    def _remove(self, entries: Sequence[Entry]) -> None:
+    def _remove(self, entries: Sequence[KernelAddress]) -> None:
         self.delete(entries)
         for index in sorted({entry.index for entry in entries}):
             self._addresses_changed(index)
@@ -221,11 +221,11 @@ class Netlink:
         self.writing = False
         """Whether the daemon has permitted an addition that the kernel has not carried out yet."""
 
-    def addresses(self, index: int = 0) -> list[Entry]:
+    def addresses(self, index: int = 0) -> list[KernelAddress]:
         return [entry for entry in self._kernel.entries() if index in (0, entry.index)]
 
-    def route(self, ip: str, source: str | None = None) -> Path | None:
-        return Path(local=True, index=0) if ip in self._kernel.occupied else None
+    def route(self, ip: str, source: str | None = None) -> Egress | None:
+        return Egress(local=True, index=0) if ip in self._kernel.occupied else None
 
     def macvlans(self) -> list[Link]:
         return []
@@ -233,7 +233,7 @@ class Netlink:
     def objects(self) -> list[KernelObject]:
         return list(self._kernel.tables.objects.values())
 
-    def add_object(self, found: KernelObject, shared: Iterable[Entry], *, replace: bool) -> OSError | None:
+    def add_object(self, found: KernelObject, shared: Iterable[KernelAddress], *, replace: bool) -> OSError | None:
         if self._kernel.refuses_objects:
             return OSError(errno.ENETUNREACH, "Nexthop has invalid gateway")
         if found.key in self._kernel.tables.objects and not replace:
@@ -241,7 +241,7 @@ class Netlink:
         self._kernel.tables.objects[found.key] = found
         return None
 
-    def route_state(self, route: Route, shared: Iterable[Entry]) -> RouteState:
+    def route_state(self, route: Route, shared: Iterable[KernelAddress]) -> RouteState:
         return RouteState.CURRENT if self._kernel.tables.objects[route.key] == route else RouteState.OUTDATED
 
     def is_taken(self, found: KernelObject) -> bool:
@@ -257,7 +257,7 @@ class Netlink:
         self.writing = False
         return self._kernel.put(puts)
 
-    def remove(self, entries: Sequence[Entry]) -> list[OSError | None]:
+    def remove(self, entries: Sequence[KernelAddress]) -> list[OSError | None]:
         if entries:
             self._process.sleep(self._process.host.netlink_delay_ms())
         return self._kernel.delete(entries)

@@ -16,7 +16,7 @@ from vyos_cluster.connect.agent_pod import ask, of_owner
 from vyos_cluster.connect.kubectl import Kubectl
 from vyos_cluster.connect.options import selects_target
 from vyos_cluster.connect.target import Target, select_in_resources, select_on_daemon
-from vyos_cluster.group_drill import GroupDrill, Outcome, Trial
+from vyos_cluster.group_drill import DrillOutcome, GroupDrill, Trial
 from vyos_cluster.output.diagnostics import CommandError
 from vyos_cluster.output.exits import exit_on_error
 from vyos_cluster.output.formats import NOT_CONFIGURED, Form, Output, show
@@ -60,8 +60,10 @@ def command(
         show(output, "", msgspec.to_builtins(trials))
     if signals:
         raise typer.Exit(INTERRUPTED)
-    tested = [trial for trial in trials if trial.result is not Outcome.SKIPPED]
-    if any(t.result is not Outcome.PASSED for t in tested) or {(t.cluster, t.group) for t in tested} != set(groups):
+    tested = [trial for trial in trials if trial.result is not DrillOutcome.SKIPPED]
+    if any(t.result is not DrillOutcome.PASSED for t in tested) or {(t.cluster, t.group) for t in tested} != set(
+        groups
+    ):
         raise typer.Exit(FAILED)
 
 

@@ -19,7 +19,7 @@ from vyos_agent.conntrack.merge import Merges
 from vyos_agent.conntrack.stream import Hello, Kind, Merged, Ping, Pong, Stream
 from vyos_agent.conntrack.sweeper import Marks, Sweeper
 from vyos_agent.conntrack.writer import Writer
-from vyos_agent.sync_protocol import GroupKey, Path
+from vyos_agent.sync_protocol import GroupKey, PeerPath
 from vyos_api.runtime.backoff import Backoff
 from vyos_api.states_and_reasons import FailoverReason, SyncError
 
@@ -130,7 +130,7 @@ class Receiver:
     def _no_path(self) -> str:
         return f"no heartbeat of {self.owner} has arrived on an interface that connectionSync may use"
 
-    async def _attempt(self, path: Path) -> str:
+    async def _attempt(self, path: PeerPath) -> str:
         """Receive over one stream until it ends. Returns why it has ended, and the fix."""
         cluster, group = self._context.clusters[self._key[0]], self._context.groups[self._key]
         try:
@@ -241,7 +241,7 @@ class Receiver:
             self._marks.valid, self._marks = False, None
 
 
-async def _connect(path: Path, port: int, cluster: str, context: ssl.SSLContext) -> Stream:
+async def _connect(path: PeerPath, port: int, cluster: str, context: ssl.SSLContext) -> Stream:
     """Connect from the address of this node's heartbeats, which is never a shared one. Raises OSError."""
     loop, v6 = asyncio.get_running_loop(), ":" in path.address
     scope = (0, path.index) if v6 else ()

@@ -52,7 +52,7 @@ from vyos_agent.core.groups import Groups
 from vyos_agent.core.guardian_plan import Leave
 from vyos_agent.core.lifecycle import GracefulLeave, StallGuard
 from vyos_agent.core.membership.early_frames import ANSWER_GAP_MS, Answers
-from vyos_agent.core.membership.gaps import Gaps
+from vyos_agent.core.membership.gaps import GapHistogram
 from vyos_agent.core.membership.path_change import Staging
 from vyos_agent.core.membership.peer import FOREVER_AGO
 from vyos_agent.core.membership.peers import Peers
@@ -206,7 +206,7 @@ class Node:
         """Return where the authentic frames of each other member last came from, by interface; None: by unicast."""
         return {self._names[member]: self._peers.table[member].sources for member in self._peers.members}
 
-    def gaps(self) -> dict[str, Gaps]:
+    def gaps(self) -> dict[str, GapHistogram]:
         """Return the gaps between the heartbeats of each other member, by name. The values change with each frame."""
         return {self._names[member]: self._peers.table[member].gaps for member in self._peers.members}
 

@@ -110,7 +110,7 @@ class SharedResources:
 class Cluster:
     """One cluster that this node serves. Call `start` once, then `update` and `link_changed`, and `stop` at the end.
 
-    It is the `Member` of its components, and the `Ports` of its runner.
+    It is the `LocalMember` of its components, and the `Ports` of its runner.
     """
 
     def __init__(
@@ -309,7 +309,7 @@ class Cluster:
         self._link_states.review()
         self.notify(Change.NODE_ADDRESSES)
 
-    # -- for the components (`Member` describes these methods)
+    # -- for the components (`LocalMember` describes these methods)
 
     @property
     def node(self) -> Node:

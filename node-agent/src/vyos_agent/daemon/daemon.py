@@ -20,7 +20,7 @@ import msgspec
 from vyos_agent.core.ownership.handover import PREPARE_LIMIT_MS
 from vyos_agent.daemon.cluster import Cluster, SharedResources
 from vyos_agent.daemon.config import configure_request
-from vyos_agent.daemon.config.configure_request import DesiredCluster, DesiredClusters, Refusal
+from vyos_agent.daemon.config.configure_request import DesiredCluster, DesiredClusters, RejectedCluster
 from vyos_agent.daemon.gateway.inspector import Inspector
 from vyos_agent.daemon.health.checks import Checks
 from vyos_agent.daemon.health.monitors import Monitors
@@ -101,7 +101,7 @@ class Daemon:
         self._supervisors: dict[bytes, Supervisor] = {}
         self._leaving: dict[bytes, asyncio.Task[None]] = {}
         """Those of `_supervisors` that are stopping, which takes seconds if a host service stops slowly."""
-        self._refused: tuple[Refusal, ...] = ()
+        self._refused: tuple[RejectedCluster, ...] = ()
         """Entries of the latest request that reached no supervisor."""
         self._lock = asyncio.Lock()
         self._tasks: set[asyncio.Task[None]] = set()
@@ -232,7 +232,7 @@ class Daemon:
 
     # -- the set of clusters
 
-    async def configure(self, request: DesiredClusters) -> tuple[Refusal, ...]:
+    async def configure(self, request: DesiredClusters) -> tuple[RejectedCluster, ...]:
         """Serve exactly these clusters. Returns those that were refused, or that do not run as requested."""
         async with self._lock:
             request = self._with_saved(request)
@@ -460,7 +460,7 @@ class Daemon:
         forced = (each for each in self._named(cluster) if each.call(Cluster.force, command, group))
         return [each.desired.config.cluster for each in forced]
 
-    def _refusals(self) -> tuple[Refusal, ...]:
+    def _refusals(self) -> tuple[RejectedCluster, ...]:
         return (*self._refused, *filter(None, (each.refusal for each in self._staying().values())))
 
     def _query(self, name: str, read: Callable[[Cluster], T | None], cluster: str | None = None) -> tuple[T, ...]:
@@ -476,7 +476,7 @@ def _report_with_drops(cluster: Cluster) -> protocol.ClusterReport | None:
     return None if report is None else msgspec.structs.replace(report, drops=cluster.drops)
 
 
-def _may_concern(refused: Iterable[Refusal], desired: DesiredCluster) -> bool:
+def _may_concern(refused: Iterable[RejectedCluster], desired: DesiredCluster) -> bool:
     """Return whether a refused entry belongs, or may belong, to this cluster, which then stays as it is."""
     config = desired.config
     return any(r.uid == config.uid or r.cluster == config.cluster or not (r.uid or r.cluster) for r in refused)

@@ -18,7 +18,7 @@ from typing import Any, Concatenate, ParamSpec, TypeVar
 from vyos_agent.core.model import Ending
 from vyos_agent.daemon.cluster import Cluster, SharedResources
 from vyos_agent.daemon.config import configure_request
-from vyos_agent.daemon.config.configure_request import AppliedGroups, DesiredCluster, Refusal
+from vyos_agent.daemon.config.configure_request import AppliedGroups, DesiredCluster, RejectedCluster
 from vyos_agent.daemon.kernel import deferred_edits
 from vyos_agent.daemon.process.clock import now
 from vyos_agent.daemon.process.cluster_lock import ClusterLocked
@@ -80,7 +80,7 @@ class Supervisor:
         return self.desired, self.cluster.desired
 
     @property
-    def refusal(self) -> Refusal | None:
+    def refusal(self) -> RejectedCluster | None:
         """What is wrong with this cluster, for the daemon's report."""
         if self._problem:
             return configure_request.refusal(self.desired, self._problem)

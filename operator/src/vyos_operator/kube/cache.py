@@ -19,7 +19,7 @@ from vyos_operator import external_ips, load_balancer, manifests, owner_labels, 
 from vyos_operator.kube import resources
 from vyos_operator.kube.resources import ResourceKind, ResourceWatch
 from vyos_operator.load_balancer import ServicesPlan
-from vyos_operator.observed import Absence, AgentPod, Body, Plan, Protection, World
+from vyos_operator.observed import Absence, Body, ObservedAgent, Plan, Protection, World
 from vyos_operator.settings import Settings
 from vyos_operator.spec import address_conflicts, node_addresses
 from vyos_operator.spec.address_conflicts import AddressOnNode, AddressRequest, Claims
@@ -103,7 +103,7 @@ class Store:
         """The ConfigMaps and Services of each cluster, and the pods on each Node."""
         self._known: dict[str, _Known] = {}
         self._agents: dict[str, Absence | None] = {}
-        self._pods: dict[str, AgentPod] = {}
+        self._pods: dict[str, ObservedAgent] = {}
         """By Node."""
         self._external_ips: dict[str, tuple[str, ...]] = {}
         """Of each Service (NAMESPACE/NAME) that has any."""
@@ -274,7 +274,7 @@ class Store:
         )
         return {ip: {other} for other in related for ip in self._uplink_ips[other]}
 
-    def _pods_of(self, name: str) -> dict[str, AgentPod]:
+    def _pods_of(self, name: str) -> dict[str, ObservedAgent]:
         """Return the pods of the members in the spec, and of those that still run after a refused edit."""
         configured = (body["node"] for body in self._belonging(resources.CONFIG_MAPS, name))
         return {

@@ -16,7 +16,7 @@ accepts (vyos_api.models.v1alpha1: keepaliveInterval from 10 ms, deadInterval un
 
 
 @dataclasses.dataclass(slots=True)
-class Gaps:
+class GapHistogram:
     """One peer's histogram and its latest heartbeat."""
 
     counts: list[int] = dataclasses.field(default_factory=lambda: [0] * (len(BOUNDS_MS) + 1))

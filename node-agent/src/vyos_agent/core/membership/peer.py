@@ -7,7 +7,7 @@ import dataclasses
 import msgspec
 
 from vyos_agent.core import wire
-from vyos_agent.core.membership.gaps import Gaps
+from vyos_agent.core.membership.gaps import GapHistogram
 from vyos_agent.core.membership.promises import Promises
 from vyos_agent.core.model import GroupId, MemberId
 from vyos_api.states_and_reasons import State
@@ -122,7 +122,7 @@ class Peer:
     unproved: dict[int, LastFrame] = dataclasses.field(default_factory=dict)
     """Other incarnations of this member that were heard since one was last believed, by incarnation."""
     promises: Promises = dataclasses.field(default_factory=Promises)
-    gaps: Gaps = dataclasses.field(default_factory=Gaps)
+    gaps: GapHistogram = dataclasses.field(default_factory=GapHistogram)
 
     @property
     def listening(self) -> bool:

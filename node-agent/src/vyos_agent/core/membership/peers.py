@@ -13,7 +13,7 @@ import operator
 import msgspec
 
 from vyos_agent.core import wire
-from vyos_agent.core.membership.gaps import Gaps
+from vyos_agent.core.membership.gaps import GapHistogram
 from vyos_agent.core.membership.peer import (
     FOREVER_AGO,
     DuplicateMember,
@@ -76,7 +76,7 @@ class Peers:
             peer.known_parts.clear()
         self.groups_since_ms = {g: self.groups_since_ms.get(g, now) for g in groups}
         for member in (members - self.members) & self.table.keys():
-            self.table[member].gaps = Gaps()
+            self.table[member].gaps = GapHistogram()
         self.members = members - {self.me}
         for member in self.members.difference(self.table):
             self.table[member] = Peer(id=member, since_ms=now)

@@ -6,7 +6,7 @@ from collections.abc import Iterator, Mapping
 
 from vyos_agent.core.effects import Effect, Hold
 from vyos_agent.core.events import Held, Occupied
-from vyos_agent.daemon.components.component import Change, Component, Member, Notice
+from vyos_agent.daemon.components.component import Change, Component, LocalMember, Notice
 from vyos_agent.daemon.kernel.addresses import kube_proxy
 from vyos_agent.daemon.kernel.addresses.address_worker import AddressScope, AddressWorker
 from vyos_agent.daemon.kernel.addresses.node_addresses import NodeAddresses
@@ -21,7 +21,7 @@ class AddressComponent(Component):
     """The shared addresses of one cluster in the kernel."""
 
     def __init__(
-        self, member: Member, worker: AddressWorker, node_addresses: NodeAddresses, release: PreparedRelease
+        self, member: LocalMember, worker: AddressWorker, node_addresses: NodeAddresses, release: PreparedRelease
     ) -> None:
         self._member = member
         self._worker = worker

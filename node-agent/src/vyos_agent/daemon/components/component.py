@@ -28,7 +28,7 @@ class Announced:
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
-class Conflict:
+class DuplicateAddress:
     """Another host, with this MAC address, answers for an address of a group that this member owns."""
 
     address: Address
@@ -64,11 +64,11 @@ class Change(enum.Enum):
     NODE_ADDRESSES = enum.auto()
 
 
-Notice = Decided | Held | Announced | Conflict | Verified | Change
+Notice = Decided | Held | Announced | DuplicateAddress | Verified | Change
 """Something that has happened. Every component learns of it."""
 
 
-class Member(Protocol):
+class LocalMember(Protocol):
     """This node as a member of one cluster: all that a component may use of it. No method waits."""
 
     desired: DesiredCluster
@@ -104,7 +104,7 @@ class Component:
     """One concern of a cluster. All methods are optional, and run in the event loop's thread. Only `close` waits."""
 
     def configure(self) -> Iterable[Event]:
-        """Apply `Member.desired`, at the start and after each change. Returns events that the core needs first."""
+        """Apply `LocalMember.desired`, at the start and after each change. Returns events that the core needs first."""
         return ()
 
     def perform(self, effect: Effect, at_ms: int) -> None:

@@ -12,13 +12,13 @@ import msgspec
 from vyos_agent.core.effects import Decided
 from vyos_agent.core.events import Event, InSync, Listing
 from vyos_agent.core.report import GroupReport
-from vyos_agent.daemon.components.component import Change, Component, Member, Notice, PeerAddress
+from vyos_agent.daemon.components.component import Change, Component, LocalMember, Notice, PeerAddress
 from vyos_agent.daemon.gateway import profile
 from vyos_agent.daemon.gateway.uplinks import AddressHistory, Uplinks, ips
 from vyos_agent.daemon.host.sync_process import SyncProcess
 from vyos_agent.daemon.kernel.links.link_monitor import Links
 from vyos_agent.daemon.process.clock import now
-from vyos_agent.sync_protocol import MERGE_S, ClusterOrder, GroupOrder, GroupState, Path
+from vyos_agent.sync_protocol import MERGE_S, ClusterOrder, GroupOrder, GroupState, PeerPath
 from vyos_api.agent.control_protocol import Deviation
 from vyos_api.agent.node_config import Group, subnets
 from vyos_api.runtime.log_format import ClusterLogger
@@ -52,7 +52,7 @@ class _Merge(NamedTuple):
 class ConnectionComponent(Component):
     """The connection sync of one cluster."""
 
-    def __init__(self, member: Member, process: SyncProcess, links: Links, uplinks: Uplinks) -> None:
+    def __init__(self, member: LocalMember, process: SyncProcess, links: Links, uplinks: Uplinks) -> None:
         self.catching_up = any(group.connection_sync is not None for group in member.desired.core.my_groups)
         """Whether this member has just started, and still waits for its first copy of a group's connections."""
         self._member = member
@@ -143,7 +143,7 @@ class ConnectionComponent(Component):
             return order
         owner = self._member.desired.core.me if report.state in OWNING else report.owner
         paths = tuple(
-            Path(peer.address, peer.source, link.index if (link := self._links.get(peer.interface)) else 0)
+            PeerPath(peer.address, peer.source, link.index if (link := self._links.get(peer.interface)) else 0)
             for peer in peers
             if peer.member == owner and peer.source is not None and sync.interface in (None, peer.interface)
         )

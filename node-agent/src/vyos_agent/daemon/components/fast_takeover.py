@@ -7,7 +7,7 @@ import logging
 
 from vyos_agent.core.events import EchoesChanged
 from vyos_agent.core.report import FastTakeoverReport
-from vyos_agent.daemon.components.component import Change, Component, Member, Notice
+from vyos_agent.daemon.components.component import Change, Component, LocalMember, Notice
 from vyos_agent.daemon.health.owner_pings import OwnerPings
 from vyos_agent.daemon.health.ping_thread import PingThread
 from vyos_agent.daemon.kernel.links.link_monitor import Links
@@ -24,7 +24,7 @@ BOUNDS_MS = (1, 2, 5, 10, 20, 30, 50, 100, 150, 200, 300, 500, 1_000, 3_000)
 class FastTakeoverComponent(Component):
     """The pings of one cluster."""
 
-    def __init__(self, member: Member, links: Links) -> None:
+    def __init__(self, member: LocalMember, links: Links) -> None:
         self._member, self._links = member, links
         self._thread: PingThread | None = None
         self._settings: tuple[str, int, tuple[str, ...]] | None = None

@@ -26,7 +26,7 @@ from collections.abc import Callable, Iterable
 
 from vyos_agent.core.effects import Effect, Hold, RenewFence
 from vyos_agent.core.model import Config
-from vyos_agent.daemon.components.component import Change, Component, Member, Notice
+from vyos_agent.daemon.components.component import Change, Component, LocalMember, Notice
 from vyos_agent.daemon.host import hooks
 from vyos_agent.daemon.host.hooks import Executor
 from vyos_agent.daemon.kernel.nftables import fence_rules
@@ -39,7 +39,7 @@ from vyos_api.agent.control_protocol import Deviation
 from vyos_api.agent.node_config import Address
 from vyos_api.runtime.log_format import ClusterLogger
 from vyos_api.states_and_reasons import DeviationKind
-from vyos_api.states_and_reasons import Fence as FenceKind
+from vyos_api.states_and_reasons import NftablesFence as FenceKind
 
 logger = logging.getLogger(__name__)
 
@@ -72,14 +72,14 @@ class FenceComponent(Component):
 
     def __init__(
         self,
-        member: Member,
+        member: LocalMember,
         executor: Executor,
         ruleset: Ruleset,
         find_link: Callable[[str | None], Link | None],
     ) -> None:
         self._member = member
         name = member.desired.config.cluster
-        self._fence = Fence(name, executor, ruleset, find_link, member.deviations_changed)
+        self._fence = NftablesFence(name, executor, ruleset, find_link, member.deviations_changed)
 
     def configure(self) -> tuple[()]:
         self._fence.configure(self._member.desired.core)
@@ -103,7 +103,7 @@ class FenceComponent(Component):
         await self._fence.close(keep=keep)
 
 
-class Fence:
+class NftablesFence:
     """The fence of one cluster. Call `configure` when the configuration or an interface changes, and `renew` with each
     Hold and RenewFence."""
 

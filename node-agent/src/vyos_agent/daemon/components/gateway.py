@@ -5,7 +5,7 @@ from __future__ import annotations
 import logging
 
 from vyos_agent.core.events import Examined
-from vyos_agent.daemon.components.component import Change, Component, Member, Notice
+from vyos_agent.daemon.components.component import Change, Component, LocalMember, Notice
 from vyos_agent.daemon.gateway.examiner import Examiner
 from vyos_agent.daemon.gateway.inspector import Inspector
 from vyos_api.agent.control_protocol import Deviation
@@ -18,7 +18,7 @@ logger = logging.getLogger(__name__)
 class GatewayComponent(Component):
     """The gateways of one cluster."""
 
-    def __init__(self, member: Member, inspector: Inspector) -> None:
+    def __init__(self, member: LocalMember, inspector: Inspector) -> None:
         self._member, self._inspector = member, inspector
         self._examiners: dict[str, Examiner] = {}
         self._reported = Examined({})

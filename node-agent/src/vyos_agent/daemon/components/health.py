@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterator
 
 from vyos_agent.core.effects import Decided
 from vyos_agent.core.events import Checked, Monitored, Results
-from vyos_agent.daemon.components.component import Change, Component, Member, Notice
+from vyos_agent.daemon.components.component import Change, Component, LocalMember, Notice
 from vyos_agent.daemon.health import probes
 from vyos_agent.daemon.health.checks import Checks, ClusterChecks, Problems
 from vyos_agent.daemon.health.monitors import Monitors
@@ -24,7 +24,7 @@ class HealthComponent(Component):
     """The monitors and health checks of one cluster."""
 
     def __init__(
-        self, member: Member, monitors: Monitors, checks: Checks, links: Links, scope: Callable[[], int]
+        self, member: LocalMember, monitors: Monitors, checks: Checks, links: Links, scope: Callable[[], int]
     ) -> None:
         """`scope()` returns the index of the interface for link-local monitors."""
         self._member = member

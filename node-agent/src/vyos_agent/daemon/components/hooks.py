@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import Mapping
 
 from vyos_agent.core.effects import Acquired, Decided, Effect, Offer, Prepare
-from vyos_agent.daemon.components.component import Component, Conflict, Member, Notice
+from vyos_agent.daemon.components.component import Component, DuplicateAddress, LocalMember, Notice
 from vyos_agent.daemon.host import hooks
 from vyos_agent.daemon.host.hooks import Call, Hooks
 from vyos_api.agent.node_config import Address
@@ -16,7 +16,7 @@ from vyos_api.states_and_reasons import OWNING, HookEvent, Reason, State
 class HookComponent(Component):
     """The hooks of one cluster."""
 
-    def __init__(self, member: Member, programs: Hooks) -> None:
+    def __init__(self, member: LocalMember, programs: Hooks) -> None:
         self._member = member
         self._programs = programs
         self._offers: Mapping[str, Offer] = {}
@@ -67,7 +67,7 @@ class HookComponent(Component):
                 self._started.add(group)
                 if self._member.node.state(group) not in OWNING:  # a first owner is a standby for no time
                     self._call(HookEvent.STANDBY, group, notice)
-            case Conflict(address, mac):
+            case DuplicateAddress(address, mac):
                 config = self._member.desired.config
                 facts = {"NODE": config.node, "ADDRESS": address.text, "MAC": mac.hex(":")}
                 for each in self._member.desired.core.groups:

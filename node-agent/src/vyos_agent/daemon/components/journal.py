@@ -6,7 +6,7 @@ import logging
 
 from vyos_agent.core.effects import Decided
 from vyos_agent.core.events import Held
-from vyos_agent.daemon.components.component import Announced, Component, Member, Notice, Verified
+from vyos_agent.daemon.components.component import Announced, Component, LocalMember, Notice, Verified
 from vyos_agent.daemon.process.clock import now, wall_ms
 from vyos_agent.daemon.telemetry.counters import TransitionCounter
 from vyos_agent.daemon.telemetry.history import History, MoveContext
@@ -19,7 +19,7 @@ logger = logging.getLogger(__name__)
 class Journal(Component):
     """What has happened to the groups of one cluster since it was started here."""
 
-    def __init__(self, member: Member) -> None:
+    def __init__(self, member: LocalMember) -> None:
         self._member = member
         self._since_ms = wall_ms()
         self._history = History()

@@ -10,7 +10,15 @@ from collections.abc import Collection, Iterator, Mapping
 
 from vyos_agent.core.effects import Announce, AskLan, Decided, Effect
 from vyos_agent.core.events import Held, LanAnswered
-from vyos_agent.daemon.components.component import Announced, Change, Component, Conflict, Member, Notice, Verified
+from vyos_agent.daemon.components.component import (
+    Announced,
+    Change,
+    Component,
+    DuplicateAddress,
+    LocalMember,
+    Notice,
+    Verified,
+)
 from vyos_agent.daemon.lan.announcer import Announcer
 from vyos_agent.daemon.lan.prober import Prober
 from vyos_agent.daemon.lan.verifier import Verifier
@@ -30,7 +38,7 @@ switch that has forgotten it, or has learned it from a former owner."""
 class LanComponent(Component):
     """ARP and neighbor discovery for one cluster."""
 
-    def __init__(self, member: Member, prober: Prober, announcer: Announcer) -> None:
+    def __init__(self, member: LocalMember, prober: Prober, announcer: Announcer) -> None:
         self._member = member
         self._announcer = announcer
         self._in_use: dict[Address, bytes] = {}
@@ -44,7 +52,7 @@ class LanComponent(Component):
             member.desired.config.cluster,
             beacon=lambda name, interface: self._sources.get(name, {}).get(interface),
             on_change=member.deviations_changed,
-            on_conflict=lambda address, mac: member.notify(Conflict(address, mac)),
+            on_conflict=lambda address, mac: member.notify(DuplicateAddress(address, mac)),
             on_verified=lambda address, owner: member.notify(Verified(address, owner)),
             on_stolen=self._teach_now,
         )
@@ -117,5 +125,5 @@ class LanComponent(Component):
             if address not in known:
                 about = ClusterLogger(logger, self._member.desired.config.cluster)
                 about.warning("%s has %s, so it is not added here", mac.hex(":"), address.ip)
-                self._member.notify(Conflict(address, mac))
+                self._member.notify(DuplicateAddress(address, mac))
         self._member.turn(LanAnswered(frozenset(asked), frozenset(strangers)))

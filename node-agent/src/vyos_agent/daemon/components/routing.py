@@ -15,7 +15,7 @@ import logging
 from collections.abc import Callable, Iterator, Mapping
 
 from vyos_agent.core.events import Held, Refused
-from vyos_agent.daemon.components.component import Change, Component, Member, Notice
+from vyos_agent.daemon.components.component import Change, Component, LocalMember, Notice
 from vyos_agent.daemon.kernel.addresses.node_addresses import NodeAddresses
 from vyos_agent.daemon.kernel.links.link_monitor import Links
 from vyos_agent.daemon.kernel.routing.objects import Refusals
@@ -69,7 +69,9 @@ class _Backoff:
 class RoutingComponent(Component):
     """The refused kernel objects of one cluster."""
 
-    def __init__(self, member: Member, links: Links, addresses: NodeAddresses, try_again: Callable[[], None]) -> None:
+    def __init__(
+        self, member: LocalMember, links: Links, addresses: NodeAddresses, try_again: Callable[[], None]
+    ) -> None:
         self._member = member
         self._links = links
         self._addresses = addresses

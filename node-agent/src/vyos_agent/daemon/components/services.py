@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 from vyos_agent.core.effects import Effect, Serve
 from vyos_agent.core.events import Served
-from vyos_agent.daemon.components.component import Component, Member
+from vyos_agent.daemon.components.component import Component, LocalMember
 from vyos_agent.daemon.host.services import HostServices
 from vyos_api import host_units
 from vyos_api.agent.control_protocol import Deviation
@@ -16,7 +16,7 @@ from vyos_api.states_and_reasons import DeviationKind
 class ServiceComponent(Component):
     """The host services of one cluster."""
 
-    def __init__(self, member: Member, services: HostServices) -> None:
+    def __init__(self, member: LocalMember, services: HostServices) -> None:
         self._member = member
         name = member.desired.config.cluster
         self.units = services.open(name, member.turn, member.crashed, member.deviations_changed)

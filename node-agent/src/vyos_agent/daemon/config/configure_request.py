@@ -38,19 +38,19 @@ class Identity(msgspec.Struct, frozen=True):
     generation: int = 0
 
 
-class StatusClaim(msgspec.Struct, frozen=True):
+class RequestedClaim(msgspec.Struct, frozen=True):
     """A group's owner and epoch in the status."""
 
     epoch: Annotated[int, msgspec.Meta(ge=0, le=EPOCH_MAX)]
     owner: Annotated[str, msgspec.Meta(min_length=1)]
 
 
-class Entry(msgspec.Struct, frozen=True):
+class RequestedCluster(msgspec.Struct, frozen=True):
     """One of the request's `clusters`. `config` and `keys` are read separately, so that newer fields are logged."""
 
     config: Any = None
     keys: Any = None
-    claims: dict[str, StatusClaim] | None = None
+    claims: dict[str, RequestedClaim] | None = None
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -86,7 +86,7 @@ class AppliedGroups(msgspec.Struct, frozen=True):
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
-class Refusal:
+class RejectedCluster:
     """Why a cluster does not run as configured. `cluster` and `uid` are empty if they could not be read."""
 
     cluster: str
@@ -100,9 +100,9 @@ class Refusal:
         return control_protocol.Refusal(self.cluster, self.generation, self.message)
 
 
-def refusal(desired: DesiredCluster, message: str) -> Refusal:
+def refusal(desired: DesiredCluster, message: str) -> RejectedCluster:
     """Refuse a cluster that was read successfully."""
-    return Refusal(desired.config.cluster, desired.uid, desired.config.generation, message)
+    return RejectedCluster(desired.config.cluster, desired.uid, desired.config.generation, message)
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -110,7 +110,7 @@ class DesiredClusters:
     """The complete set of clusters to serve."""
 
     clusters: tuple[DesiredCluster, ...]
-    refused: tuple[Refusal, ...]
+    refused: tuple[RejectedCluster, ...]
     unchanged: frozenset[Identity] = frozenset()
     """The clusters that stay as they are, because there is no complete configuration for them yet."""
     from_file: bool = False
@@ -130,11 +130,11 @@ def read(raw: object, node: str, running: Collection[str] = ()) -> DesiredCluste
     if not isinstance(raw, list) or not all(isinstance(entry, Mapping) for entry in raw):
         raise InvalidClusters("clusters: must be a list of objects")
     clusters: list[DesiredCluster] = []
-    refused: list[Refusal] = []
+    refused: list[RejectedCluster] = []
     unchanged: set[Identity] = set()
     for fields in sorted(raw, key=lambda fields: _identity(fields.get("config")).cluster not in running):
         try:
-            entry = _convert(fields, Entry)
+            entry = _convert(fields, RequestedCluster)
             if entry.keys is None:
                 unchanged.add(_convert(entry.config, Identity))
                 continue
@@ -270,6 +270,6 @@ def _identity(config: object) -> Identity:
         return Identity(uid="")
 
 
-def _refusal(config: object, message: str) -> Refusal:
+def _refusal(config: object, message: str) -> RejectedCluster:
     identity = _identity(config)
-    return Refusal(identity.cluster, identity.uid, identity.generation, message)
+    return RejectedCluster(identity.cluster, identity.uid, identity.generation, message)

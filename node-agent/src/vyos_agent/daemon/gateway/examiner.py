@@ -13,9 +13,9 @@ from vyos_agent.core.events import Examination
 from vyos_agent.core.model import MemberId, wire_id
 from vyos_agent.core.report import GroupReport
 from vyos_agent.daemon.gateway import profile
-from vyos_agent.daemon.gateway.forwarding_check import ForwardingCheck
+from vyos_agent.daemon.gateway.forwarding_check import ForwardingTester
 from vyos_agent.daemon.gateway.inspector import Inspector
-from vyos_agent.daemon.gateway.profile import Inspection, Problem, Profile
+from vyos_agent.daemon.gateway.profile import GatewayProblem, Inspection, Profile
 from vyos_agent.daemon.process.clock import now
 from vyos_api.agent.control_protocol import Deviation
 from vyos_api.agent.node_config import ForwardingProbe, Group, NodeConfig
@@ -59,7 +59,7 @@ class Examiner:
         self._mine: Inspection | None = None
         self._peers: dict[str, Profile] = {}
         """The last profile of each. It outlasts a restart of that member."""
-        self._problems: dict[Problem, int] = {}
+        self._problems: dict[GatewayProblem, int] = {}
         """Since when each has lasted."""
         self._differed: bool | None = None
         """Whether this standby's settings differed from another member's after it had failed a forwarding check."""
@@ -68,7 +68,7 @@ class Examiner:
         self._repairs = 0
         self._claim = "", 0
         """The owner and the epoch that `_checks` test."""
-        self._checks: dict[ForwardingCheck, asyncio.Task[None]] = {}
+        self._checks: dict[ForwardingTester, asyncio.Task[None]] = {}
         self._checked: object = None
         self._handed_over_for: set[str] = set()
         """During a handover: the checks that fail on this owner. It must have replied to a standby for that."""
@@ -154,7 +154,7 @@ class Examiner:
         configured = frozenset(check.name for check in self._group.forwarding_checks)
         return configured.intersection(self._report.failed_forwarding if self._report else ())
 
-    def _lasting(self) -> Iterator[Problem]:
+    def _lasting(self) -> Iterator[GatewayProblem]:
         checks = self._group.forwarding_checks
         forwards = self._owns and bool(checks) and all(self._results.get(check.name) for check in checks)
         for problem, since_ms in self._problems.items():
@@ -221,7 +221,7 @@ class Examiner:
                 task.cancel()
             self._checked, self._claim, self._checks = checked, (owner, report.epoch), {}
             for spec in specs:
-                check = ForwardingCheck(spec, lan_works=spec.name in self._handed_over_for)
+                check = ForwardingTester(spec, lan_works=spec.name in self._handed_over_for)
                 runs = check.repeat(self._inspector.client(), macs, self._on_change)
                 self._checks[check] = asyncio.get_running_loop().create_task(runs, name=f"check {check.spec.name}")
         for check in self._checks if self._group.uplinks else ():

@@ -14,7 +14,7 @@ DIAL_S = 30.0
 (RFC 2131 section 4.1)."""
 
 
-class ForwardingCheck:
+class ForwardingTester:
     """One check on a standby. Each new claim of the group gets a new one."""
 
     def __init__(self, spec: Check, *, lan_works: bool) -> None:

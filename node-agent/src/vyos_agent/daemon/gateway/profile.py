@@ -94,10 +94,10 @@ class Inspection:
     firewall: Firewall = dataclasses.field(default_factory=Firewall)
     next_hops: Mapping[int, str] = dataclasses.field(default_factory=dict)
     """Such as "203.0.113.1 on eth1", by the keys of the profile."""
-    uplink_problems: tuple[Problem, ...] = ()
+    uplink_problems: tuple[GatewayProblem, ...] = ()
 
 
-class Problem(NamedTuple):
+class GatewayProblem(NamedTuple):
     """Why this member may not forward as another one does."""
 
     reason: FailoverReason
@@ -180,35 +180,35 @@ def _cells(name: str) -> list[int]:
     return [2 * (row * COLUMNS + byte % COLUMNS) for row, byte in enumerate(digest(name)[:ROWS])]
 
 
-def compare(group: Group, me: str, mine: Inspection, peer: str, theirs: Profile) -> Iterator[Problem]:
+def compare(group: Group, me: str, mine: Inspection, peer: str, theirs: Profile) -> Iterator[GatewayProblem]:
     """Yield what this member lacks of another one, and how the two differ. Both word a difference alike."""
     both = " and ".join(sorted((me, peer)))
     if theirs.configuration not in (0, configuration(group)):
         message = f"{both} run different addresses, routes, uplinks, checks or connectionSync: apply the same manifest"
-        yield Problem(FailoverReason.CONFIGURATION_DIFFERS, peer, message)
+        yield GatewayProblem(FailoverReason.CONFIGURATION_DIFFERS, peer, message)
     for number, use in uplinks(group).items():
         other = theirs.uplinks.get(number)
         if other and other.mac and use.device != use.interface and number not in mine.profile.uplinks:
             message = f"{me} lacks the uplink {use.interface}, which {peer} has: give it the same name on both"
-            yield Problem(FailoverReason.UPLINK_DOWN, use.interface, message, unfit=True)
+            yield GatewayProblem(FailoverReason.UPLINK_DOWN, use.interface, message, unfit=True)
     my_links, their_links = mine.profile.interfaces | mine.profile.uplinks, theirs.interfaces | theirs.uplinks
     for number, use in (interfaces(group) | uplinks(group)).items():
         own, other = my_links.get(number), their_links.get(number)
         if own and other and other.forwards and not own.forwards:
             sysctl = f"net.ipv4.conf.{use.device.replace('.', '/')}" if use.version == 4 else "net.ipv6.conf.all"
             message = f"{me} does not forward on {use.device}, as {peer} does: set {sysctl}.forwarding to 1"
-            yield Problem(FailoverReason.NOT_FORWARDING, use.device, message, unfit=True)
+            yield GatewayProblem(FailoverReason.NOT_FORWARDING, use.device, message, unfit=True)
         if own and other and own.mtu < other.mtu:
             message = f"the MTU of {use.interface} is {own.mtu} on {me} and {other.mtu} on {peer}: set the same on both"
-            yield Problem(FailoverReason.MTU_DIFFERS, use.interface, message)
+            yield GatewayProblem(FailoverReason.MTU_DIFFERS, use.interface, message)
     if theirs.nat and mine.profile.nat is False:
         message = f"{me} has no rule for source NAT: load the same firewall as on {peer}"
-        yield Problem(FailoverReason.NO_NAT, "", message, unfit=True)
+        yield GatewayProblem(FailoverReason.NO_NAT, "", message, unfit=True)
     for number, state in mine.profile.next_hops.items():
         if state in (NextHop.SILENT, NextHop.UNRESOLVED) and theirs.next_hops.get(number) == NextHop.REPLIES:
             next_hop, hint = mine.next_hops[number], f"check the cable, the switch port and the VLAN of {me}"
             message = f"the next hop {next_hop} replies to {peer}, but not to {me}: {hint}"
-            yield Problem(FailoverReason.NEXT_HOP_UNREACHABLE, next_hop, message, unfit=True)
+            yield GatewayProblem(FailoverReason.NEXT_HOP_UNREACHABLE, next_hop, message, unfit=True)
     if theirs.sketch and mine.profile.ruleset not in (None, theirs.ruleset):
         cells = sketch(mine.firewall)
         unequal = {at for at in range(0, len(cells), 2) if cells[at : at + 2] != theirs.sketch[at : at + 2]}
@@ -216,17 +216,17 @@ def compare(group: Group, me: str, mine: Inspection, peer: str, theirs: Profile)
         if chains := [name for name in mine.firewall.digests if unequal.issuperset(_cells(name))]:
             hint = "load the same, or see spec.ignoredChains"
             message = f"the rulesets of {both} differ in {_listed(chains)}: {hint}"
-            yield Problem(FailoverReason.RULESET_DIFFERS, peer, message)
+            yield GatewayProblem(FailoverReason.RULESET_DIFFERS, peer, message)
 
 
-def own_problems(group: Group, me: str, mine: Inspection, heartbeat_port: int) -> Iterator[Problem]:
+def own_problems(group: Group, me: str, mine: Inspection, heartbeat_port: int) -> Iterator[GatewayProblem]:
     """Yield the problems that need no comparison."""
     yield from mine.uplink_problems
     for number, state in mine.profile.next_hops.items():
         if state == NextHop.UNRESOLVED:
             next_hop, hint = mine.next_hops[number], "check the route's via, the interface, its VLAN and the provider"
             message = f"the owner, {me}, cannot resolve the next hop {next_hop}: {hint}"
-            yield Problem(FailoverReason.NEXT_HOP_UNREACHABLE, next_hop, message)
+            yield GatewayProblem(FailoverReason.NEXT_HOP_UNREACHABLE, next_hop, message)
     on_ethernet = {
         use.interface for n, use in uplinks(group).items() if (link := mine.profile.uplinks.get(n)) and link.mac
     }
@@ -240,7 +240,7 @@ def own_problems(group: Group, me: str, mine: Inspection, heartbeat_port: int) -
                 chains.append(chain)
         if chains:
             message = f'rules for {macvlan.interface} miss {macvlan.name} on {me}: write "{macvlan.interface}*" in '
-            yield Problem(FailoverReason.VIRTUAL_MAC_UNMATCHED, macvlan.interface, message + _listed(chains))
+            yield GatewayProblem(FailoverReason.VIRTUAL_MAC_UNMATCHED, macvlan.interface, message + _listed(chains))
 
 
 def _listed(names: list[str]) -> str:

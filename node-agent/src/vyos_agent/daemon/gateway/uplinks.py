@@ -7,10 +7,10 @@ import ipaddress
 from collections.abc import Iterator
 
 from vyos_agent.daemon.gateway import profile
-from vyos_agent.daemon.gateway.profile import Problem, UplinkAddresses
+from vyos_agent.daemon.gateway.profile import GatewayProblem, UplinkAddresses
 from vyos_agent.daemon.kernel.addresses.node_addresses import NodeAddresses
 from vyos_agent.daemon.kernel.links.link_monitor import Links
-from vyos_agent.daemon.kernel.rtnetlink import ARPHRD_ETHER, Entry
+from vyos_agent.daemon.kernel.rtnetlink import ARPHRD_ETHER, KernelAddress
 from vyos_api import limits
 from vyos_api.agent.node_config import Group, Uplink, subnets
 from vyos_api.states_and_reasons import FailoverReason
@@ -34,7 +34,7 @@ class Uplinks:
         """Return the same addresses as ADDRESS/PREFIX/INTERFACE."""
         return tuple(f"{entry.address}/{entry.prefix}/{uplink.interface}" for uplink, entry in self._assigned(group))
 
-    def problems(self, group: Group, me: str, *, owns: bool) -> Iterator[Problem]:
+    def problems(self, group: Group, me: str, *, owns: bool) -> Iterator[GatewayProblem]:
         """Yield what is wrong with this member's uplinks. One that the client creates, such as ppp0, may be missing."""
         # An IPv6 address may come from a router advertisement, although the client has no lease.
         version = min((address.version for address in group.addresses), default=4)
@@ -44,38 +44,38 @@ class Uplinks:
             if not any(self._links.get(uplink.interface) for uplink in group.uplinks):
                 hint = "the interface does not exist; check its name, or the journal of the client that creates it"
             message = f"the owner, {me}, has no IPv{version} address on {names}: {hint}"
-            yield Problem(FailoverReason.NO_UPLINK_ADDRESS, "", message)
+            yield GatewayProblem(FailoverReason.NO_UPLINK_ADDRESS, "", message)
         for uplink, entry in self._assigned(group) if owns else ():
             lans = map(ipaddress.ip_network, subnets(a for a in group.addresses if a.interface != uplink.interface))
             for lan in filter(entry.network.overlaps, lans):
                 message = f"the provider's network {entry.network} on {me} overlaps {lan}: renumber one of them"
-                yield Problem(FailoverReason.UPLINK_OVERLAPS, uplink.interface, message)
+                yield GatewayProblem(FailoverReason.UPLINK_OVERLAPS, uplink.interface, message)
         for uplink in group.uplinks:
             name, link, device = uplink.interface, self._links.get(uplink.interface), self.device(uplink)
             # Without a virtual MAC, the client's unit may be what sets the interface up.
             if link and link.type == ARPHRD_ETHER and not link.up and (link.details.enabled or uplink.mac):
                 message = f"the uplink {name} of {me} is down: set it up, and check its cable"
-                yield Problem(FailoverReason.UPLINK_DOWN, name, message, unfit=True)
+                yield GatewayProblem(FailoverReason.UPLINK_DOWN, name, message, unfit=True)
             if device != name and (own := self._on(name)):
                 hint = f"turn off DHCP and IPv6 on {name}, and run the client on {device}"
                 message = f"{me} has {own[0].address} on {name}, so the provider sees its real MAC address: {hint}"
-                yield Problem(FailoverReason.UPLINK_IN_USE, name, message)
+                yield GatewayProblem(FailoverReason.UPLINK_IN_USE, name, message)
             elif not owns and (own := [entry for entry in self._on(device) if entry.ip.version == 4]):
                 hint = "only the group's host service may add it, and must remove it when it stops"
                 message = f"the standby {me} has {own[0].address} on {device}: {hint}"
-                yield Problem(FailoverReason.UPLINK_IN_USE, name, message)
+                yield GatewayProblem(FailoverReason.UPLINK_IN_USE, name, message)
 
     def device(self, uplink: Uplink) -> str:
         """Return the name of an uplink's macvlan, or its own name if it has none."""
         return uplink.macvlan.name if uplink.macvlan and self._links.get(uplink.macvlan.name) else uplink.interface
 
-    def _assigned(self, group: Group) -> list[tuple[Uplink, Entry]]:
+    def _assigned(self, group: Group) -> list[tuple[Uplink, KernelAddress]]:
         shared = {address.ip for address in group.addresses}  # kernels before 5.18 do not mark them
         entries = ((uplink, entry) for uplink in group.uplinks for name in uplink.names for entry in self._on(name))
         usable = [(uplink, e) for uplink, e in entries if not e.ip.is_link_local and e.address not in shared]
         return sorted(usable, key=lambda pair: pair[1].ip.version)[: limits.UPLINK_ADDRESSES]
 
-    def _on(self, interface: str) -> list[Entry]:
+    def _on(self, interface: str) -> list[KernelAddress]:
         link = self._links.get(interface)
         return [entry for entry in self._addresses.entries if link is not None and entry.index == link.index]
 

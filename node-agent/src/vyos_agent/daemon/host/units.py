@@ -59,7 +59,7 @@ class Superseded(Exception):
     """The wanted units have changed, so this pass ends."""
 
 
-class Problem(Exception):
+class UnitError(Exception):
     """The wanted state cannot be reached."""
 
     def __init__(self, state: Serving, text: str) -> None:
@@ -160,7 +160,7 @@ class UnitGroup:
                 await self._round()
             except Superseded:
                 continue
-            except Problem as problem:
+            except UnitError as problem:
                 await self._failed(problem.state, str(problem))
             except SystemdRefused as refusal:
                 await self._failed(Serving.FAILED, f"systemd refuses: {refusal}")
@@ -223,7 +223,7 @@ class UnitGroup:
             if unit not in wanted and unit not in self._refused and unit not in self._elsewhere:
                 await self._stop(unit, problems, missing)
         if problems:
-            raise Problem(Serving.FAILED, "; ".join(problems))
+            raise UnitError(Serving.FAILED, "; ".join(problems))
         self._units = tuple(unit for unit in self._units if unit in self._configured)
         if not wanted:
             await self.lease.disarm()
@@ -234,7 +234,7 @@ class UnitGroup:
         if missing:
             for unit in reversed(wanted):
                 await self._stop(unit, problems, [])
-            raise Problem(Serving.FAILED if problems else Serving.ABSENT, "; ".join(problems + missing))
+            raise UnitError(Serving.FAILED if problems else Serving.ABSENT, "; ".join(problems + missing))
         await self.lease.arm(wanted, self._life_ms, int(self._clock() * 1000))
         for unit in wanted:
             await self._start(unit)
@@ -310,7 +310,7 @@ class UnitGroup:
         if row.at_rest and unit in self._ran:
             row = await self._settle(unit, lambda r: not r.at_rest, self.times.ended_s)
             if row.at_rest:
-                raise Problem(Serving.FAILED, await self._how_it_ended(unit, row))
+                raise UnitError(Serving.FAILED, await self._how_it_ended(unit, row))
         # A stop may still be in progress, if the group was given up a moment ago. The start then follows it.
         if row.at_rest or (unit not in self._ran and (row.job or row.active == "deactivating")):
             self._report(Serving.STARTING)
@@ -321,7 +321,7 @@ class UnitGroup:
         row = await self._settle(unit, lambda r: r.active not in BUSY and not r.job, self.times.start_s)
         if row.active not in UP and not await self._runs_once(unit, row):
             self._acted = True
-            raise Problem(Serving.FAILED, await self._how_it_started(unit, row))
+            raise UnitError(Serving.FAILED, await self._how_it_started(unit, row))
         if unit not in self._ran:
             ClusterLogger(logger, self.name).info("%s runs", unit)
         self._ran.add(unit)

@@ -81,7 +81,7 @@ class Link:
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
-class Entry:
+class KernelAddress:
     """One address in the kernel."""
 
     index: int
@@ -113,7 +113,7 @@ class Entry:
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
-class Path:
+class Egress:
     """Where the kernel sends packets to one address."""
 
     local: bool
@@ -129,7 +129,7 @@ def packed(mac: str) -> bytes:
 
 
 def place(address: Address, link: Link | None) -> tuple[str, int]:
-    """Return the `Entry.place` of a shared address on its interface."""
+    """Return the `place` of a shared address on its interface."""
     return address.ip, link.index if link is not None and is_link_local(address.ip) else 0
 
 
@@ -137,7 +137,7 @@ def place(address: Address, link: Link | None) -> tuple[str, int]:
 class Put:
     """A request to add or renew one address. With `new`, the kernel refuses if the address exists already."""
 
-    entry: Entry
+    entry: KernelAddress
     life_s: int
     new: bool
     broadcast: str | None = None
@@ -179,7 +179,7 @@ class Kernel:
         for refusal in filter(None, self.attempt(requests)):
             raise refusal
 
-    def addresses(self, index: int = 0) -> list[Entry]:
+    def addresses(self, index: int = 0) -> list[KernelAddress]:
         """Return the addresses of one interface, or of all interfaces if `index` is 0. Raises OSError."""
         try:
             answers = self._socket.dump(_addresses_request(index))
@@ -189,7 +189,7 @@ class Kernel:
             raise
         return [entry for answer in answers if (entry := _entry(answer)) is not None and index in (0, entry.index)]
 
-    def route(self, address: str, source: str | None = None) -> Path | None:
+    def route(self, address: str, source: str | None = None) -> Egress | None:
         """Return the path of this node's packets to an address, or None if there is none. Raises OSError."""
         try:
             answer = self._socket.get(_route_request(address, source))
@@ -203,7 +203,7 @@ class Kernel:
         """Add or renew addresses in one batch. Returns the kernel's refusal, or None, for each."""
         return self._socket.change([_put(put) for put in puts])
 
-    def remove(self, entries: Sequence[Entry]) -> list[OSError | None]:
+    def remove(self, entries: Sequence[KernelAddress]) -> list[OSError | None]:
         """Remove addresses in one batch. Returns the kernel's refusal, or None, for each."""
         return self._socket.change([removal(entry) for entry in entries])
 
@@ -211,7 +211,7 @@ class Kernel:
         """Return the routes and rules that a daemon has added. See `ObjectKind.listed`. Raises OSError."""
         return [found for kind in KINDS.values() for found in kind.listed(self._socket)]
 
-    def add_object(self, found: KernelObject, shared: Iterable[Entry], *, replace: bool) -> OSError | None:
+    def add_object(self, found: KernelObject, shared: Iterable[KernelAddress], *, replace: bool) -> OSError | None:
         """Add a route or a rule, or `replace` ours with the same key. Returns the kernel's refusal, or None.
 
         `shared`: the cluster's addresses on this node. A next hop in the subnet of one uses its interface.
@@ -222,7 +222,7 @@ class Kernel:
             return error
         return self._socket.change([KINDS[type(found)].addition(found, index, replace=replace)])[0]
 
-    def route_state(self, route: Route, shared: Iterable[Entry]) -> routes.RouteState:
+    def route_state(self, route: Route, shared: Iterable[KernelAddress]) -> routes.RouteState:
         """Compare what `add_object` would add with the kernel's route of the same key. Raises OSError."""
         return routes.state(self._socket, route, self._index(route, shared))
 
@@ -231,7 +231,7 @@ class Kernel:
         used = routes.lookup(self._socket, address)
         return ipaddress.ip_network(used.route.to).prefixlen if used else 0
 
-    def _index(self, route: Route, shared: Iterable[Entry]) -> int | None:
+    def _index(self, route: Route, shared: Iterable[KernelAddress]) -> int | None:
         """Return the outgoing interface of a route; None if the kernel chooses it."""
         if route.interface is None:
             # The kernel could choose the previous interface of an IPv6 address, whose subnet route expires later.
@@ -252,7 +252,7 @@ class Kernel:
         macvlan = self.link(Macvlan(route.interface, route.mac).name) if route.interface and route.mac else None
         if macvlan is None or not macvlan.details.enabled:
             return named
-        direct = route.via and not is_link_local(route.via) and self.route(route.via) == Path(False, named.index)
+        direct = route.via and not is_link_local(route.via) and self.route(route.via) == Egress(False, named.index)
         return named if direct else macvlan
 
     def remove_objects(self, objects: Iterable[KernelObject]) -> list[OSError]:
@@ -303,20 +303,20 @@ def _route_request(address: str, source: str | None) -> bytes:
 
 
 @functools.lru_cache(maxsize=4096)
-def _route(answer: bytes) -> Path:
+def _route(answer: bytes) -> Egress:
     with decoded(rtmsg(), answer) as route:
         local = route["type"] == rtnl.rt_type["local"]
-        return Path(local, route.get_attr("RTA_OIF") or 0, route.get_attr("RTA_GATEWAY"))
+        return Egress(local, route.get_attr("RTA_OIF") or 0, route.get_attr("RTA_GATEWAY"))
 
 
-def _address(kind: int, flags: int, entry: Entry, *attributes: tuple[str, object]) -> bytes:
+def _address(kind: int, flags: int, entry: KernelAddress, *attributes: tuple[str, object]) -> bytes:
     fields = {"family": FAMILIES[entry.ip.version], "prefixlen": entry.prefix, "index": entry.index}
     named = (("IFA_LOCAL", entry.address), ("IFA_ADDRESS", entry.address))
     return encode(ifaddrmsg(), kind, flags, fields, (*named, *attributes))
 
 
 @functools.lru_cache(maxsize=4096)
-def removal(entry: Entry) -> bytes:
+def removal(entry: KernelAddress) -> bytes:
     """Encode the request that removes an address."""
     return _address(rtnl.RTM_DELADDR, 0, entry)
 
@@ -374,7 +374,7 @@ def _link(answer: bytes) -> Link:
 
 
 @functools.lru_cache(maxsize=8192)
-def _entry(answer: bytes) -> Entry | None:
+def _entry(answer: bytes) -> KernelAddress | None:
     """Decode one address. Returns None if it is not an IP address.
 
     Cached, because a node may have thousands of permanent ones (kube-proxy in IPVS mode).
@@ -383,7 +383,7 @@ def _entry(answer: bytes) -> Entry | None:
         if address["family"] not in (socket.AF_INET, socket.AF_INET6):
             return None
         lifetime = address.get_attr("IFA_CACHEINFO")
-        return Entry(
+        return KernelAddress(
             index=address["index"],
             address=address.get_attr("IFA_LOCAL") or address.get_attr("IFA_ADDRESS"),
             prefix=address["prefixlen"],

@@ -13,7 +13,7 @@ from collections.abc import Mapping
 import msgspec
 
 from vyos_agent.core.effects import Decided
-from vyos_agent.core.membership.gaps import BOUNDS_MS, Gaps
+from vyos_agent.core.membership.gaps import BOUNDS_MS, GapHistogram
 from vyos_agent.core.model import Drop
 from vyos_api.agent import control_protocol as protocol
 
@@ -40,7 +40,7 @@ def cluster(
     transitions: TransitionCounter,
     drops: Mapping[str, int],
     errors: Mapping[str, Mapping[str, int]],
-    gaps: Mapping[str, Gaps],
+    gaps: Mapping[str, GapHistogram],
     silences: protocol.Silences | None = None,
 ) -> protocol.ClusterMetrics:
     """Add the counters to the status of a cluster.

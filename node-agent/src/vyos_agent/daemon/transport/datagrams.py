@@ -40,7 +40,7 @@ UDP_HEADER = 8
 _ARRIVAL = operator.attrgetter("at_ms")
 
 
-class Reader:
+class DatagramReader:
     """Reads several sockets together, and dates their frames."""
 
     def __init__(self) -> None:

@@ -68,7 +68,7 @@ class Multicast:
         """The interface, source address and TTL of the frames, for each socket that has a source."""
         self.failing: dict[str, str] = {}
         """The error's name, for each interface that refused the latest frame."""
-        self._reader = datagrams.Reader()
+        self._reader = datagrams.DatagramReader()
 
     def address(self, source_for: Callable[[str, int], str | None], ttl: int) -> None:
         """Set the TTL of the frames, and their source, which is `source_for(group, index)` on each interface."""

@@ -9,19 +9,24 @@ from __future__ import annotations
 import ipaddress
 from collections.abc import Callable, Collection, Iterable
 
-from vyos_agent.daemon.kernel.rtnetlink import Entry, IpAddress
+from vyos_agent.daemon.kernel.rtnetlink import IpAddress, KernelAddress
 
 
 class Sources:
     """The node's own addresses that one cluster may send from. Call `update` when they change."""
 
     def __init__(self) -> None:
-        self._entries: list[Entry] = []
+        self._entries: list[KernelAddress] = []
         self._indexes: Collection[int] = ()
         self._named: Collection[str] = ()
 
     def update(
-        self, entries: Iterable[Entry], *, indexes: Collection[int], shared: Collection[str], named: Collection[str]
+        self,
+        entries: Iterable[KernelAddress],
+        *,
+        indexes: Collection[int],
+        shared: Collection[str],
+        named: Collection[str],
     ) -> None:
         """Set the node's addresses. `indexes`: the heartbeat interfaces. `named`: its node addresses, if known.
 
@@ -48,7 +53,9 @@ class Sources:
         return self._best(ip, usable, lambda e: (ip in e.network, e.address in self._named, e.index in self._indexes))
 
     @staticmethod
-    def _best(to: IpAddress, usable: Iterable[Entry], merits: Callable[[Entry], tuple[bool, ...]]) -> str | None:
+    def _best(
+        to: IpAddress, usable: Iterable[KernelAddress], merits: Callable[[KernelAddress], tuple[bool, ...]]
+    ) -> str | None:
         """Return the first address with the most merits. One without a subnet may be shared by another program."""
         found = [e for e in usable if e.ip.version == to.version]
         best = max(found, key=lambda e: (*merits(e), e.prefix < e.ip.max_prefixlen), default=None)

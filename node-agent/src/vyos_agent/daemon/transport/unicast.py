@@ -152,7 +152,7 @@ class Unicast:
         self._ports: list[UnicastPort] = []
         self._receivers: dict[tuple[int, bytes], list[UnicastPort]] = {}
         """The clusters that use unicast, by UDP port and cluster ID."""
-        self._sockets: dict[Where, tuple[socket.socket, datagrams.Reader]] = {}
+        self._sockets: dict[Where, tuple[socket.socket, datagrams.DatagramReader]] = {}
         self._logged: dict[Where, str] = {}
         self._retry: asyncio.TimerHandle | None = None
 
@@ -223,7 +223,7 @@ class Unicast:
             socket_filter.attach(self._sockets[where][0], program)
             return
         sock = _bound(*where, program)
-        reader = datagrams.Reader()
+        reader = datagrams.DatagramReader()
         reader.add(UNICAST, sock)
         self._sockets[where] = (sock, reader)
         self._loop.add_reader(sock.fileno(), self._readable)

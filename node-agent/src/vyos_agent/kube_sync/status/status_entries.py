@@ -36,7 +36,7 @@ EPOCH_STEP_MAX = 1000
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
-class StatusClaim:
+class RecordedClaim:
     """A group's owner and epoch in the status."""
 
     epoch: int
@@ -109,12 +109,12 @@ def entries(
     return (*(g for g in groups if g is not None), _node_entry(node, public_key, whole, cluster, shown))
 
 
-def unknown_claims(node: str, report: ClusterReport | None, shown: NodeView) -> dict[str, StatusClaim]:
+def unknown_claims(node: str, report: ClusterReport | None, shown: NodeView) -> dict[str, RecordedClaim]:
     """Return the claims in the status that the daemon does not know yet, by group."""
     known = {g.name: g for g in report.groups} if report is not None else {}
-    claims: dict[str, StatusClaim] = {}
+    claims: dict[str, RecordedClaim] = {}
     for name, entry in shown.groups.items():
-        claim = StatusClaim(min(int(entry["epoch"]), limits.EPOCH_MAX), str(entry["owner"]))
+        claim = RecordedClaim(min(int(entry["epoch"]), limits.EPOCH_MAX), str(entry["owner"]))
         group = known.get(name)
         ahead = group is None or group.epoch is None or claim.epoch > group.epoch
         # Two owners claimed the same epoch, and the other one wrote first.

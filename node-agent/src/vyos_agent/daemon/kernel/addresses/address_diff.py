@@ -11,7 +11,7 @@ import ipaddress
 from collections.abc import Collection, Mapping
 
 from vyos_agent.daemon.kernel import rtnetlink
-from vyos_agent.daemon.kernel.rtnetlink import Entry, Link, Put
+from vyos_agent.daemon.kernel.rtnetlink import KernelAddress, Link, Put
 from vyos_api.agent.node_config import Address, is_link_local
 
 SLIP_MS = 100
@@ -58,20 +58,20 @@ class Seen:
     index."""
 
     links: Mapping[str, Link | None]
-    entries: Mapping[int, Collection[Entry]]
+    entries: Mapping[int, Collection[KernelAddress]]
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Placing:
     """The difference between wanted and existing addresses."""
 
-    there: dict[Address, Entry]
+    there: dict[Address, KernelAddress]
     """Wanted addresses that exist and are ours."""
-    absent: dict[Address, Entry]
+    absent: dict[Address, KernelAddress]
     """Wanted addresses to add, and in which form."""
-    surplus: tuple[Entry, ...]
+    surplus: tuple[KernelAddress, ...]
     """Addresses of ours that are no longer wanted."""
-    replaced: dict[Address, tuple[Entry, ...]]
+    replaced: dict[Address, tuple[KernelAddress, ...]]
     """Former forms (prefix, broadcast, interface) of addresses in `absent`, to remove once the new form is added."""
     promote: frozenset[int]
     """Interfaces that need promote_secondaries before any change."""
@@ -83,7 +83,7 @@ class Placing:
 def place(
     wanted: Collection[Address],
     scope: Collection[Address],
-    own: Collection[Entry],
+    own: Collection[KernelAddress],
     seen: Seen,
     guests: Collection[Address] = (),
 ) -> Placing:
@@ -93,10 +93,10 @@ def place(
     prefix beside an IPv4 address of the router. They get it back when that returns, or the router's own connections
     would use them. Others keep their subnet, because the kernel drops masqueraded connections with an address.
     """
-    there: dict[Address, Entry] = {}
-    absent: dict[Address, Entry] = {}
+    there: dict[Address, KernelAddress] = {}
+    absent: dict[Address, KernelAddress] = {}
     failed: dict[Address, str] = {}
-    kept: set[Entry] = set()
+    kept: set[KernelAddress] = set()
     outdated: set[Address] = set()
     for address in wanted:
         link, real = seen.links.get(address.device or ""), seen.links.get(address.interface or "")
@@ -109,7 +109,7 @@ def place(
         others = [e for e in entries if not _ours(e, own)]
         # The route to a subnet stays on the real interface, but each interface needs its own for link-local addresses.
         beside = others if is_link_local(address.ip) else [e for e in seen.entries[real.index] if not _ours(e, own)]
-        new = Entry(link.index, address.ip, _prefix(address, beside), deprecated=_deprecates(address, others))
+        new = KernelAddress(link.index, address.ip, _prefix(address, beside), deprecated=_deprecates(address, others))
         fit = next(
             (e for e in ours if _fits(e, address, new) and (address not in guests or e.prefix == new.prefix)), None
         )
@@ -137,12 +137,14 @@ def place(
     return Placing(there, absent, surplus, replaced, promote, failed, frozenset(outdated))
 
 
-def alone(entry: Entry) -> Entry:
+def alone(entry: KernelAddress) -> KernelAddress:
     """Return the same address with a host prefix: adding or removing it does not affect a subnet."""
     return dataclasses.replace(entry, prefix=entry.ip.max_prefixlen)
 
 
-def conflict(new: Entry, others: Collection[Entry], own: Collection[Entry], *, in_vrf: bool) -> str | None:
+def conflict(
+    new: KernelAddress, others: Collection[KernelAddress], own: Collection[KernelAddress], *, in_vrf: bool
+) -> str | None:
     """Return why a new address must not be added beside the node's `others`, or None.
 
     Its route must not replace the route to a subnet on another interface, which would cut the node off from it.
@@ -161,12 +163,12 @@ def conflict(new: Entry, others: Collection[Entry], own: Collection[Entry], *, i
     return None
 
 
-def put(address: Address, entry: Entry, life_s: int, *, new: bool) -> Put:
+def put(address: Address, entry: KernelAddress, life_s: int, *, new: bool) -> Put:
     """Return the request that adds (`new`) or renews an address."""
     return Put(entry, life_s, new, _broadcast(address, entry), entry.deprecated)
 
 
-def _broadcast(address: Address, entry: Entry) -> str | None:
+def _broadcast(address: Address, entry: KernelAddress) -> str | None:
     return address.broadcast or _subnet_broadcast(entry.address, entry.prefix)
 
 
@@ -177,7 +179,7 @@ def _subnet_broadcast(address: str, prefix: int) -> str | None:
     return str(network.broadcast_address) if network.version == 4 and network.num_addresses > 2 else None
 
 
-def _fits(entry: Entry, address: Address, new: Entry) -> bool:
+def _fits(entry: KernelAddress, address: Address, new: KernelAddress) -> bool:
     """Return whether an address of ours has the wanted form.
 
     An address that was added with the prefix of its subnet keeps it, even if another address of that subnet is added.
@@ -186,27 +188,27 @@ def _fits(entry: Entry, address: Address, new: Entry) -> bool:
     return form and (entry.ip.version == 6 or entry.broadcast == _broadcast(address, entry))
 
 
-def blocks(old: Entry, new: Entry) -> bool:
+def blocks(old: KernelAddress, new: KernelAddress) -> bool:
     """Return whether the kernel refuses the new form of an address while the former one exists."""
     return old.index == new.index and (old.ip.version == 6 or old.prefix == new.prefix)
 
 
-def _ours(entry: Entry, own: Collection[Entry]) -> bool:
+def _ours(entry: KernelAddress, own: Collection[KernelAddress]) -> bool:
     return entry.marked or _plain(entry) in own
 
 
-def _plain(entry: Entry) -> Entry:
+def _plain(entry: KernelAddress) -> KernelAddress:
     """Return the entry with our mark, as `own` contains it."""
     return entry if entry.marked else dataclasses.replace(entry, marked=True)
 
 
-def _prefix(address: Address, others: Collection[Entry]) -> int:
+def _prefix(address: Address, others: Collection[KernelAddress]) -> int:
     """Return the configured prefix, or a host prefix if the subnet of another program's address contains this one."""
     ip = ipaddress.ip_address(address.ip)
     return ip.max_prefixlen if any(e.ip.version == ip.version and ip in e.network for e in others) else address.prefix
 
 
-def _deprecates(address: Address, others: Collection[Entry]) -> bool:
+def _deprecates(address: Address, others: Collection[KernelAddress]) -> bool:
     """Return whether an address must be deprecated, so that the router's own connections use another source.
 
     That needs another address of the same scope, and works only for IPv6 (RFC 6724 section 5, rule 3). Otherwise it

@@ -29,7 +29,7 @@ from vyos_agent.daemon.kernel.addresses.kube_proxy import without_harmless_copie
 from vyos_agent.daemon.kernel.addresses.prepared_release import PreparedRelease
 from vyos_agent.daemon.kernel.links.macvlans import Macvlans
 from vyos_agent.daemon.kernel.routing.objects import GroupObjects, MemberPath, Refusals
-from vyos_agent.daemon.kernel.rtnetlink import Entry, Kernel, Put
+from vyos_agent.daemon.kernel.rtnetlink import Kernel, KernelAddress, Put
 from vyos_agent.daemon.process import realtime
 from vyos_agent.daemon.process.clock import now
 from vyos_agent.guardian.process import GONE
@@ -86,13 +86,13 @@ class AddressScope:
         # Used by the worker thread only:
         self.objects = GroupObjects(name, release)
         self.macvlans = Macvlans(name, release)
-        self.placed: dict[Address, Entry] = {}
-        self.own: set[Entry] = set()
+        self.placed: dict[Address, KernelAddress] = {}
+        self.own: set[KernelAddress] = set()
         self.guests: set[Address] = set()
         """The wanted IPv4 addresses that have had a host prefix."""
         self.added: set[Address] = set()
         """The addresses that were added since the last answer."""
-        self.leftovers: set[Entry] = set()
+        self.leftovers: set[KernelAddress] = set()
         """Addresses that the kernel still has, and that the guardian must remove: those whose renewal was refused, and
         former forms (prefix, broadcast or interface), which are kept until the new form is added."""
         self.answered: int | None = None
@@ -346,7 +346,7 @@ class AddressWorker(threading.Thread):
         existing = without_harmless_copies(kernel.addresses()) if any(r.local for r in routes.values()) else []
         for address, route in routes.items():
             new, link = found.absent[address], links[address.interface or ""]
-            others: Collection[Entry] = ()
+            others: Collection[KernelAddress] = ()
             if route.local:
                 others = existing
             elif route.index != new.index and new != address_diff.alone(new):
@@ -375,7 +375,7 @@ class AddressWorker(threading.Thread):
             alone = {v: address_diff.alone(e) for v, e in found.absent.items() if e.index == index}
             found.absent.update(alone)
 
-    def _remove(self, kernel: Kernel, scope: AddressScope, entries: Sequence[Entry]) -> None:
+    def _remove(self, kernel: Kernel, scope: AddressScope, entries: Sequence[KernelAddress]) -> None:
         for entry, refusal in zip(entries, kernel.remove(entries), strict=True):
             if refusal is None:
                 ClusterLogger(logger, scope.name).info("removed %s/%d", entry.address, entry.prefix)
@@ -389,8 +389,8 @@ class AddressWorker(threading.Thread):
         kernel: Kernel,
         scope: AddressScope,
         wanted: Mapping[Address, Grant],
-        absent: Mapping[Address, Entry] = _NONE,
-        replaced: Mapping[Address, Sequence[Entry]] = _NONE,
+        absent: Mapping[Address, KernelAddress] = _NONE,
+        replaced: Mapping[Address, Sequence[KernelAddress]] = _NONE,
         outdated: Collection[Address] = (),
     ) -> dict[Address, str]:
         """Add absent addresses and renew due or outdated ones, if the gate permits. Then remove the former forms."""
@@ -448,8 +448,8 @@ class AddressWorker(threading.Thread):
         return failed
 
     def _make_room(
-        self, kernel: Kernel, scope: AddressScope, todo: Mapping[Address, Put], blocking: Collection[Entry]
-    ) -> list[Entry]:
+        self, kernel: Kernel, scope: AddressScope, todo: Mapping[Address, Put], blocking: Collection[KernelAddress]
+    ) -> list[KernelAddress]:
         """Remove former forms that prevent the addition of new ones. Returns the temporary addresses that replace them.
 
         The kernel does not accept an IPv4 address twice with the same prefix, so a change of its broadcast address

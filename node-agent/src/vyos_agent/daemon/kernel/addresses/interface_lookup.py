@@ -14,7 +14,7 @@ import msgspec
 
 from vyos_agent.core.model import Config
 from vyos_agent.daemon.config.configure_request import DesiredCluster
-from vyos_agent.daemon.kernel.rtnetlink import Entry
+from vyos_agent.daemon.kernel.rtnetlink import KernelAddress
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -22,7 +22,7 @@ class Subnet:
     """One of the node's own addresses that has a subnet, and its interface."""
 
     interface: str
-    entry: Entry
+    entry: KernelAddress
 
 
 def find(address: str, subnets: Iterable[Subnet], preferred: Sequence[str]) -> str | None:

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import socket
 
-from vyos_agent.daemon.kernel.rtnetlink import Entry
+from vyos_agent.daemon.kernel.rtnetlink import KernelAddress
 
 INTERFACE = "kube-ipvs0"
 """kube-proxy's dummy interface. The name cannot be configured."""
@@ -18,7 +18,7 @@ _STRICT = ("1", "2")
 """Values of `arp_ignore` that limit replies to the addresses of the receiving interface (ip-sysctl.rst)."""
 
 
-def without_harmless_copies(entries: list[Entry]) -> list[Entry]:
+def without_harmless_copies(entries: list[KernelAddress]) -> list[KernelAddress]:
     """Return the addresses, except kube-proxy's copies for which this node does not answer on the LAN."""
     try:
         index = socket.if_nametoindex(INTERFACE)

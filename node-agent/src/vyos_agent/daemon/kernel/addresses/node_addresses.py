@@ -15,7 +15,7 @@ from collections.abc import Callable
 from vyos_agent.daemon.kernel.addresses.interface_lookup import Subnet
 from vyos_agent.daemon.kernel.addresses.kube_proxy import without_harmless_copies
 from vyos_agent.daemon.kernel.links.link_monitor import Links
-from vyos_agent.daemon.kernel.rtnetlink import Entry, Kernel, place
+from vyos_agent.daemon.kernel.rtnetlink import Kernel, KernelAddress, place
 from vyos_api.agent.node_config import Address
 
 logger = logging.getLogger(__name__)
@@ -34,7 +34,7 @@ class NodeAddresses:
         self.listeners: set[Callable[[], None]] = set()
         """Called after each change."""
         self._links = links
-        self._entries: tuple[Entry, ...] | None = None
+        self._entries: tuple[KernelAddress, ...] | None = None
         self._families: dict[int, frozenset[int]] = {}
         self._ips: frozenset[str] = frozenset()
         self._timer: asyncio.TimerHandle | None = None
@@ -67,7 +67,7 @@ class NodeAddresses:
             self._timer = asyncio.get_running_loop().call_later(SETTLE_S, self._begin)
 
     @property
-    def entries(self) -> tuple[Entry, ...]:
+    def entries(self) -> tuple[KernelAddress, ...]:
         """The addresses without this project's mark, in the kernel's order."""
         return self._entries or ()
 
@@ -109,18 +109,18 @@ class NodeAddresses:
             self.moved()
 
     @staticmethod
-    def _ask() -> tuple[Entry, ...]:
+    def _ask() -> tuple[KernelAddress, ...]:
         with contextlib.closing(Kernel()) as kernel:
             return tuple(e for e in without_harmless_copies(kernel.addresses()) if not e.marked)
 
 
-def _interface(entry: Entry) -> str | None:
+def _interface(entry: KernelAddress) -> str | None:
     try:
         return socket.if_indextoname(entry.index)
     except OSError:  # it was removed since
         return None
 
 
-def _comparable(entries: tuple[Entry, ...] | None) -> object:
+def _comparable(entries: tuple[KernelAddress, ...] | None) -> object:
     """Return what callers can query, including the lifetimes that a comparison of entries ignores."""
     return None if entries is None else frozenset((e, e.left_s > PERMANENT_S) for e in entries)

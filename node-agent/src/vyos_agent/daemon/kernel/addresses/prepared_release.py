@@ -13,7 +13,7 @@ from collections.abc import Collection, Iterable, Mapping, Set
 from vyos_agent.core.effects import Objects
 from vyos_agent.daemon.kernel import rtnetlink
 from vyos_agent.daemon.kernel.links import link_requests
-from vyos_agent.daemon.kernel.rtnetlink import Entry
+from vyos_agent.daemon.kernel.rtnetlink import KernelAddress
 from vyos_agent.guardian.plan import Calls, PreparedDatagram, ReleasePlans
 from vyos_api.runtime.log_format import ClusterLogger
 
@@ -32,7 +32,7 @@ class PreparedRelease:
         self._at_begin = self._noticed = self.count
         self._lock = threading.Lock()
         # Protected by the lock:
-        self._entries: frozenset[Entry] = frozenset()
+        self._entries: frozenset[KernelAddress] = frozenset()
         self._kept: frozenset[tuple[str, int]] = frozenset()
         self._objects: Objects = {}
         self._groups: Collection[str] = ()
@@ -72,7 +72,7 @@ class PreparedRelease:
         calls: Calls = ("", ()),
         groups: Collection[str] = (),
     ) -> None:
-        """Replace what the guardian sends. `kept`: the `Entry.place` of each address that it keeps. `calls` stop host
+        """Replace what the guardian sends. `kept`: the `place` of each address that it keeps. `calls` stop host
         services. `groups`: those whose routes and rules it removes."""
         with self._lock:
             self._datagrams, self._calls = tuple(datagrams), calls
@@ -101,7 +101,7 @@ class PreparedRelease:
 
     # -- called by the address worker
 
-    def cover(self, entries: Collection[Entry], *, more: bool = False) -> None:
+    def cover(self, entries: Collection[KernelAddress], *, more: bool = False) -> None:
         """Set the addresses that the kernel may have. With `more`, they are about to be added to the known ones."""
         with self._lock:
             entries = self._entries.union(entries) if more else frozenset(entries)
@@ -123,7 +123,11 @@ class PreparedRelease:
                 self._write()
 
     def _choose(
-        self, entries: frozenset[Entry], kept: frozenset[tuple[str, int]], objects: Objects, groups: Collection[str]
+        self,
+        entries: frozenset[KernelAddress],
+        kept: frozenset[tuple[str, int]],
+        objects: Objects,
+        groups: Collection[str],
     ) -> bool:
         """Encode the removals again after a change. Returns whether there was one."""
         if (entries, kept, objects, groups) == (self._entries, self._kept, self._objects, self._groups):

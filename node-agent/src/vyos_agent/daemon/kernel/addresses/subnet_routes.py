@@ -10,25 +10,25 @@ from collections.abc import Iterable
 
 from vyos_agent.daemon.kernel.addresses.address_diff import Seen
 from vyos_agent.daemon.kernel.routing import routes
-from vyos_agent.daemon.kernel.rtnetlink import Entry, Kernel
+from vyos_agent.daemon.kernel.rtnetlink import Kernel, KernelAddress
 from vyos_api.agent.node_config import Address, is_link_local
 
 FOREVER_S = 2**32 - 1
 """The lifetime of a permanent address (INFINITY_LIFE_TIME)."""
 
 
-def missing(kernel: Kernel, addresses: Iterable[Address], seen: Seen) -> list[Entry]:
+def missing(kernel: Kernel, addresses: Iterable[Address], seen: Seen) -> list[KernelAddress]:
     """Return the primary address, shared or not, of each of these addresses' subnets that has lost its route.
 
     Raises OSError. Interfaces in a VRF are skipped, because their routes are in another table.
     """
-    by_index: dict[int, list[Entry]] = {}
+    by_index: dict[int, list[KernelAddress]] = {}
     for address in addresses:
         for name in {address.interface, address.device}:
             link = seen.links.get(name or "")
             if link is not None and link.up and not link.in_vrf and not is_link_local(address.ip):
-                by_index.setdefault(link.index, []).append(Entry(link.index, address.ip, address.prefix))
-    lost: list[Entry] = []
+                by_index.setdefault(link.index, []).append(KernelAddress(link.index, address.ip, address.prefix))
+    lost: list[KernelAddress] = []
     for index, shared in by_index.items():
         # The kernel lists the primary address of a subnet first.
         primaries = {entry.network: entry for entry in reversed(list(seen.entries[index])) if entry.has_subnet_route}
@@ -40,7 +40,7 @@ def missing(kernel: Kernel, addresses: Iterable[Address], seen: Seen) -> list[En
     return lost
 
 
-def restore(kernel: Kernel, primary: Entry) -> bool:
+def restore(kernel: Kernel, primary: KernelAddress) -> bool:
     """Add the route to the subnet of an address, unless there is one. Returns whether it was added. Raises OSError.
 
     An IPv6 address with a lifetime is skipped: the route would outlive it, and its next renewal restores the route.
@@ -50,7 +50,7 @@ def restore(kernel: Kernel, primary: Entry) -> bool:
     return kernel.attempt([routes.subnet_addition(str(primary.network), primary.index, primary.address)]) == [None]
 
 
-def _lacks_route(kernel: Kernel, primary: Entry) -> bool:
+def _lacks_route(kernel: Kernel, primary: KernelAddress) -> bool:
     """Look up addresses of the subnet, until one has no more specific route such as a local one."""
     if is_link_local(primary.address):
         return False

@@ -23,7 +23,7 @@ from pyroute2.netlink.rtnl.ifinfmsg import ifinfmsg
 from vyos_agent.daemon.kernel import rtnetlink
 from vyos_agent.daemon.kernel.addresses.prepared_release import PreparedRelease
 from vyos_agent.daemon.kernel.links import link_requests
-from vyos_agent.daemon.kernel.rtnetlink import Entry, Kernel, Link, Put
+from vyos_agent.daemon.kernel.rtnetlink import Kernel, KernelAddress, Link, Put
 from vyos_agent.netlink.netlink_socket import encode
 from vyos_api.agent.node_config import VRRP_MACS, Address, Macvlan, is_link_local
 from vyos_api.runtime.log_format import ClusterLogger
@@ -139,7 +139,7 @@ class Macvlans:
         for index, error in self.set_up(kernel, set(down)).items() if down else ():
             self.refused = self.refused | {down[index]: error.strerror or str(error)}
 
-    def set_down_unless(self, kernel: Kernel, addresses: Iterable[Entry], uplinks: Iterable[Macvlan]) -> None:
+    def set_down_unless(self, kernel: Kernel, addresses: Iterable[KernelAddress], uplinks: Iterable[Macvlan]) -> None:
         """Set the macvlans down that have none of these addresses, and are none of `uplinks`.
 
         More than DOWN_MAX are deleted instead, which is faster. `prepare` creates them again.
@@ -171,7 +171,7 @@ class Macvlans:
             link = self._links.get(address.device or "")
             if link is not None and link.index == put.entry.index and ":" in address.ip and link.name not in provided:
                 own = bytes([link.mac[0] ^ 2]) + link.mac[1:3] + b"\xff\xfe" + link.mac[3:]
-                entry = Entry(link.index, str(ipaddress.IPv6Address(b"\xfe\x80" + bytes(6) + own)), 64)
+                entry = KernelAddress(link.index, str(ipaddress.IPv6Address(b"\xfe\x80" + bytes(6) + own)), 64)
                 found[link.name] = Put(entry, put.life_s, new=False)
         return list(found.values())
 

@@ -15,7 +15,7 @@ from collections.abc import Callable, Iterable, Iterator
 from pyroute2.netlink import NETLINK_NETFILTER, NLM_F_DUMP
 
 from vyos_agent.daemon.kernel.nftables import nft_rule
-from vyos_agent.daemon.kernel.nftables.nft_rule import Elements, Rule
+from vyos_agent.daemon.kernel.nftables.nft_rule import Elements, NftRule
 from vyos_agent.daemon.kernel.nftables.ruleset import PREFIX
 from vyos_agent.netlink.netlink_socket import HEADER, NetlinkSocket
 from vyos_agent.netlink.nft_messages import (
@@ -55,7 +55,7 @@ class Firewall:
     """A ruleset. The keys are names as `nft list` takes them, such as "chain inet gateway forward"."""
 
     digests: dict[str, bytes] = dataclasses.field(default_factory=dict)
-    rules: dict[str, list[Rule]] = dataclasses.field(default_factory=dict)
+    rules: dict[str, list[NftRule]] = dataclasses.field(default_factory=dict)
     """Of the active chains for IP: the rules that name an interface or translate sources."""
 
 

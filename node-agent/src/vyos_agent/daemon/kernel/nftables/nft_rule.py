@@ -31,11 +31,11 @@ class Elements(NamedTuple):
 
     digest: bytes = b""
     interfaces: frozenset[str] = frozenset()
-    """As in `Rule`."""
+    """As in `NftRule`."""
 
 
 @dataclasses.dataclass(slots=True)
-class Rule:
+class NftRule:
     """One rule."""
 
     expressions: list[tuple[str, dict[int, bytes]]] = dataclasses.field(default_factory=list)
@@ -51,9 +51,9 @@ class Rule:
     """The sets that it adds to."""
 
 
-def parse(expressions: bytes, elements: Callable[[str], Elements]) -> Rule:
+def parse(expressions: bytes, elements: Callable[[str], Elements]) -> NftRule:
     """Decode NFTA_RULE_EXPRESSIONS. `elements(name)` returns a set of the rule's table."""
-    rule, loaded = Rule(), ""
+    rule, loaded = NftRule(), ""
     for _, item in nested(expressions):
         fields = dict(nested(item))
         name, operands = text(fields[1]), dict(nested(fields.get(2, b"")))
@@ -89,7 +89,7 @@ def chain_name(value: bytes) -> str:
     return re.sub(r"^__chain\d+$", "__chain", text(value))
 
 
-def _compare(rule: Rule, operands: dict[int, bytes], loaded: str) -> None:
+def _compare(rule: NftRule, operands: dict[int, bytes], loaded: str) -> None:
     value = dict(nested(operands[3]))[1]
     if loaded == "index":
         value = operands[3] = interface_name(value).encode() + b"\0"
@@ -98,7 +98,7 @@ def _compare(rule: Rule, operands: dict[int, bytes], loaded: str) -> None:
     rule.constants.add(value)
 
 
-def _statement(rule: Rule, name: str, operands: dict[int, bytes]) -> None:
+def _statement(rule: NftRule, name: str, operands: dict[int, bytes]) -> None:
     if name == "immediate":
         data = dict(nested(operands[2]))
         rule.constants.add(data.get(1, b""))
@@ -123,6 +123,6 @@ def _statement(rule: Rule, name: str, operands: dict[int, bytes]) -> None:
         rule.constants |= {addresses[:4], addresses[:16]}
 
 
-def _drop_assignments(rule: Rule, *registers: bytes | None) -> None:
+def _drop_assignments(rule: NftRule, *registers: bytes | None) -> None:
     while rule.expressions and rule.expressions[-1][0] == "immediate" and rule.expressions[-1][1][1] in registers:
         rule.expressions.pop()

@@ -18,7 +18,7 @@ from vyos_agent.core.effects import Objects
 from vyos_agent.daemon.kernel.addresses.prepared_release import PreparedRelease
 from vyos_agent.daemon.kernel.links import macvlans
 from vyos_agent.daemon.kernel.routing.routes import RouteState
-from vyos_agent.daemon.kernel.rtnetlink import KINDS, Entry, Kernel
+from vyos_agent.daemon.kernel.rtnetlink import KINDS, Kernel, KernelAddress
 from vyos_agent.guardian.process import GONE
 from vyos_api.agent.node_config import KernelObject, Route
 from vyos_api.runtime.log_format import ClusterLogger
@@ -68,7 +68,7 @@ class GroupObjects:
         return [previous for route, previous in pairs if isinstance(previous, Route) and previous.via != route.via]
 
     def add(
-        self, kernel: Kernel, wanted: Objects, protected: frozenset[MemberPath], shared: Collection[Entry]
+        self, kernel: Kernel, wanted: Objects, protected: frozenset[MemberPath], shared: Collection[KernelAddress]
     ) -> Refusals:
         """Add the objects that are missing or differ, unless they change one of these paths. Raises OSError.
 
@@ -91,7 +91,7 @@ class GroupObjects:
             return {}
 
     def _add(
-        self, kernel: Kernel, found: KernelObject, protected: Iterable[MemberPath], shared: Collection[Entry]
+        self, kernel: Kernel, found: KernelObject, protected: Iterable[MemberPath], shared: Collection[KernelAddress]
     ) -> str:
         """Add one object. Returns why it is refused, or ""."""
         former = self._present.get(found.key)
