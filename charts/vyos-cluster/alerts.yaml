@@ -76,7 +76,7 @@ groups:
         annotations:
           summary: The heartbeat daemon on {{ $labels.instance }} is scheduled too late; its peers may consider it dead.
       - alert: VyosClusterAgentWeak
-        expr: vyos_cluster_agent_weakness > 0
+        expr: vyos_cluster_agent_problem > 0
         for: 5m
         labels: {severity: warning}
         annotations:

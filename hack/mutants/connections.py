@@ -64,7 +64,7 @@ CONNECTIONS = (
     Mutant(
         "sync-forgets-deferred",
         "a takeover writes the deferred copies",
-        "Writer.follow",
+        "Writer.apply_config",
         "self._context.owns(key)",
         "False",
         "conntrack/test_copy.py::test_flows_that_pass_both",

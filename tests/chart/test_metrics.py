@@ -110,7 +110,7 @@ CASES: dict[str, tuple[dict[str, str], dict[str, str]]] = {
         {'vyos_cluster_agent_loop_lag_seconds{instance="a"}': "0.02x40"},
     ),
     "VyosClusterAgentWeak": (
-        {'vyos_cluster_agent_weakness{instance="a",reason="Throttled"}': "1x40"},
+        {'vyos_cluster_agent_problem{instance="a",reason="Throttled"}': "1x40"},
         {'vyos_cluster_agent_up{instance="a"}': "1x40"},
     ),
     "VyosClusterNotAccepted": (

@@ -1,4 +1,4 @@
-"""The fixtures `r1` and `r2`: two connected members, without orders."""
+"""The fixtures `r1` and `r2`: two connected members, not yet configured."""
 
 from collections.abc import Iterator
 

@@ -21,24 +21,24 @@ from testbed import netns
 from testbed.lan.waiting import wait
 from vyos_agent.conntrack import entry, stream, table
 from vyos_agent.conntrack.tls import Credentials
-from vyos_agent.sync_protocol import ClusterOrder, GroupOrder, GroupState, Orders, PeerPath, SyncReport
+from vyos_agent.sync_protocol import ClusterSyncConfig, GroupState, GroupSyncConfig, PeerPath, SyncConfig, SyncReport
 
 CLUSTER, SECRET, PORT = "ab" * 16, bytes(32), 694
 KEY = CLUSTER, "gateway"
 LINK = {"r1": "192.0.2.1", "r2": "192.0.2.2"}
 SHARED = {INSIDE: "lan", PUBLIC: "wan", PUBLIC6: "wan"}
 SUBNETS = "10.0.1.0/24", "203.0.113.0/24", "2001:db8:1::/64"
-GROUP = GroupOrder(KEY[1], tuple(SHARED), SUBNETS, tuple(LINK), subnets=SUBNETS, interfaces=("lan", "wan"))
+GROUP = GroupSyncConfig(KEY[1], tuple(SHARED), SUBNETS, tuple(LINK), subnets=SUBNETS, interfaces=("lan", "wan"))
 _PORTS = itertools.count(20_000)
 
 
-def orders(node: str, owner: str | None, *others: GroupOrder, **fields: Any) -> Orders:
-    """Return the orders for a member. `fields` replace those of GROUP."""
+def sync_config(node: str, owner: str | None, *others: GroupSyncConfig, **fields: Any) -> SyncConfig:
+    """Return the configuration for a member. `fields` replace those of GROUP."""
     (peer,) = (address for name, address in LINK.items() if name != node)
     group = msgspec.structs.replace(GROUP, owner=owner, paths=(PeerPath(peer, LINK[node], 0),), **fields)
     group = msgspec.structs.replace(group, held=group.addresses * (owner == node))
-    cluster = ClusterOrder(CLUSTER, node, PORT, (SECRET,), (peer,), (group, *others), ("direct",))
-    return Orders((LINK[node], "10.0.1.11", "10.244.0.1", "203.0.113.11"), (cluster,))
+    cluster = ClusterSyncConfig(CLUSTER, node, PORT, (SECRET,), (peer,), (group, *others), ("direct",))
+    return SyncConfig((LINK[node], "10.0.1.11", "10.244.0.1", "203.0.113.11"), (cluster,))
 
 
 def dumped() -> list[bytes]:
@@ -56,7 +56,7 @@ def new_flow(protocol: int = 6, client: str = Flow.client[0], server: tuple[str,
 
 
 class Member:
-    """One router. Its sync process starts with its first orders."""
+    """One router. Its sync process starts with its first configuration."""
 
     def __init__(self, name: str, place: str, stack: contextlib.ExitStack) -> None:
         self.name, self.place, self._stack = name, place, stack
@@ -73,23 +73,23 @@ class Member:
     def exec(self, *command: str) -> str:
         return netns.run("ip", "netns", "exec", self.place, *command)
 
-    def order(self, owner: str | None, *others: GroupOrder, **fields: Any) -> None:
-        """Add or remove the shared addresses, and then send orders."""
+    def configure(self, owner: str | None, *others: GroupSyncConfig, **fields: Any) -> None:
+        """Add or remove the shared addresses, and then send the configuration."""
         if (owner == self.name) != (self.state.owner == self.name):
             for address, device in SHARED.items():
                 verb, prefix = "add" if owner == self.name else "del", 128 if ":" in address else 32
                 netns.ip("address", verb, f"{address}/{prefix}", "dev", device, netns=self.place)
-        self.send(orders(self.name, owner, *others, **fields))
+        self.send(sync_config(self.name, owner, *others, **fields))
         wait(lambda: self.state.owner == owner, "the sync process")
 
-    def send(self, new: Orders) -> None:
+    def send(self, new: SyncConfig) -> None:
         process = self._process = self._process or self._start()
         assert process.stdin is not None
         process.stdin.write(msgspec.json.encode(new) + b"\n")
         process.stdin.flush()
 
     def end(self, *, kill: bool) -> None:
-        """End the sync process. The next orders start another."""
+        """End the sync process. The next configuration starts another."""
         process, self._process = self._process, None
         assert process is not None
         assert process.stdin is not None
@@ -103,9 +103,9 @@ class Member:
     def timeout_s(self, flow: Flow) -> int:
         return int(self.listed(flow)[2])
 
-    def follow(self, owner: str, **fields: Any) -> None:
+    def stand_by_for(self, owner: str, **fields: Any) -> None:
         """Become a standby, and wait for a complete copy."""
-        self.order(owner, **fields)
+        self.configure(owner, **fields)
         wait(lambda: self.state.in_sync, "a complete copy")
 
     def has(self, flow: Flow) -> bool:
@@ -127,7 +127,7 @@ class Member:
         listener = self.socket()
         listener.bind(("", PORT))
         listener.listen()
-        standby.order(self.name, **fields)
+        standby.configure(self.name, **fields)
         sock = self._stack.enter_context(listener.accept()[0])
         sock.settimeout(10)
         sock.recv(stream.PREAMBLE_BYTES)

@@ -39,7 +39,7 @@ def test_standby_forwards_each_recorded_flow_as_the_owner_did(r1: Member, r2: Me
     r1.play_owner(r2)(complete_copy(*messages))
     wait(lambda: r2.state.in_sync, "a complete copy", 10)
     assert (kinds_on(r2), r2.state.counts.refused) == (KINDS.keys(), 0)
-    r2.order("r2")
+    r2.configure("r2")
     assert [kind for kind, flow in RECORDED.items() if r2.router.forward(flow.packet) != flow.forwarded] == []
 
 
@@ -55,13 +55,13 @@ def test_recorded_flows_end_with_their_events_or_with_the_sweep(r1: Member, r2: 
 
 
 def test_sender_passes_on_each_kind_of_flow_from_its_dump_and_its_events(r1: Member, r2: Member) -> None:
-    r1.order("r1")
+    r1.configure("r1")
     packets = {kind: begin(r1.router, kind) for kind in list(KINDS)[::2]}
-    r2.follow("r1")
+    r2.stand_by_for("r1")
     packets |= {kind: begin(r1.router, kind) for kind in list(KINDS)[1::2]}
     r2.catch_up(r1)
     assert r2.state.problems == r1.state.problems == {}
-    r2.order("r2")
+    r2.configure("r2")
     forwarded = {kind: r2.router.forward(packet) for kind, packet in packets.items()}
     assert forwarded == {kind: r1.router.forward(packet) or None for kind, packet in packets.items()}
 
@@ -109,13 +109,13 @@ def test_sweep_leaves_what_the_standby_carries(r1: Member, r2: Member) -> None:
     assert all(flow.passes(r2.router, steps) for flow, steps in carried)
     stale = new_flow()
     assert stale.passes(r2.router, OPEN)
-    r1.order("r1")
-    r2.follow("r1")
+    r1.configure("r1")
+    r2.stand_by_for("r1")
     wait(lambda: not r2.has(stale), "the sweep", 10)
     assert [flow for flow, _ in carried if not r2.has(flow)] == []
 
 
-def test_sweep_leaves_the_connections_of_a_new_owner_whose_orders_are_late(r1: Member, r2: Member) -> None:
+def test_sweep_leaves_the_connections_of_a_new_owner_whose_config_is_late(r1: Member, r2: Member) -> None:
     send, opened = r1.play_owner(r2), new_flow()
     send(record(Kind.ENTRIES, RECORDED["tcp-established"].dump))
     wait(lambda: kinds_on(r2), "a stale copy", 10)
@@ -128,8 +128,8 @@ def test_sweep_leaves_the_connections_of_a_new_owner_whose_orders_are_late(r1: M
 
 @pytest.mark.rule("SYNC-9")
 def test_flows_that_pass_both_routers_keep_the_standbys_entry_until_it_takes_over(r1: Member, r2: Member) -> None:
-    r1.order("r1")
-    r2.follow("r1")
+    r1.configure("r1")
+    r2.stand_by_for("r1")
     r2.exec("nft", "insert rule inet gateway postrouting accept")  # its way out leads through the owner
     ended = [new_flow(UDP, server=ROUTED), new_flow(TCP, server=ROUTED)]
     translated = [new_flow(UDP), new_flow(UDP, POD)]
@@ -146,7 +146,7 @@ def test_flows_that_pass_both_routers_keep_the_standbys_entry_until_it_takes_ove
     assert all(map(r2.has, ended))
     for flow in translated:
         assert endpoints(r2.router.forward(flow.packet(">")))[0] == flow.client
-    r2.order("r2")
+    r2.configure("r2")
     assert all(flow.passes(r2.router, "<A") for flow in (*translated, to_service))
 
 
@@ -157,7 +157,7 @@ def test_pod_of_a_member_cannot_take_the_handshake_slot_of_its_standby(r1: Membe
         for _ in range(2 * listener.HANDSHAKES_MAX):
             r2.socket().connect((LINK["r1"], PORT))
 
-    r1.order("r1")
+    r1.configure("r1")
     occupy()
     with netns.within(r2.place, lambda: stream.tcp_socket(socket.AF_INET)) as standby:
         standby.settimeout(10)

@@ -16,7 +16,7 @@ from vyos_agent.conntrack import entry, host
 from vyos_agent.conntrack.classifier import Classifier
 from vyos_agent.conntrack.entry import Entry, Malformed
 from vyos_agent.netlink.netlink_socket import encode
-from vyos_agent.sync_protocol import ClusterOrder, GroupOrder, Orders
+from vyos_agent.sync_protocol import ClusterSyncConfig, GroupSyncConfig, SyncConfig
 
 CLIENT, SERVER, PUBLIC, OWN, PEER = "10.0.1.100", "198.51.100.1", "203.0.113.2", "10.0.1.11", "10.0.1.12"
 
@@ -96,10 +96,10 @@ def test_damaged_entry_is_rejected_or_has_a_tuple_in_every_request(
 
 
 GROUPS = (
-    GroupOrder("first", ("10.0.1.1", PUBLIC), ("10.0.0.0/16", "10.0.1.0/24", "2001:db8::/32")),
-    GroupOrder("second", ("203.0.113.3",), ("10.0.1.0/24", "10.0.2.0/24", "::/0")),
+    GroupSyncConfig("first", ("10.0.1.1", PUBLIC), ("10.0.0.0/16", "10.0.1.0/24", "2001:db8::/32")),
+    GroupSyncConfig("second", ("203.0.113.3",), ("10.0.1.0/24", "10.0.2.0/24", "::/0")),
 )
-CLASSIFIER = Classifier(Orders((OWN,), (ClusterOrder("c", "r1", 694, (), (PEER,), GROUPS),)))
+CLASSIFIER = Classifier(SyncConfig((OWN,), (ClusterSyncConfig("c", "r1", 694, (), (PEER,), GROUPS),)))
 
 
 @pytest.mark.rule("SYNC-6")
@@ -132,12 +132,12 @@ def test_connection_belongs_to_the_group_of_the_first_matching_rule(ends: tuple[
 def test_standby_lacks_only_what_the_owner_has_and_the_group_needs() -> None:
     """The size of the table is the same in all network namespaces, so no test with daemons can show this."""
     owners = host.Host(262_144, (4, 6), translates=False)
-    v4, both = (GroupOrder("g", ("10.0.0.1",), networks, owner="r1") for networks in ((), ("2001:db8::/64",)))
+    v4, both = (GroupSyncConfig("g", ("10.0.0.1",), networks, owner="r1") for networks in ((), ("2001:db8::/64",)))
     assert host.compare(host.Host(524_288, (4,)), owners, v4) == {}
     assert host.compare(host.Host(65_536, (4,)), owners, both).keys() == {"TableTooSmall", "NotForwarding"}
 
 
 def test_nat_for_an_address_that_only_one_member_knows_yet_is_not_compared() -> None:
     old, new = host.Host(translates=True), host.Host(translates=True, snat={"10.0.0.1": True})
-    group = GroupOrder("g", ("10.0.0.1",), owner="r1")
+    group = GroupSyncConfig("g", ("10.0.0.1",), owner="r1")
     assert host.compare(old, new, group) == host.compare(new, old, group) == {}

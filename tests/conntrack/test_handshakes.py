@@ -23,8 +23,8 @@ def test_connection_survives_however_far_it_has_come_since_its_syn(r1: Member, r
     ends = (CLIENT, (SERVER, 80)), (CLIENT, ROUTED), (SERVER, (PUBLIC, 2222)), (CLIENT6, (SERVER6, 80))
     steps = ("", "<SA >A"), ("", ">S <SA >A"), ("<SA", ">A"), ("<SA >A", ">PA <A"), ("<SA >A", "<PA >A")
     flows = [(new_flow(TCP, *pair), uncopied, rest) for pair in ends for uncopied, rest in steps]
-    r1.order("r1")
-    r2.follow("r1")
+    r1.configure("r1")
+    r2.stand_by_for("r1")
     assert all(flow.passes(r1.router, ">S") for flow, _, _ in flows)
     r2.catch_up(r1)
     r1.exec("nft", "insert rule inet gateway forward ct mark set 1")  # its event has no TCP state
@@ -33,7 +33,7 @@ def test_connection_survives_however_far_it_has_come_since_its_syn(r1: Member, r
     assert marked.passes(r1.router, ">S")
     r2.catch_up(r1)
     r1.end(kill=True)
-    r2.order("r2")
+    r2.configure("r2")
     for flow, uncopied, rest in flows:
         assert flow.passes(r1.router, uncopied)
         assert flow.passes(r2.router, rest), (flow, rest)
@@ -48,13 +48,13 @@ def test_copies_of_a_syn_flood_can_be_evicted_and_end_with_their_originals(r1: M
     def flood_on(member: Member) -> list[str]:
         return member.exec("conntrack", "-L", "-p", "tcp", "-d", SERVER).splitlines()
 
-    r1.order("r1")
-    r2.follow("r1")
+    r1.configure("r1")
+    r2.stand_by_for("r1")
     for server, steps in [((SERVER, 80), ">S"), (ROUTED, ">S <SA")] * 500:
         assert new_flow(server=server).passes(r1.router, steps)
     r2.catch_up(r1)
-    r2.order("r2")
-    r1.follow("r2")
+    r2.configure("r2")
+    r1.stand_by_for("r2")
     for copies in map(flood_on, (r1, r2)):  # those of r1 are copies of copies
         assert len(copies) == 1_000
         assert [line for line in copies if "ASSURED" in line or int(line.split()[2]) > 120] == []
@@ -67,8 +67,8 @@ def test_synproxy_of_the_new_owner_completes_the_handshake_with_the_server(r1: M
     for member in (r1, r2):
         member.exec("nft", SYNPROXY)
         member.exec("sysctl", "-qw", "net.netfilter.nf_conntrack_tcp_loose=0")
-    r1.order("r1")
-    r2.follow("r1")
+    r1.configure("r1")
+    r2.stand_by_for("r1")
     flow = new_flow(server=ROUTED)
     cookie = int.from_bytes(r1.router.answer(flow.packet(">S"))[24:28])
     at_server = dataclasses.replace(flow, arrived=(flow.client, flow.server), sequences=dict(flow.sequences))
@@ -76,7 +76,7 @@ def test_synproxy_of_the_new_owner_completes_the_handshake_with_the_server(r1: M
     r1.router.answer(flow.packet(">A"))
     wait(lambda: r2.has(flow), "the copy", 10)
     r1.end(kill=True)
-    r2.order("r2")
+    r2.configure("r2")
     r2.router.answer(flow.packet(">A"))  # it must not count as the end of the handshake with the server
     r2.router.answer(at_server.packet("<SA"))
     assert int.from_bytes(r2.router.forward(at_server.packet("<PA", b"data"))[24:28]) == cookie + 1
@@ -84,15 +84,15 @@ def test_synproxy_of_the_new_owner_completes_the_handshake_with_the_server(r1: M
 
 @pytest.mark.e2e_long
 def test_presumed_reply_does_not_win_a_merge_against_a_real_syn(r1: Member, r2: Member) -> None:
-    r1.order("r1")
-    r2.follow("r1")
+    r1.configure("r1")
+    r2.stand_by_for("r1")
     flow = new_flow()
     assert flow.passes(r1.router, ">S")
     r2.catch_up(r1)
     r1.end(kill=True)
-    r2.order("r2")
+    r2.configure("r2")
     r1.exec("conntrack", "-F")
     assert flow.passes(r1.router, ">S")  # it gets another port
-    r1.order("r1")
-    r2.follow("r1", merge=1)
+    r1.configure("r1")
+    r2.stand_by_for("r1", merge=1)
     assert flow.passes(r1.router, "<SA >A")

@@ -17,13 +17,13 @@ pytestmark = pytest.mark.netns
 
 @pytest.mark.rule("SYNC-11")
 def test_flows_of_both_sides_survive_on_both_members(r1: Member, r2: Member) -> None:
-    r1.order("r1")
-    r2.order("r2")
+    r1.configure("r1")
+    r2.configure("r2")
     packets = {kind: begin(r1.router, kind) for kind in KINDS}
     winners, of_pod = new_flow(server=(SERVER, 90)), new_flow(client=POD, server=(SERVER, 91))
     assert winners.passes(r2.router, OPEN)
     assert of_pod.passes(r1.router, OPEN)
-    r1.follow("r2", merge=1)
+    r1.stand_by_for("r2", merge=1)
     assert r1.state.merged == MergeResult(1)
     assert of_pod.passes(r2.router, "<A")
     forwarded = {kind: r1.router.forward(packet) for kind, packet in packets.items()}
@@ -33,13 +33,13 @@ def test_flows_of_both_sides_survive_on_both_members(r1: Member, r2: Member) -> 
 
 def test_masqueraded_flows_survive_although_the_kernel_deletes_them_with_the_address(r1: Member, r2: Member) -> None:
     r1.exec("ip", "-4", "address", "flush", "dev", "wan")
-    r1.order("r1")
-    r2.order("r2")
+    r1.configure("r1")
+    r2.configure("r2")
     r1.exec("ip", "route", "replace", "default", "dev", "wan")
     r1.exec("nft", "insert rule inet gateway postrouting oif wan masquerade fully-random")
     flow = new_flow()
     assert flow.passes(r1.router, OPEN)
-    r1.follow("r2", merge=1)
+    r1.stand_by_for("r2", merge=1)
     assert flow.passes(r2.router, "<A")
 
 
@@ -47,10 +47,10 @@ def test_masqueraded_flows_survive_although_the_kernel_deletes_them_with_the_add
 def test_winner_keeps_a_nat_port_that_both_have_given_away(r1: Member, r2: Member) -> None:
     losers, winners = new_flow(), new_flow()
     for member, flow in ((r1, losers), (r2, winners)):
-        member.order(member.name)
+        member.configure(member.name)
         member.exec("nft", f"insert rule inet gateway postrouting tcp dport 80 snat ip to {PUBLIC}:5000")
         assert flow.passes(member.router, OPEN)
-    r1.follow("r2", merge=1)
+    r1.stand_by_for("r2", merge=1)
     assert r1.state.merged.problem
     assert winners.passes(r2.router, "<A")
     assert winners.passes(r1.router, "<A"), "it must survive the next failover, too"
@@ -58,8 +58,8 @@ def test_winner_keeps_a_nat_port_that_both_have_given_away(r1: Member, r2: Membe
 
 @pytest.mark.rule("SYNC-12")
 def test_entries_of_the_winner_give_way_only_if_they_do_not_work(r1: Member, r2: Member) -> None:
-    r1.order("r1")
-    r2.order("r2")
+    r1.configure("r1")
+    r2.configure("r2")
     early, adapted, moved = new_flow(UDP), new_flow(UDP, server=(SERVER, 53)), new_flow(server=(SERVER, ROUTED_PORT))
     assert early.passes(r1.router, "> <")
     r2.router.forward(early.packet(">"))  # it gets another port, which the server ignores
@@ -68,30 +68,30 @@ def test_entries_of_the_winner_give_way_only_if_they_do_not_work(r1: Member, r2:
     assert moved.passes(r2.router, OPEN)
     moved.sequences = {">": 9_000_000, "<": 9_000_000}
     assert moved.passes(r1.router, ">A <A")
-    r1.follow("r2", merge=1)
+    r1.stand_by_for("r2", merge=1)
     assert [flow for flow in (early, adapted, moved) if not flow.passes(r2.router, "<A")] == []
 
 
 def test_call_gets_its_port_back_even_if_the_server_has_replied_to_another(r1: Member, r2: Member) -> None:
-    r1.order("r1")
-    r2.order("r2")
+    r1.configure("r1")
+    r2.configure("r2")
     call = new_flow(UDP)
     wait(lambda: call.passes(r1.router, "> <") and "ASSURED" in r1.exec("conntrack", "-L", "-p", "udp"), "a stream")
     assert dataclasses.replace(call).passes(r2.router, "> <")
-    r1.follow("r2", merge=1)
+    r1.stand_by_for("r2", merge=1)
     assert call.passes(r2.router, "<")
 
 
 def test_owner_without_a_copy_gets_the_entries_of_a_member_that_has_just_started(r1: Member, r2: Member) -> None:
     flow = new_flow()
     assert flow.passes(r1.router, OPEN)
-    r2.order("r2", without_copy=True)
-    r1.follow("r2", without_copy=True)
+    r2.configure("r2", without_copy=True)
+    r1.stand_by_for("r2", without_copy=True)
     assert flow.passes(r2.router, "<A")
 
 
 def test_winner_of_release_0_1_begins_its_copy_at_once(r1: Member, r2: Member) -> None:
-    r1.order("r1")
+    r1.configure("r1")
     flow = new_flow()
     assert flow.passes(r1.router, OPEN)
     r2.play_owner(r1, merge=1)(record(Kind.BEGIN) + record(Kind.END))

@@ -11,13 +11,13 @@ from conntrack.members import GROUP, SUBNETS, Member, new_flow
 from conntrack.router import CLIENT, INSIDE, OPEN, POD, PUBLIC, ROUTED_PORT, SERVER, TCP, Flow
 from testbed.lan.waiting import wait
 from vyos_agent.conntrack.context import MOVE_S
-from vyos_agent.sync_protocol import GroupOrder
+from vyos_agent.sync_protocol import GroupSyncConfig
 
 pytestmark = pytest.mark.netns
 
 ROUTED, BRANCH = (SERVER, ROUTED_PORT), "10.7.0.5"
 LAN_ONLY = {"addresses": (INSIDE,), "networks": SUBNETS[:1], "subnets": SUBNETS[:1], "interfaces": ("lan",)}
-UPLINK = GroupOrder("uplink", (PUBLIC,), subnets=SUBNETS[1:2], interfaces=("wan",))
+UPLINK = GroupSyncConfig("uplink", (PUBLIC,), subnets=SUBNETS[1:2], interfaces=("wan",))
 NAT = f"""insert rule inet gateway postrouting tcp dport 90-93 masquerade
 add rule inet gateway prerouting tcp dport 91 dnat ip to 10.0.1.80
 add rule inet gateway prerouting tcp dport 92 dnat ip to {POD}
@@ -40,7 +40,7 @@ def owner(r1: Member) -> Member:
     r1.exec("nft", NAT)
     for network, next_hop in (("10.7.0.0/16", "10.0.1.7"), ("10.244.3.0/24", "10.0.1.13")):
         r1.exec("ip", "route", "add", network, "via", next_hop)
-    r1.order("r1")
+    r1.configure("r1")
     return r1
 
 
@@ -63,29 +63,29 @@ def test_pods_services_and_copied_connections_are_not_reported(owner: Member) ->
 def test_hairpin_nat_and_unlisted_clients_are_reported_until_that_ends(owner: Member) -> None:
     flows = new_flow(server=(PUBLIC, 91)), new_flow(TCP, BRANCH, ROUTED)
     assert reasons(owner, *flows) == {"OwnAddress", "UnlistedNetwork"}
-    owner.order("r1", networks=(*SUBNETS, "10.7.0.0/16"))
+    owner.configure("r1", networks=(*SUBNETS, "10.7.0.0/16"))
     owner.exec("conntrack", "-D", "-p", "tcp", "--dport", "91")
     wait(lambda: not owner.state.problems, "the end of both reports", 10)
 
 
 def test_listed_networks_are_final_unless_none_is_behind_the_group(owner: Member) -> None:
-    owner.order("r1", networks=("10.7.0.0/16",))
+    owner.configure("r1", networks=("10.7.0.0/16",))
     assert reasons(owner) | reasons(owner, new_flow(server=ROUTED)) == set()
-    owner.order("r1", networks=("10.0.11.0/24",))
+    owner.configure("r1", networks=("10.0.11.0/24",))
     wait(lambda: reasons(owner, new_flow(server=ROUTED)) == {"UnlistedNetwork"}, "the report of the typo", 10)
 
 
 def test_nat_address_of_another_group_is_reported(owner: Member) -> None:
-    owner.order("r1", UPLINK, **LAN_ONLY)
+    owner.configure("r1", UPLINK, **LAN_ONLY)
     assert reasons(owner, new_flow(client=POD)) == set()
     assert reasons(owner, new_flow()) == {"NATNotSynced"}
-    owner.order("r1", msgspec.structs.replace(UPLINK, members=GROUP.members, owner="r2"), **LAN_ONLY)
+    owner.configure("r1", msgspec.structs.replace(UPLINK, members=GROUP.members, owner="r2"), **LAN_ONLY)
     wait(lambda: reasons(owner, new_flow()) == {"AsymmetricPath"}, "the report that r2 gets the replies", 10)
 
 
 def test_replies_that_arrive_at_the_standby_are_reported(r1: Member, r2: Member) -> None:
-    r1.order("r1")
-    r2.follow("r1")
+    r1.configure("r1")
+    r2.stand_by_for("r1")
     time.sleep(MOVE_S)  # during a move, this is normal
     flow, to_pod = new_flow(server=ROUTED), new_flow(server=(POD, 80))
     assert flow.passes(r1.router, ">S")

@@ -8,14 +8,14 @@ import time
 import msgspec
 import pytest
 
-from conntrack.members import CLUSTER, LINK, PORT, SECRET, SUBNETS, Member, new_flow, orders, record
+from conntrack.members import CLUSTER, LINK, PORT, SECRET, SUBNETS, Member, new_flow, record, sync_config
 from conntrack.router import CLIENT, KINDS, OPEN, POLICY, ROUTED_PORT, SERVER, UDP, Flow, begin
 from stability.record import read_record
 from testbed.lan.waiting import wait
 from vyos_agent.conntrack import entry, stream
 from vyos_agent.conntrack.stream import Kind
 from vyos_agent.conntrack.tls import Credentials
-from vyos_agent.sync_protocol import GroupOrder
+from vyos_agent.sync_protocol import GroupSyncConfig
 
 pytestmark = [pytest.mark.netns, pytest.mark.e2e_long]
 
@@ -31,8 +31,8 @@ def copied(owner: Member, standby: Member) -> Flow:
     owner.constants["schedule.CHECK_S"] = CHECK_S
     flow = new_flow(UDP, server=ROUTED)
     assert flow.passes(owner.router, "> <")
-    owner.order(owner.name)
-    standby.follow(owner.name)
+    owner.configure(owner.name)
+    standby.stand_by_for(owner.name)
     return flow
 
 
@@ -67,7 +67,7 @@ def test_busy_udp_flow_that_is_older_than_all_timeouts_survives(r1: Member, r2: 
         assert r2.has(call)
         time.sleep(0.1)
     r1.end(kill=True)
-    r2.order("r2")
+    r2.configure("r2")
     assert call.passes(r2.router, "<")
 
 
@@ -77,7 +77,7 @@ def test_standby_of_release_0_1_gets_frequent_copies(r1: Member, r2: Member, cau
         r1.constants["schedule.CHECK_S"] = CHECK_S
     else:
         copied(r2, r1)
-    r1.order("r1")
+    r1.configure("r1")
     sock = r2.socket()
     sock.connect((LINK["r1"], PORT))
     sock.sendall(stream.MAGIC + bytes.fromhex(CLUSTER))
@@ -122,7 +122,7 @@ def test_copies_that_expire_with_their_originals_cause_no_complete_copy(r1: Memb
 
 
 def test_former_owner_gets_a_second_copy(r1: Member, r2: Member) -> None:
-    r2.order("r2")
+    r2.configure("r2")
     flow = copied(r1, r2)
     assert flow.passes(r2.router, ">")
     wait(lambda: r2.timeout_s(flow) > entry.PASS_S, "another copy", 10)
@@ -149,13 +149,13 @@ def test_entries_that_end_without_events_leave_the_copy_the_count_and_the_report
 def test_connections_of_a_removed_group_are_copied_with_their_new_one(r1: Member, r2: Member, edited: int) -> None:
     member = (r1, r2)[edited]
     copied(r1, r2)
-    member.order("r1", GroupOrder("other", (), (f"{CLIENT}/32",)))
+    member.configure("r1", GroupSyncConfig("other", (), (f"{CLIENT}/32",)))
     wait(lambda: is_at_rest(r2), "rest", 10)
     flow = new_flow(server=ROUTED)
     assert flow.passes(r1.router, OPEN)
     r2.catch_up(r1)
     assert not r2.has(flow)
-    member.order("r1")
+    member.configure("r1")
     wait(lambda: r2.has(flow), "the copy", 10)
 
 
@@ -170,11 +170,11 @@ def test_copies_that_no_owner_renews_are_shortened(r1: Member, r2: Member, event
     if event in ("restart", "end"):
         r2.end(kill=event == "restart")
     if event in ("takeover", "restart"):
-        r2.order("r2")
+        r2.configure("r2")
     elif event == "other networks":
-        r2.order("r1", networks=SUBNETS[1:])
+        r2.configure("r1", networks=SUBNETS[1:])
     elif event != "end":
-        r2.order(None, members=() if event == "no sync" else tuple(LINK))
+        r2.configure(None, members=() if event == "no sync" else tuple(LINK))
     wait(lambda: r2.timeout_s(flow) <= 600, "the shortening", 10)
     assert r2.timeout_s(foreign) > 600
     assert flow.passes(r2.router, "<")
@@ -185,11 +185,11 @@ def test_merged_entries_of_every_kind_are_shortened(r1: Member, r2: Member) -> N
         lines = r2.exec("conntrack", "-L").splitlines()
         return [line for line in lines if int(line.split()[2]) > 600 and "ESTABLISHED" not in line]
 
-    r1.order("r1")
-    r2.order("r2")
+    r1.configure("r1")
+    r2.configure("r2")
     wait(lambda: not r2.report.has_copies, "the search after the start", 10)
     packets = [begin(r1.router, kind) for kind in KINDS]
-    r1.follow("r2", merge=1)
+    r1.stand_by_for("r2", merge=1)
     wait(lambda: not lasting(), "the shortening", 10)
     assert all(map(r2.router.forward, packets))
 
@@ -203,7 +203,7 @@ def test_shortening_respects_longer_timeouts_of_the_user(r1: Member, r2: Member,
     connection, later = new_flow(), new_flow(UDP, server=ROUTED)
     assert connection.passes(r1.router, OPEN)
     flow = copied(r1, r2)
-    r2.order("r2")
+    r2.configure("r2")
     assert later.passes(r2.router, "> <")
     wait(lambda: not r2.report.has_copies, "the shortening", 10)
     assert [r2.timeout_s(kept) for kept in (connection, flow, later)] == pytest.approx([5_000] * 3, abs=60)
@@ -211,12 +211,12 @@ def test_shortening_respects_longer_timeouts_of_the_user(r1: Member, r2: Member,
 
 @pytest.mark.rule("SYNC-17")
 def test_listing_waits_for_the_daemon_while_changes_are_still_sent(r1: Member, r2: Member) -> None:
-    r1.order("r1")
+    r1.configure("r1")
     wait(lambda: not r1.report.has_copies, "the search after the start", 10)
-    plain = orders("r1", "r1")
+    plain = sync_config("r1", "r1")
     fast = msgspec.structs.replace(plain, clusters=(msgspec.structs.replace(plain.clusters[0], fast_takeover=True),))
     r1.send(fast)
-    r2.order("r1")
+    r2.configure("r1")
     request = wait(lambda: r1.report.listing, "the request", 10)
     r2.catch_up(r1)
     assert not r2.state.in_sync

@@ -90,11 +90,11 @@ async def test_own_metrics_of_kube_sync(tmp_path: Path) -> None:
     found = await page(tmp_path / "nobody", SharedState(connected=True), counts)
     assert found == {
         "vyos_cluster_agent_up": 0,
-        "vyos_cluster_sync_connected": 1,
-        "vyos_cluster_sync_api_errors_total{409}": 1,
-        "vyos_cluster_sync_api_errors_total{none}": 2,
-        "vyos_cluster_sync_status_writes_total": 4,
-        "vyos_cluster_sync_api_success_timestamp_seconds": 1_790_000_000.5,
+        "vyos_cluster_kube_sync_connected": 1,
+        "vyos_cluster_kube_sync_api_errors_total{409}": 1,
+        "vyos_cluster_kube_sync_api_errors_total{none}": 2,
+        "vyos_cluster_kube_sync_status_writes_total": 4,
+        "vyos_cluster_kube_sync_api_success_timestamp_seconds": 1_790_000_000.5,
     }
 
 
@@ -142,7 +142,7 @@ async def test_metrics_are_served_on_both_addresses(tmp_path: Path, unused_tcp_p
             for address, port in (("127.0.0.1", health), ("127.0.0.2", opened)):
                 answer = await get(address, port, "/metrics")
                 assert answer.startswith("HTTP/1.1 200 OK\r\nContent-Type: text/plain; version=0.0.4")
-                assert "\nvyos_cluster_sync_connected 1.0\n" in answer
+                assert "\nvyos_cluster_kube_sync_connected 1.0\n" in answer
             assert (await get("127.0.0.2", opened, "/healthz")).startswith("HTTP/1.1 404 "), (
                 "the health probe must not be reachable from the LAN"
             )

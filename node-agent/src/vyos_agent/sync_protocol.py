@@ -30,7 +30,7 @@ class PeerPath(msgspec.Struct, frozen=True):
     """The interface of link-local addresses."""
 
 
-class GroupOrder(msgspec.Struct, frozen=True):
+class GroupSyncConfig(msgspec.Struct, frozen=True):
     """One group of a cluster. Even one that is not copied decides to which group a connection belongs."""
 
     name: str
@@ -61,7 +61,7 @@ class GroupOrder(msgspec.Struct, frozen=True):
     """Of an owner: it has taken the group without being in sync. Of a standby: it has had no copy since its start."""
 
 
-class ClusterOrder(msgspec.Struct, frozen=True):
+class ClusterSyncConfig(msgspec.Struct, frozen=True):
     """One cluster."""
 
     id: str
@@ -71,32 +71,32 @@ class ClusterOrder(msgspec.Struct, frozen=True):
     """The heartbeat keys. The first is the one for sending."""
     peers: tuple[str, ...]
     """The addresses of the other members."""
-    groups: tuple[GroupOrder, ...]
+    groups: tuple[GroupSyncConfig, ...]
     interfaces: tuple[str, ...] = ()
     """Those that carry heartbeats."""
     fast_takeover: bool = False
 
     def __repr__(self) -> str:
-        return f"ClusterOrder({self.id})"
+        return f"ClusterSyncConfig({self.id})"
 
 
-class Orders(msgspec.Struct, frozen=True, dict=True):
+class SyncConfig(msgspec.Struct, frozen=True, dict=True):
     """From the daemon: everything that the sync process must do."""
 
     own: tuple[str, ...]
     """The node's own addresses."""
-    clusters: tuple[ClusterOrder, ...]
+    clusters: tuple[ClusterSyncConfig, ...]
     listing: int = 0
     """The last `SyncReport.listing` for which all clusters have disarmed their fast takeover."""
 
     @functools.cached_property
-    def groups(self) -> dict[GroupKey, GroupOrder]:
+    def groups(self) -> dict[GroupKey, GroupSyncConfig]:
         """The groups of all clusters."""
         return {(cluster.id, group.name): group for cluster in self.clusters for group in cluster.groups}
 
 
 class MergeResult(msgspec.Struct, frozen=True):
-    """How the request `GroupOrder.merge` has ended."""
+    """How the request `GroupSyncConfig.merge` has ended."""
 
     merge: int = 0
     problem: str = ""

@@ -13,7 +13,7 @@ from vyos_agent.daemon.gateway import profile
 from vyos_agent.daemon.gateway.client import OwnerSilent
 from vyos_agent.daemon.state_store import StateStore
 from vyos_agent.daemon.transport.endpoints import Endpoints
-from vyos_agent.sync_protocol import ClusterOrder, GroupKey, GroupOrder, GroupState, MergeResult
+from vyos_agent.sync_protocol import ClusterSyncConfig, GroupKey, GroupState, GroupSyncConfig, MergeResult
 from vyos_api.agent.node_config import Address, Group, NodeConfig
 from vyos_api.states_and_reasons import HookEvent
 
@@ -149,16 +149,16 @@ class SyncProcess:
         self.problem, self.errors = "", dict[str, int]()
         self.listing = False
         self.listeners: set[Callable[[], None]] = set()
-        self._order: ClusterOrder | None = None
+        self._config: ClusterSyncConfig | None = None
         self._timer: asyncio.TimerHandle | None = None
 
-    def order(self, name: str, cluster: ClusterOrder) -> None:
-        if cluster != self._order:
-            self._order = cluster
+    def configure(self, name: str, cluster: ClusterSyncConfig) -> None:
+        if cluster != self._config:
+            self._config = cluster
             self._report_after(COPY_MS)
 
     def forget(self, cluster_id: str) -> None:
-        self._order = None
+        self._config = None
 
     async def close(self) -> None:
         pass
@@ -166,14 +166,14 @@ class SyncProcess:
     def _report_after(self, wait_ms: int) -> None:
         if self._timer is not None:
             self._timer.cancel()
-        if self._order is not None and any(group.members for group in self._order.groups):
+        if self._config is not None and any(group.members for group in self._config.groups):
             self._timer = asyncio.get_running_loop().call_later(wait_ms / 1000, self._report)
 
     def _report(self) -> None:
-        if (order := self._order) is not None:
+        if (config := self._config) is not None:
             found = [
-                GroupState((order.id, g.name), g.owner, self._is_copied(g), merged=MergeResult(g.merge))
-                for g in order.groups
+                GroupState((config.id, g.name), g.owner, self._is_copied(g), merged=MergeResult(g.merge))
+                for g in config.groups
                 if g.members
             ]
             self.states = {state.key: state for state in found}
@@ -181,7 +181,7 @@ class SyncProcess:
             for listener in tuple(self.listeners):
                 listener()
 
-    def _is_copied(self, group: GroupOrder) -> bool:
+    def _is_copied(self, group: GroupSyncConfig) -> bool:
         me, world = self._host, self._host.world
         owner = world.hosts.get(group.owner or "")
         if owner is None or owner is me or not owner.runs or {me.name, owner.name} & world.stalled_copies:

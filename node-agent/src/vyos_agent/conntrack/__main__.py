@@ -1,4 +1,4 @@
-"""The sync process. It reads orders from its standard input, writes reports to its output, and ends with its input."""
+"""The sync process. It reads config from its standard input, writes reports to its output, and ends with its input."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ from vyos_agent.conntrack.stream import PROBLEM_MAX
 from vyos_agent.conntrack.sweeper import Sweeper
 from vyos_agent.conntrack.table import Table
 from vyos_agent.conntrack.writer import Writer
-from vyos_agent.sync_protocol import LINE_MAX, REPORT_S, GroupKey, GroupState, MergeResult, Orders, SyncReport
+from vyos_agent.sync_protocol import LINE_MAX, REPORT_S, GroupKey, GroupState, MergeResult, SyncConfig, SyncReport
 from vyos_api.agent.control_protocol import ConnectionCounts
 from vyos_api.states_and_reasons import UNFIT, FailoverReason
 
@@ -55,16 +55,16 @@ class Sync:
             context.spawn(work)
         context.spawn(self._expiry.run(self._sender.pass_on_shortening))
 
-    def follow(self, orders: Orders) -> None:
-        """Apply new orders."""
+    def apply_config(self, config: SyncConfig) -> None:
+        """Apply a new configuration."""
         context = self._context
-        context.follow(orders)
+        context.apply_config(config)
         for part in (self._expiry, self._writer, self._merges, self._listener, self._sender, self._stale_nat):
-            part.follow()
+            part.apply_config()
         owners = {key: g.owner for key, g in context.groups.items() if context.receives(key)}
         for key, receiver in list(self._receivers.items()):
             if owners.get(key) == receiver.owner:
-                receiver.follow()
+                receiver.apply_config()
             else:
                 self._receivers.pop(key).finish()
         for key in owners.keys() - self._receivers.keys():
@@ -103,13 +103,13 @@ class Sync:
                 review_s = time.monotonic() + REVIEW_S
                 context.review()
                 self._unsupported = host.unsupported(context.table)
-                self._listener.follow()
-                self._stale_nat.follow()
+                self._listener.apply_config()
+                self._stale_nat.apply_config()
             self._notice_lost_copies()
             states = tuple(map(self._state, context.groups))
             report = SyncReport(states, dict(context.errors), context.listings.request, self._expiry.has_copies)
             context.problems = {g.key: "; ".join(g.problems.values())[:PROBLEM_MAX] for g in report.groups}
-            # This blocks if the daemon hangs. Its groups move then, so the orders are out of date anyway.
+            # This blocks if the daemon hangs. Its groups move then, so the config are out of date anyway.
             with contextlib.suppress(BrokenPipeError):
                 sys.stdout.buffer.write(msgspec.json.encode(report) + b"\n")
                 sys.stdout.buffer.flush()
@@ -149,7 +149,7 @@ async def _run() -> None:
     async with asyncio.TaskGroup() as tasks:
         sync = Sync(Context(Table(), tasks))
         while (line := await reader.readline()).endswith(b"\n"):
-            sync.follow(msgspec.json.decode(line, type=Orders))
+            sync.apply_config(msgspec.json.decode(line, type=SyncConfig))
         await sync.finish()
         os._exit(0)
 

@@ -6,7 +6,7 @@ import ipaddress
 from collections.abc import Iterable
 
 from vyos_agent.conntrack.entry import Ends
-from vyos_agent.sync_protocol import GroupKey, Orders
+from vyos_agent.sync_protocol import GroupKey, SyncConfig
 
 
 class Prefixes:
@@ -35,17 +35,17 @@ class Prefixes:
 class Classifier:
     """The addresses and networks of all groups of this node."""
 
-    def __init__(self, orders: Orders) -> None:
-        groups = orders.groups.items()
+    def __init__(self, config: SyncConfig) -> None:
+        groups = config.groups.items()
         self.definitions = [(key, group.addresses, group.networks, bool(group.members)) for key, group in groups]
         """What the specs contribute."""
         self.shared = {_packed(text): key for key, group in groups for text in group.addresses}
         """The group of each shared address."""
-        self.own = frozenset(map(_packed, orders.own)).difference(self.shared)
+        self.own = frozenset(map(_packed, config.own)).difference(self.shared)
         replaced = frozenset(_packed(text) for _, group in groups for text in group.replaced)
         self.replaced = replaced.difference(self.shared, self.own)
         """The previous addresses of the uplinks."""
-        peers = frozenset(_packed(text) for cluster in orders.clusters for text in cluster.peers)
+        peers = frozenset(_packed(text) for cluster in config.clusters for text in cluster.peers)
         self.members = self.own | peers.difference(self.shared)
         self.networks = Prefixes((text, key) for key, group in groups for text in group.networks)
         self.subnets = Prefixes((text, key) for key, group in groups for text in group.subnets)

@@ -15,31 +15,31 @@ from vyos_agent.conntrack.table import Table
 from vyos_agent.conntrack.tls import Credentials
 from vyos_agent.conntrack.topology import Topology
 from vyos_agent.netlink.netlink_socket import NetlinkSocket
-from vyos_agent.sync_protocol import ClusterOrder, GroupKey, GroupOrder, Orders
+from vyos_agent.sync_protocol import ClusterSyncConfig, GroupKey, GroupSyncConfig, SyncConfig
 
 MOVE_S = 1.0
 """For how long after a move hosts may still send to the previous owner."""
 
 
 class Context:
-    """The daemon's latest orders, this node's kernel, and the counters."""
+    """The daemon's latest config, this node's kernel, and the counters."""
 
     def __init__(self, table: Table, tasks: asyncio.TaskGroup) -> None:
         self.table = table
         self.settings = host.Settings()
-        self.clusters: dict[str, ClusterOrder] = {}
+        self.clusters: dict[str, ClusterSyncConfig] = {}
         """The clusters with a group that this node sends or receives, by ID."""
-        self.groups: dict[GroupKey, GroupOrder] = {}
+        self.groups: dict[GroupKey, GroupSyncConfig] = {}
         """Those groups."""
         self.redefined: set[GroupKey] = set()
-        """Those to which other connections belong than before the latest orders, so that they need a complete copy."""
+        """Those to which other connections belong than before the latest config, so that they need a complete copy."""
         self.reclassified = False
         """Whether that may be true of any group, for example because another one was edited."""
         self.credentials: dict[str, Credentials] = {}
-        self.orders = Orders((), ())
-        self.classifier = Classifier(self.orders)
+        self.config = SyncConfig((), ())
+        self.classifier = Classifier(self.config)
         self._rtnetlink = NetlinkSocket()
-        self.topology = Topology(self._rtnetlink, self.orders, self.classifier)
+        self.topology = Topology(self._rtnetlink, self.config, self.classifier)
         self.moved_s = 0.0
         """When the owner of any group last changed, by `time.monotonic`."""
         self.released_s = 0.0
@@ -54,29 +54,29 @@ class Context:
         self.listings = Listings(self.changed)
         self._tasks = tasks
 
-    def follow(self, orders: Orders) -> None:
-        """Replace the orders."""
+    def apply_config(self, config: SyncConfig) -> None:
+        """Replace the config."""
         before = {key: (group.addresses, group.networks) for key, group in self.groups.items()}
         owned = list(filter(self.owns, self.groups))
-        if _ownership(orders) != _ownership(self.orders):
+        if _ownership(config) != _ownership(self.config):
             self.moved_s = time.monotonic()
-        self.orders, self.groups = orders, {key: group for key, group in orders.groups.items() if group.members}
+        self.config, self.groups = config, {key: group for key, group in config.groups.items() if group.members}
         self.redefined = {key for key, g in self.groups.items() if before.get(key) != (g.addresses, g.networks)}
-        self.clusters = {c.id: c for c in orders.clusters if any(g.members for g in c.groups)}
+        self.clusters = {c.id: c for c in config.clusters if any(g.members for g in c.groups)}
         if not all(map(self.owns, owned)):
             self.released_s = time.monotonic()
         known = {each.keys: each for each in self.credentials.values()}
         self.credentials = {i: known.get(c.keys) or Credentials(c.keys) for i, c in self.clusters.items()}
-        earlier, self.classifier = self.classifier, Classifier(orders)
+        earlier, self.classifier = self.classifier, Classifier(config)
         self.reclassified = self.classifier.may_extend(earlier)
-        self.listings.follow(orders)
-        self.topology = Topology(self._rtnetlink, orders, self.classifier)
+        self.listings.apply_config(config)
+        self.topology = Topology(self._rtnetlink, config, self.classifier)
         self.counters = collections.Counter({key: n for key, n in self.counters.items() if key[0] in self.groups})
 
     def review(self) -> None:
         """Read the node's settings and routes again."""
         self.settings = host.Settings(self.settings.nat)
-        self.topology = Topology(self._rtnetlink, self.orders, self.classifier)
+        self.topology = Topology(self._rtnetlink, self.config, self.classifier)
 
     def owns(self, key: GroupKey) -> bool:
         """Return whether this node owns a group."""
@@ -95,5 +95,5 @@ class Context:
         return self._tasks.create_task(work)
 
 
-def _ownership(orders: Orders) -> object:
-    return [(group.owner, group.held) for group in orders.groups.values()]
+def _ownership(config: SyncConfig) -> object:
+    return [(group.owner, group.held) for group in config.groups.values()]

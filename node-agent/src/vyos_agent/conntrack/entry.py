@@ -174,7 +174,7 @@ class Entry:
             if self.protocol == socket.IPPROTO_TCP:  # a FIN or a reset ends the offload
                 attributes.setdefault(_PROTOINFO, _TCP_STATES[_ESTABLISHED])
 
-    def follow(self, earlier: Entry) -> None:
+    def supersede(self, earlier: Entry) -> None:
         """Take over what only an earlier event of the same connection says, because an update is partial."""
         if self.change == 0 and earlier.change >= 0 and earlier.reply == self.reply:
             self._attributes, self.change = earlier._attributes | self._attributes, earlier.change

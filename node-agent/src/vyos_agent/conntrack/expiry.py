@@ -16,7 +16,7 @@ from vyos_agent.sync_protocol import GroupKey
 UNUSED_S = 540
 """What an unused copy keeps at least. The rest of 10 minutes is for a merge, and for the search."""
 DEFINITIONS_MAX = 4
-"""For each group: how many of the classifiers of successive orders are kept until the search."""
+"""For each group: how many of the classifiers of successive config are kept until the search."""
 
 
 class Expiry:
@@ -35,8 +35,8 @@ class Expiry:
         """Whether the table may have copies that are not shortened."""
         return bool(self._due) or any(self._receives.values())
 
-    def follow(self) -> None:
-        """Apply new orders."""
+    def apply_config(self) -> None:
+        """Apply a new configuration."""
         context, before = self._context, self._receives
         self._receives = {key: context.receives(key) for key in context.groups}
         for key, received in before.items():

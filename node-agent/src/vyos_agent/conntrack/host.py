@@ -11,7 +11,7 @@ import msgspec
 from vyos_agent.conntrack import nat, timeouts
 from vyos_agent.conntrack.entry import Timeouts
 from vyos_agent.conntrack.table import Table
-from vyos_agent.sync_protocol import GroupOrder
+from vyos_agent.sync_protocol import GroupSyncConfig
 from vyos_api.states_and_reasons import FailoverReason
 
 FORWARDING = {4: "net.ipv4.ip_forward", 6: "net.ipv6.conf.all.forwarding"}
@@ -43,7 +43,7 @@ class Settings:
         """The default timeouts. A node at rest never reads them."""
         return timeouts.of_sysctls()
 
-    def of(self, group: GroupOrder) -> Host:
+    def of(self, group: GroupSyncConfig) -> Host:
         """Return those that matter for a group."""
         snat = {address: self.nat.translates_to(address) for address in group.addresses}
         return Host(self._table_max, self._forwards, self.nat.enabled, snat)
@@ -58,7 +58,7 @@ def unsupported(table: Table) -> str:
     return "" if _sysctl(EVENTS) else f"the kernel reports no changes of connections: set the sysctl {EVENTS} to 1"
 
 
-def owner_lacks(mine: Host, group: GroupOrder) -> dict[str, str]:
+def owner_lacks(mine: Host, group: GroupSyncConfig) -> dict[str, str]:
     """Return what the owner lacks, by FailoverReason. Its standbys only compare themselves with it."""
     if missing := [FORWARDING[v] for v in _versions(group.networks) if v not in mine.forwards]:
         hint = f"set {' and '.join(missing)} to 1, or list only routed networks in connectionSync.networks"
@@ -66,7 +66,7 @@ def owner_lacks(mine: Host, group: GroupOrder) -> dict[str, str]:
     return {}
 
 
-def compare(mine: Host, owners: Host, group: GroupOrder) -> dict[str, str]:
+def compare(mine: Host, owners: Host, group: GroupSyncConfig) -> dict[str, str]:
     """Return what this standby lacks to replace the owner, and the NAT that only the owner lacks, by FailoverReason."""
     found: dict[str, str] = {}
     owner, versions = group.owner, _versions((*group.networks, *group.addresses))

@@ -38,8 +38,8 @@ class Listener:
         self._handshakes: dict[socket.socket, bool] = {}
         """Oldest first, each with whether it comes straight from a member."""
 
-    def follow(self) -> None:
-        """Listen on exactly the ports of the orders. Call it again from time to time if there are `problems`."""
+    def apply_config(self) -> None:
+        """Listen on exactly the ports of the config. Call it again from time to time if there are `problems`."""
         loop = asyncio.get_running_loop()
         wanted = {(f, c.port) for c in self._context.clusters.values() for f in (socket.AF_INET, socket.AF_INET6)}
         for where in self._sockets.keys() - wanted:

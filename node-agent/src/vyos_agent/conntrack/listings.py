@@ -11,7 +11,7 @@ import contextlib
 from collections.abc import AsyncIterator, Iterator
 
 from vyos_agent.conntrack import table
-from vyos_agent.sync_protocol import Orders
+from vyos_agent.sync_protocol import SyncConfig
 
 FRAME_S = 0.02
 """The time that the daemon's frame gets to reach the other member."""
@@ -38,10 +38,10 @@ class Listings:
         """Whether an announced dump may begin."""
         return not self._needs_consent or self._consent.is_set()
 
-    def follow(self, orders: Orders) -> None:
-        """Apply new orders."""
-        self._needs_consent = any(cluster.fast_takeover for cluster in orders.clusters)
-        if orders.listing == self._number or not self._needs_consent:
+    def apply_config(self, config: SyncConfig) -> None:
+        """Apply a new configuration."""
+        self._needs_consent = any(cluster.fast_takeover for cluster in config.clusters)
+        if config.listing == self._number or not self._needs_consent:
             asyncio.get_running_loop().call_later(FRAME_S, self._consent.set)
 
     def daemon_left(self) -> None:

@@ -41,8 +41,8 @@ class Merges:
         self._merged: set[tuple[GroupKey, str]] = set()
         """The members whose entries this node has got since it took each group."""
 
-    def follow(self) -> None:
-        """Apply new orders."""
+    def apply_config(self) -> None:
+        """Apply a new configuration."""
         groups = self._context.groups
         self.results = {key: result for key, result in self.results.items() if key in groups}
         self._merged = {(key, member) for key, member in self._merged if self._context.owns(key)}
@@ -58,7 +58,7 @@ class Merges:
         return group is not None and group.merge not in (0, self.results.get(key, MergeResult()).merge)
 
     def remember(self, key: GroupKey, messages: Iterable[bytes]) -> None:
-        """Keep entries or events for a merge that is due, or that the next orders may ask for."""
+        """Keep entries or events for a merge that is due, or that the next config may ask for."""
         if self.is_due(key) or self._context.owns(key):
             late, room = (
                 self._late.setdefault(key, _Late()),

@@ -93,10 +93,10 @@ class Receiver:
             problems[FailoverReason.NOT_IN_SYNC] = f"its copy is more than {LAG_MAX_S:g} s behind {self.owner}"
         return problems
 
-    def follow(self) -> None:
-        """Apply new orders with the same owner."""
+    def apply_config(self) -> None:
+        """Apply a new configuration with the same owner."""
         self.incomplete |= self._context.reclassified
-        # Orders can be skipped, so this node may have owned the group since the last ones.
+        # SyncConfig can be skipped, so this node may have owned the group since the last ones.
         if self._key in self._context.redefined or (self._merges.is_due(self._key) and not self._missing):
             self.start_again()
         elif self._stream is not None:

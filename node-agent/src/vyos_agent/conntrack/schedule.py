@@ -26,8 +26,8 @@ class Schedule:
         """By the original tuple: entries of the last complete copy whose end no event has reported. An entry causes no
         events if it was created while no program listened, or if a rule suppresses them."""
 
-    def follow(self) -> None:
-        """Apply new orders."""
+    def apply_config(self) -> None:
+        """Apply a new configuration."""
         self._reclassified |= self._context.reclassified
 
     def begin_copy(self) -> None:

@@ -68,11 +68,11 @@ class Sender:
         self._schedule = Schedule(context)
         self._pause_s = 0.0
 
-    def follow(self) -> None:
-        """Apply new orders."""
+    def apply_config(self) -> None:
+        """Apply a new configuration."""
         context = self._context
         self._select_events()
-        self._schedule.follow()
+        self._schedule.apply_config()
         for standby in self._all():
             if standby.key not in context.groups or standby.member not in context.groups[standby.key].members:
                 standby.stream.close()

@@ -40,9 +40,9 @@ class StaleNat:
         loop.add_reader(routes, self._read_changes, routes, bool)
         loop.add_reader(rules, self._read_changes, rules, self._adds_nat)
 
-    def follow(self) -> None:
-        """Apply new orders or settings."""
-        rules, groups = self._context.settings.nat, self._context.orders.groups
+    def apply_config(self) -> None:
+        """Apply a new configuration or settings."""
+        rules, groups = self._context.settings.nat, self._context.config.groups
         before, self._shared = self._shared, self._context.classifier.shared
         self._removed |= {address for address, key in before.items() if key in groups}
         self._removed -= self._shared.keys()
@@ -96,7 +96,7 @@ class StaleNat:
     async def _delete_missing_nat(self) -> None:
         """Delete the entries that were made before this owner had its addresses, routes and rules."""
         context, suspects = self._context, list[Entry]()
-        if not (context.settings.nat.enabled and any(group.held for group in context.orders.groups.values())):
+        if not (context.settings.nat.enabled and any(group.held for group in context.config.groups.values())):
             return
         async for messages in self._search(lambda ends: not context.classifier.has_shared_snat(ends)):
             suspects += filter(self._lacks_nat, entry.usable(messages))
@@ -120,7 +120,7 @@ class StaleNat:
         if local.is_unused_copy(context.settings.timeouts_s):
             return False
         key = classifier.group(local.ends) or classifier.shared.get(destination) or classifier.subnets.group(source)
-        held = key is not None and bool(context.orders.groups[key].held) and source not in classifier.own
+        held = key is not None and bool(context.config.groups[key].held) and source not in classifier.own
         return held or topology.route(reply_source).of_group
 
     def _has_egress_address(self) -> bool:
@@ -128,7 +128,7 @@ class StaleNat:
         rules = self._context.settings.nat
         return any(
             sum((":" in subnet) == (":" in address) for subnet in group.subnets) == 1 and rules.translates_to(address)
-            for group in self._context.orders.groups.values()
+            for group in self._context.config.groups.values()
             for address in (group.held if group.has_routes else ())
         )
 
@@ -145,7 +145,7 @@ class StaleNat:
         return route.interface != topology.route(sent_from).interface or self._has_egress_address()
 
     def _adds_nat(self, events: bytes) -> bool:
-        uplinks = (name.encode() for group in self._context.orders.groups.values() for name in group.uplinks)
+        uplinks = (name.encode() for group in self._context.config.groups.values() for name in group.uplinks)
         return nat.adds_nat(events, [*self._shared, *uplinks])
 
     def _read_changes(self, sock: socket.socket, matters: Callable[[bytes], bool]) -> None:

@@ -74,5 +74,5 @@ class Sweeper:
         if local.is_unused_copy(timeouts_s):
             return True
         # This node may carry any other connection itself ([SYNC-9]), and even these: the kernel has the address of a
-        # new owner before this process has its orders.
+        # new owner before this process has its config.
         return classifier.has_shared_snat(local.ends) and not self._context.topology.route(local.ends[3]).local

@@ -8,7 +8,7 @@ import ipaddress
 from vyos_agent.conntrack.classifier import Classifier
 from vyos_agent.daemon.kernel.routing import route_lookup
 from vyos_agent.netlink.netlink_socket import NetlinkSocket
-from vyos_agent.sync_protocol import GroupKey, Orders
+from vyos_agent.sync_protocol import GroupKey, SyncConfig
 
 POD_INTERFACES = (
     *("antrea", "cali", "cbr", "cilium", "cni", "flannel", "kube-", "lxc", "ovn", "tun-", "tunl0", "veth"),
@@ -20,11 +20,11 @@ TUNNELS = ("flannel", "tun", "vxlan", "wg", "wireguard", "ppp")
 
 
 class Topology:
-    """This node's networks under one set of orders. All addresses are packed."""
+    """This node's networks under one set of config. All addresses are packed."""
 
-    def __init__(self, netlink: NetlinkSocket, orders: Orders, classifier: Classifier) -> None:
-        self._netlink, self._orders, self._classifier = netlink, orders, classifier
-        self._uplinks = {name for group in orders.groups.values() for name in group.uplinks}
+    def __init__(self, netlink: NetlinkSocket, config: SyncConfig, classifier: Classifier) -> None:
+        self._netlink, self._config, self._classifier = netlink, config, classifier
+        self._uplinks = {name for group in config.groups.values() for name in group.uplinks}
 
     def route(self, address: bytes) -> route_lookup.RouteMatch:
         """Look up the route to an address. One that a client has added on an uplink moves with the group, too."""
@@ -65,7 +65,7 @@ class Topology:
         """The groups, and lengths of addresses, for which the user has listed a network that is behind the group."""
         return {
             (key, network.max_prefixlen // 8)
-            for key, group in self._orders.groups.items()
+            for key, group in self._config.groups.items()
             for network in map(ipaddress.ip_network, group.networks if group.networks != group.subnets else ())
             if key in self.groups_toward(network[network.num_addresses // 2].packed)
             or any(network.overlaps(ipaddress.ip_network(subnet)) for subnet in group.subnets)
@@ -74,8 +74,8 @@ class Topology:
     @functools.cached_property
     def _shared_interfaces(self) -> dict[str, list[GroupKey]]:
         """The interfaces to networks that all members are on, and the groups that have an address there."""
-        groups: dict[str, list[GroupKey]] = {name: [] for c in self._orders.clusters for name in c.interfaces}
-        for key, group in self._orders.groups.items():
+        groups: dict[str, list[GroupKey]] = {name: [] for c in self._config.clusters for name in c.interfaces}
+        for key, group in self._config.groups.items():
             routes = (
                 self.route(ip.packed) for ip in map(ipaddress.ip_address, group.addresses) if not ip.is_link_local
             )

@@ -133,7 +133,7 @@ class Uncopied:
         return True
 
     def _applies(self, reason: FailoverReason, address: bytes) -> bool:
-        """Return whether an address is a cause under the present orders."""
+        """Return whether an address is a cause under the present config."""
         context, key = self._context, self._context.classifier.shared.get(address)
         match reason:
             case FailoverReason.OWN_ADDRESS:

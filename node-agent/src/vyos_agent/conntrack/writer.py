@@ -25,8 +25,8 @@ class Writer:
         self._deferred: dict[GroupKey, dict[bytes, Entry]] = {}
         """By `Entry.key`: the copies that would disturb this standby's own traffic. A takeover writes them."""
 
-    def follow(self) -> None:
-        """Apply new orders."""
+    def apply_config(self) -> None:
+        """Apply a new configuration."""
         for key in list(self._deferred):
             if self._context.owns(key):
                 # This node must now do the NAT of the previous owner. Where that did none, its own NAT stays.
@@ -51,7 +51,7 @@ class Writer:
             # This node knows its own addresses best. Its own connections may pass through the owner.
             if self._context.classifier.group(received.ends) == key:
                 if (earlier := entries.pop(received.key, None)) is not None:
-                    received.follow(earlier)
+                    received.supersede(earlier)
                 entries[received.key] = received
         if entries and not self._context.receives(key):
             self._expiry.request(key)
@@ -68,7 +68,7 @@ class Writer:
             if self._is_stray(received, deferred.get(received.key)):
                 continue
             if (earlier := deferred.pop(received.key, None)) is not None:
-                received.follow(earlier)
+                received.supersede(earlier)
             if hosted and not hosted.isdisjoint(received.hosts):
                 errors += self._defer(key, received) if received.change >= 0 else ()
             elif received.change >= 0 or self._may_delete(received):

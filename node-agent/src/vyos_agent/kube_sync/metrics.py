@@ -68,7 +68,7 @@ INFO = Series("vyos_cluster_agent_info", "Always 1. The label has the daemon's v
 REFUSED = Series("vyos_cluster_agent_refused_configurations", "Number of configurations that the daemon refused.")
 LOCKED = Series("vyos_cluster_agent_memory_locked", "Whether the daemon's memory is locked.")
 REAL_TIME = Series("vyos_cluster_agent_real_time", "Whether the daemon runs with real-time scheduling.")
-WEAK = Series("vyos_cluster_agent_weakness", "1 for each reason for which the daemon is less reliable.", ("reason",))
+WEAK = Series("vyos_cluster_agent_problem", "1 for each reason for which the daemon is less reliable.", ("reason",))
 LAG = Series("vyos_cluster_agent_loop_lag_seconds", "Longest delay of the daemon's event loop in the last minute.")
 LATE = Series("vyos_cluster_agent_loop_late_total", "How often the daemon's event loop was at least 20 ms late.")
 COLLECT = Series("vyos_cluster_agent_collection_max_seconds", "The daemon's longest garbage collection.")
@@ -150,11 +150,11 @@ SILENCES = Series(
     "Histogram of the time from an echo request to the owner's next reply.",
     ("cluster",),
 )
-CONNECTED = Series("vyos_cluster_sync_connected", "Whether kube-sync receives the daemon's reports.")
-API_ERRORS = Series("vyos_cluster_sync_api_errors_total", "Failed requests to the API server.", ("code",))
-WRITES = Series("vyos_cluster_sync_status_writes_total", "Status updates that the API server accepted.")
+CONNECTED = Series("vyos_cluster_kube_sync_connected", "Whether kube-sync receives the daemon's reports.")
+API_ERRORS = Series("vyos_cluster_kube_sync_api_errors_total", "Failed requests to the API server.", ("code",))
+WRITES = Series("vyos_cluster_kube_sync_status_writes_total", "Status updates that the API server accepted.")
 SUCCESS = Series(
-    "vyos_cluster_sync_api_success_timestamp_seconds", "Time of the last successful request to the API server."
+    "vyos_cluster_kube_sync_api_success_timestamp_seconds", "Time of the last successful request to the API server."
 )
 
 

@@ -1,4 +1,4 @@
-"""Order the sync process to copy the connections of each group from its owner, and report what it achieves."""
+"""Configure the sync process to copy the connections of each group from its owner, and report what it achieves."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from vyos_agent.daemon.gateway.uplinks import AddressHistory, Uplinks, ips
 from vyos_agent.daemon.host.sync_process import SyncProcess
 from vyos_agent.daemon.kernel.links.link_monitor import Links
 from vyos_agent.daemon.process.clock import now
-from vyos_agent.sync_protocol import MERGE_S, ClusterOrder, GroupOrder, GroupState, PeerPath
+from vyos_agent.sync_protocol import MERGE_S, ClusterSyncConfig, GroupState, GroupSyncConfig, PeerPath
 from vyos_api.agent.control_protocol import Deviation
 from vyos_api.agent.node_config import Group, subnets
 from vyos_api.runtime.log_format import ClusterLogger
@@ -79,7 +79,7 @@ class ConnectionComponent(Component):
 
     def observe(self, notice: Notice) -> None:
         if isinstance(notice, Change):
-            self._order()
+            self._configure_process()
             self._review()
         elif isinstance(notice, Decided) and notice.group in self._owners:
             if notice.after in OWNING:
@@ -101,7 +101,7 @@ class ConnectionComponent(Component):
         self._process.listeners.discard(self._review)
         self._process.forget(self._id)
 
-    def _order(self) -> None:
+    def _configure_process(self) -> None:
         desired, peers = self._member.desired, self._member.peer_addresses()
         wanted = any(group.is_gateway for group in desired.core.groups)
         self._histories = {
@@ -111,7 +111,7 @@ class ConnectionComponent(Component):
         groups = tuple(self._group(group, reports.get(group.name), peers) for group in desired.core.groups)
         self._owners = {group.name: group.owner for group in groups if group.members}
         keys = tuple(key.secret for key in sorted(desired.keys.keys, key=lambda key: key.use != "send"))
-        order = ClusterOrder(
+        sync_config = ClusterSyncConfig(
             self._id,
             desired.core.me,
             desired.config.port,
@@ -121,14 +121,14 @@ class ConnectionComponent(Component):
             desired.config.interfaces,
             bool(desired.config.fast_takeover_ms),
         )
-        self._process.order(desired.config.cluster, order)
+        self._process.configure(desired.config.cluster, sync_config)
         before, self._lost = self._lost, frozenset(name for name, group in reports.items() if group.connections_lost)
         for name in self._lost - before:
             self._log(name).warning("connections may be lost, because this member was not in sync")
 
-    def _group(self, group: Group, report: GroupReport | None, peers: Sequence[PeerAddress]) -> GroupOrder:
+    def _group(self, group: Group, report: GroupReport | None, peers: Sequence[PeerAddress]) -> GroupSyncConfig:
         sync = group.connection_sync
-        order = GroupOrder(
+        sync_config = GroupSyncConfig(
             group.name,
             tuple(address.ip for address in group.addresses),
             sync.networks if sync else (),
@@ -138,9 +138,9 @@ class ConnectionComponent(Component):
             has_routes=report is not None and bool(group.objects),
         )
         if group.uplinks and report is not None:
-            order = self._with_uplinks(order, group, report)
+            sync_config = self._with_uplinks(sync_config, group, report)
         if sync is None or report is None:  # a member that was removed from the group has a report while it owns it
-            return order
+            return sync_config
         owner = self._member.desired.core.me if report.state in OWNING else report.owner
         paths = tuple(
             PeerPath(peer.address, peer.source, link.index if (link := self._links.get(peer.interface)) else 0)
@@ -150,7 +150,7 @@ class ConnectionComponent(Component):
         merge = self._merges[group.name].until_ms if group.name in self._merges else 0
         lacking = report.connections_lost or report.reason is Reason.FIRST_CLAIM
         return msgspec.structs.replace(
-            order,
+            sync_config,
             members=group.members,
             owner=owner,
             epoch=report.epoch,
@@ -159,7 +159,7 @@ class ConnectionComponent(Component):
             without_copy=lacking if report.state in OWNING else self.catching_up,
         )
 
-    def _with_uplinks(self, order: GroupOrder, group: Group, report: GroupReport) -> GroupOrder:
+    def _with_uplinks(self, sync_config: GroupSyncConfig, group: Group, report: GroupReport) -> GroupSyncConfig:
         """Add the addresses that the owner has from the provider ([UPLINK-2])."""
         history, held = self._histories[group.name], {}
         if report.state in OWNING:
@@ -167,9 +167,9 @@ class ConnectionComponent(Component):
         of_owner = profile.decode(report.profiles.get(report.owner or "", b""))
         history.update(group, of_owner.uplink_addresses if of_owner else held)
         return msgspec.structs.replace(
-            order,
-            addresses=order.addresses + history.current,
-            held=order.held + ips(held),
+            sync_config,
+            addresses=sync_config.addresses + history.current,
+            held=sync_config.held + ips(held),
             replaced=history.replaced,
             uplinks=tuple(name for uplink in group.uplinks for name in uplink.names),
             has_routes=True,
@@ -187,7 +187,7 @@ class ConnectionComponent(Component):
             problem = state.merged.problem if state and state.merged.merge == merge.until_ms else LATE
             if problem != LATE or now() >= merge.until_ms:
                 del self._merges[name]
-                self._order()
+                self._configure_process()
                 if problem and merge.contested:
                     self._failed_merges[name] = now() + LOSS_REPORT_MS, problem
 

@@ -1,6 +1,6 @@
 """Run the sync process (`vyos_agent.conntrack`) while a group needs it, and start it again if it ends or hangs.
 
-Nothing here waits for it: orders that it does not read are replaced by newer ones.
+Nothing here waits for it: a configuration that it has not read is replaced by a newer one.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from collections.abc import Callable
 import msgspec
 
 from vyos_agent.daemon.kernel.addresses.node_addresses import NodeAddresses
-from vyos_agent.sync_protocol import LINE_MAX, REPORT_S, ClusterOrder, GroupKey, GroupState, Orders, SyncReport
+from vyos_agent.sync_protocol import LINE_MAX, REPORT_S, ClusterSyncConfig, GroupKey, GroupState, SyncConfig, SyncReport
 from vyos_api.runtime.backoff import Backoff
 from vyos_api.states_and_reasons import SyncError
 
@@ -42,7 +42,7 @@ class SyncProcess:
         self.listeners: set[Callable[[], None]] = set()
         """Called after each report, and when they cease."""
         self._addresses = addresses
-        self._clusters: dict[str, tuple[str, ClusterOrder]] = {}
+        self._clusters: dict[str, tuple[str, ClusterSyncConfig]] = {}
         self._changed = asyncio.Event()
         self._task: asyncio.Task[None] | None = None
         self._ending: set[asyncio.Task[None]] = set()
@@ -65,7 +65,7 @@ class SyncProcess:
         """Whether a process may be listing the conntrack table. One that is ending does so without asking."""
         return bool(self._listing or self._ending)
 
-    def order(self, name: str, cluster: ClusterOrder) -> None:
+    def configure(self, name: str, cluster: ClusterSyncConfig) -> None:
         """Set what to do for the cluster with this name."""
         if self._clusters.get(cluster.id) != (name, cluster):
             self._clusters[cluster.id] = name, cluster
@@ -85,7 +85,7 @@ class SyncProcess:
         needed |= self._has_copies and bool(self._clusters)
         if needed and self._task is None:
             self._task = asyncio.get_running_loop().create_task(self._keep(), name="connection sync")
-        elif not needed and self._task is not None:  # it keeps its last orders, and sends the last connections
+        elif not needed and self._task is not None:  # it keeps its last configuration, and sends the last connections
             self._ending.add(self._task)
             self._task.add_done_callback(self._ended)
             self._task.cancel()
@@ -121,24 +121,26 @@ class SyncProcess:
         process = await asyncio.to_thread(_start)
         reading, _ = await loop.connect_read_pipe(lambda: asyncio.StreamReaderProtocol(reader), process.stdout)
         writing, flow = await loop.connect_write_pipe(asyncio.streams.FlowControlMixin, process.stdin)
-        ordering = loop.create_task(self._send_orders(asyncio.StreamWriter(writing, flow, None, loop)))
+        sending = loop.create_task(self._send_config(asyncio.StreamWriter(writing, flow, None, loop)))
         try:
             hung = await self._read_reports(reader)
         finally:
-            ordering.cancel()
+            sending.cancel()
             if not writing.is_closing():
                 writing.abort()
             reading.close()
             await asyncio.shield(asyncio.to_thread(_end, process))
         return "has hung" if hung else f"has ended with code {process.returncode}"
 
-    async def _send_orders(self, writer: asyncio.StreamWriter) -> None:
+    async def _send_config(self, writer: asyncio.StreamWriter) -> None:
         with contextlib.suppress(ConnectionError):
             while True:
                 self._changed.clear()
                 clusters = tuple(cluster for _, cluster in sorted(self._clusters.values(), key=lambda each: each[0]))
-                orders = Orders(tuple(entry.address for entry in self._addresses.entries), clusters, self._announced)
-                writer.write(msgspec.json.encode(orders) + b"\n")
+                config = SyncConfig(
+                    tuple(entry.address for entry in self._addresses.entries), clusters, self._announced
+                )
+                writer.write(msgspec.json.encode(config) + b"\n")
                 await writer.drain()
                 await self._changed.wait()
 
