@@ -34,14 +34,6 @@ remoteControl:
   # not create pods in the agents' namespace can then run only these commands there.
   enabled: false
 
-test:
-  # Interface that connects two routers, such as eth0. If it is set, `helm test` moves an unused address between them.
-  interface: ""
-  # Address for that test. The default is reserved for documentation (RFC 5737), and /32 adds no route.
-  address: 192.0.2.123/32
-  # Two nodes for that test. If empty, the first two nodes (by name) with a ready agent.
-  nodes: []
-
 metrics:
   # Create PodMonitors for the agents and the operator. This needs the CRDs of the Prometheus Operator. It opens
   # agents.kubeSync.metricsPort on the nodes' own addresses, for everyone who can reach them.

@@ -428,7 +428,7 @@ class TestNamespaces:
         assert all(o["kind"] != "Namespace" for o in render("--set=agents.createNamespace=false"))
 
     def test_references_follow_custom_names(self) -> None:
-        values = "agents.namespace=routers,fullnameOverride=ha,crds.enabled=false,test.interface=eth0"
+        values = "agents.namespace=routers,fullnameOverride=ha,crds.enabled=false"
         text = template(f"--set={values},remoteControl.enabled=true", namespace="ops")
         assert AGENT_NAMESPACE not in text
         assert "system:serviceaccount:routers:ha-agent" in text
@@ -480,9 +480,6 @@ class TestValues:
                 "/operator/healthPort": "operator.healthPort=80",
                 "/operator/healthAddress": "operator.healthAddress=127.0.0.1",
                 "/agents/kubeSync/metricsAddress": "agents.kubeSync.metricsAddress=eth0",
-                "/test/interface": "test.interface=a/b",
-                "/test/address": "test.address=192.0.2.123",
-                "/test/nodes": "test.nodes={a}",
                 "/metrics/networkPolicy/from/0": "metrics.networkPolicy.from[0].namespace=monitoring",
                 "/metrics/dashboard/labels/x": "metrics.dashboard.labels.x=1",
                 "/agents/kubeSync/healthPort": "agents.kubeSync.healthPort=70000",
@@ -497,15 +494,11 @@ class TestValues:
             },
             {
                 "/operator/healthAddress": "operator.healthAddress=pod",
-                "/test/interface": "test.interface=a:",
-                "/test/nodes": "test.nodes={a,b,c}",
                 "/commonLabels/helm.sh~1chart": r"commonLabels.helm\.sh/chart=x",
                 "/commonLabels/pod-security.kubernetes.io~1warn": r"commonLabels.pod-security\.kubernetes\.io/warn=x",
                 "/agents/maxUnavailable": "agents.maxUnavailable=0%",
             },
-            {
-                "/test/nodes/1": "test.nodes={a,#b}",
-            },
+            {},
         ],
         ids=len,
     )

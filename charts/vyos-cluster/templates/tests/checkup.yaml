@@ -32,11 +32,6 @@ rules:
     resources: [{{ $place.resource }}]
     resourceNames: [{{ $place.name }}]
     verbs: [get]
-  {{- if and $.Values.test.interface (eq $place.resource "daemonsets") (not $.Values.test.nodes) }}
-  - apiGroups: [""]
-    resources: [pods]
-    verbs: [list]
-  {{- end }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
@@ -50,37 +45,6 @@ metadata:
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: {{ $name }}}
 subjects:
   - {kind: ServiceAccount, name: {{ $name }}, namespace: {{ $.Release.Namespace }}}
-{{- end }}
-{{- if .Values.test.interface }}
----
-apiVersion: rbac.authorization.k8s.io/v1
-kind: ClusterRole
-metadata:
-  name: {{ $name }}
-  labels:
-    {{- $labels | nindent 4 }}
-  annotations:
-    {{- toYaml $first | nindent 4 }}
-rules:
-  - apiGroups: [cluster.vyos.io]
-    resources: [vyosclusters]
-    verbs: [create]
-  - apiGroups: [cluster.vyos.io]
-    resources: [vyosclusters]
-    resourceNames: [{{ $name }}]
-    verbs: [get, patch, delete]
----
-apiVersion: rbac.authorization.k8s.io/v1
-kind: ClusterRoleBinding
-metadata:
-  name: {{ $name }}
-  labels:
-    {{- $labels | nindent 4 }}
-  annotations:
-    {{- toYaml $first | nindent 4 }}
-roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: {{ $name }}}
-subjects:
-  - {kind: ServiceAccount, name: {{ $name }}, namespace: {{ .Release.Namespace }}}
 {{- end }}
 ---
 apiVersion: v1
@@ -127,16 +91,6 @@ spec:
       args:
         - --operator={{ .Release.Namespace }}/{{ include "vyos-cluster.operatorName" . }}
         - --agents={{ $agents }}/{{ include "vyos-cluster.agentName" . }}
-        {{- with .Values.test }}
-        {{- if .interface }}
-        - --move={{ $name }}
-        - {{ printf "--interface=%s" .interface | quote }}
-        - {{ printf "--address=%s" .address | quote }}
-        {{- range .nodes }}
-        - {{ printf "--node=%s" . | quote }}
-        {{- end }}
-        {{- end }}
-        {{- end }}
       resources:
         {{- toYaml .Values.operator.resources | nindent 8 }}
       securityContext:
