@@ -92,7 +92,7 @@ def config_map(found: node_config.NodeConfig) -> dict[str, Any]:
     }
 
 
-def entry(found: node_config.NodeConfig, its_keys: node_config.KeySet) -> desired.DesiredCluster:
+def entry(found: node_config.NodeConfig, its_keys: node_config.KeySet) -> desired.ClusterRequest:
     """Return both as kube-sync reads them from the ConfigMap."""
     written = config_map(found)
     config = desired.config_of(written["metadata"]["labels"], written["data"], found.node)
@@ -100,7 +100,7 @@ def entry(found: node_config.NodeConfig, its_keys: node_config.KeySet) -> desire
     sealed = {names.SEALED_KEYS_KEY: sealed_keys.seal(its_keys, found.node, PUBLIC_KEY, "1")}
     read = desired.keys_of(config, sealed, PRIVATE_KEY)
     assert isinstance(read, desired.Keys), read
-    return desired.DesiredCluster(config, read)
+    return desired.ClusterRequest(config, read)
 
 
 def vyos_cluster(found: node_config.NodeConfig, status: Mapping[str, Any] | None = None) -> dict[str, Any]:

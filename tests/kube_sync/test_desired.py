@@ -7,7 +7,7 @@ import pytest
 
 from kube_sync import fakes
 from vyos_agent.kube_sync import desired
-from vyos_agent.kube_sync.desired import DesiredCluster, Known
+from vyos_agent.kube_sync.desired import ClusterRequest, Known
 from vyos_agent.kube_sync.status.status_entries import RecordedClaim
 from vyos_api import names
 from vyos_api.agent import node_config
@@ -29,25 +29,25 @@ OLD = config(generation=1)
 KEYS = keys()
 REBORN = config(uid="uid-2")
 REBORN_KEYS = keys("uid-2")
-TOLD = {"edge": Known("uid-1", DesiredCluster(OLD, KEYS))}
+TOLD = {"edge": Known("uid-1", ClusterRequest(OLD, KEYS))}
 FROM_DISK = {"edge": Known("uid-1", None)}
 ASK = frozenset({("edge", "uid-1")})
 
 
 def test_new_cluster_is_configured() -> None:
     found = desired.desired({"edge": NEW}, {"edge": KEYS}, {}, set())
-    assert found == desired.Desired((DesiredCluster(NEW, KEYS),), frozenset(), {})
+    assert found == desired.Desired((ClusterRequest(NEW, KEYS),), frozenset(), {})
 
 
 def test_edit_replaces_the_running_configuration() -> None:
     found = desired.desired({"edge": NEW}, {"edge": KEYS}, TOLD, set())
-    assert found.entries == (DesiredCluster(NEW, KEYS),)
+    assert found.entries == (ClusterRequest(NEW, KEYS),)
     assert not found.ask
 
 
 def test_recreated_cluster_replaces_the_running_configuration() -> None:
     found = desired.desired({"edge": REBORN}, {"edge": REBORN_KEYS}, TOLD, set())
-    assert found.entries == (DesiredCluster(REBORN, REBORN_KEYS),)
+    assert found.entries == (ClusterRequest(REBORN, REBORN_KEYS),)
     assert not found.ask
 
 
@@ -61,7 +61,7 @@ def test_recreated_cluster_replaces_the_running_configuration() -> None:
 class TestIncompleteCluster:
     def test_running_configuration_is_kept(self, configs: Any, asks: bool, problem: str) -> None:
         found = desired.desired(configs, {}, TOLD, set())
-        assert found.entries == (DesiredCluster(OLD, KEYS),)
+        assert found.entries == (ClusterRequest(OLD, KEYS),)
         assert found.ask == (ASK if asks else frozenset())
         assert found.problems == {"edge": problem}
 
@@ -80,7 +80,7 @@ class TestIncompleteCluster:
 def test_cluster_without_keys_is_sent_without_changes(known: dict[str, Known]) -> None:
     """The daemon may not have reported the cluster yet, so kube-sync must not leave it out of the request."""
     found = desired.desired({"edge": NEW}, {"edge": "no keys yet"}, known, set())
-    assert found == desired.Desired((DesiredCluster(NEW, None),), frozenset(), {"edge": "no keys yet"})
+    assert found == desired.Desired((ClusterRequest(NEW, None),), frozenset(), {"edge": "no keys yet"})
     (sent,) = desired.configure_fields(found.entries, {})["clusters"]
     assert sent["keys"] is None
 
@@ -91,13 +91,13 @@ def test_deleted_cluster_is_omitted(known: dict[str, Known]) -> None:
 
 
 def test_deletion_of_an_earlier_cluster_with_the_same_name_is_ignored() -> None:
-    assert desired.desired({}, {}, TOLD, {("edge", "uid-0")}).entries == (DesiredCluster(OLD, KEYS),)
+    assert desired.desired({}, {}, TOLD, {("edge", "uid-0")}).entries == (ClusterRequest(OLD, KEYS),)
 
 
 def test_clusters_are_independent() -> None:
     other, its_keys = config("lab", uid="uid-9"), keys("uid-9")
     found = desired.desired({"lab": other}, {"lab": its_keys}, TOLD, ASK)
-    assert found.entries == (DesiredCluster(other, its_keys),)
+    assert found.entries == (ClusterRequest(other, its_keys),)
 
 
 def test_request_has_all_clusters_sorted_by_name() -> None:
@@ -134,7 +134,7 @@ def test_configuration_is_forwarded_unchanged(monkeypatch: pytest.MonkeyPatch) -
     monkeypatch.setattr(sealed_keys, "unseal", lambda *_: json.dumps(keys).encode())
     found = desired.keys_of(config, {names.SEALED_KEYS_KEY: ""}, b"")
     assert isinstance(found, desired.Keys), found
-    assert desired.configure_fields([DesiredCluster(config, found)], {}) == {
+    assert desired.configure_fields([ClusterRequest(config, found)], {}) == {
         "clusters": [{"config": written, "keys": keys, "claims": {}}]
     }
 

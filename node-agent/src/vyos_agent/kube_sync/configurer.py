@@ -45,7 +45,7 @@ class Configurer:
         self._socket = socket
         self._mark_active = mark_active
         self._instance: str | None = None
-        self._sent: dict[str, desired.DesiredCluster] = {}
+        self._sent: dict[str, desired.ClusterRequest] = {}
         self._passed_on: Claims = {}
         self._gone: set[tuple[str, str]] = set()
         self._stays: dict[tuple[str, str], int] = {}
@@ -93,7 +93,7 @@ class Configurer:
             known[cluster] = desired.Known(entry.config.uid, entry)
         return known
 
-    async def _configure(self, entries: tuple[desired.DesiredCluster, ...], current: Report) -> None:
+    async def _configure(self, entries: tuple[desired.ClusterRequest, ...], current: Report) -> None:
         sent = {entry.config.cluster: entry for entry in entries}
         claims = self._claims(sent, current)
         same = current.instance == self._instance and sent == self._sent
@@ -110,7 +110,7 @@ class Configurer:
             text = ", ".join(f"{c} (generation {i.config.generation})" for c, i in sent.items() if i.keys is not None)
             logger.info("configured the daemon: %s", text or "none")
 
-    def _claims(self, sent: Mapping[str, desired.DesiredCluster], current: Report) -> Claims:
+    def _claims(self, sent: Mapping[str, desired.ClusterRequest], current: Report) -> Claims:
         """Return owners and epochs in the status that the daemon does not know, for the clusters that it serves."""
         reports = {c.cluster: c for c in current.clusters}
         claims: dict[str, dict[str, status_entries.RecordedClaim]] = {}

@@ -54,7 +54,7 @@ T = TypeVar("T", Config, Keys)
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
-class DesiredCluster:
+class ClusterRequest:
     """One cluster as sent to the daemon. Without keys, the daemon leaves it as it is."""
 
     config: Config
@@ -66,14 +66,14 @@ class Known:
     """A running cluster. `entry` is what this process sent for it, if anything."""
 
     uid: str
-    entry: DesiredCluster | None
+    entry: ClusterRequest | None
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Desired:
     """The result: what to send, and what is missing."""
 
-    entries: tuple[DesiredCluster, ...]
+    entries: tuple[ClusterRequest, ...]
     ask: frozenset[tuple[str, str]]
     """Running clusters without objects in the API, as (cluster, uid): check whether they were deleted."""
     problems: Mapping[str, str]
@@ -112,13 +112,13 @@ def desired(
     gone: Collection[tuple[str, str]],
 ) -> Desired:
     """Determine what the daemon must serve. `known`: the running clusters. `gone`: deleted ones, as (cluster, uid)."""
-    entries: list[DesiredCluster] = []
+    entries: list[ClusterRequest] = []
     ask: set[tuple[str, str]] = set()
     problems: dict[str, str] = {}
     for cluster in sorted({*configs, *known}):
         config, its_keys, runs = configs.get(cluster), keys.get(cluster, ""), known.get(cluster)
         if isinstance(config, Config):
-            entries.append(DesiredCluster(config, its_keys if isinstance(its_keys, Keys) else None))
+            entries.append(ClusterRequest(config, its_keys if isinstance(its_keys, Keys) else None))
             if not isinstance(its_keys, Keys):
                 problems[cluster] = its_keys
             continue
@@ -133,13 +133,13 @@ def desired(
     return Desired(tuple(entries), frozenset(ask), problems)
 
 
-def _unchanged(cluster: str, uid: str) -> DesiredCluster:
+def _unchanged(cluster: str, uid: str) -> ClusterRequest:
     """Return a cluster that the daemon must keep running, although its configuration is not known here."""
-    return DesiredCluster(Config(cluster, uid, 0, "", (), raw={"cluster": cluster, "uid": uid}), None)
+    return ClusterRequest(Config(cluster, uid, 0, "", (), raw={"cluster": cluster, "uid": uid}), None)
 
 
 def configure_fields(
-    entries: Collection[DesiredCluster], claims: Mapping[str, Mapping[str, status_entries.RecordedClaim]]
+    entries: Collection[ClusterRequest], claims: Mapping[str, Mapping[str, status_entries.RecordedClaim]]
 ) -> dict[str, Any]:
     """Return the fields of the `configure` request. They contain secrets."""
     return {
