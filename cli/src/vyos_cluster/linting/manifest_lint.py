@@ -13,12 +13,14 @@ from collections.abc import Iterable, Iterator, Mapping
 from typing import Any
 
 from vyos_api import limits, names
+from vyos_api.agent import collisions, node_config_render
+from vyos_api.agent.node_config import Address, NodeConfig
 from vyos_api.keys import secret_strength
 from vyos_api.manifests import manifest_file
-from vyos_api.models import v1alpha1
+from vyos_api.models import services, v1alpha1
 from vyos_api.models.v1alpha1 import Spec, VyosCluster
 from vyos_api.schema.validation_errors import InvalidObject
-from vyos_cluster.linting import advice, collisions
+from vyos_cluster.linting import advice
 from vyos_cluster.linting.advice import AdviceRule
 from vyos_cluster.output import reading
 from vyos_cluster.output.diagnostics import Place, Refused, printable
@@ -197,15 +199,48 @@ def _fault(secret: ManifestObject, key: str) -> str:
 def _together(clusters: list[Checked]) -> Iterator[LintFinding]:
     """Yield advice on clusters that are applied together."""
     by_name: dict[str, ManifestObject] = {}
+    configs = {item: _node_configs(cluster) for item, cluster in clusters}
     for number, (item, cluster) in enumerate(clusters):
         first = by_name.setdefault(item.name, item)
         if first is not item:
             text = f"is also used at {_where(first)}; the one that is applied later replaces the other"
             yield _find(item, "metadata.name", text, AdviceRule.SAME_NAME)
-        for rival, other in clusters[:number]:
-            for field, what, fix in collisions.between(cluster, other) if rival.name != item.name else ():
-                text = f"{what} is also used by {rival.title} ({_where(rival)}), so one of the two is refused: {fix}"
+        for other in (other for other, _ in clusters[:number] if other.name != item.name):
+            by_field: dict[str, dict[str, collisions.Collision]] = {}
+            for node in sorted(configs[item].keys() & configs[other].keys()):
+                for collision in collisions.between(configs[item][node], configs[other][node]):
+                    by_field.setdefault(_spec_field(cluster.spec, collision), {}).setdefault(node, collision)
+            for field, by_node in by_field.items():
+                collision = next(iter(by_node.values()))
+                text = f"{collision.text} on {', '.join(by_node)} is also used by {other.title} ({_where(other)})"
+                text += f", so one of the two is rejected: {collision.hint}"
                 yield _find(item, field, text, AdviceRule.ADDRESS_COLLISION)
+
+
+def _node_configs(cluster: VyosCluster) -> dict[str, NodeConfig]:
+    """Return the configuration that each member would get."""
+    metadata = cluster.metadata.model_copy(update={"uid": names.FILE_UID, "generation": 1})
+    applied = cluster.model_copy(update={"metadata": metadata})
+    return {node: node_config_render.render(applied, node) for node in cluster.spec.members}
+
+
+def _spec_field(spec: Spec, collision: collisions.Collision) -> str:
+    """Return the path of the field from which the colliding item of a NodeConfig was rendered."""
+    group = f"spec.groups[{collision.group}]"
+    match collision.field:
+        case "unicastAddresses":
+            index = [entry.ip for entry in spec.unicast_addresses].index(collision.text)
+            return f"spec.unicastAddresses[{index}].address"
+        case "mac":
+            return f"{group}.virtualMAC"
+        case "uplinks":
+            return f"{group}.uplinks[{collision.item}]"
+        case "objects":
+            fields = [f"{field}[{j}]" for (i, field, j), _ in spec.kernel_objects() if i == collision.group]
+        case "addresses":
+            parsed = map(services.parse, spec.groups[collision.group].services)
+            fields = [f"services[{j}]" for j, service in enumerate(parsed) if isinstance(service, Address)]
+    return f"{group}.{fields[collision.item]}"
 
 
 def _where(item: ManifestObject) -> str:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import dataclasses
 import functools
-import itertools
 import logging
 from collections.abc import Collection, Iterable, Mapping
 from typing import Annotated, Any, TypeVar
@@ -15,8 +14,8 @@ from vyos_agent.core.events import Hint
 from vyos_agent.core.model import Config
 from vyos_agent.daemon.config import resolve as configs
 from vyos_api import names
-from vyos_api.agent import control_protocol, node_config
-from vyos_api.agent.node_config import Address, ConfigError, File, Group, KeySet, NodeConfig
+from vyos_api.agent import collisions, control_protocol, node_config
+from vyos_api.agent.node_config import ConfigError, File, Group, KeySet, NodeConfig
 from vyos_api.limits import EPOCH_MAX, NODE_ADDRESSES
 
 logger = logging.getLogger(__name__)
@@ -160,30 +159,10 @@ def apart(new: DesiredCluster, other: DesiredCluster) -> None:
     """Check that two clusters are different and share no address or other kernel object. Raises ConfigError."""
     if new.core.cluster_id == other.core.cluster_id:
         raise ConfigError(f"cluster: {new.config.cluster} is listed twice")
-    taken = {address.scoped for group in other.core.groups for address in group.addresses}
-    for i, group in enumerate(new.core.groups):
-        for j, address in enumerate(group.addresses):
-            if address.scoped in taken:
-                path = f"groups[{i}].addresses[{j}]"
-                raise ConfigError(
-                    f"{path}: {address.scoped} belongs to cluster {other.config.cluster} here; remove one"
-                )
-    for path, sender, holder in (("unicastAddresses", new, other), ("groups", other, new)):
-        for target in (ip for nodes in sender.config.unicast_addresses.values() for ip in nodes.values()):
-            if target in shared_ips([holder]):
-                raise ConfigError(
-                    f"{path}: {target} is a shared address of cluster {holder.config.cluster}, and cluster "
-                    f"{sender.config.cluster} sends heartbeats to it; change one"
-                )
-    for mine, theirs in itertools.product(_with_mac(new.core), _with_mac(other.core)):
-        if why := mine.clash(theirs):
-            raise ConfigError(f"groups: a virtual MAC conflicts with one of cluster {other.config.cluster} here: {why}")
-    their_uplinks = {uplink.text for group in other.core.my_groups for uplink in group.uplinks}
-    for text in their_uplinks.intersection(uplink.text for group in new.core.my_groups for uplink in group.uplinks):
-        raise ConfigError(f"groups: {text} belongs to cluster {other.config.cluster} here; remove one")
-    pairs = itertools.product(new.core.objects, other.core.objects)
-    for found in (mine for mine, theirs in pairs if mine.table == theirs.table and mine.clashes(theirs)):
-        raise ConfigError(f"groups: {found.text} belongs to cluster {other.config.cluster} here; {found.HINT}")
+    resolved = (msgspec.structs.replace(cluster.config, groups=cluster.core.groups) for cluster in (new, other))
+    for collision in collisions.between(*resolved):
+        problem = f"{collision.text} belongs to cluster {other.config.cluster} here"
+        raise ConfigError(f"{collision.path}: {problem}; {collision.hint}")
 
 
 def shared_ips(clusters: Iterable[DesiredCluster]) -> set[str]:
@@ -217,11 +196,6 @@ def without_targets(desired: DesiredCluster, shared: set[str], previous: Desired
     if nodes == desired.config.nodes:
         return desired
     return dataclasses.replace(desired, config=msgspec.structs.replace(desired.config, nodes=nodes))
-
-
-def _with_mac(config: Config) -> Iterable[Address]:
-    """Return one address for each virtual MAC address and interface of this member."""
-    return {(address.interface, address.mac): address for address in config.addresses if address.mac}.values()
 
 
 def shares(new: DesiredCluster, other: DesiredCluster) -> bool:

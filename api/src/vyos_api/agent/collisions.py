@@ -1,0 +1,76 @@
+"""Find what two clusters cannot both have on one node. The daemon rejects one of them, and `lint` warns in advance."""
+
+from __future__ import annotations
+
+import itertools
+from collections.abc import Iterator
+from typing import Literal, NamedTuple
+
+from vyos_api.agent.node_config import NodeConfig
+
+HEARTBEAT_HINT = "heartbeats need an address that is not shared"
+
+
+class Collision(NamedTuple):
+    """An item of a NodeConfig that another cluster on the same node also uses."""
+
+    text: str
+    """The address, virtual MAC address, uplink, route or rule."""
+    hint: str
+    field: Literal["addresses", "mac", "uplinks", "objects", "unicastAddresses"]
+    group: int = 0
+    """The index of the item's group, unless the field is unicastAddresses."""
+    item: int = 0
+    """The index of the item in its field. For "mac", the index of the address."""
+
+    @property
+    def path(self) -> str:
+        """The path of the item in the NodeConfig."""
+        if self.field == "mac":
+            return f"groups[{self.group}].addresses[{self.item}].mac"
+        return self.field if self.field == "unicastAddresses" else f"groups[{self.group}].{self.field}[{self.item}]"
+
+
+def between(config: NodeConfig, other: NodeConfig) -> Iterator[Collision]:
+    """Yield the items of `config` that collide with `other`. Both are for one node, and have canonical addresses."""
+    yield from _addresses(config, other)
+    yield from _kernel_state(config, other)
+
+
+def _addresses(config: NodeConfig, other: NodeConfig) -> Iterator[Collision]:
+    """Compare heartbeat targets and shared addresses, even in groups of which the node is not a member."""
+    other_ips = {address.scoped: address.ip for group in other.groups for address in group.addresses}
+    other_targets = _heartbeat_targets(other)
+    for i, group in enumerate(config.groups):
+        for j, address in enumerate(group.addresses):
+            if address.scoped in other_ips:
+                yield Collision(address.scoped, "remove one", "addresses", i, j)
+            elif address.ip in other_targets:
+                yield Collision(address.ip, HEARTBEAT_HINT, "addresses", i, j)
+    for ip in sorted(_heartbeat_targets(config).intersection(other_ips.values())):
+        yield Collision(ip, HEARTBEAT_HINT, "unicastAddresses")
+
+
+def _kernel_state(config: NodeConfig, other: NodeConfig) -> Iterator[Collision]:
+    """Compare virtual MAC addresses, uplinks, routes and rules in the groups of which the node is a member."""
+    other_groups = [group for group in other.groups if other.node in group.members]
+    other_macs = {(a.interface, a.mac): a for group in other_groups for a in group.addresses if a.mac}
+    other_uplinks = {uplink.interface for group in other_groups for uplink in group.uplinks}
+    other_objects = [kernel_object for group in other_groups for kernel_object in group.objects]
+    for i, group in enumerate(config.groups):
+        if config.node not in group.members:
+            continue
+        macs = {(a.interface, a.mac): (j, a) for j, a in enumerate(group.addresses) if a.mac}
+        for (j, address), other_address in itertools.product(macs.values(), other_macs.values()):
+            if hint := address.clash(other_address):
+                yield Collision(f"{address.device or address.mac}", hint, "mac", i, j)
+        for j, uplink in enumerate(group.uplinks):
+            if uplink.interface in other_uplinks:
+                yield Collision(uplink.text, "remove one", "uplinks", i, j)
+        for j, ours in enumerate(group.objects):
+            if any(ours.table == theirs.table and ours.clashes(theirs) for theirs in other_objects):
+                yield Collision(ours.text, ours.HINT, "objects", i, j)
+
+
+def _heartbeat_targets(config: NodeConfig) -> set[str]:
+    return {ip for nodes in config.unicast_addresses.values() for ip in nodes.values()}
