@@ -53,9 +53,7 @@ def plain(text: str) -> str:
 
 
 def test_all_commands_are_found() -> None:
-    assert {("convert",), ("lint",), ("simulate",), ("watch",), ("lab", "up"), ("show", "status")} <= {
-        at for at, _ in ALL
-    }
+    assert {("convert",), ("lint",), ("drill",), ("watch",), ("lab", "up"), ("show", "status")} <= {at for at, _ in ALL}
 
 
 @pytest.mark.parametrize(("at", "command"), ALL, ids=[" ".join(at) or "vyos-cluster" for at, _ in ALL])
@@ -98,7 +96,6 @@ def test_no_colour_in_pipes(words: tuple[str, ...]) -> None:
         ("convert", "missing"),
         ("convert", "--to", "vyos", str(ROOT / "examples/seed.yaml")),
         ("watch", "--once", "--socket", "missing"),
-        ("simulate", "--down", "a", "--socket", "missing"),
         ("show", "status", "--socket", "missing"),
         ("history", "--socket", "missing"),
         ("restart", "--socket", "missing"),

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import json
 import os
 import secrets
 import signal
@@ -14,7 +13,6 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import pytest
-import yaml
 from typer.testing import CliRunner
 
 from vyos_cluster.__main__ import app
@@ -116,25 +114,6 @@ def test_daemon_that_ends_at_its_start_is_reported_with_its_log(up: Callable[[],
     assert "cluster.yaml: cannot be read" in failed.stderr
 
 
-def test_simulate_predicts_the_failover(up: Callable[[], Up]) -> None:
-    lab = up()
-    lab.says("node1 owns")
-    wait_for_peers(lab.name)
-    message = forecast(lab.name, "--down", "node1")
-    assert (message.returncode, message.stdout) == (0, "edge/cluster: node1 -> node2\n")
-    assert forecast(lab.name, "--down", "node2").stdout == "edge/cluster: stays on node1\n"
-    row = {"cluster": "edge", "group": "cluster", "owner": "node1", "then": "node2"}
-    assert json.loads(forecast(lab.name, "--down", "node1", "-o", "json").stdout) == [row]
-    assert yaml.safe_load(forecast(lab.name, "--down", "node1", "-o", "yaml").stdout) == [row]
-    unknown = forecast(lab.name, "--down", "node9")
-    assert unknown.returncode == 1
-    assert "members are: node1, node2" in unknown.stderr
-    lab.play("kill", "node1", "--guardian")
-    lab.says("node2 owns 192.168.0.123 (PeerDead)")
-    alone = forecast(lab.name, "--down", "node2")
-    assert (alone.returncode, alone.stdout) == (3, "edge/cluster: node2 -> nobody (node1 is not heard)\n")
-
-
 def test_restart_hands_over_and_keeps_the_process(up: Callable[[], Up]) -> None:
     lab = up()
     lab.says("node1 owns")
@@ -184,12 +163,6 @@ def until(holds: Callable[[], bool]) -> None:
     while not holds():
         assert time.monotonic() < end
         time.sleep(0.05)
-
-
-def forecast(name: str, *args: str) -> subprocess.CompletedProcess[str]:
-    command = [sys.executable, "-P", "-m", "vyos_cluster", "simulate", "--socket"]
-    command.append(str(Lab(name).directory / "r1/control.sock"))
-    return subprocess.run([*command, *args], capture_output=True, text=True, check=False, timeout=60)
 
 
 def wait_for_peers(name: str) -> None:
@@ -277,8 +250,6 @@ def test_second_lab_with_the_same_name_is_refused(up: Callable[[], Up]) -> None:
         (["lab", "kill", "node1", "--name", "nolab"], 1, "begin with `vyos-cluster lab up FILE`"),
         (["lab", "down", "--name", "../etc"], 1, "must be 1 to 20 lower-case letters"),
         (["lab", "kill"], 2, "ROUTER"),
-        (["simulate", "--down", "r1", "--socket", "/missing"], 1, "/missing: No such file or directory"),
-        (["simulate", "--down", "r1"], 2, "--socket"),
     ],
 )
 def test_errors_say_what_to_do(args: list[str], code: int, message: str) -> None:

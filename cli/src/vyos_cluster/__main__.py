@@ -18,7 +18,6 @@ from vyos_cluster.commands import (
     manifest,
     restart,
     show,
-    simulate,
     support_bundle,
     watch,
 )
@@ -41,7 +40,6 @@ app.command("explain")(explain.command)
 app.command("history")(history.command)
 app.command("lint")(lint.command)
 app.command("restart")(restart.command)
-app.command("simulate")(simulate.command)
 app.command("status")(show.status)
 app.command("support-bundle")(support_bundle.command)
 app.command("watch")(watch.command)

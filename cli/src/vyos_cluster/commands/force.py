@@ -35,7 +35,6 @@ from vyos_cluster.output.diagnostics import printable
 from vyos_cluster.output.exits import exit_on_error
 from vyos_cluster.output.formats import NOT_CONFIGURED
 from vyos_cluster.views import from_daemon, from_resource
-from vyos_cluster.views.failover_forecast import PredictedMove
 from vyos_cluster.views.group_view import GroupView
 
 NOT_MOVED = 3
@@ -148,13 +147,19 @@ def _follow(to: Force, where: Path | AgentPod, selection: Selection, before: Gro
         if all(hindered.get(key) for key in left) or time.monotonic() >= end_s:
             break
     for key, group in now.items():
-        typer.echo(PredictedMove(*key, before[key].owner if key in before else None, group.owner).line())
+        typer.echo(f"{'/'.join(key)}: {_owner_change(before[key].owner if key in before else None, group.owner)}")
     if left and isinstance(where, AgentPod):  # a daemon knows little about the problems of other members
         with contextlib.suppress(KubectlError):
             views = [view.group() for view in from_resource.views(where.kubectl.clusters()[0], None)]
     causes = {(view.cluster, view.name): _causes(to, report.node, view) for view in views}
     late = f"no member was ready within {wait_s:g} s"
     return [f"{'/'.join(key)} has not moved: {hindered.get(key) or late}{causes.get(key, '')}" for key in left]
+
+
+def _owner_change(previous: str | None, owner: str | None) -> str:
+    if previous == owner:
+        return f"stays on {owner}" if owner else "has no owner"
+    return f"{previous or 'nobody'} -> {owner or 'nobody'}"
 
 
 def _causes(to: Force, node: str, group: GroupView) -> str:

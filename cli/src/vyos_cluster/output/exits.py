@@ -8,7 +8,7 @@ from collections.abc import Iterable, Iterator, Sequence
 import typer
 
 from vyos_agent import control_client
-from vyos_cluster.output.diagnostics import CommandError, Refused
+from vyos_cluster.output.diagnostics import CommandError
 
 OWNERLESS = 3
 """Exit code: the result was printed, and in it a group has no owner."""
@@ -19,9 +19,8 @@ def exit_on_error(command: str) -> Iterator[None]:
     """If the daemon, Kubernetes or the input prevents a command, print the reason to stderr and exit with 1."""
     try:
         yield
-    except (control_client.ControlError, CommandError, Refused) as error:
-        lines = error.lines() if isinstance(error, Refused) else [f"vyos-cluster {command}: {error}"]
-        typer.echo("\n".join(lines), err=True)
+    except (control_client.ControlError, CommandError) as error:
+        typer.echo(f"vyos-cluster {command}: {error}", err=True)
         raise typer.Exit(1) from None
 
 
