@@ -43,25 +43,25 @@ class Query:
 
     def unknown(self, exported: Exported) -> list[str]:
         """Return the metrics and labels that the query uses and no process exports."""
-        found = []
+        problems = []
         kept = set(SCRAPED)
         for name, matchers in _METRIC.findall(self.expr):
             labels = exported.get(name)
             if labels is None:
                 return [f"{self}: there is no {name}"]
             kept |= labels
-            found += [f"{self}: {name} has no {label}" for label in set(_MATCHER.findall(matchers)) - labels]
+            problems += [f"{self}: {name} has no {label}" for label in set(_MATCHER.findall(matchers)) - labels]
         grouped = [set(re.split(r"\s*,\s*", by)) for by in re.findall(r"\bby\s*\(([^)]*)\)", self.expr)]
         for by in grouped:
-            found += [f"{self}: nothing to sum by {label}" for label in by - kept]
+            problems += [f"{self}: nothing to sum by {label}" for label in by - kept]
             kept &= by
         shown = set(re.findall(r"\{\{\s*(\w+)\s*\}\}", self.legend))
-        return found + [f"{self}: its legend shows {label}, which is not left" for label in shown - kept]
+        return problems + [f"{self}: its legend shows {label}, which is not left" for label in shown - kept]
 
 
 def load() -> dict[str, Any]:
-    found: dict[str, Any] = json.loads(FILE.read_text())
-    return found
+    dashboard: dict[str, Any] = json.loads(FILE.read_text())
+    return dashboard
 
 
 def queries(board: Mapping[str, Any]) -> Iterator[Query]:
@@ -72,9 +72,9 @@ def queries(board: Mapping[str, Any]) -> Iterator[Query]:
 
 def exported(*pages: str) -> Exported:
     """Parse pages in Prometheus' text format."""
-    found: dict[str, frozenset[str]] = {}
+    labels_by_metric: dict[str, frozenset[str]] = {}
     for page in pages:
         for family in text_string_to_metric_families(page):
             for sample in family.samples:
-                found[sample.name] = found.get(sample.name, frozenset()) | sample.labels.keys()
-    return found
+                labels_by_metric[sample.name] = labels_by_metric.get(sample.name, frozenset()) | sample.labels.keys()
+    return labels_by_metric

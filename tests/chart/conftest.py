@@ -14,5 +14,5 @@ NODES = ("node1", "node2", "node3")
 @pytest.fixture(scope="module")
 def agents(apiserver: ApiServer) -> Iterator[dict[str, Path]]:
     """Yield a kubeconfig for each node's agent."""
-    with helm.agents(apiserver, *NODES) as found:
-        yield found
+    with helm.agents(apiserver, *NODES) as kubeconfigs:
+        yield kubeconfigs

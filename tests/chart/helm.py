@@ -47,23 +47,25 @@ def template(*arguments: str, namespace: str = RELEASE_NAMESPACE) -> str:
 
 def render(*arguments: str) -> list[Manifest]:
     """Return the rendered objects without the hooks, such as those of `helm test`. For these, see `hooks`."""
-    return [found for found in _objects(*arguments) if HOOK not in found["metadata"].get("annotations", {})]
+    return [manifest for manifest in _objects(*arguments) if HOOK not in manifest["metadata"].get("annotations", {})]
 
 
 def hooks(*arguments: str) -> list[Manifest]:
     """Return the objects that helm creates for `helm test`."""
-    return [found for found in _objects(*arguments) if found["metadata"].get("annotations", {}).get(HOOK) == "test"]
+    return [
+        manifest for manifest in _objects(*arguments) if manifest["metadata"].get("annotations", {}).get(HOOK) == "test"
+    ]
 
 
 def _objects(*arguments: str) -> list[Manifest]:
     # libyaml takes a tenth of the time of yaml.safe_load_all
-    return [found for found in yaml.load_all(template(*arguments), yaml.CSafeLoader) if found]
+    return [manifest for manifest in yaml.load_all(template(*arguments), yaml.CSafeLoader) if manifest]
 
 
 def one(objects: list[Manifest], kind: str, name: str = "") -> Manifest:
     """Return the only object of this kind, and of this name if one is given."""
-    (found,) = (o for o in objects if o["kind"] == kind and name in ("", o["metadata"]["name"]))
-    return found
+    (manifest,) = (o for o in objects if o["kind"] == kind and name in ("", o["metadata"]["name"]))
+    return manifest
 
 
 def apply(api: ApiServer, *objects: Manifest) -> None:

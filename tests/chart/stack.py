@@ -98,9 +98,9 @@ class Prometheus:
 
     def query(self, expr: str) -> list[dict[str, Any]]:
         """Return the series that match now, with their values."""
-        found = self.ask("query", query=expr)
-        assert found["resultType"] == "vector", found
-        result: list[dict[str, Any]] = found["result"]
+        response = self.ask("query", query=expr)
+        assert response["resultType"] == "vector", response
+        result: list[dict[str, Any]] = response["result"]
         return result
 
 
@@ -116,16 +116,16 @@ def process(log: Path, *command: str, **environment: str) -> Iterator[subprocess
     with log.open("wb") as out:
         guarded = ["setpriv", "--pdeathsig=KILL", "--", *command]
         env = {"PATH": os.environ["PATH"], **environment}
-        found = subprocess.Popen(guarded, env=env, stdin=subprocess.DEVNULL, stdout=out, stderr=out, cwd="/")
+        child = subprocess.Popen(guarded, env=env, stdin=subprocess.DEVNULL, stdout=out, stderr=out, cwd="/")
     try:
-        yield found
+        yield child
     finally:
-        found.terminate()
+        child.terminate()
         try:
-            found.wait(10)
+            child.wait(10)
         except subprocess.TimeoutExpired:
-            found.kill()
-            found.wait()
+            child.kill()
+            child.wait()
         print(f"--- {log.name}\n{log.read_text(errors='replace')[-3000:]}")
 
 
@@ -176,9 +176,9 @@ def prometheus(stack: Stack, rules: Path, folder: Path) -> Iterator[Prometheus]:
     listen = f"--web.listen-address=127.0.0.1:{port}"
     store = f"--storage.tsdb.path={folder / 'data'}"
     with process(folder / "prometheus.log", program, f"--config.file={path}", listen, store):
-        found = Prometheus(port)
-        wait(found.ready, "Prometheus to be ready", START_S)
-        yield found
+        server = Prometheus(port)
+        wait(server.ready, "Prometheus to be ready", START_S)
+        yield server
 
 
 @contextlib.contextmanager

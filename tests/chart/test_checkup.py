@@ -28,12 +28,12 @@ NOBODY = {"currentNumberScheduled": 0, "desiredNumberScheduled": 0, "numberMissc
 @pytest.fixture(scope="module")
 def api() -> Iterator[ApiServer]:
     """Install the release and the objects of `helm test` except its pod."""
-    with run_apiserver(controller_manager=True) as found:
-        where = (f"--namespace={RELEASE_NAMESPACE}", f"--kubeconfig={found.kubeconfig}")
+    with run_apiserver() as server:
+        where = (f"--namespace={RELEASE_NAMESPACE}", f"--kubeconfig={server.kubeconfig}")
         helm.helm("install", NAME, str(CHART), "--create-namespace", *where)
-        found.kubectl("label", "namespace", RELEASE_NAMESPACE, "pod-security.kubernetes.io/enforce=restricted")
-        helm.apply(found, *(o for o in hooks() if o["kind"] != "Pod"))
-        yield found
+        server.kubectl("label", "namespace", RELEASE_NAMESPACE, "pod-security.kubernetes.io/enforce=restricted")
+        helm.apply(server, *(o for o in hooks() if o["kind"] != "Pod"))
+        yield server
 
 
 @pytest.fixture(scope="module")
@@ -60,11 +60,11 @@ def set_status(api: ApiServer, namespace: str, thing: str, **status: int) -> Non
 
 class TestRendered:
     def test_objects_are_not_part_of_the_release(self) -> None:
-        found = hooks()
+        objects = hooks()
         kinds = "Pod Role Role RoleBinding RoleBinding ServiceAccount"
-        assert sorted(o["kind"] for o in found) == kinds.split()
-        assert {o["metadata"]["annotations"][HOOK] for o in found} == {"test"}
-        assert {o["metadata"]["name"] for o in found} == {TEST}
+        assert sorted(o["kind"] for o in objects) == kinds.split()
+        assert {o["metadata"]["annotations"][HOOK] for o in objects} == {"test"}
+        assert {o["metadata"]["name"] for o in objects} == {TEST}
         assert TEST not in {o["metadata"]["name"] for o in render()}
 
     def test_pod_is_created_last(self) -> None:
@@ -73,14 +73,14 @@ class TestRendered:
         assert set(weights.values()) == {"-1"}
 
     def test_permissions_of_the_test_pod(self) -> None:
-        found = {(o["metadata"]["namespace"], json.dumps(o["rules"])) for o in hooks() if o["kind"] == "Role"}
+        rules = {(o["metadata"]["namespace"], json.dumps(o["rules"])) for o in hooks() if o["kind"] == "Role"}
         rule: dict[str, Any] = {"apiGroups": ["apps"], "verbs": ["get"]}
         wanted = [
             (RELEASE_NAMESPACE, {"resources": ["deployments"], "resourceNames": [OPERATOR]}),
             (AGENT_NAMESPACE, {"resources": ["daemonsets"], "resourceNames": [AGENT]}),
         ]
-        assert [(n, json.loads(r)) for n, r in sorted(found)] == sorted(
-            ((namespace, [rule | what]) for namespace, what in wanted), key=lambda each: each[0]
+        assert [(n, json.loads(r)) for n, r in sorted(rules)] == sorted(
+            ((namespace, [rule | what]) for namespace, what in wanted), key=lambda pair: pair[0]
         )
 
     def test_pod_has_the_operators_pod_settings(self) -> None:

@@ -84,11 +84,11 @@ class Clients:
 
     def contents(self) -> dict[str, Any]:
         """Return the stored objects without the metadata that the API server maintains."""
-        found = {path: self.admin.send(tries.read("", path)).raise_for_status().json() for path in WATCHED}
-        for thing in found.values():
+        bodies = {path: self.admin.send(tries.read("", path)).raise_for_status().json() for path in WATCHED}
+        for thing in bodies.values():
             for account in ("managedFields", "resourceVersion"):
                 thing["metadata"].pop(account, None)
-        return found
+        return bodies
 
 
 @contextmanager
@@ -123,24 +123,24 @@ def subjects(apiserver: ApiServer, agents: dict[str, Path]) -> Iterator[Clients]
 @pytest.fixture(scope="module")
 def fence(subjects: Clients) -> Iterator[Clients]:
     """Yield the clients, after creating the objects that their requests aim at."""
-    found = subjects
+    bound_subjects = subjects
     for path in OBJECTS:
         folder, _, name = path.rpartition("/")
         kind = "ConfigMap" if "configmaps" in path else "Secret"
         made = tries.create("", folder, kind, metadata={"name": name})
         if kind == "Secret":
             made.body["data"] = {"k": base64.b64encode(b"kept").decode()}
-        found.admin.send(made).raise_for_status()
+        bound_subjects.admin.send(made).raise_for_status()
     body = {"apiVersion": "cluster.vyos.io/v1alpha1", "metadata": {"name": "fenced"}, "spec": tries.spec()}
-    found.admin.send(tries.create("", tries.CLUSTERS, "VyosCluster", **body)).raise_for_status()
-    found.admin.send(tries.patch("", STATUS, {"status": STATUS_BEFORE})).raise_for_status()
+    bound_subjects.admin.send(tries.create("", tries.CLUSTERS, "VyosCluster", **body)).raise_for_status()
+    bound_subjects.admin.send(tries.patch("", STATUS, {"status": STATUS_BEFORE})).raise_for_status()
     forbidden = tries.OTHERS_STATUS[0]
-    wait(lambda: found.agent.send(forbidden, dryRun="All").status_code == 403, 30, "the policy to be in force")
-    before = found.contents()
-    yield found
-    after = found.contents()
+    wait(lambda: bound_subjects.agent.send(forbidden, dryRun="All").status_code == 403, 30, "the policy to be in force")
+    before = bound_subjects.contents()
+    yield bound_subjects
+    after = bound_subjects.contents()
     for path in (*OBJECTS, CLUSTER):
-        found.admin.send(tries.delete("", path)).raise_for_status()
+        bound_subjects.admin.send(tries.delete("", path)).raise_for_status()
     assert after == before
 
 

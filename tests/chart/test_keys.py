@@ -65,8 +65,8 @@ def publish(kubeconfig: Path, node: str, private_key: bytes) -> None:
 def config_maps(api: ApiServer) -> dict[str, Any]:
     """Return the data of the cluster's ConfigMaps by name. Every agent can read them (tests/chart/test_fences.py)."""
     path = f"/api/v1/namespaces/{AGENT_NAMESPACE}/configmaps"
-    found = api.get(path, labelSelector=f"{names.LABEL_CLUSTER}={NAME}")["items"]
-    return {each["metadata"]["name"]: each["data"] for each in found}
+    items = api.get(path, labelSelector=f"{names.LABEL_CLUSTER}={NAME}")["items"]
+    return {item["metadata"]["name"]: item["data"] for item in items}
 
 
 def test_agent_cannot_get_keys_of_a_foreign_cluster(apiserver: ApiServer, agents: dict[str, Path], uid: str) -> None:
@@ -74,11 +74,11 @@ def test_agent_cannot_get_keys_of_a_foreign_cluster(apiserver: ApiServer, agents
 
     def sealed() -> dict[str, str]:
         """Return the encrypted keys of each member. The attacker can read them."""
-        found = config_maps(apiserver)
+        data_by_name = config_maps(apiserver)
         return {
             m: data[names.SEALED_KEYS_KEY]
             for m in MEMBERS
-            if names.SEALED_KEYS_KEY in (data := found.get(names.config_map(NAME, m), {}))
+            if names.SEALED_KEYS_KEY in (data := data_by_name.get(names.config_map(NAME, m), {}))
         }
 
     wait(lambda: sealed().keys() == set(MEMBERS), 40, "the keys for both members")

@@ -54,10 +54,10 @@ def test_pod_monitors_select_the_pods_and_ports() -> None:
         ("DaemonSet", "vyos-cluster-agent", AGENT_NAMESPACE),
         ("Deployment", "vyos-cluster-operator", RELEASE_NAMESPACE),
     ):
-        found, pod = one(objects, "PodMonitor", monitor), one(objects, kind)["spec"]["template"]
-        assert found["metadata"]["namespace"] == namespace
-        assert found["spec"]["selector"]["matchLabels"].items() <= pod["metadata"]["labels"].items()
-        (endpoint,) = found["spec"]["podMetricsEndpoints"]
+        pod_monitor, pod = one(objects, "PodMonitor", monitor), one(objects, kind)["spec"]["template"]
+        assert pod_monitor["metadata"]["namespace"] == namespace
+        assert pod_monitor["spec"]["selector"]["matchLabels"].items() <= pod["metadata"]["labels"].items()
+        (endpoint,) = pod_monitor["spec"]["podMetricsEndpoints"]
         ports = {p["name"] for c in pod["spec"]["containers"] for p in c.get("ports", ())}
         assert endpoint["port"] in ports
 
@@ -193,12 +193,12 @@ def test_alert_fires_only_under_its_condition(name: str, tmp_path: Path) -> None
 def first_moves(instances: str, minutes: str) -> dict[str, str]:
     """Return series in which each move is the first one with its reason and member: a new counter that starts at 1."""
     reasons = ("PeerDead", "PeerLeft", "Failback")
-    found = {f'vyos_cluster_agent_up{{instance="{i}"}}': minutes.format(gone=0) for i in instances}
+    series = {f'vyos_cluster_agent_up{{instance="{i}"}}': minutes.format(gone=0) for i in instances}
     moves = [(i, reason) for reason in reasons for i in instances]
     for number, (instance, reason) in enumerate(moves[:5]):
         labels = f'cluster="c",group="g",state="Owner",reason="{reason}",instance="{instance}"'
-        found[f"vyos_cluster_transitions_total{{{labels}}}"] = minutes.format(gone=16 + 2 * number)
-    return found
+        series[f"vyos_cluster_transitions_total{{{labels}}}"] = minutes.format(gone=16 + 2 * number)
+    return series
 
 
 @pytest.mark.apiserver

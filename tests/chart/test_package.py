@@ -28,9 +28,9 @@ def test_archive_has_exactly_the_charts_files(archive: Path) -> None:
     listed = subprocess.run(["git", "ls-files", "."], cwd=CHART, capture_output=True, text=True, check=True).stdout
     with tarfile.open(archive) as opened:
         assert set(opened.getnames()) == {f"{NAME}/{name}" for name in listed.splitlines()}
-        found = opened.extractfile(f"{NAME}/Chart.yaml")
-        assert found is not None
-        about = yaml.safe_load(found.read())
+        chart_file = opened.extractfile(f"{NAME}/Chart.yaml")
+        assert chart_file is not None
+        about = yaml.safe_load(chart_file.read())
     assert (about["name"], about["version"], about["appVersion"]) == (NAME, __version__, __version__)
     assert about["kubeVersion"] == ">=1.31.0-0"
 

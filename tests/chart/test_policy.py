@@ -91,8 +91,8 @@ def in_force(api: ApiServer, who: Path) -> bool:
 
 
 def shown(api: ApiServer) -> dict[str, Any]:
-    found: dict[str, Any] = api.get(f"{CLUSTERS}/edge")["status"]
-    return found
+    status: dict[str, Any] = api.get(f"{CLUSTERS}/edge")["status"]
+    return status
 
 
 @pytest.mark.usefixtures("edge")

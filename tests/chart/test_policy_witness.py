@@ -57,8 +57,8 @@ def held(holder: str, duration_s: int = 10) -> dict[str, Any]:
 def test_member_may_acquire_the_lease(apiserver: ApiServer, agents: dict[str, Path]) -> None:
     for node in ("node1", "node2"):
         patch(agents[node], held(node))
-        found = apiserver.get(f"/apis/coordination.k8s.io/v1/namespaces/{AGENT_NAMESPACE}/leases/edge")
-        assert found["spec"] == held(node)["spec"]
+        lease = apiserver.get(f"/apis/coordination.k8s.io/v1/namespaces/{AGENT_NAMESPACE}/leases/edge")
+        assert lease["spec"] == held(node)["spec"]
 
 
 @pytest.mark.usefixtures("edge")

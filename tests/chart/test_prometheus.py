@@ -37,18 +37,20 @@ SILENT = {"Errors": f"{metrics.API_ERRORS.name}"}
 
 @pytest.fixture(scope="module")
 def running(apiserver: ApiServer, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Stack]:
-    with stack.stack(apiserver, tmp_path_factory.mktemp("stack")) as found:
+    with stack.stack(apiserver, tmp_path_factory.mktemp("stack")) as processes:
         wait(
-            lambda: any(f"{metrics.ENTRIES.name}{{" in page for page in found.pages()), "the first copy", stack.START_S
+            lambda: any(f"{metrics.ENTRIES.name}{{" in page for page in processes.pages()),
+            "the first copy",
+            stack.START_S,
         )
-        yield found
+        yield processes
 
 
 @pytest.fixture(scope="module")
 def prometheus(running: Stack, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Prometheus]:
-    with stack.prometheus(running, CHART / "alerts.yaml", tmp_path_factory.mktemp("prometheus")) as found:
-        wait(lambda: len(found.query("up == 1")) == 3, "all three pages to be scraped", stack.START_S)
-        yield found
+    with stack.prometheus(running, CHART / "alerts.yaml", tmp_path_factory.mktemp("prometheus")) as server:
+        wait(lambda: len(server.query("up == 1")) == 3, "all three pages to be scraped", stack.START_S)
+        yield server
 
 
 def test_metrics_pages_have_all_documented_and_used_metrics(running: Stack) -> None:
@@ -89,6 +91,7 @@ def test_every_query_of_the_dashboard_is_answered(apiserver: ApiServer, running:
         prometheus.query(query.filled(WINDOW))  # (raises if the query is invalid)
 
 
+@pytest.mark.e2e_long
 def test_dashboard_values_are_correct(running: Stack, prometheus: Prometheus) -> None:
     by_panel = {query.panel: query for query in board.queries(board.load()) if query.panel != "Reconcile time"}
 
@@ -99,8 +102,8 @@ def test_dashboard_values_are_correct(running: Stack, prometheus: Prometheus) ->
     assert owners == {f"127.0.0.1:{running.agents['r1']}": "1", f"127.0.0.1:{running.agents['r2']}": "0"}
 
     def gaps() -> dict[tuple[str, str], float]:
-        found = shown("Longest gaps (99 of 100 are shorter)")
-        read = {(f["metric"]["cluster"], f["metric"]["peer"]): float(f["value"][1]) for f in found}
+        samples = shown("Longest gaps (99 of 100 are shorter)")
+        read = {(f["metric"]["cluster"], f["metric"]["peer"]): float(f["value"][1]) for f in samples}
         return {key: value for key, value in read.items() if not math.isnan(value)}
 
     wait(lambda: gaps().keys() == {(stack.NAME, "r1"), (stack.NAME, "r2")}, "both to hear each other twice")
@@ -109,6 +112,7 @@ def test_dashboard_values_are_correct(running: Stack, prometheus: Prometheus) ->
     assert KEEPALIVE_S / 2 < float(mean["value"][1]) < 2 * KEEPALIVE_S
 
 
+@pytest.mark.e2e_long
 def test_alert_rules_load_and_none_fires_for_a_healthy_cluster(running: Stack, prometheus: Prometheus) -> None:
     def rules() -> list[dict[str, Any]]:
         return [rule for group in prometheus.ask("rules")["groups"] for rule in group["rules"]]
@@ -124,14 +128,15 @@ def test_alert_rules_load_and_none_fires_for_a_healthy_cluster(running: Stack, p
     assert stack.NAME in alert["annotations"]["summary"]
 
 
+@pytest.mark.e2e_long
 def test_takeover_is_counted_with_its_reason(running: Stack, prometheus: Prometheus) -> None:
     """This test is the last one, because it stops a router. The first move with a new reason is a new series."""
     running.lan["r1"].end(signal.SIGKILL)
     (query,) = (query for query in board.queries(board.load()) if query.panel == "Transitions")
 
     def moves() -> dict[tuple[str, str], float]:
-        found = prometheus.query(query.filled("5s"))
-        return {(f["metric"]["state"], f["metric"]["reason"]): float(f["value"][1]) for f in found}
+        samples = prometheus.query(query.filled("5s"))
+        return {(f["metric"]["state"], f["metric"]["reason"]): float(f["value"][1]) for f in samples}
 
     wait(lambda: moves().get(("Owner", "PeerDead"), 0) >= 1, "the move and its reason", 30.0)
     down = f'vyos_cluster_agent_up{{instance="127.0.0.1:{running.agents["r1"]}"}} == 0'
@@ -142,8 +147,8 @@ def _firing(prometheus: Prometheus) -> set[str]:
     return {a["labels"]["alertname"] for a in prometheus.ask("alerts")["alerts"] if a["state"] == "firing"}
 
 
-def _numbers(found: list[dict[str, Any]]) -> list[float]:
-    return [value for value in (float(f["value"][1]) for f in found) if not math.isnan(value)]
+def _numbers(samples: list[dict[str, Any]]) -> list[float]:
+    return [value for value in (float(f["value"][1]) for f in samples) if not math.isnan(value)]
 
 
 def _forge(running: Stack) -> None:
@@ -162,5 +167,5 @@ def _forge(running: Stack) -> None:
 def _clusters(running: Stack) -> list[dict[str, Any]]:
     answer = running.lan["r1"].ask("report")
     assert answer is not None
-    found: list[dict[str, Any]] = answer["report"]["clusters"]
-    return found
+    clusters: list[dict[str, Any]] = answer["report"]["clusters"]
+    return clusters

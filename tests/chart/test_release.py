@@ -17,8 +17,8 @@ LABEL = "pod-security.kubernetes.io/enforce=restricted"
 
 @pytest.fixture(scope="module")
 def api() -> Iterator[ApiServer]:
-    with run_apiserver(controller_manager=True) as found:
-        yield found
+    with run_apiserver(controller_manager=True) as server:
+        yield server
 
 
 @pytest.fixture(scope="module")
@@ -32,7 +32,7 @@ def release(api: ApiServer, verb: str, *more: str) -> str:
 
 
 def namespaces(api: ApiServer) -> set[str]:
-    return {found["metadata"]["name"] for found in api.get("/api/v1/namespaces")["items"]}
+    return {namespace["metadata"]["name"] for namespace in api.get("/api/v1/namespaces")["items"]}
 
 
 def admit(api: ApiServer, kind: str, namespace: str) -> None:
@@ -53,9 +53,9 @@ def test_commands_in_the_release_notes_work(api: ApiServer, notes: str) -> None:
     commands = [line.strip().split() for line in notes.splitlines() if line.strip().startswith("kubectl ")]
     (label,) = (c for c in commands if "label" in c)
     api.kubectl(*label[1:])
-    found = json.loads(api.kubectl("get", "namespace", RELEASE_NAMESPACE, "-o", "json"))
+    namespace = json.loads(api.kubectl("get", "namespace", RELEASE_NAMESPACE, "-o", "json"))
     key, value = LABEL.split("=")
-    assert found["metadata"]["labels"][key] == value
+    assert namespace["metadata"]["labels"][key] == value
     manifest = notes[notes.index("<<END") + len("<<END") :].split("   END\n")[0]
     indented = "\n".join(line[3:] for line in manifest.splitlines())
     api.kubectl("create", "--dry-run=server", "-f", "-", stdin=indented)
@@ -94,11 +94,11 @@ class TestPodSecurity:
 @pytest.mark.parametrize("values", [(), *VALUES.values()], ids=["defaults", *VALUES])
 def test_api_server_knows_every_field_and_reapplying_changes_nothing(api: ApiServer, values: tuple[str, ...]) -> None:
     foreign = "monitoring.coreos.com/v1"  # (no API server here has this group)
-    found = [o for o in render(*values) if o["apiVersion"] != foreign]
-    whole = {"apiVersion": "v1", "kind": "List", "items": found}
+    objects = [o for o in render(*values) if o["apiVersion"] != foreign]
+    whole = {"apiVersion": "v1", "kind": "List", "items": objects}
     arguments = ("apply", "--server-side", "--dry-run=server", "--validate=strict", "--field-manager=helm")
     output = api.kubectl(*arguments, "--force-conflicts", "-f", "-", stdin=json.dumps(whole))
-    assert len(output.splitlines()) == len(found)
+    assert len(output.splitlines()) == len(objects)
 
 
 def test_chart_installs_on_the_oldest_kubernetes(monkeypatch: pytest.MonkeyPatch) -> None:

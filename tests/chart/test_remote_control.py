@@ -73,10 +73,10 @@ def mover(apiserver: ApiServer, agents: dict[str, Path]) -> Iterator[AccountClie
     apiserver.kubectl("create", "clusterrolebinding", MOVER, f"--clusterrole={NAME}", who)
     apiserver.kubectl("create", "rolebinding", MOVER, f"--namespace={AGENT_NAMESPACE}", f"--role={NAME}", who)
     try:
-        with account_client(apiserver, helm.token(apiserver, namespace="default", account=MOVER)) as found:
-            wait(lambda: passed(found.send(run(*op("report")))), 30, "the right to count")
-            wait(lambda: not passed(found.send(run("sh"))), 30, "the policy to be in force")
-            yield found
+        with account_client(apiserver, helm.token(apiserver, namespace="default", account=MOVER)) as client:
+            wait(lambda: passed(client.send(run(*op("report")))), 30, "the right to count")
+            wait(lambda: not passed(client.send(run("sh"))), 30, "the policy to be in force")
+            yield client
     finally:
         whole = json.dumps({"apiVersion": "v1", "kind": "List", "items": [*more, pod, account]})
         apiserver.kubectl("delete", "--wait=false", "--grace-period=0", "--force", "-f", "-", stdin=whole)

@@ -29,12 +29,12 @@ def test_static_pod_is_the_heartbeat_container_of_the_chart() -> None:
 def test_each_node_gets_one_daemon_set_within_the_users_affinity() -> None:
     zones = [{"matchExpressions": [{"key": "zone", "operator": "In", "values": [zone]}]} for zone in "ab"]
     affinity = {"nodeAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": {"nodeSelectorTerms": zones}}}
-    found = agents("--set=agents.staticPods.enabled=true", f"--set-json=agents.affinity={json.dumps(affinity)}")
+    daemon_sets = agents("--set=agents.staticPods.enabled=true", f"--set-json=agents.affinity={json.dumps(affinity)}")
     for name, operator, containers in ((AGENT, "NotIn", 2), (f"{AGENT}-sync", "In", 1)):
         label = {"key": "cluster.vyos.io/heartbeat", "operator": operator, "values": ["static"]}
-        terms = found[name]["affinity"]["nodeAffinity"]["requiredDuringSchedulingIgnoredDuringExecution"]
+        terms = daemon_sets[name]["affinity"]["nodeAffinity"]["requiredDuringSchedulingIgnoredDuringExecution"]
         assert terms["nodeSelectorTerms"] == [{"matchExpressions": [*z["matchExpressions"], label]} for z in zones]
-        assert len(found[name]["containers"]) == containers
+        assert len(daemon_sets[name]["containers"]) == containers
 
 
 def test_image_can_be_pinned_by_digest() -> None:

@@ -68,8 +68,8 @@ class Fence:
     @property
     def file(self) -> str | None:
         """Return the name of the file that the block contains, if it names one."""
-        found = FILE.match(self.text)
-        return found[1] if found else None
+        match = FILE.match(self.text)
+        return match[1] if match else None
 
 
 @functools.cache
@@ -90,13 +90,13 @@ def text(page: str) -> str:
 def fences(page: str) -> tuple[Fence, ...]:
     """Return all blocks of a page in order."""
     whole = text(page)
-    found = []
+    blocks = []
     for match in FENCE.finditer(whole):
         before = whole[: match.start()].splitlines()
         mark = MARK.fullmatch(before[-1].strip()) if before else None
         setting = (mark[1], mark[2]) if mark else None
-        found.append(Fence(page, len(before) + 1, match[2], textwrap.dedent(match[3]), setting))
-    return tuple(found)
+        blocks.append(Fence(page, len(before) + 1, match[2], textwrap.dedent(match[3]), setting))
+    return tuple(blocks)
 
 
 def comparable(printed: str) -> list[str]:
@@ -118,8 +118,8 @@ def links(page: str) -> tuple[str, ...]:
 @functools.cache
 def anchors(page: str) -> frozenset[str]:
     """Return the anchors of a page's headings, as GitHub generates them."""
-    found: dict[str, int] = {}
+    counts: dict[str, int] = {}
     for heading in HEADING.findall(prose(page)):
         name = re.sub(r"[^\w\- ]", "", heading.strip().lower()).replace(" ", "-")
-        found[name] = found.get(name, 0) + 1
-    return frozenset(f"{name}-{i}" if i else name for name, count in found.items() for i in range(count))
+        counts[name] = counts.get(name, 0) + 1
+    return frozenset(f"{name}-{i}" if i else name for name, count in counts.items() for i in range(count))

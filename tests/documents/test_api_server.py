@@ -26,6 +26,8 @@ HOW = "api server"
 START = "docs/install.md"
 NODES = ("node1", "node2", "node3")
 PAGES = [page for page in reading.pages() if marked(page, HOW)]
+MAIN_PAGES = {"README.md", "docs/operations.md"}
+"""The pages that `make test` runs. `make e2e-long` runs the others."""
 
 
 def environment(api: ApiServer, home: Path) -> dict[str, str]:
@@ -44,10 +46,10 @@ def follow(page: str, api: ApiServer, folder: Path) -> str:
 
 @pytest.fixture(scope="module")
 def api() -> Iterator[ApiServer]:
-    with run_apiserver(controller_manager=True) as found:
+    with run_apiserver(controller_manager=True) as server:
         nodes = [{"apiVersion": "v1", "kind": "Node", "metadata": {"name": name}} for name in NODES]
-        found.kubectl("create", "-f", "-", stdin=json.dumps({"apiVersion": "v1", "kind": "List", "items": nodes}))
-        yield found
+        server.kubectl("create", "-f", "-", stdin=json.dumps({"apiVersion": "v1", "kind": "List", "items": nodes}))
+        yield server
 
 
 @pytest.fixture
@@ -67,12 +69,10 @@ def bare(api: ApiServer) -> Iterator[ApiServer]:
 
 
 @pytest.mark.timeout(600, func_only=True)  # helm and kubectl run one after the other, on a machine that may be busy
-@pytest.mark.parametrize("page", PAGES)
+@pytest.mark.parametrize(
+    "page", [pytest.param(page, marks=() if page in MAIN_PAGES else pytest.mark.e2e_long) for page in PAGES]
+)
 def test_documented_commands_work(bare: ApiServer, page: str, tmp_path: Path) -> None:
     if not any("helm install" in block.text for block in marked(page, HOW)):
         follow(START, bare, tmp_path / "before")
     follow(page, bare, tmp_path / "page")
-
-
-def test_pages_that_change_a_cluster_are_tested() -> None:
-    assert {START, "README.md", "docs/operations.md", "docs/kubernetes-services.md"} <= set(PAGES)

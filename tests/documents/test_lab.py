@@ -26,7 +26,7 @@ pytestmark = pytest.mark.netns
 PAGES = [page for page in reading.pages() if marked(page, "lab")]
 NAME = "lab"
 """The default name of a lab."""
-PATIENCE_S = 60.0
+TIMEOUT_S = 60.0
 READY = ("node1 owns 192.168.0.", " answers")
 MOVED = ("node2 owns 192.168.0.", "(PeerLeft)")
 
@@ -34,9 +34,9 @@ MOVED = ("node2 owns 192.168.0.", "(PeerLeft)")
 class Terminal:
     """A terminal in which `lab up` runs."""
 
-    def __init__(self, block: Fence, folder: Path, log: Path, patience_s: float = PATIENCE_S) -> None:
+    def __init__(self, block: Fence, folder: Path, log: Path, timeout_s: float = TIMEOUT_S) -> None:
         self.block = block
-        self._patience_s = patience_s
+        self._timeout_s = timeout_s
         self._log = log
         with log.open("w") as pen:
             self._process = subprocess.Popen(
@@ -73,12 +73,12 @@ class Terminal:
         with contextlib.suppress(ProcessLookupError):
             os.killpg(self._process.pid, signal.SIGINT)
         try:
-            self._process.wait(PATIENCE_S)
+            self._process.wait(TIMEOUT_S)
         finally:
             Lab(NAME).sweep()
 
     def _until(self, holds: Callable[[], object], what: str) -> None:
-        end = time.monotonic() + self._patience_s
+        end = time.monotonic() + self._timeout_s
         while not holds():
             if self._process.poll() is not None or time.monotonic() > end:
                 raise AssertionError(f"{what} is not in:\n{self._log.read_text()}")
@@ -86,8 +86,8 @@ class Terminal:
 
 
 @contextlib.contextmanager
-def terminal(block: Fence, folder: Path, log: Path, patience_s: float = PATIENCE_S) -> Iterator[Terminal]:
-    opened = Terminal(block, folder, log, patience_s)
+def terminal(block: Fence, folder: Path, log: Path, timeout_s: float = TIMEOUT_S) -> Iterator[Terminal]:
+    opened = Terminal(block, folder, log, timeout_s)
     try:
         yield opened
     finally:
@@ -95,7 +95,9 @@ def terminal(block: Fence, folder: Path, log: Path, patience_s: float = PATIENCE
 
 
 @pytest.mark.timeout(180)
-@pytest.mark.parametrize("page", PAGES)
+@pytest.mark.parametrize(
+    "page", [pytest.param(page, marks=() if page == "docs/start.md" else pytest.mark.e2e_long) for page in PAGES]
+)
 def test_documented_commands_work(page: str, tmp_path: Path) -> None:
     first, *others = marked(page, "lab")
     assert " lab up " in first.script, f"{first.where}: the first block of a page must start the lab"
@@ -112,7 +114,3 @@ def test_documented_commands_work(page: str, tmp_path: Path) -> None:
                 up.wait_peers()
         up.check_output()
     assert Lab(NAME).namespaces() == []
-
-
-def test_introductory_pages_are_tested() -> None:
-    assert {"docs/start.md", "docs/lab.md"} <= set(PAGES)

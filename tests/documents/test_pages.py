@@ -33,9 +33,9 @@ def broken(page: str, link: str) -> str | None:
 @pytest.mark.parametrize("page", PAGES)
 def test_every_manifest_is_valid(page: str) -> None:
     blocks = [fence for fence in reading.fences(page) if fence.language == "yaml"]
-    for found in (found for fence in blocks for found in yaml.safe_load_all(fence.text)):
-        if found.get("kind") == names.KIND:
-            parse(found)
+    for manifest in (manifest for fence in blocks for manifest in yaml.safe_load_all(fence.text)):
+        if manifest.get("kind") == names.KIND:
+            parse(manifest)
 
 
 @pytest.mark.parametrize("page", PAGES)

@@ -106,7 +106,7 @@ STATES = {
             )
         ),
     ),
-    "the spec is refused": (written(world(secret=None)), written(edited(HEALTHY, cluster(colour="red")))),
+    "the spec is rejected": (written(world(secret=None)), written(edited(HEALTHY, cluster(colour="red")))),
     "everything else, including a paused cluster": (
         written(HEALTHY),
         written(LOST),

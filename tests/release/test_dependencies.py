@@ -34,7 +34,7 @@ def imported(folder: str) -> Iterator[str]:
         for name in _imports(path):
             yield name.partition(".")[0]
             if name == "vyos_api.keys.sealed_keys":
-                yield from (found.partition(".")[0] for found in _imports(OPTIONAL))
+                yield from (module.partition(".")[0] for module in _imports(OPTIONAL))
 
 
 def _imports(path: Path) -> Iterator[str]:
@@ -62,13 +62,13 @@ def pinned(extra: str) -> set[str]:
 def test_declared_dependencies_match_the_imports(extra: str, folder: str) -> None:
     wanted = declared(extra) | declared("")
     names = {BROUGHT.get(n, n) for n in imported(folder)} - set(sys.stdlib_module_names) - OURS
-    found, distributions = set(), packages_distributions()
+    needed, distributions = set(), packages_distributions()
     for name in names:
         brings = {b.lower().replace("_", "-") for b in distributions[name]}
-        found |= brings & wanted or brings
-    assert found - declared("") == declared(extra) - declared("")
+        needed |= brings & wanted or brings
+    assert needed - declared("") == declared(extra) - declared("")
     if not extra:
-        assert found == wanted
+        assert needed == wanted
 
 
 @pytest.mark.parametrize("extra", ["build", *(extra for extra, _ in PARTS if extra)])

@@ -38,7 +38,7 @@ SEALED_KEYS = "vyos_api.keys.sealed_keys"
 """Needs a library that only the operator and the agent have."""
 
 
-def run(*command: str | Path, cwd: Path | None = None, path: str = "/usr/bin:/bin") -> str:
+def run(*command: str | Path, cwd: Path | None = None) -> str:
     """Run a command outside this repository's environment, and return its output."""
     done = subprocess.run(command, cwd=cwd, capture_output=True, text=True, check=False, timeout=110)
     assert done.returncode == 0, f"{command}: {done.stdout[-2000:]}{done.stderr[-2000:]}"
@@ -87,20 +87,20 @@ class TestWheel:
             for path in tracked
             if path.startswith(folder)
         }
-        found = set(zipfile.ZipFile(dist / WHEEL).namelist())
-        about = {name for name in found if ".dist-info/" in name}
-        assert found - about >= wanted
-        assert {name.split("/")[0] for name in found - about} == set(PACKAGES)
-        assert {name for name in found if name.endswith("py.typed")} == {f"{name}/py.typed" for name in PACKAGES}
+        files = set(zipfile.ZipFile(dist / WHEEL).namelist())
+        about = {name for name in files if ".dist-info/" in name}
+        assert files - about >= wanted
+        assert {name.split("/")[0] for name in files - about} == set(PACKAGES)
+        assert {name for name in files if name.endswith("py.typed")} == {f"{name}/py.typed" for name in PACKAGES}
         assert f"vyos_cluster-{__version__}.dist-info/licenses/LICENSE" in about
-        assert not [name for name in found if "__pycache__" in name]
+        assert not [name for name in files if "__pycache__" in name]
 
     def test_metadata(self, dist: Path) -> None:
         text = zipfile.ZipFile(dist / WHEEL).read(f"vyos_cluster-{__version__}.dist-info/METADATA").decode()
-        found = HeaderParser().parsestr(text)
-        assert (found["Name"], found["Version"]) == ("vyos-cluster", __version__)
-        assert (found["License-Expression"], found["Requires-Python"]) == ("Apache-2.0", ">=3.11")
-        assert set(found.get_all("Provides-Extra") or ()) == {*EXTRAS, "dev"}
+        metadata = HeaderParser().parsestr(text)
+        assert (metadata["Name"], metadata["Version"]) == ("vyos-cluster", __version__)
+        assert (metadata["License-Expression"], metadata["Requires-Python"]) == ("Apache-2.0", ">=3.11")
+        assert set(metadata.get_all("Provides-Extra") or ()) == {*EXTRAS, "dev"}
 
 
 @pytest.mark.slow
@@ -108,11 +108,11 @@ class TestSdist:
     def test_content(self, dist: Path) -> None:
         """The sdist contains all files that are under version control."""
         with tarfile.open(dist / SDIST) as archive:
-            found = {name.partition("/")[2] for name in archive.getnames()}
+            files = {name.partition("/")[2] for name in archive.getnames()}
         tracked = {name for name in run("git", "ls-files", cwd=ROOT).splitlines() if (ROOT / name).exists()}
-        assert found >= tracked | {"PKG-INFO"}
+        assert files >= tracked | {"PKG-INFO"}
         junk = (".git/", ".venv/", "dist/", "build/", ".mypy_cache/", ".ruff_cache/", ".hypothesis/")
-        assert not [name for name in found if name.startswith(junk) or "__pycache__" in name]
+        assert not [name for name in files if name.startswith(junk) or "__pycache__" in name]
 
     def test_builds_the_same_wheel(self, dist: Path, tmp_path: Path) -> None:
         archives.unpack(dist / SDIST, tmp_path)
@@ -145,10 +145,11 @@ class TestInstalled:
 
 
 @pytest.mark.install
+@pytest.mark.e2e_long
 def test_sbom_of_the_wheel(tmp_path: Path) -> None:
     """Only one of the three SBOMs is tested, because each takes 15 s. They differ only in their lock file."""
     run("make", "--silent", "--old-file=.venv/.ready", "sbom", "EXTRAS=agent", f"DIST={tmp_path}", cwd=ROOT)
     bill = json.loads((tmp_path / f"vyos-cluster-agent-{__version__}.cdx.json").read_text())
-    found = {component["purl"].removeprefix("pkg:pypi/").replace("@", "==") for component in bill["components"]}
-    assert {"pydantic", "pyyaml"} <= {name.partition("==")[0] for name in found}
-    assert found <= pinned("agent")
+    packages = {component["purl"].removeprefix("pkg:pypi/").replace("@", "==") for component in bill["components"]}
+    assert {"pydantic", "pyyaml"} <= {name.partition("==")[0] for name in packages}
+    assert packages <= pinned("agent")

@@ -165,17 +165,19 @@ class TestRelease:
 
     def test_provenance_has_the_digest_of_each_file(self, releases: list[Path]) -> None:
         (statement,) = releases[0].glob("*.intoto.json")
-        found = {each["name"]: each["digest"]["sha256"] for each in json.loads(statement.read_text())["subject"]}
+        attested = {
+            subject["name"]: subject["digest"]["sha256"] for subject in json.loads(statement.read_text())["subject"]
+        }
         files = set(releases[0].iterdir()) - {statement, releases[0] / "SHA256SUMS"}
-        assert found == {file.name: hashlib.sha256(file.read_bytes()).hexdigest() for file in files}
+        assert attested == {file.name: hashlib.sha256(file.read_bytes()).hexdigest() for file in files}
 
     @pytest.mark.parametrize("name", DOCKERFILES)
     def test_image_has_both_architectures(self, releases: list[Path], name: str, tmp_path: Path) -> None:
-        found = {}
+        by_architecture = {}
         for config, libraries in content(releases[0] / f"vyos-cluster-{name}-{__version__}.oci.tar", tmp_path):
-            found[config["architecture"]] = libraries
+            by_architecture[config["architecture"]] = libraries
             assert config["config"]["User"] == "65532:65532"
-        assert found == {architecture: {machine} for architecture, machine in MACHINES.items()}
+        assert by_architecture == {architecture: {machine} for architecture, machine in MACHINES.items()}
 
     @pytest.mark.parametrize("name", DOCKERFILES)
     def test_image_runs(self, releases: list[Path], name: str, tmp_path: Path) -> None:

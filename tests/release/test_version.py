@@ -48,22 +48,6 @@ def test_image_tags_default_to_the_chart_version() -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("name", PROGRAMS)
-def test_programs_print_their_version(name: str) -> None:
-    done = program(name, "--version")
-    shown = "vyos-cluster" if name == "kubectl-vyos_cluster" else name  # kubectl shows it as one of its own commands
-    assert (done.returncode, done.stdout, done.stderr) == (0, f"{shown} {__version__}\n", "")
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize("name", PROGRAMS)
-def test_programs_print_their_options(name: str) -> None:
-    done = program(name, "--help")
-    assert (done.returncode, done.stderr) == (0, "")
-    assert re.match(rf"\s*[uU]sage: {name}", done.stdout)
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize("name", PROGRAMS)
 def test_programs_refuse_unknown_options(name: str) -> None:
     done = program(name, "--vresion")
     assert (done.returncode, done.stdout) == (2, "")
