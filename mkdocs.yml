@@ -68,7 +68,7 @@ nav:
       - Command line: cli.md
       - The lab: lab.md
       - Conditions: conditions.md
-      - Refused input: refusals.md
+      - Rejected input: refusals.md
       - Metrics and alerts: metrics.md
       - Control socket: control-socket.md
       - Protocol: protocol.md

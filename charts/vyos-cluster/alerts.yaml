@@ -20,14 +20,14 @@ groups:
         for: 2m
         labels: {severity: critical}
         annotations:
-          summary: The heartbeat daemon on {{ $labels.instance }} does not answer.
+          summary: The heartbeat daemon on {{ $labels.instance }} is not responding.
       - alert: VyosClusterPeerDead
         # After a restart, a daemon reports a dead peer as Unheard.
         expr: vyos_cluster_peer_state{state=~"Dead|Unheard"} == 1
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: '{{ $labels.instance }} does not hear its peer {{ $labels.peer }} of {{ $labels.cluster }}.'
+          summary: '{{ $labels.instance }} receives no heartbeats from peer {{ $labels.peer }} of {{ $labels.cluster }}.'
       - alert: VyosClusterNoQuorum
         expr: vyos_cluster_quorum == 0
         for: 1m
@@ -51,7 +51,7 @@ groups:
         expr: sum by (cluster, instance) (increase(vyos_cluster_frames_dropped_total{reason="BadTag"}[10m])) > 10
         labels: {severity: warning}
         annotations:
-          summary: '{{ $labels.instance }} receives frames for {{ $labels.cluster }} with an invalid tag: a member has another key, or a host forges frames.'
+          summary: '{{ $labels.instance }} receives frames for {{ $labels.cluster }} that fail authentication: a member has another key, or a host forges frames.'
       # The counter for a reason appears with the first move for that reason, and increase() misses that move. The
       # second term adds it, if the daemon was already scraped 15 minutes ago. increase() also extrapolates: four moves
       # can become 4.3.
@@ -80,7 +80,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: The heartbeat daemon on {{ $labels.instance }} is less reliable ({{ $labels.reason }}); the Degraded condition shows the fix.
+          summary: The heartbeat daemon on {{ $labels.instance }} has a problem ({{ $labels.reason }}); the Degraded condition shows the fix.
       - alert: VyosClusterNotAccepted
         expr: max(vyos_cluster_operator_clusters{condition="Accepted",status="False"}) > 0
         for: 5m
@@ -105,7 +105,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: '{{ $value }} VyosClusters have an address that does not answer, or not only from its owner. The Verified condition shows why.'
+          summary: '{{ $value }} VyosClusters have an address with no ARP or NDP reply, or with a reply from another host. The Verified condition shows why.'
       - alert: VyosClusterFailoverAtRisk
         expr: sum(max by (status) (vyos_cluster_operator_clusters{condition="FailoverReady",status!="True"})) > 0
         for: 5m
@@ -122,7 +122,7 @@ groups:
         expr: increase(vyos_cluster_false_takeovers_total[15m]) > 0
         labels: {severity: warning}
         annotations:
-          summary: '{{ $labels.instance }} took over from a living owner of {{ $labels.cluster }}; raise fastTakeover.timeout.'
+          summary: '{{ $labels.instance }} took over from a live owner of {{ $labels.cluster }}; raise fastTakeover.timeout.'
       - alert: VyosClusterDegraded
         expr: max(vyos_cluster_operator_clusters{condition="Degraded",status="True"}) > 0
         for: 10m
@@ -134,7 +134,7 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: The operator fails repeatedly; see its log.
+          summary: Reconciliation fails repeatedly; see the operator's log.
       - alert: VyosClusterOperatorNoLeader
         expr: (sum(vyos_cluster_operator_leader) or vector(0)) == 0
         for: 2m

@@ -17,7 +17,7 @@ policy:
   # Install ValidatingAdmissionPolicies that let each agent change only its own node's and groups' status, and only
   # the Leases of its own clusters.
   enabled: true
-  # Install a policy that refuses a Service with externalIPs and the TCP port of a VyosCluster (694). Such a Service could
+  # Install a policy that rejects a Service with externalIPs and the TCP port of a VyosCluster (694). Such a Service could
   # intercept connection sync.
   externalIPs: true
   # On a gateway, a Service receives the clients' traffic to each of its externalIPs. Report one that is neither a shared
@@ -65,7 +65,7 @@ operator:
     digest: ""
     # Always, IfNotPresent or Never.
     pullPolicy: IfNotPresent
-  # Like agents.apiServer. Set it if the operator runs on the routers.
+  # Address or name of the API server, instead of its ClusterIP. Set it if the operator runs on the routers.
   apiServer: {host: "", port: 6443}
   services:
     # Assign shared addresses to Services of type LoadBalancer (docs/kubernetes-services.md). The operator may then read
@@ -156,7 +156,7 @@ agents:
   seLinuxOptions: {}
   # Host services, such as `ssh` in a group. `hostServices: false` is short for `hostServices: {enabled: false}`.
   hostServices:
-    # Let heartbeat control the node's systemd, for host services and hooks. This is equivalent to root on the node. If
+    # Let the daemon control the node's systemd, for host services and hooks. This is equivalent to root on the node. If
     # false, no unit is started or stopped (condition Degraded, reason ServiceNotAllowed), and no hook runs.
     enabled: true
     # Units that groups may name: systemd unit names or globs, such as [ssh, "openvpn@*"]. "*" allows all units except
@@ -171,11 +171,11 @@ agents:
     # Directory on the node with the administrator's hooks (docs/hooks.md).
     hooks: /etc/vyos-cluster/hooks
   heartbeat:
-    # Let heartbeat use real-time scheduling (SCHED_RR), so that it sends heartbeats and renews leases in time on a busy
+    # Let the daemon use real-time scheduling (SCHED_RR), so that it sends heartbeats and renews leases in time on a busy
     # node. This needs the capability SYS_NICE. Kernels with CONFIG_RT_GROUP_SCHED do not allow it in a pod.
     realTime: true
-    # The schema refuses a CPU limit: a throttled daemon sends heartbeats late, and loses its groups. With
-    # connectionSync, request 96Mi. Its process ends itself at 160 MiB, so that it cannot use up the daemon's memory.
+    # The schema rejects a CPU limit: a throttled daemon sends heartbeats late, and loses its groups. With
+    # connectionSync, request 96Mi. The sync process exits at 160 MiB, so that it cannot use up the daemon's memory.
     resources:
       requests: {cpu: 50m, memory: 32Mi}
       limits: {memory: 320Mi}

@@ -25,6 +25,6 @@ spec:
         - {to: 0.0.0.0/0, type: blackhole, metric: 500}
       checks:
         - {name: modem, link: {interface: eth1}}
-        # The standby pings through the owner. Name hosts in the internet that always reply.
+        # The standby pings through the owner. Name hosts on the internet that always reply.
         - {name: internet, forwarding: {addresses: [198.51.100.1]}}
       connectionSync: {}

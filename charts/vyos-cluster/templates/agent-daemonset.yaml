@@ -108,7 +108,7 @@ spec:
             readOnlyRootFilesystem: true
             capabilities:
               drop: [ALL]
-              # NET_ADMIN: addresses, routes and connections. NET_RAW: ARP and ICMP. NET_BIND_SERVICE: port 694.
+              # NET_ADMIN: addresses, routes and conntrack. NET_RAW: ARP and ICMP. NET_BIND_SERVICE: port 694.
               # SYS_NICE: scheduling.
               add: [NET_ADMIN, NET_RAW, NET_BIND_SERVICE{{ if .Values.agents.heartbeat.realTime }}, SYS_NICE{{ end }}]
             {{- if eq (include "vyos-cluster.hostServices" .) "true" }}

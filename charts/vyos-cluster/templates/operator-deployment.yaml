@@ -99,7 +99,7 @@ spec:
             {{- end }}
           ports:
             - {name: health, containerPort: {{ .Values.operator.healthPort }}}
-          # /healthz reports whether the watches are up to date. It also answers while the operator waits for the CRD.
+          # /healthz reports whether the watches are up to date. It also responds while the operator waits for the CRD.
           startupProbe:
             httpGet: {port: health, path: /healthz}
             periodSeconds: 1
