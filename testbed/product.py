@@ -200,7 +200,7 @@ class Release:
     ) -> Manifest:
         """Wait until a condition has this status for the newest generation, and return it.
 
-        Members report one after the other. To wait for a later report, give `reason`, or `says`, a part of the message.
+        Members report one after the other. To wait for a later report, give `reason`, or `says`, a name in the message.
         """
 
         def met() -> Manifest | None:
@@ -218,6 +218,11 @@ class Release:
             found = self.status(name).get("conditions", ())
             texts = (f"{c['type']}={c['status']} ({c['reason']}): {c['message']}" for c in found)
             raise TestbedError("\n".join((str(error), *texts))) from None
+
+    def deviation_states(self, name: str, node: str) -> set[str]:
+        """Return the states of the deviations that a member has reported in the status."""
+        entries = (entry for entry in self.status(name).get("nodes", ()) if entry["name"] == node)
+        return {deviation["state"] for entry in entries for deviation in entry.get("deviations", ())}
 
     def owner(self, name: str, group: str) -> str | None:
         """Return the owner of a group according to the status."""

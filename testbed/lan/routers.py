@@ -133,10 +133,9 @@ class Router:
         path = self.directory / "log"
         return path.read_text() if path.exists() else ""
 
-    def logged(self, text: str, times: int = 1) -> None:
-        """Wait until the daemon has logged the text. The daemon writes its log in a separate thread."""
-        wait(lambda: self.log.count(text) >= times, f"{self.name} to log {text!r}")
-        assert self.log.count(text) == times or times == 1, self.log
+    def logged(self, value: str) -> None:
+        """Wait until the daemon has logged a reason, an address or a path. Do not pass sentences: they may change."""
+        wait(lambda: value in self.log, f"{self.name} to log {value!r}")
 
     def start(self, *args: str) -> None:
         """Start the daemon, and return when it answers on its control socket."""
@@ -193,6 +192,19 @@ class Router:
     def deviations(self) -> list[tuple[str, str, str]]:
         """Return the kind, the text (group, name and message) and the state of each deviation."""
         return [(d.kind, d.text, d.state) for d in msgspec.convert(self.cluster()["deviations"], list[Deviation])]
+
+    def reported(self, kind: str, state: str | None = None) -> list[Deviation]:
+        """Return the deviations of one kind, and optionally of one state."""
+        deviations = msgspec.convert(self.cluster()["deviations"], list[Deviation])
+        return [deviation for deviation in deviations if deviation.kind == kind and state in (None, deviation.state)]
+
+    def has_fence(self) -> bool:
+        return "vyos-cluster" in self.exec("nft", "list", "tables", "netdev")
+
+    def await_old_endpoints_closed(self) -> None:
+        """Wait until the state directory lists only one set of heartbeat endpoints, which ends a live edit."""
+        (path,) = (self.directory / "state").glob("*.endpoints")
+        wait(lambda: len(json.loads(path.read_text().partition("\n")[2])["endpoints"]) == 1, "one set of endpoints")
 
     def moves(self) -> list[dict[str, Any]]:
         """Return the moves of the first cluster as the daemon recorded them, newest first."""

@@ -29,6 +29,7 @@ def pair(name: str, *addresses: str) -> dict[str, object]:
     return manifest(name, group("g", PAIR, *(f"{a}/24/eth0" for a in addresses)))
 
 
+@pytest.mark.e2e_long
 def test_operator_restart_moves_no_group(product: Product, holders: Holders) -> None:
     """A restart of the operator moves no group.
 
@@ -66,6 +67,7 @@ def test_failover_without_api_server_updates_status_afterwards(product: Product,
         product.wait_owner(name, "g", "node2", 30)
 
 
+@pytest.mark.e2e_long
 def test_agent_starts_from_saved_configuration_without_api_server(product: Product, holders: Holders) -> None:
     """An agent that starts without the API server uses the configuration that it saved on the node's disk."""
     testbed = product.testbed
@@ -144,7 +146,7 @@ def test_invalid_spec_keeps_previous_configuration(product: Product, holders: Ho
         product.apply(changed)
         condition = product.wait_condition(name, "Accepted", "False")
         assert "spec.preSharedSecret" in condition["message"]
-        assert "generation 1" in product.wait_condition(name, "Programmed", "False")["message"]
+        product.wait_condition(name, "Programmed", "False")
         time.sleep(1)
         assert holders.history(SHARED) == ["0 ms: node1"]
         product.apply(pair("later", SHARED))

@@ -52,6 +52,7 @@ def test_cordon_moves_only_clusters_with_on_cordon_standby(product: Product, hol
         assert holders.history(OTHER_SHARED) == ["0 ms: node1"], "by default a cordon must not move the group"
 
 
+@pytest.mark.e2e_long
 def test_drain_moves_groups_but_does_not_evict_the_agent(product: Product, holders: Holders) -> None:
     """A drain cordons the node and evicts its pods.
 

@@ -57,6 +57,7 @@ def test_service_on_the_multicast_group_does_not_get_the_heartbeats(product: Pro
             testbed.kubectl("delete", "service/thief", "pod/web", "--namespace=default", "--ignore-not-found")
 
 
+@pytest.mark.e2e_long
 def test_intervals_can_be_shortened_late_between_two_heartbeats(product: Product, holders: Holders) -> None:
     """The owner's last heartbeat is then older than what its guardian tolerates with the new intervals."""
     testbed = product.testbed
@@ -76,6 +77,7 @@ def test_intervals_can_be_shortened_late_between_two_heartbeats(product: Product
         assert product.status(name)["groups"][0]["reason"] == "FirstClaim"
 
 
+@pytest.mark.e2e_long
 def test_holder_keeps_the_address_against_a_standby_that_restarted_deaf(product: Product, holders: Holders) -> None:
     testbed = product.testbed
     with product.cluster(pair("healing")) as name:
@@ -84,7 +86,8 @@ def test_holder_keeps_the_address_against_a_standby_that_restarted_deaf(product:
         testbed.fault.pause("node2", "heartbeat")
         drop_on_the_lan("udp dport 694")
         testbed.fault.kill("node2", "heartbeat")
-        product.wait_condition(name, "Degraded", timeout_s=60, says="repair the heartbeats")
+        testbed.wait(lambda: "InUse" in product.deviation_states(name, "node2"), 60, "node2 to find the address in use")
+        product.wait_condition(name, "Degraded")
         assert nodes.container("node2", "heartbeat") != before
         testbed.fault.heal()
         product.wait_condition(name, "Degraded", "False")
@@ -92,6 +95,7 @@ def test_holder_keeps_the_address_against_a_standby_that_restarted_deaf(product:
         product.wait_owner(name, "g", "node1")
 
 
+@pytest.mark.e2e_long
 @pytest.mark.parametrize("fence", ["None", "Lifetime"])
 def test_one_refused_heartbeat_costs_nothing(product: Product, holders: Holders, fence: str) -> None:
     testbed = product.testbed

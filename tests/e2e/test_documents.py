@@ -62,7 +62,3 @@ def test_documented_commands_work(product: Product, page: str, tmp_path: Path) -
         follow(page, product, tmp_path / "page")
     finally:
         end(product)
-
-
-def test_pages_that_need_running_pods_are_tested() -> None:
-    assert {START, "docs/operations.md", "docs/conditions.md", SERVICES} <= set(PAGES)

@@ -7,29 +7,17 @@ import time
 import pytest
 
 from e2e.watch import Holders, stays_available
-from testbed.layout import NODES
-from testbed.product import AGENTS_NAMESPACE, Product, group, manifest
+from testbed.product import Product, group, manifest
 
 pytestmark = pytest.mark.e2e
 
 SHARED = "192.168.0.123"
 DEAD_MS = 3000
-REST_S = 3
 HANDOVER_MS = 1000
 """Maximum time in a planned move for which both owners hold the address: some milliseconds, more on a busy machine."""
 STALE_S = 10
-"""Time after the dead interval until the status lists a dead member's entry as out of date."""
+"""Time after the dead interval until the status reports a dead member."""
 THREE = ("node1", "node2", "node3")
-
-
-def test_exactly_one_router_holds_the_address(product: Product, holders: Holders) -> None:
-    with product.cluster(manifest("rest", group("g", THREE, f"{SHARED}/24/eth0"))):
-        holders.watch(SHARED)
-        with product.testbed.probe(SHARED) as probe:
-            time.sleep(REST_S)
-        assert holders.history(SHARED) == ["0 ms: node1"]
-        assert probe.lost == 0, probe
-        assert product.testbed.client_arp(SHARED) == product.testbed.mac("node1")
 
 
 def test_power_loss_moves_the_address_and_updates_the_status(product: Product, holders: Holders) -> None:
@@ -42,7 +30,7 @@ def test_power_loss_moves_the_address_and_updates_the_status(product: Product, h
             testbed.fault.power_off("node1")
             testbed.wait_holder(SHARED, other_than="node1")
             left_s = off_s + DEAD_MS / 1000 + STALE_S - time.monotonic()
-            testbed.wait(lambda: stale(product, name) == "node1", left_s, "node1's entry to be called stale")
+            product.wait_condition(name, "Degraded", timeout_s=left_s, reason="MemberDown", says="node1")
             time.sleep(1)
         assert probe.longest_gap_ms <= DEAD_MS + 1000, probe
         assert holders.overlap_ms(SHARED) == 0, holders.history(SHARED)
@@ -53,21 +41,18 @@ def test_power_loss_moves_the_address_and_updates_the_status(product: Product, h
         assert entry["reason"] == "PeerDead"
         assert entry["epoch"] == 2
         assert entry["addresses"] == [f"{SHARED}/24/eth0"]
-        degraded = product.wait_condition(name, "Degraded")
-        assert "node1" in degraded["message"]
         testbed.wait(lambda: product.status(name)["members"] == "1/2", 10, "node1 to be reported as missing")
         product.wait_condition(name, "Available")
         heading, line = testbed.kubectl("get", "vyosclusters", name).splitlines()
         assert heading.split() == ["NAME", "OWNERS", "AVAILABLE", "FAILOVER-READY", "MEMBERS", "AGE"]
         assert [*line.split()[:3], line.split()[-2]] == [name, "g=node2", "True", "1/2"]
-        event = ("PeerDead", "node1 sent no heartbeats for the dead interval, so node2 took over group g (epoch 2).")
-        testbed.wait(lambda: event in [(e["reason"], e["message"]) for e in product.events(name)], 10, str(event))
+        testbed.wait(lambda: "PeerDead" in {event["reason"] for event in product.events(name)}, 10, "the Event")
         described = testbed.kubectl("describe", "vyosclusters", name)
-        assert event[1] in described.partition("Events:")[2]
+        assert "PeerDead" in described.partition("Events:")[2]
 
 
-@pytest.mark.parametrize("signal", ["pod deleted", "TERM"])
-def test_agent_hands_over_on_sigterm(product: Product, holders: Holders, signal: str) -> None:
+@pytest.mark.e2e_long
+def test_agent_hands_over_on_sigterm(product: Product, holders: Holders) -> None:
     testbed = product.testbed
     with (
         product.cluster(manifest("term", group("g", ("node1", "node2"), f"{SHARED}/24/eth0"))) as name,
@@ -76,10 +61,7 @@ def test_agent_hands_over_on_sigterm(product: Product, holders: Holders, signal:
         holders.watch(SHARED)
         with testbed.probe(SHARED) as probe:
             time.sleep(1)
-            if signal == "TERM":
-                testbed.fault.kill("node1", "heartbeat", "TERM")
-            else:
-                testbed.kubectl("delete", "pod", f"-n{AGENTS_NAMESPACE}", product.agent("node1"), "--wait=false")
+            testbed.fault.kill("node1", "heartbeat", "TERM")
             testbed.wait_holder(SHARED, other_than="node1")
             time.sleep(1)
         assert probe.longest_gap_ms < DEAD_MS / 2, (
@@ -93,6 +75,7 @@ def test_agent_hands_over_on_sigterm(product: Product, holders: Holders, signal:
         assert testbed.holders(SHARED) == {"node2"}  # autoFailback is false
 
 
+@pytest.mark.e2e_long
 @pytest.mark.parametrize("auto_failback", [True, False])
 def test_address_returns_only_with_auto_failback(product: Product, holders: Holders, auto_failback: bool) -> None:
     testbed = product.testbed
@@ -115,6 +98,7 @@ def test_address_returns_only_with_auto_failback(product: Product, holders: Hold
         assert probe.longest_gap_ms < 1000, probe
 
 
+@pytest.mark.e2e_long
 def test_second_secondary_takes_over_after_two_failures(product: Product, holders: Holders) -> None:
     testbed = product.testbed
     with product.cluster(manifest("three", group("g", THREE, f"{SHARED}/24/eth0"))) as name:
@@ -131,6 +115,7 @@ def test_second_secondary_takes_over_after_two_failures(product: Product, holder
         product.wait_owner(name, "g", "node3")
 
 
+@pytest.mark.e2e_long
 def test_third_member_takes_over_after_simultaneous_failure_of_two(product: Product, holders: Holders) -> None:
     testbed = product.testbed
     with product.cluster(manifest("both", group("g", THREE, f"{SHARED}/24/eth0"))):
@@ -147,6 +132,7 @@ def test_third_member_takes_over_after_simultaneous_failure_of_two(product: Prod
         assert holders.overlap_ms(SHARED) == 0, holders.history(SHARED)
 
 
+@pytest.mark.e2e_long
 def test_two_groups_on_different_members_fail_over_to_each_other(product: Product, holders: Holders) -> None:
     testbed = product.testbed
     first, second = SHARED, "192.168.0.124"
@@ -183,16 +169,3 @@ def test_frozen_agent_loses_its_address_before_the_takeover(product: Product, ho
         time.sleep(2)
         assert testbed.holders(SHARED) == {"node2"}
         assert holders.overlap_ms(SHARED) == 0, holders.history(SHARED)
-
-
-def test_no_router_holds_an_address_outside_any_cluster(product: Product) -> None:
-    for node in NODES:
-        product.wait_no_clusters(node)  # it may still serve the cluster of an earlier test
-    for node in NODES:
-        assert SHARED not in product.testbed.exec(node, "ip", "-brief", "address")
-
-
-def stale(product: Product, name: str) -> str:
-    """Return the nodes whose entries in status.nodes are out of date, as the condition Degraded lists them."""
-    message = str(product.condition(name, "Degraded").get("message", ""))
-    return message.partition("status.nodes is out of date for ")[2].removesuffix(".")

@@ -14,7 +14,7 @@ import pytest
 
 from testbed.layout import netns
 from testbed.machines import network
-from testbed.product import Manifest, Product, group, manifest
+from testbed.product import Product, group, manifest
 
 pytestmark = pytest.mark.e2e
 
@@ -23,16 +23,6 @@ MEMBERS = ("node1", "node2")
 INIT_S, DEAD_S = 5, 3
 """The intervals that `product.manifest` sets."""
 REPORT_TIMEOUT_S = 30
-
-
-def unavailable(product: Product, name: str, reason: str) -> Manifest:
-    """Wait until the cluster is not available for this reason, and return the condition."""
-
-    def met() -> Manifest | None:
-        found = product.condition(name, "Available")
-        return found if (found.get("status"), found.get("reason")) == ("False", reason) else None
-
-    return product.testbed.wait(met, REPORT_TIMEOUT_S, reason)
 
 
 def stays_unclaimed(product: Product, *others: str) -> None:
@@ -59,18 +49,17 @@ def permanent_address(machine: str, device: str, prefix: int) -> Iterator[None]:
         network.ip(*place, "del", f"{SHARED}/{prefix}", "dev", device)
 
 
+@pytest.mark.e2e_long
 def test_no_first_claim_while_the_heartbeat_interface_does_not_exist(product: Product) -> None:
-    message = "eth9 does not exist on {}: correct spec.interfaces[0], or create the interface."
     wrong = manifest("misspelt", group("g", MEMBERS, f"{SHARED}/24/eth0"), interfaces=["eth9"])
     with product.cluster(wrong, settle=False) as name:
-        unavailable(product, name, "NoHeartbeatLink")
+        product.wait_condition(name, "Available", "False", reason="NoHeartbeatLink")
         stays_unclaimed(product)
-        found = unavailable(product, name, "NoHeartbeatLink")
-        assert found["message"].startswith(message.format(" and ".join(MEMBERS))), found
+        message = product.wait_condition(name, "Available", "False", reason="NoHeartbeatLink")["message"]
+        assert all(value in message for value in ("eth9", "spec.interfaces[0]", *MEMBERS)), message
         assert product.condition(name, "Degraded")["status"] == "True"
-        warnings = {message.format(node) for node in MEMBERS}
         product.testbed.wait(
-            lambda: event_messages(product, name, "NoHeartbeatLink") == warnings, REPORT_TIMEOUT_S, "both Events"
+            lambda: len(event_messages(product, name, "NoHeartbeatLink")) == 2, REPORT_TIMEOUT_S, "both Events"
         )
         right = json.dumps({"spec": {"interfaces": ["eth0"]}})
         product.testbed.kubectl("patch", "vyoscluster", name, "--type=merge", "-p", right)
@@ -79,20 +68,16 @@ def test_no_first_claim_while_the_heartbeat_interface_does_not_exist(product: Pr
         assert product.testbed.holders(SHARED) == {"node1"}
 
 
+@pytest.mark.e2e_long
 def test_no_first_claim_while_a_member_has_the_address_permanently(product: Product) -> None:
-    message = (
-        f"{SHARED} is configured permanently on eth0 of node2: remove it there, or remove spec.groups[0].services[0]."
-    )
     own = manifest("occupied", group("g", MEMBERS, f"{SHARED}/24/eth0"))
     with permanent_address("node2", "eth0", 24):
         product.apply(own)
         name = own["metadata"]["name"]
-        unavailable(product, name, "AddressOccupied")
+        product.wait_condition(name, "Available", "False", reason="AddressOccupied")
         stays_unclaimed(product, "node2")
-        assert message in unavailable(product, name, "AddressOccupied")["message"]
-        product.testbed.wait(
-            lambda: event_messages(product, name, "AddressOccupied") == {message}, REPORT_TIMEOUT_S, "the Event"
-        )
+        product.wait_condition(name, "Available", "False", reason="AddressOccupied", says="spec.groups[0].services[0]")
+        product.testbed.wait(lambda: event_messages(product, name, "AddressOccupied"), REPORT_TIMEOUT_S, "the Event")
     with product.cluster(own):
         product.wait_condition(name, "Degraded", "False")
         assert product.testbed.holders(SHARED) == {"node1"}
@@ -109,7 +94,7 @@ def test_owner_does_not_add_an_address_that_another_host_has(product: Product) -
     name = wanted["metadata"]["name"]
     with permanent_address("client", "eth0", 24):
         product.apply(wanted)
-        message = unavailable(product, name, "AddressOccupied")["message"]
+        message = product.wait_condition(name, "Available", "False", reason="AddressOccupied")["message"]
         assert SHARED in message
         assert OTHER_SHARED not in message
         stays_unclaimed(product)

@@ -17,7 +17,6 @@ COMMAND = "check-e2e"
 EXECUTABLE = f"/etc/vyos-cluster/hooks/{COMMAND}"
 BROKEN = "/run/vyos-e2e-broken"
 """The check fails on a node that has this file."""
-CAUSE = f"{COMMAND}: exit code 7"
 
 
 @pytest.fixture(autouse=True)
@@ -57,7 +56,7 @@ def test_failed_check_moves_the_group_without_a_gap(product: Product, holders: H
         assert holders.without_holder_ms(SHARED) == 0, holders.history(SHARED)
         assert product.status(name)["groups"][0]["reason"] == "CheckFailed"
         degraded = product.wait_condition(name, "Degraded")
-        assert (degraded["reason"], CAUSE in degraded["message"]) == ("CheckFailed", True), degraded
+        assert (degraded["reason"], COMMAND in degraded["message"]) == ("CheckFailed", True), degraded
         testbed.wait(
             lambda: "CheckFailed" in [event["reason"] for event in product.events(name)], 20, "the Event of the move"
         )
@@ -95,4 +94,4 @@ def test_unit_check_follows_the_units_state_on_the_members_that_run_it(product: 
         product.wait_owner(name, "g", "node1")
         testbed.exec("node1", "systemctl", "stop", "e2e-proxy")
         product.wait_owner(name, "g", "node2")
-        product.wait_condition(name, "Degraded", reason="CheckFailed", says="e2e-proxy.service does not exist")
+        product.wait_condition(name, "Degraded", reason="CheckFailed", says="e2e-proxy.service")

@@ -24,7 +24,6 @@ held=$(ip -oneline address show to {SHARED} | wc -l)
 {{ echo "ARGV=$*"; echo "HELD=$held"; env; echo "{END}"; }} >> {LOG}
 echo "output of the hook $1"
 """
-FOUND = "hook before-acquire found"
 
 
 @dataclasses.dataclass(frozen=True)
@@ -55,7 +54,9 @@ def hooks(release: Product) -> Iterator[None]:
             script = f"umask 022; mkdir -p {FOLDER}; cat > {FOLDER}/{event}; chmod 755 {FOLDER}/{event}"
             exec_(node, "sh", "-c", script, stdin=HOOK)
     for node in PAIR:
-        release.testbed.wait(lambda node=node: FOUND in log(release, node), 30, f"the hook to be found on {node}")  # type: ignore[misc]
+        release.testbed.wait(
+            lambda node=node: "before-acquire" in log(release, node), 30, f"the hook to be found on {node}"
+        )  # type: ignore[misc]
     yield
     release.testbed.mend()
     for node in PAIR:
@@ -93,7 +94,9 @@ def power_off(product: Product) -> None:
 
 
 @pytest.mark.parametrize(
-    ("move", "reason"), [(force, "HandoverRequested"), (power_off, "PeerDead")], ids=["asked", "off"]
+    ("move", "reason"),
+    [(force, "HandoverRequested"), pytest.param(power_off, "PeerDead", marks=pytest.mark.e2e_long)],
+    ids=["asked", "off"],
 )
 @pytest.mark.usefixtures("hooks")
 def test_systemd_on_the_node_runs_hooks_in_order(

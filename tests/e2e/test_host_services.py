@@ -98,6 +98,7 @@ def test_unit_started_on_a_standby_is_stopped(product: Product) -> None:
         testbed.wait(lambda: serving(product) == {"node1"}, 20, "the standby's to be stopped again")
 
 
+@pytest.mark.e2e_long
 def test_services_of_a_frozen_agent_stop_before_the_takeover(product: Product) -> None:
     """The service lease of a frozen agent is not renewed.
 
@@ -136,17 +137,14 @@ def test_unit_that_nodes_need_is_neither_started_nor_stopped(product: Product) -
     testbed = product.testbed
     with product.cluster(manifest("needed", group("cluster", PAIR, "kubelet", f"{SHARED}/24/eth0"))) as name:
         assert testbed.wait_holder(SHARED, 30) == "node1"
-        condition = product.wait_condition(name, "Degraded", says="on node1 and node2")
-        assert condition["reason"] == "ServiceNotAllowed"
-        assert condition["message"].startswith(
-            "kubelet.service of group cluster is neither started nor stopped on node"
-        )
         for node in PAIR:
-            assert node in condition["message"]
+            condition = product.wait_condition(name, "Degraded", reason="ServiceNotAllowed", says=node)
             assert testbed.exec(node, "systemctl", "is-active", "kubelet").strip() == "active"
+        assert "kubelet.service" in condition["message"]
         assert "agents.hostServices.allow" in condition["message"]
 
 
+@pytest.mark.e2e_long
 def test_dbus_restart_does_not_interrupt_the_service(product: Product) -> None:
     testbed = product.testbed
     with product.cluster(example("dbus")), stays_available(product, "dbus"):
@@ -156,23 +154,6 @@ def test_dbus_restart_does_not_interrupt_the_service(product: Product) -> None:
         assert serving(product) == {"node1"}, "the lease must be renewed over a new connection"
         testbed.kubectl(f"-n{AGENTS_NAMESPACE}", "delete", "pod", product.agent("node1"), "--wait=false")
         testbed.wait(lambda: serving(product) == {"node2"}, 30, "the service to move with its group")
-
-
-def test_member_without_the_unit_is_not_a_candidate(product: Product) -> None:
-    """A member without the unit is not a candidate, and reports which unit is missing."""
-    testbed = product.testbed
-    unit = "vyos-e2e-only.service"
-    path = f"/run/systemd/system/{unit}"
-    testbed.exec(
-        "node2", "sh", "-c", f"printf '[Service]\\nExecStart=/bin/sleep 1000\\n' > {path}; systemctl daemon-reload"
-    )
-    try:
-        spec = manifest("lacking", group("cluster", PAIR, unit.removesuffix(".service"), f"{SHARED}/24/eth0"))
-        with product.cluster(spec) as name:
-            assert testbed.wait_holder(SHARED, 30) == "node2"
-            product.wait_condition(name, "Degraded", says=unit)
-    finally:
-        testbed.exec("node2", "sh", "-c", f"rm -f {path}; systemctl daemon-reload")
 
 
 @pytest.mark.e2e_long

@@ -26,7 +26,7 @@ def test_address_of_a_node_is_refused_without_affecting_other_clusters(product: 
         with product.cluster(manifest("mistyped", group("g", PAIR, f"{own}/24/eth0")), settle=False) as name:
             found = product.wait_condition(name, "Accepted", "False")
             assert found["reason"] == "AddressConflict"
-            assert f"spec.groups[0].services[0]: {own} is the InternalIP of node2" in found["message"]
+            assert all(value in found["message"] for value in ("spec.groups[0].services[0]", own, "node2"))
             time.sleep(LONGER_S)
             assert f"{own}/" not in testbed.exec("node1", "ip", "-4", "address", "show")
             assert product.status("healthy")["members"] == "2/2"

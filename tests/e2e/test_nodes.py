@@ -34,6 +34,7 @@ def cluster(name: str, members: tuple[str, ...] = PAIR, **spec: object) -> dict[
     return manifest(name, group("g", members, f"{SHARED}/24/eth0", f"{SHARED6}/64/eth0"), **spec)
 
 
+@pytest.mark.e2e_long
 def test_kubelet_restart_on_the_owner_keeps_the_node_address(product: Product, holders: Holders) -> None:
     testbed = product.testbed
     with product.cluster(cluster("kubelet")):
@@ -54,7 +55,7 @@ def test_kubelet_restart_on_the_owner_keeps_the_node_address(product: Product, h
             )
 
 
-@pytest.mark.parametrize("way", ["reboot", "shutdown"])
+@pytest.mark.parametrize("way", ["reboot", pytest.param("shutdown", marks=pytest.mark.e2e_long)])
 def test_clean_shutdown_of_the_owner_hands_over(product: Product, holders: Holders, way: str) -> None:
     testbed = product.testbed
     with product.cluster(cluster(way)) as name:
@@ -77,6 +78,7 @@ def test_clean_shutdown_of_the_owner_hands_over(product: Product, holders: Holde
         assert testbed.holders(SHARED) == {"node2"}, "a member that returns must not take the group"
 
 
+@pytest.mark.e2e_long
 def test_node_deleted_and_registered_again_keeps_its_groups(product: Product, holders: Holders) -> None:
     """Deleting a Node object affects no group: the router continues to run, and its kubelet can register it again.
 
@@ -91,12 +93,12 @@ def test_node_deleted_and_registered_again_keeps_its_groups(product: Product, ho
             time.sleep(0.5)
             testbed.kubectl("delete", "node", "node1", "--timeout=20s")
             try:
-                _wait_reason(product, name, "NodeNotFound")
+                product.wait_condition(name, "Accepted", reason="NodeNotFound")
                 assert "node1" in product.condition(name, "Accepted")["message"]
                 time.sleep(1.5 * DEAD_MS / 1000)
             finally:
                 _register(product, "node1")
-            _wait_reason(product, name, "Accepted")
+            product.wait_condition(name, "Accepted", reason="Accepted")
             product.wait_condition(name, "Programmed")
             testbed.wait(lambda: product.status(name)["members"] == "2/2", 30, "both members")
         assert testbed.get("node", "node1")["metadata"]["uid"] != uid
@@ -119,7 +121,7 @@ def test_agent_hands_over_after_its_node_was_deleted(
         with testbed.probe(SHARED, interval_ms=PROBE_MS) as probe:
             testbed.kubectl("delete", "node", "node1", "--timeout=20s")
             try:
-                _wait_reason(product, name, "NodeNotFound")
+                product.wait_condition(name, "Accepted", reason="NodeNotFound")
                 assert holders.history(SHARED) == ["0 ms: node1"], (
                     "the deletion of the Node alone must not move the group"
                 )
@@ -134,7 +136,7 @@ def test_agent_hands_over_after_its_node_was_deleted(
         assert probe.longest_gap_ms < NOTICEABLE_MS, (probe, holders.history(SHARED))
         assert holders.without_holder_ms(SHARED) < NOTICEABLE_MS, holders.history(SHARED)
         product.wait_rollout()
-        _wait_reason(product, name, "Accepted")
+        product.wait_condition(name, "Accepted", reason="Accepted")
         product.wait_owner(name, "g", "node2")
         testbed.wait(lambda: product.status(name)["members"] == "2/2", 60, "node1 to be a member again")
         product.wait_condition(name, "Degraded", "False")
@@ -203,6 +205,7 @@ def test_operators_killed_during_a_change_finish_it_after_restart(product: Produ
         assert holders.history(SHARED) == ["0 ms: node1"]
 
 
+@pytest.mark.e2e_long
 def test_operator_reports_missing_agents(product: Product) -> None:
     testbed = product.testbed
     agents = (f"-n{AGENTS_NAMESPACE}", "patch", f"daemonset/{AGENT}", "--type=json")
@@ -228,16 +231,6 @@ def test_operator_reports_missing_agents(product: Product) -> None:
 def _addresses(product: Product, node: str) -> list[tuple[str, str]]:
     found = product.testbed.get("node", node)["status"]["addresses"]
     return [(a["type"], a["address"]) for a in found]
-
-
-def _wait_reason(product: Product, name: str, reason: str) -> None:
-    """Wait until the condition Accepted, which stays True, has this reason."""
-
-    def met() -> bool:
-        found = product.condition(name, "Accepted")
-        return found.get("status") == "True" and found["reason"] == reason
-
-    product.testbed.wait(met, 40, f"Accepted of {name} to say {reason}")
 
 
 def _register(product: Product, node: str) -> None:

@@ -12,7 +12,7 @@ from testbed.layout import NODES
 from testbed.product import NAMESPACE, OPERATOR, OPERATORS, Product, group, manifest
 from testbed.shell import progress
 
-pytestmark = pytest.mark.e2e
+pytestmark = pytest.mark.e2e_long
 
 SHARED = "192.168.0.123"
 

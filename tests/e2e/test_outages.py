@@ -17,7 +17,7 @@ from testbed.api import Testbed
 from testbed.instruments import clock
 from testbed.product import AGENTS_NAMESPACE, NAMESPACE, Product, group, manifest
 
-pytestmark = pytest.mark.e2e
+pytestmark = pytest.mark.e2e_long
 
 SHARED = "192.168.0.123"
 PAIR = ("node1", "node2")
@@ -69,7 +69,7 @@ def gone(testbed: Testbed) -> Iterator[None]:
 OUTAGES = {"hanging": hanging, "failing": failing, "gone": gone}
 
 
-@pytest.mark.parametrize("outage", ["hanging", pytest.param("failing", marks=pytest.mark.e2e_long)])
+@pytest.mark.parametrize("outage", ["hanging", "failing"])
 def test_failover_during_an_api_server_outage(
     product: Product, holders: Holders, outage: str, capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -98,7 +98,6 @@ def test_etcd_restart_moves_no_group(product: Product, holders: Holders) -> None
         assert _restarts(product, off="") == before, "no container may restart"
 
 
-@pytest.mark.e2e_long
 @pytest.mark.timeout(LONG_S + 300, func_only=True)
 @pytest.mark.parametrize("outage", OUTAGES)
 def test_failover_during_a_long_outage(
@@ -107,7 +106,6 @@ def test_failover_during_a_long_outage(
     _fail_over_during(product, holders, outage, LONG_S, capsys)
 
 
-@pytest.mark.e2e_long
 @pytest.mark.parametrize("by_s", [STEP_S, -STEP_S], ids=["forth", "back"])
 def test_clock_step_moves_no_group(
     product: Product, holders: Holders, by_s: int, capsys: pytest.CaptureFixture[str]

@@ -52,6 +52,7 @@ def missing_votes(product: Product, name: str) -> set[str]:
     return {node["name"] for node in nodes for d in node.get("deviations", ()) if d["kind"] == "Quorum"}
 
 
+@pytest.mark.e2e_long
 def test_owner_keeps_the_group_when_only_members_lose_contact(
     product: Product, holders: Holders, edge: str, capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -98,6 +99,7 @@ def test_isolated_owner_releases_and_the_other_member_takes_over(
         print(f"\n{holders.without_holder_ms(SHARED)} ms without an owner")
 
 
+@pytest.mark.e2e_long
 def test_api_server_outage_moves_no_group(product: Product, holders: Holders, edge: str) -> None:
     testbed = product.testbed
     owner = testbed.wait_holder(SHARED)

@@ -178,8 +178,8 @@ def move_pod(product: Product, owner: str, other: str) -> None:
     testbed.wait(lambda: testbed.holders(SHARED) == {owner}, 30, f"the group to move to {owner}")
     answer = f"the pod on {owner}"
     testbed.wait(lambda: ask(testbed, PORTS["web"]) == answer, 30, f"an answer of {answer}")
-    cause = f"Service default/web has no ready pod on {other}: "
-    testbed.wait(lambda: cause in product.condition(CLUSTER, "Degraded").get("message", ""), 30, f"Degraded: {cause}")
+    for value in ("default/web", other):
+        product.wait_condition(CLUSTER, "Degraded", says=value)
     product.wait_owner(CLUSTER, "cluster", owner)
 
 

@@ -114,6 +114,7 @@ def test_report_matches_vyos_before_and_after_failover(product: Product) -> None
         wait_output(product, "node1", primary(STANDBY, ACTIVE, elsewhere))
 
 
+@pytest.mark.e2e_long
 def test_report_shows_a_lost_monitor_and_a_partition(product: Product) -> None:
     testbed = product.testbed
     groups = group("cluster", PAIR, f"{SHARED}/24/eth0", monitors=[MONITOR])
@@ -134,6 +135,7 @@ def test_report_shows_a_lost_monitor_and_a_partition(product: Product) -> None:
         wait_output(product, "node2", secondary(ACTIVE, STANDBY, "Active on secondary node2 (this node)"))
 
 
+@pytest.mark.e2e_long
 def test_report_of_a_member_that_waits_for_its_peer(product: Product) -> None:
     testbed = product.testbed
     groups = group("cluster", PAIR, f"{SHARED}/24/eth0", monitors=[MONITOR])

@@ -182,9 +182,7 @@ def test_systemd_unit_serves_reloads_and_hands_over(testbed: Testbed) -> None:
             write(testbed, node, CONFIG_FILE, json.dumps(spec))
             testbed.exec(node, "systemctl", "reload", "vyos-cluster")
         assert testbed.wait_holder("192.168.0.124") == "node1"
-        testbed.wait(
-            lambda: "in sync with node1" in testbed.exec("node2", "journalctl", "-uvyos-cluster"), 30, "the copy"
-        )
+        testbed.wait(lambda: ":694 " in testbed.exec("node1", "ss", "-tn", "state", "established"), 30, "the stream")
         testbed.exec("node1", "systemctl", "stop", "vyos-cluster")
         assert testbed.holders(SHARED) == {"node2"}
     finally:

@@ -85,8 +85,8 @@ def test_agents_with_the_api_servers_address_report_without_kube_proxy(product: 
             testbed.fault.pull("node1", "eth1")
             product.wait_owner(name, "g", "node2")
             product.wait_condition(name, "Degraded", says="eth1")
-            assert "On node1: Interface eth1" in run(product, "explain").stdout
-            assert "On node1: Interface eth1" in run(product, "force", "standby", name).stderr
+            assert "eth1" in run(product, "explain").stdout
+            assert "eth1" in run(product, "force", "standby", name).stderr
     finally:
         product.upgrade(values.format(""))
 

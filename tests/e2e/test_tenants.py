@@ -48,7 +48,7 @@ BALANCER: Manifest = {
 }
 SLICE = {"apiVersion": "discovery.k8s.io/v1", "kind": "EndpointSlice", "metadata": {"name": "x"}, "addressType": "IPv4"}
 REFUSED = {
-    "the routers use TCP port 694": service("sync", 694, externalIPs=ROUTERS),
+    "spec.ports.*694": service("sync", 694, externalIPs=ROUTERS),
     "host namespaces": own_pod("host", hostNetwork=True),
     "hostPort": own_pod("port", {"ports": [{"containerPort": 8080, "hostPort": 694, "protocol": "UDP"}]}),
     "not in the valid range": service("node-port", 694, "UDP", 694, type="NodePort"),

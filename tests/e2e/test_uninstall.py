@@ -52,6 +52,7 @@ def test_uninstall_removes_addresses_and_reinstall_restores_them(product: Produc
         testbed.wait(lambda: not testbed.exec("node1", *with_keys), 10, "the keys to be deleted")
 
 
+@pytest.mark.e2e_long
 def test_uninstall_after_deleting_all_clusters_leaves_nothing(product: Product) -> None:
     testbed = product.testbed
     with product.cluster(cluster("first", SHARED)) as name:

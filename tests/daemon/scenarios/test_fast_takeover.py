@@ -55,7 +55,7 @@ def assert_no_fast_takeover(routers: Gateway) -> None:
         pytest.param({}, id="multicast-IPv4"),
         pytest.param({"mcastGroup": "ff02::4:2"}, id="multicast-IPv6", marks=pytest.mark.e2e_long),
         pytest.param(unicast("192.168.{}.1{}"), id="unicast-IPv4", marks=pytest.mark.e2e_long),
-        pytest.param(unicast("fd0{}::1{}"), id="unicast-IPv6"),
+        pytest.param(unicast("fd0{}::1{}"), id="unicast-IPv6", marks=pytest.mark.e2e_long),
         pytest.param({"group": {"virtualMAC": {"vrid": 51}}}, id="virtual-MAC", marks=pytest.mark.e2e_long),
     ],
 )

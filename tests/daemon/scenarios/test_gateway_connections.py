@@ -53,6 +53,7 @@ def problems(router: Router) -> dict[str, str]:
     return {state: text for kind, text, state in router.deviations() if kind == "Connections"}
 
 
+@pytest.mark.e2e_long
 def test_connections_do_not_survive_without_sync(tmp_path: Path) -> None:
     """Otherwise, the other tests of this file would show nothing."""
     with gateway(tmp_path) as routers:
@@ -84,10 +85,10 @@ def test_connections_survive_every_kind_of_move(tmp_path: Path) -> None:
         ):
             move()
             routers.settle()
+            assert not any(group.get("connectionsLost") for r in routers.routers for group in r.cluster()["groups"])
             assert connections.check().survived == COUNT
             routers.await_copies()
         assert routers.claims(r3) == ["PeerLeft"]
-        assert "connections may be lost" not in r1.log + r2.log + r3.log
 
 
 @pytest.mark.rule("SYNC-8")
@@ -106,7 +107,7 @@ def test_connections_that_are_opened_during_a_planned_move_survive(tmp_path: Pat
         assert connections.check().lost_s == []
         for router, command in itertools.product(routers.routers, ("show status", "watch --once")):
             shown = functools.partial(CliRunner().invoke, app, [*command.split(), "--socket", str(router.socket)])
-            wait(lambda: re.search(r"3,0\d\d on r1; r2 is in sync; lag \d+ ms", shown().stdout), command)  # noqa: B023 - it is called here
+            wait(lambda: re.search(r"3,0\d\d\b.*r1.*r2.* \d+ ms", shown().stdout), command)  # noqa: B023 - it is called here
 
 
 def partition(routers: Gateway) -> Connections:
@@ -238,6 +239,7 @@ def test_udp_stream_that_is_older_than_its_timeout_survives(tmp_path: Path) -> N
         assert near.recv(8) == b"again"
 
 
+@pytest.mark.e2e_long
 def test_fast_streams_survive_a_move_there_and_back(tmp_path: Path) -> None:
     """The first owner's entries have old TCP windows by then."""
     packages.install(["iperf3"])
@@ -254,6 +256,7 @@ def test_fast_streams_survive_a_move_there_and_back(tmp_path: Path) -> None:
         assert [stream["bytes"] > 0 for stream in result["intervals"][4]["streams"]] == [True] * 8
 
 
+@pytest.mark.e2e_long
 def test_groups_with_different_owners_and_the_standbys_own_download(tmp_path: Path) -> None:
     second = {"name": "second", "primary": "r2", "secondaries": ["r1"], "connectionSync": {}}
     second["services"] = ["192.168.0.2/24/eth0", "192.168.1.2/24/eth1"]
@@ -297,9 +300,7 @@ def test_masquerading_to_an_own_address_is_reported_with_the_fix(tmp_path: Path)
     with started(tmp_path, MASQUERADE) as routers:
         r1 = routers.routers[0]
         advice = wait(lambda: problems(r1).get("OwnAddress"), "the advice")
-        assert (
-            advice == f"cluster: 1 connection is translated to r1's own address 192.168.1.11: use `snat to {OUTSIDE}`"
-        )
+        assert all(address in advice for address in ("192.168.1.11", f"snat to {OUTSIDE}"))
         routers.load_firewall()
         r1.exec("conntrack", "-F")
         wait(lambda: not problems(r1), "the advice to end")

@@ -42,7 +42,7 @@ def test_listing_disarms_until_it_ends_or_its_process_dies(tmp_path: Path) -> No
             wait(lambda: any(r2.arming() != "Armed" for _ in range(2_000)), "the listing")  # it is short
             assert routers.claims(r2) == []
         os.kill(process, signal.SIGKILL)
-        wait(lambda: "starting it again" in r1.log, "the end of the process")
+        wait(lambda: (r1.ask("metrics") or {})["metrics"]["syncErrors"].get("Ended"), "the end of the process")
         routers.await_copies()
         routers.await_armed()
         assert routers.claims(r2) == []

@@ -52,7 +52,7 @@ def objects(router: Router) -> list[str]:
 
 
 def refused(router: Router) -> list[str]:
-    return [text for kind, text, _ in router.deviations() if kind == "Routing"]
+    return [deviation.name for deviation in router.reported("Routing")]
 
 
 @contextlib.contextmanager
@@ -115,7 +115,9 @@ def test_edits_and_restarts_leave_no_gap_and_nothing_behind(tmp_path: Path) -> N
         routers.server.ip("address", "add", "192.168.1.51/24", "dev", "eth1")
         routers.edit(routes=[{**DEFAULT, "via": "192.168.1.51"}, ROUTES[-1]])
         wait(lambda: "192.168.1.51" in r1.ip("route", "get", FAR), "the new router")
-        assert "removed route" not in r1.log, "a route with the same key is replaced in one step"
+        assert r1.log.count(f"via {SERVER}") == 1, (
+            "the old route is replaced in one step, so only its addition is logged"
+        )
         for router in (r2, r1):
             router.end(signal.SIGKILL)
         assert len(objects(r1)) == 3
@@ -128,12 +130,13 @@ def test_edits_and_restarts_leave_no_gap_and_nothing_behind(tmp_path: Path) -> N
         assert f"default via {CLIENT}" in r1.ip("route"), "the administrator's route stays"
 
 
+@pytest.mark.e2e_long
 @pytest.mark.rule("CHECK-8")
 def test_wrong_route_moves_the_group_to_a_member_that_accepts_it_and_never_in_circles(tmp_path: Path) -> None:
     with started(tmp_path, routes=[DEFAULT, WRONG], autoFailback=True, failbackDelay=0) as routers:
         r1, r2 = routers.routers
         wait(lambda: refused(r1) and refused(r2) and r1.state() == "Owner", "both to have tried", 20)
-        assert refused(r1) == ["cluster: route 10.9.0.0/16 via 10.99.0.1: Nexthop has invalid gateway"]
+        assert refused(r1) == ["route 10.9.0.0/16 via 10.99.0.1"]
         routers.settle(r1)
         since_s, changes = time.monotonic(), routers.lan.watcher.changes()
         r2.ip("link", "add", "pod", "up", "type", "veth", "peer", "name", "pod-peer")
@@ -147,6 +150,7 @@ def test_wrong_route_moves_the_group_to_a_member_that_accepts_it_and_never_in_ci
         assert routers.traffic.outage_s(since_s) == 0
 
 
+@pytest.mark.e2e_long
 @pytest.mark.rule("CHECK-8")
 def test_standby_reports_a_route_that_is_in_the_way_for_as_long_as_it_exists(tmp_path: Path) -> None:
     with started(tmp_path, routes=[DEFAULT]) as routers:
@@ -163,7 +167,8 @@ def test_standby_reports_a_route_that_is_in_the_way_for_as_long_as_it_exists(tmp
         served_by(routers, r1, 1)
 
 
-@pytest.mark.parametrize("mac", [None, pytest.param({"vrid": 51}, marks=pytest.mark.e2e_long)])
+@pytest.mark.e2e_long
+@pytest.mark.parametrize("mac", [None, {"vrid": 51}])
 def test_routes_follow_an_address_to_another_interface(tmp_path: Path, mac: object) -> None:
     routes = [DEFAULT, {**DEFAULT, "table": 9}, {"to": "::/0", "via": "2001:db8::50"}]
     with started(tmp_path, services=SERVICES, routes=routes, virtualMAC=mac) as routers:
@@ -235,10 +240,9 @@ def test_route_or_rule_that_diverts_the_traffic_to_a_member_is_refused(tmp_path:
     rules = [{"from": "192.168.0.0/24", "table": 9}, {"from": "192.168.0.48/29", "table": 9}]
     with started(tmp_path, routes=routes, rules=rules, maintenance=["r2"]) as routers:
         r1 = routers.routers[0]
-        why = "it would divert the traffic to r2 at 192.168.0.12"
         assert wait(lambda: refused(r1), "the refusals") == [
-            f"cluster: route 192.168.0.8/29 via {SERVER}: {why}",
-            f"cluster: rule from 192.168.0.0/24 table 9 priority 32000: {why}",
+            f"route 192.168.0.8/29 via {SERVER}",
+            "rule from 192.168.0.0/24 table 9 priority 32000",
         ]
         r1.exec("ping", "-c1", "-w5", "192.168.0.12")
         served_by(routers, r1, 4)
@@ -258,7 +262,7 @@ def test_link_check_follows_the_carrier_of_an_interface_that_appears_later(tmp_p
         routers.routers.pop()
         routers.spec["initDeadInterval"] = 1_500
         routers.start_all()
-        assert ("Check", "cluster: uplink: wan1 does not exist", "Failed") in r1.deviations()
+        assert "uplink" in [check.name for check in r1.reported("Check", "Failed")]
         for router in (r2, r1):
             router.ip("link", "add", "wan1", "up", "type", "veth", "peer", "name", "modem")
             router.ip("link", "set", "modem", "up")
@@ -266,7 +270,7 @@ def test_link_check_follows_the_carrier_of_an_interface_that_appears_later(tmp_p
         wait(lambda: r1.cluster()["checks"] == {"ready": 2, "all": 2}, "both checks to pass")
         r2.ip("link", "set", "modem", "down")
         routers.settle(r1)
-        assert ("Check", "cluster: uplink: wan1 is down", "Failed") in r2.deviations()
+        assert "uplink" in [check.name for check in r2.reported("Check", "Failed")]
         r1.ip("link", "set", "modem", "down")
         wait(lambda: r1.cluster()["checks"]["ready"] == 1, "the check to fail")
         time.sleep(1)

@@ -53,16 +53,14 @@ def test_frozen_or_killed_sync_process_is_reported_and_moves_nothing(tmp_path: P
         wait(lambda: entries(r2, "-p", "tcp", "--dport", "79"), "the copy")
         os.kill(frozen := r2.sync_process, signal.SIGSTOP)
         try:
-            wait(lambda: "does not respond" in problems(r2).get("NotRunning", ""), "the report")
+            cause = wait(lambda: r2.reported("Connections", "NotRunning"), "the report")[0].message
             refusal = r2.ask("force", to="Active")
         finally:
             os.kill(frozen, signal.SIGKILL)
         assert refusal is not None
-        assert (
-            "r2 could not carry the connections of group cluster (its sync process does not respond" in refusal["error"]
-        )
+        assert cause in refusal["error"]
         os.kill(r1.sync_process, signal.SIGKILL)
-        wait(lambda: "has ended" in problems(r1).get("NotRunning", ""), "the report")
+        wait(lambda: "NotRunning" in problems(r1), "the report")
         r1.exec("conntrack", "-D", "-p", "tcp", "--dport", "79")
         begun = pair(routers, routers.client, routers.server, (SERVER, 80))
         routers.await_copies()
@@ -85,6 +83,7 @@ def test_lost_events_are_made_up_for(tmp_path: Path) -> None:
         assert errors(r1).get("EventsLost")
 
 
+@pytest.mark.e2e_long
 def test_standby_restores_the_copies_that_another_program_deletes(tmp_path: Path) -> None:
     with started(tmp_path) as routers:
         r1, r2 = routers.routers
@@ -98,15 +97,16 @@ def test_standby_restores_the_copies_that_another_program_deletes(tmp_path: Path
         wait(lambda: entries(r1, "-p", "tcp", "--dport", "80"), "a copy on the former owner, which is still sending")
 
 
+@pytest.mark.e2e_long
 def test_standby_says_what_it_lacks(tmp_path: Path) -> None:
     with started(tmp_path, autoFailback=True, failbackDelay=0) as routers:
         r1, r2 = routers.routers
         r1.end()
         r2.exec("nft", "insert rule inet gateway input tcp dport 694 reject with tcp reset")
         routers.start(r1)
-        wait(lambda: "allow TCP port 694" in problems(r1).get("NotInSync", ""), "the reason")
+        wait(lambda: "port 694" in problems(r1).get("NotInSync", ""), "the reason")
         assert (r1.state(), r1.cluster()["catchingUp"]) == ("Standby", True), "the failback and the rollout wait"
-        wait(lambda: "allow TCP port 694" in str(r2.ask("status")), "the owner to know the cause")
+        wait(lambda: "port 694" in str(r2.ask("status")), "the owner to know the cause")
         r2.exec("nft", "flush chain inet gateway input")
         wait(lambda: r1.state() == "Owner" and not r1.cluster()["catchingUp"], "the failback")
         r2.exec("sysctl", "-qw", "net.ipv4.ip_forward=0")
@@ -142,6 +142,7 @@ def test_owner_that_does_not_translate_or_forward_is_replaced_without_a_check(tm
         wait(lambda: problems(r1).keys() == {"NotForwarding", "NoNAT"}, "both reasons", 15)
 
 
+@pytest.mark.e2e_long
 def test_sync_changes_to_another_link_and_another_key(tmp_path: Path) -> None:
     with started(tmp_path) as routers:
         r1, r2 = routers.routers

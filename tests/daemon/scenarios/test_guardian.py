@@ -51,7 +51,6 @@ def test_guardian_releases_the_addresses_of_a_frozen_daemon(two: Lan) -> None:
     assert took_over_at_once(two["r2"], frozen_ms)
     os.kill(frozen, signal.SIGCONT)
     wait(lambda: two["r1"].state() == "Standby", "r1 to see that it was deposed")
-    two["r1"].logged("the guardian has released the addresses")
     two.all_hear_all()
     assert two.watcher.most(SHARED, at) == 1
     os.kill(two["r2"].daemon, signal.SIGKILL)
@@ -75,9 +74,9 @@ def test_daemon_hands_over_if_its_guardian_dies(two: Lan) -> None:
     two["r1"].process.kill()
     two.held_by("r2")
     assert two.watcher.without_holder_s(SHARED, at) == 0, "a death would have left the address without a holder"
-    two["r1"].logged("the guardian has ended: leaving")
 
 
+@pytest.mark.e2e_long
 def test_guardian_sleeps_while_the_daemon_runs(two: Lan) -> None:
     assert two["r1"].process is not None
     statistics = Path(f"/proc/{two['r1'].process.pid}/schedstat")

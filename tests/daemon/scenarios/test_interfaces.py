@@ -67,6 +67,7 @@ def test_address_is_claimed_announced_and_moved(routers: Lan) -> None:
         client.exec("ping", "-c1", "-W5", address)
 
 
+@pytest.mark.e2e_long
 def test_lost_carrier_of_the_lower_interface_releases_the_address(routers: Lan) -> None:
     routers.cable("r1", plugged=False)
     wait(lambda: ("Interface", NAME, "Down") in routers["r1"].deviations(), "the lost carrier to be reported")

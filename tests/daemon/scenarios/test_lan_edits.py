@@ -26,7 +26,6 @@ from daemon.support.hosts import Host
 from daemon.support.published import Published
 from testbed.lan.routers import Lan, Router, lan
 from testbed.lan.waiting import wait
-from vyos_agent.daemon.components import fence
 from vyos_api.agent import node_config_render
 from vyos_api.agent.node_config import Address, Key, KeySet, NodeConfig
 from vyos_api.keys import heartbeat_key
@@ -300,7 +299,7 @@ class Members:
                 if group.name == "g" and running != wanted_at:
                     found.append(f"{unit} runs on {running}, not on {wanted_at}")
         for name in config.members if self.machines else ():
-            fenced = "vyos-cluster" in self.lan[name].exec(fence.NFT, "list", "tables")
+            fenced = self.lan[name].has_fence()
             if fenced is not (config.fence == "Nftables"):
                 found.append(f"{name} {'has a' if fenced else 'has no'} fence")
         return found
@@ -415,9 +414,8 @@ def test_every_field_has_an_edit() -> None:
 def test_edits_of_endpoints_and_secrets(members: Members) -> None:
     """Members stay in contact as long as one still has the former endpoints. Then the former endpoints are closed."""
     apply(members, ENDPOINTS)
-    last = "every member has the new configuration"
     for router in members.lan.routers.values():
-        wait(lambda: router.log.count(last) >= len(ENDPOINTS) - 1, "the former endpoints to be closed")  # noqa: B023 (called within this iteration)
+        router.await_old_endpoints_closed()
 
 
 @pytest.mark.netns
@@ -432,6 +430,7 @@ def test_edits_of_groups_do_not_interrupt_others(members: Members) -> None:
     apply(members, GROUPS)
 
 
+@pytest.mark.e2e_long
 @pytest.mark.netns
 def test_edits_of_members_keep_the_owner(members: Members) -> None:
     """An owner keeps its group unless the new configuration removes it from the group."""
@@ -444,6 +443,7 @@ def test_edits_of_services_keep_other_addresses(members: Members) -> None:
     apply(members, SERVICES)
 
 
+@pytest.mark.e2e_long
 @pytest.mark.netns
 def test_edits_of_fence_and_host_services(members_on_hosts: Members) -> None:
     """Host services run only on the owner, and every member has the fence."""
@@ -469,6 +469,7 @@ def test_restart_of_a_member_during_an_edit(members: Members) -> None:
         assert members.lan.watcher.most(address, since) == 1
 
 
+@pytest.mark.e2e_long
 @pytest.mark.netns
 def test_file_edited_while_the_daemon_was_stopped(tmp_path: Path) -> None:
     """If the file was edited while the daemon was stopped, the daemon still uses the former endpoints, too."""

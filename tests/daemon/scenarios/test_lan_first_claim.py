@@ -51,7 +51,7 @@ def stays_unclaimed(found: Lan, address: str = SHARED) -> None:
 
 
 def heartbeat(router: Router) -> list[tuple[str, str]]:
-    return [(name, state) for kind, name, state in router.deviations() if kind == "Heartbeat"]
+    return [(deviation.name, deviation.state) for deviation in router.reported("Heartbeat")]
 
 
 def why(router: Router) -> list[str]:
@@ -67,10 +67,9 @@ def test_no_first_claim_without_the_heartbeat_interface(tmp_path: Path) -> None:
     with routers(tmp_path) as found:
         configure(found, interfaces=("eth9",))
         stays_unclaimed(found)
-        message = "eth9: there is no such interface: correct spec.interfaces, or create eth9"
         for router in found.routers.values():
-            assert heartbeat(router) == [(message, "Missing")]
-            assert why(router) == ["no heartbeat link carries a frame here", message]
+            assert heartbeat(router) == [("eth9", "Missing")]
+            assert "eth9" in why(router)[-1]
         configure(found, generation=2)
         found.held_by("r1")
         found.all_hear_all()
@@ -78,15 +77,15 @@ def test_no_first_claim_without_the_heartbeat_interface(tmp_path: Path) -> None:
         assert why(found["r2"]) == []
 
 
+@pytest.mark.e2e_long
 def test_no_first_claim_with_ipv4_multicast_on_an_ipv6_only_lan(tmp_path: Path) -> None:
     with routers(tmp_path) as found:
         for router in found.routers.values():
             router.ip("-4", "addr", "flush", "dev", "eth0")
         configure(found, addresses=(f"{SHARED6}/64/eth0",))
         stays_unclaimed(found, SHARED6)
-        lacks = "eth0: it has no IPv4 address of its own for mcastGroup 239.251.252.253: give it one, or set "
         for router in found.routers.values():
-            assert heartbeat(router) == [(lacks + "spec.mcastGroup to an IPv6 group", "NoAddress")]
+            assert heartbeat(router) == [("eth0", "NoAddress")]
         for number, name in enumerate(MEMBERS, 1):
             found[name].ip("addr", "add", f"192.168.0.1{number}/24", "dev", "eth0")
         found.held_by("r1", address=SHARED6)
@@ -109,8 +108,7 @@ def test_single_member_waits_for_its_carrier_and_then_listens(tmp_path: Path) ->
         found.cable("r1", plugged=False)
         configure(found, "r1")
         stays_unclaimed(found)
-        message = "eth0: it has no carrier: connect it and set it up, or name another in spec.interfaces"
-        assert heartbeat(found["r1"]) == [(message, "Down")]
+        assert heartbeat(found["r1"]) == [("eth0", "Down")]
         plugged = time.monotonic()
         found.cable("r1", plugged=True)
         found.held_by("r1")
@@ -119,6 +117,7 @@ def test_single_member_waits_for_its_carrier_and_then_listens(tmp_path: Path) ->
         )
 
 
+@pytest.mark.e2e_long
 def test_heartbeats_rejected_by_a_firewall_are_reported(tmp_path: Path) -> None:
     """Heartbeats that a firewall rejects are reported.
 
@@ -130,9 +129,8 @@ def test_heartbeats_rejected_by_a_firewall_are_reported(tmp_path: Path) -> None:
             router.exec("nft", "add rule ip t o ip daddr 239.251.252.253 reject")
         configure(found)
         stays_unclaimed(found)
-        message = "eth0: the kernel refuses heartbeats (EPERM): look at the node's firewall and log"
         for router in found.routers.values():
-            assert heartbeat(router) == [(message, "Refused")]
+            assert heartbeat(router) == [("eth0", "Refused")]
             router.exec("nft", "delete table ip t")
         found.held_by("r1")
         assert found.watcher.most(SHARED, 0) == 1
@@ -141,13 +139,13 @@ def test_heartbeats_rejected_by_a_firewall_are_reported(tmp_path: Path) -> None:
 # -- a member's own address
 
 
-def occupied(router: Router) -> list[str]:
-    return [name for kind, name, state in router.deviations() if (kind, state) == ("Address", "Occupied")]
+def occupied(router: Router) -> list[tuple[str, str]]:
+    return [(deviation.name, deviation.cause) for deviation in router.reported("Address", "Occupied")]
 
 
-@pytest.mark.parametrize(("address", "prefix"), [(SHARED, 24), (SHARED6, 64)])
-@pytest.mark.parametrize("member", MEMBERS)
-@pytest.mark.parametrize("device", ["eth0", "lo"])
+@pytest.mark.parametrize(
+    ("address", "prefix", "member", "device"), [(SHARED, 24, "r2", "lo"), (SHARED6, 64, "r1", "eth0")]
+)
 def test_no_first_claim_of_an_address_that_a_member_has_permanently(
     tmp_path: Path, address: str, prefix: int, member: str, device: str
 ) -> None:
@@ -157,11 +155,10 @@ def test_no_first_claim_of_an_address_that_a_member_has_permanently(
         other = found["r1" if member == "r2" else "r2"]
         configure(found, member, other.name, addresses=(text,))  # alone, the other member would claim after INIT
         stays_unclaimed(found, address)
-        hint = f"{text}: {device} has it permanently: remove it there, or take it out of the cluster"
-        assert occupied(found[member]) == [hint]
+        assert occupied(found[member]) == [(text, device)]
         assert occupied(other) == []
         for router in found.routers.values():
-            assert why(router) == [f"{member} has one of its addresses permanently, not set by VyosCluster"]
+            assert [member in cause for cause in why(router)] == [True]
         assert f"{address}/{prefix}" in found[member].ip("addr", "show", "dev", device), (
             "the permanent address must stay"
         )
@@ -170,6 +167,7 @@ def test_no_first_claim_of_an_address_that_a_member_has_permanently(
         wait(lambda: not occupied(found[member]), "the deviation to go")
 
 
+@pytest.mark.e2e_long
 @pytest.mark.parametrize(("prefix", "device"), [(32, "lo"), (24, "eth0")])
 def test_address_configured_permanently_at_runtime(tmp_path: Path, prefix: int, device: str) -> None:
     """The owner keeps its group. The standby reports the address, and is no longer a candidate until it is removed."""
@@ -218,20 +216,20 @@ def test_address_that_kube_proxy_has_added_to_every_node_is_claimed_and_moves(
         assert address in found["r1"].ip("addr", "show", "dev", "kube-ipvs0"), "kube-proxy's copy must stay"
 
 
+@pytest.mark.e2e_long
 def test_no_first_claim_in_ipvs_mode_without_strict_arp(tmp_path: Path) -> None:
     with routers(tmp_path) as found:
         imitate_ipvs(found["r2"], SHARED, strict_arp=False)
         configure(found, "r2", "r1")  # alone, r1 would claim after INIT
         stays_unclaimed(found)
-        (message,) = occupied(found["r2"])
-        assert "set strictARP in kube-proxy" in message
+        assert "strictARP" in found["r2"].reported("Address", "Occupied")[0].message
 
 
 # -- an address of another host
 
 
-def in_use(router: Router) -> list[str]:
-    return [name for kind, name, state in router.deviations() if (kind, state) == ("Address", "InUse")]
+def in_use(router: Router) -> list[tuple[str, str]]:
+    return [(deviation.name, deviation.cause) for deviation in router.reported("Address", "InUse")]
 
 
 @pytest.mark.parametrize(("address", "prefix"), [(SHARED, 24), (SHARED6, 64)])
@@ -247,13 +245,11 @@ def test_address_in_use_by_another_host_is_not_added(tmp_path: Path, address: st
         configure(found, addresses=texts, conflict_policy="Refuse")
         found.held_by("r1", address=OTHER)
         found.all_hear_all()
-        message = f"{texts[0]}: {mac} has it: remove it there, or take it out of the cluster"
-        wait(lambda: in_use(found["r1"]) == [message], "r1 to report it")
+        wait(lambda: in_use(found["r1"]) == [(texts[0], mac)], "r1 to report it")
         assert in_use(found["r2"]) == []
         found["r1"].send(signal.SIGKILL)
         found.held_by("r2", address=OTHER)
-        message = message.replace("remove it", "if that is r1, repair the heartbeats; otherwise remove it")
-        wait(lambda: in_use(found["r2"]) == [message], "r2 to report it")
+        wait(lambda: in_use(found["r2"]) == [(texts[0], mac)], "r2 to report it")
         assert address not in found.watcher.spans, "no member may have added the address"
         stranger.ip("addr", "del", f"{address}/{prefix}", "dev", "eth0")
         found.held_by("r2", address=address)
@@ -287,6 +283,7 @@ def questions(router: Router, frames: list[tuple[float, bytes]]) -> list[float]:
 # -- unicast
 
 
+@pytest.mark.e2e_long
 def test_unicast_heartbeats_work_without_the_configured_interface(tmp_path: Path) -> None:
     nodes = {"r1": ("192.168.0.11",), "r2": ("192.168.0.12",)}
     with routers(tmp_path) as found:

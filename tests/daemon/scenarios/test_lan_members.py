@@ -55,5 +55,4 @@ def test_owner_removed_from_the_configuration_file_hands_over(three: Lan, tmp_pa
         three[name].send(signal.SIGHUP)
     three.held_by("r2")
     assert three.watcher.without_holder_s(SHARED, since) == 0
-    three["r1"].logged(f"{files['r1']} no longer names r1: handing over its groups")
     wait(lambda: three["r1"].cluster()["groups"] == [], "r1 to be a member of nothing")

@@ -25,7 +25,6 @@ from testbed.lan.waiting import wait
 from vyos_agent.daemon.components import fence
 from vyos_agent.daemon.health.icmp import ECHO_REPLY
 from vyos_agent.daemon.host import service_lease
-from vyos_api import host_units
 from vyos_api.agent.node_config import NodeConfig
 
 pytestmark = pytest.mark.netns
@@ -100,7 +99,7 @@ def test_planned_moves_wait_for_a_slow_hook_without_losing_a_ping(routers: Lan, 
     """The hook takes longer than the 0.8 s that an answer may take at this keepalive interval."""
     hooks = tmp_path / "hooks"
     hooks.mkdir(mode=0o755)
-    (hooks / "before-acquire").write_text("#!/bin/sh\nsleep 1.5\n")
+    (hooks / "before-acquire").write_text(f"#!/bin/sh\nsleep 1.5\necho $VYOS_CLUSTER_NODE >> {tmp_path}/runs\n")
     (hooks / "before-acquire").chmod(0o755)
     manifest = tmp_path / "edge.yaml"  # a daemon that reads a manifest runs hooks without systemd
     manifest.write_text(
@@ -110,7 +109,7 @@ def test_planned_moves_wait_for_a_slow_hook_without_losing_a_ping(routers: Lan, 
     )
     for router in routers.routers.values():
         router.start("--config", str(manifest), "--hooks", str(hooks))
-        router.logged("hook before-acquire found")
+        router.logged("before-acquire")
     routers.held_by("r1")
     routers.all_hear_all()
     with Probe(SHARED, place=routers.place) as probe:
@@ -123,7 +122,7 @@ def test_planned_moves_wait_for_a_slow_hook_without_losing_a_ping(routers: Lan, 
     assert probe.answered > 0
     assert probe.lost == 0, probe
     assert not re.search("AddFailed|Cancelled|TakenBack", routers["r1"].log + routers["r2"].log)
-    routers["r2"].logged("hook before-acquire: done", 2)
+    wait(lambda: (tmp_path / "runs").read_text().count("r2") == 2, "both runs of the hook on r2")
 
 
 # -- unicast
@@ -171,6 +170,7 @@ def test_unicast_heartbeats_keep_one_owner_without_multicast(routers: Lan) -> No
     )
 
 
+@pytest.mark.e2e_long
 def test_lost_multicast_without_unicast_causes_two_owners(routers: Lan) -> None:
     """Without unicast, both members own the group. This also shows that the test above would detect a failure."""
     run(routers)
@@ -222,7 +222,7 @@ def test_host_service_follows_its_group(serving: Lan, machines: dict[str, Host])
     assert running(machines) == {"r2"}
 
 
-@pytest.mark.parametrize("number", [signal.SIGKILL, signal.SIGSTOP])
+@pytest.mark.parametrize("number", [pytest.param(signal.SIGKILL, marks=pytest.mark.e2e_long), signal.SIGSTOP])
 def test_host_service_never_runs_on_two_members(
     serving: Lan, machines: dict[str, Host], number: signal.Signals
 ) -> None:
@@ -271,10 +271,7 @@ def test_member_without_the_unit_is_not_a_candidate(routers: Lan, machines: dict
         router.start()
         router.configure(values.entry(config(router.name, group={"units": (UNIT,)})))
     routers.held_by("r2")
-    wait(
-        lambda: ("Service", f"cluster: {UNIT} does not exist on this node", "Absent") in routers["r1"].deviations(),
-        "the report to name the unit",
-    )
+    assert UNIT in wait(lambda: routers["r1"].reported("Service", "Absent"), "the report")[0].text
 
 
 def test_unit_that_is_not_allowed_is_not_changed(routers: Lan, machines: dict[str, Host]) -> None:
@@ -285,11 +282,8 @@ def test_unit_that_is_not_allowed_is_not_changed(routers: Lan, machines: dict[st
         router.start("--host-services=ssh,openvpn@*")
         router.configure(values.entry(config(router.name, group={"units": (UNIT,)})))
     routers.held_by("r1")
-    name = f"cluster: {UNIT}: the list of allowed units does not have it: {host_units.HINT}"
     for router in routers.routers.values():
-        wait(
-            lambda router=router: ("Service", name, "NotAllowed") in router.deviations(), "the report to name the unit"
-        )
+        assert wait(lambda router=router: router.reported("Service", "NotAllowed"), "the report")[0].name == UNIT
     assert routers["r1"].cluster()["groups"][0]["services"] == []
     assert routers["r1"].end(signal.SIGTERM) == 0
     routers.held_by("r2")
@@ -328,7 +322,7 @@ def test_fence_silences_a_frozen_owner(routers: Lan, tmp_path: Path) -> None:
         router.start("--config", str(file))
     routers.held_by("r1")
     for router in routers.routers.values():
-        wait(lambda r=router: "fence is up" in r.log, "the fence")  # type: ignore[misc]
+        wait(router.has_fence, "the fence")
     routers.all_hear_all()
     mac = routers["r1"].exec("cat", "/sys/class/net/eth0/address").strip()
     routers.bridge("neigh", "replace", SHARED, "lladdr", mac, "dev", "br0", "nud", "permanent")
@@ -356,7 +350,7 @@ def test_fence_silences_a_frozen_owner(routers: Lan, tmp_path: Path) -> None:
     assert routers["r1"].end() == 0
     assert routers["r2"].end() == 0
     for router in routers.routers.values():
-        assert "vyos-cluster" not in router.exec(fence.NFT, "list", "tables")
+        assert not router.has_fence()
 
 
 def is_answer(data: bytes) -> bool:

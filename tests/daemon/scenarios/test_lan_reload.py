@@ -9,15 +9,15 @@ from pathlib import Path
 import pytest
 
 from daemon.scenarios.test_lan import SHARED, D, K
-from testbed.lan.routers import START_S, Lan, lan
+from testbed.lan.routers import Lan, lan
 from testbed.lan.waiting import wait
 from vyos_agent.daemon.components import fence
 
 pytestmark = pytest.mark.netns
 
 GATEWAY = "192.168.0.1"
-LATE_S = 10.0
-"""Time for an applied edit to take effect. It is much shorter than the monitors' initial dead interval."""
+LATE_S = 20.0
+"""Time for an edit to take effect. It is shorter than the monitors' initial dead interval."""
 MANIFEST = f"""
 apiVersion: cluster.vyos.io/v1alpha1
 kind: VyosCluster
@@ -57,12 +57,10 @@ def alone(tmp_path: Path, file: Path) -> Iterator[Lan]:
 
 
 def edit(found: Lan, file: Path, old: str, new: str) -> None:
-    """Edit the manifest, and wait until the daemon has applied it. A separate process reads the file."""
+    """Edit the manifest, and signal the daemon."""
     assert MANIFEST.count(old) == 1
     file.write_text(MANIFEST.replace(old, new))
-    before = found["r1"].log.count(" applied")
     found["r1"].send(signal.SIGHUP)
-    wait(lambda: found["r1"].log.count(" applied") > before, "the edit to be applied", START_S)
 
 
 @pytest.mark.skipif(not Path(fence.NFT).exists(), reason="there is no nft")

@@ -24,6 +24,7 @@ RADVD = """interface eth0 {
 """
 
 
+@pytest.mark.e2e_long
 def test_client_keeps_the_default_route_of_radvd_through_three_moves(tmp_path: Path) -> None:
     packages.install(["radvd"])
     (tmp_path / "radvd.conf").write_text(RADVD)

@@ -47,7 +47,7 @@ def drop_multicast(routers: Gateway) -> None:
     netns.run(*routers.lan.inside("nft", NO_MULTICAST))
 
 
-@pytest.mark.parametrize("path", ["multicast", "unicast"])
+@pytest.mark.parametrize("path", ["multicast", pytest.param("unicast", marks=pytest.mark.e2e_long)])
 def test_owners_settle_although_a_shared_address_is_the_first_of_its_interface(tmp_path: Path, path: str) -> None:
     """systemd-networkd and DHCP clients remove a router's own address and add it again."""
     with gateway(tmp_path, **PATHS[path]) as routers:
@@ -64,7 +64,14 @@ def test_owners_settle_although_a_shared_address_is_the_first_of_its_interface(t
         routers.settle()
 
 
-@pytest.mark.parametrize("path", PATHS)
+@pytest.mark.parametrize(
+    "path",
+    [
+        "multicast",
+        pytest.param("IPv6", marks=pytest.mark.e2e_long),
+        pytest.param("unicast", marks=pytest.mark.e2e_long),
+    ],
+)
 def test_nat_rules_do_not_apply_to_heartbeats_even_after_a_reload(tmp_path: Path, path: str) -> None:
     rules = f"""flush ruleset
     table inet nat {{
@@ -84,6 +91,7 @@ def test_nat_rules_do_not_apply_to_heartbeats_even_after_a_reload(tmp_path: Path
         assert "vyos" not in routers.routers[1].exec("nft", "list", "tables")
 
 
+@pytest.mark.e2e_long
 def test_saved_copy_of_a_former_fence_is_removed(tmp_path: Path) -> None:
     """Nothing renews such a table, so it would drop the packets for the addresses."""
     with gateway(tmp_path, fence="Nftables") as routers:
@@ -92,7 +100,7 @@ def test_saved_copy_of_a_former_fence_is_removed(tmp_path: Path) -> None:
         saved = wait(lambda: "netdev" in (rules := r1.exec("nft", "list", "ruleset")) and rules, "the fence")
         routers.spec["fence"], routers.generation = "None", 2
         routers.reload(r1)
-        r1.logged("fence is removed")
+        wait(lambda: not r1.has_fence(), "the removal of the fence")
         r2.end()
         for router in (r1, r2):
             router.exec("nft", f"flush ruleset\n{saved}")
@@ -157,7 +165,7 @@ def test_nothing_moves_with_full_conntrack_tables(tmp_path: Path) -> None:
         stays(routers, since_s, 3 * DEAD_S)
 
 
-@pytest.mark.parametrize("who", [0, 1], ids=["owner", "standby"])
+@pytest.mark.parametrize("who", [0, pytest.param(1, marks=pytest.mark.e2e_long)], ids=["owner", "standby"])
 def test_nothing_moves_while_a_router_with_strict_filters_lacks_its_own_address(tmp_path: Path, who: int) -> None:
     with gateway(tmp_path) as routers:
         for router in routers.routers:
@@ -172,6 +180,7 @@ def test_nothing_moves_while_a_router_with_strict_filters_lacks_its_own_address(
         assert routers.claims(routers.routers[1]) == []
 
 
+@pytest.mark.e2e_long
 def test_member_joins_the_group_again_when_the_kernel_has_dropped_it(tmp_path: Path) -> None:
     """With an MTU below 1280, the kernel forgets everything about IPv6 on an interface."""
     with gateway(tmp_path, **PATHS["IPv6"]) as routers:
@@ -182,7 +191,7 @@ def test_member_joins_the_group_again_when_the_kernel_has_dropped_it(tmp_path: P
         stays(routers, since_s)
 
 
-@pytest.mark.parametrize("path", ["multicast", "IPv6"])
+@pytest.mark.parametrize("path", ["multicast", pytest.param("IPv6", marks=pytest.mark.e2e_long)])
 def test_documented_rules_suffice_behind_a_snooping_switch(tmp_path: Path, path: str) -> None:
     """The switch asks every second, which is Linux's minimum, and forgets a member after 2.5 s, instead of 260 s.
 
@@ -207,6 +216,7 @@ def test_documented_rules_suffice_behind_a_snooping_switch(tmp_path: Path, path:
         stays(routers, since_s, 0)
 
 
+@pytest.mark.e2e_long
 def test_replugged_standby_waits_for_its_blocked_port(tmp_path: Path) -> None:
     with gateway(tmp_path) as routers:
         routers.start_all()
@@ -240,4 +250,3 @@ def test_restarted_daemon_removes_the_addresses_that_it_has_lost(tmp_path: Path)
         routers.lan.held_by("r1", "r2", address=INSIDE)
         routers.start(r1)
         routers.settle(routers.routers[1])
-        r1.logged(f"removed {INSIDE}")

@@ -61,8 +61,9 @@ def test_kubernetes_takes_over_from_a_file_one_member_at_a_time(tmp_path: Path) 
         routers[0].configure()
         wait(lambda: not served(routers[0]), "the deletion")
         routers[0].end()
+        mentions = routers[0].log.count(str(file))
         routers[0].start("--initial-config", str(file))
-        routers[0].logged("is ignored, because Kubernetes has taken over")
+        wait(lambda: routers[0].log.count(str(file)) > mentions, "the warning about the file")
         assert not served(routers[0])
 
 

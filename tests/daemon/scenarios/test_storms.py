@@ -33,7 +33,13 @@ def routers(tmp_path: Path) -> Iterator[Lan]:
 
 
 @pytest.mark.parametrize(
-    ("kind", "drop"), [(Kind.REPLAYED, "Old"), (Kind.GARBLED, None), (Kind.FILTERED, None), (Kind.FORGED, "BadTag")]
+    ("kind", "drop"),
+    [
+        (Kind.REPLAYED, "Old"),
+        pytest.param(Kind.GARBLED, None, marks=pytest.mark.e2e_long),
+        pytest.param(Kind.FILTERED, None, marks=pytest.mark.e2e_long),
+        pytest.param(Kind.FORGED, "BadTag", marks=pytest.mark.e2e_long),
+    ],
 )
 def test_failover_during_a_broadcast_storm(routers: Lan, kind: Kind, drop: str | None) -> None:
     storm = Storm(routers["stranger"].place, kind, owner=_mac(routers["r1"]), stranger=_mac(routers["stranger"]))

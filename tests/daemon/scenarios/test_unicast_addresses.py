@@ -49,6 +49,7 @@ def test_each_interface_is_a_link_of_its_own(tmp_path: Path) -> None:
         assert routers.claims(r2) != ["PeerDead"], "the guardian's frame has not arrived"
 
 
+@pytest.mark.e2e_long
 def test_edits_of_the_addresses_move_nothing_although_one_member_is_late(tmp_path: Path) -> None:
     with gateway(tmp_path, deadInterval=1_000) as routers:
         r1, r2 = routers.routers
@@ -64,7 +65,7 @@ def test_edits_of_the_addresses_move_nothing_although_one_member_is_late(tmp_pat
             wait(lambda: r2.frames() > frames + 10, "two dead intervals")  # noqa: B023 - it is called here
             routers.reload(r1)
             for router in (r1, r2):
-                router.logged("former endpoints closed", routers.generation - 1)
+                router.await_old_endpoints_closed()
             routers.settle(r1)
         assert routers.claims(r2) == []
         routers.spec["unicastAddresses"] = addresses({"eth0": "10.8.0.{}"})

@@ -137,14 +137,21 @@ def test_only_the_owner_uses_the_virtual_mac_and_only_for_the_shared_addresses(t
         assert r1.deviations() + r2.deviations() == []
 
 
-@pytest.mark.parametrize("fence", [pytest.param("None", marks=pytest.mark.e2e_long), "Lifetime", "Nftables"])
+@pytest.mark.parametrize(
+    "fence",
+    [
+        pytest.param("None", marks=pytest.mark.e2e_long),
+        pytest.param("Lifetime", marks=pytest.mark.e2e_long),
+        "Nftables",
+    ],
+)
 def test_traffic_passes_after_daemon_and_guardian_are_killed(tmp_path: Path, fence: str) -> None:
     with network(tmp_path, fence=fence) as routers:
         r1, r2 = routers.routers
         pin(routers)
         routers.start_all()
         if fence == "Nftables":
-            r1.logged("fence is up")
+            wait(r1.has_fence, "the fence")
             r1.exec("nft", "--check", f"flush ruleset\n{r1.exec('nft', 'list', 'ruleset')}")
         port, killed_s, since_s = Port(routers, r1), time.time(), time.monotonic()
         r1.end(signal.SIGKILL)
@@ -166,6 +173,7 @@ def test_traffic_passes_after_daemon_and_guardian_are_killed(tmp_path: Path, fen
         wait(lambda: r1.macvlans() == DOWN, "the restarted daemon to set its macvlans down")
 
 
+@pytest.mark.e2e_long
 def test_live_edits_keep_the_traffic_and_leave_nothing(tmp_path: Path) -> None:
     """The routers have no address of their own on the WAN, so the route must follow the subnet to the macvlan."""
     routes = [{"to": "0.0.0.0/0", "via": SERVER, "interface": "eth1"}, {"to": "::/0", "via": SERVER6}]
@@ -227,6 +235,7 @@ def test_what_other_programs_change_is_repaired_and_what_a_run_leaves_is_removed
         wait(lambda: (r1.macvlans(), r1.exec(*ARP_SETTINGS).split()) == ({}, ["0", "0"]), "the sweep")
 
 
+@pytest.mark.e2e_long
 def test_member_without_the_macvlan_ranks_lower_and_serves_with_its_real_address(tmp_path: Path) -> None:
     with network(tmp_path, {"autoFailback": True, "services": SERVICES[:2]}) as routers:
         r1, r2 = routers.routers
@@ -248,7 +257,9 @@ def test_member_without_the_macvlan_ranks_lower_and_serves_with_its_real_address
         routers.client.exec("ping", "-c1", "-w10", SERVER)
 
 
-@pytest.mark.parametrize(("hook", "field"), [("egress", "daddr"), ("ingress", "saddr")])
+@pytest.mark.parametrize(
+    ("hook", "field"), [("egress", "daddr"), pytest.param("ingress", "saddr", marks=pytest.mark.e2e_long)]
+)
 def test_lan_that_drops_the_second_mac_address_is_reported(tmp_path: Path, hook: str, field: str) -> None:
     with network(tmp_path) as routers:
         chain = f"chain c {{ type filter hook {hook} device p-r1 priority 0; ether {field} {MAC4} drop; }}"
@@ -258,6 +269,7 @@ def test_lan_that_drops_the_second_mac_address_is_reported(tmp_path: Path, hook:
         wait(lambda: routers.routers[1].deviations() == [("Answer", INSIDE, "VirtualMACDropped")], "the report")
 
 
+@pytest.mark.e2e_long
 def test_vrrp_router_with_the_same_mac_address_keeps_its_address(tmp_path: Path) -> None:
     """The check before first use must not take the answer for one of its own macvlan."""
     with network(tmp_path, {"services": SERVICES[:1]}) as routers:
@@ -313,6 +325,7 @@ def test_migration_from_keepalived_never_changes_the_clients_entry(tmp_path: Pat
         assert r1.exec(*ARP_SETTINGS).split() == ["1", "2"]
 
 
+@pytest.mark.e2e_long
 def test_owner_does_not_take_its_own_frames_for_those_of_another_host(tmp_path: Path) -> None:
     with network(tmp_path, announcements={"refresh": "1s"}) as routers:
         chain = f'chain c {{ type filter hook ingress device p-r1 priority 0; ether saddr {MAC4} dup to "p-r1"; }}'
@@ -322,6 +335,7 @@ def test_owner_does_not_take_its_own_frames_for_those_of_another_host(tmp_path: 
         assert routers.routers[0].deviations() == []
 
 
+@pytest.mark.e2e_long
 def test_many_macvlans_move_together(tmp_path: Path) -> None:
     """A handover gives the kernel four keepalive intervals, and the tests beside this one compete for its RTNL lock."""
     with network(tmp_path, keepaliveInterval=1_000, deadInterval=3_000) as routers:
