@@ -29,7 +29,7 @@ from sim import episode
 from sim.episode import Outcome
 from sim.faults.kinds import KINDS
 from sim.memo import shared_decoding
-from sim.scenario import ALIGNED, FORWARDING, GATEWAY, HOUR_MS, LAN, PINGS, QUORUM, Scenario
+from sim.scenario import FORWARDING, GATEWAY, HOUR_MS, LAN, PINGS, QUORUM, Scenario
 from sim.witness import COUNTED
 from vyos_api.runtime import env_settings
 
@@ -113,7 +113,7 @@ def seeds(seed: str) -> Iterator[str]:
     """Yield seeds. Two of three scenarios, and about half of the time, have keepalive intervals of 1 s or less.
 
     After every second scenario, there is an additional one whose members vote, and after every sixth, one with
-    strangers on the LAN, one with aligned frames, two of gateways, two with forwarding checks, and three with a fast
+    strangers on the LAN, two of gateways, two with forwarding checks, and three with a fast
     takeover. The seeds of the other scenarios do not depend on these.
     """
     for index in itertools.count():
@@ -127,7 +127,6 @@ def seeds(seed: str) -> Iterator[str]:
             yield f"{seed}/{index}{FORWARDING}{GATEWAY[1:]}fast"
         if index % 6 == 5:
             yield f"{seed}/{index}{LAN}{'any' if index % 12 == 5 else 'fast'}"
-            yield f"{seed}/{index}{ALIGNED}{'any' if index % 12 == 5 else 'fast'}"
             yield f"{seed}/{index}{GATEWAY}any"
             yield f"{seed}/{index}{GATEWAY}{QUORUM[1:] * (index % 12 == 5)}fast"
 

@@ -281,15 +281,4 @@ BELIEF = (
         "False",
         _F + "test_member_with_a_permanent_address_is_not_a_handover_target",
     ),
-    *(
-        Mutant(
-            f"repeated-entries-skipped-after-{name}",
-            "a repeated part is skipped only while the table has its group entries",
-            f"Peers.{method}",
-            "peer.known_parts.clear()",
-            "pass",
-            "core/test_belief.py::test_repeated_group_entries_count_again_after_a_change",
-        )
-        for name, method in (("restart", "_believe"), ("edit", "configure"), ("change", "_record_groups"))
-    ),
 )

@@ -11,7 +11,6 @@ from core.lab import INCARNATION, KEY, D, K, Lab, config, group, member, owner, 
 from vyos_agent.core import wire
 from vyos_agent.core.effects import Hold, Serve, Stopped
 from vyos_agent.core.events import Configured
-from vyos_agent.core.membership.peers import Peers
 from vyos_agent.core.model import Drop, Ending, Keyring
 from vyos_agent.core.node import SEQUENCE_MAX
 from vyos_api.states_and_reasons import State
@@ -343,25 +342,3 @@ def test_very_old_acknowledgement_proves_nothing() -> None:
     peer.heard = (INCARNATION, old, lab.now)
     peer.send_frame()
     assert lab.drops()[Drop.UNPROVED] == unproved + 1
-
-
-@pytest.mark.parametrize("between", ["restart", "group removed", "other part"])
-def test_repeated_group_entries_count_again_after_a_change(between: str) -> None:
-    """A part that repeats an earlier one is skipped, but only while the table still has its entries."""
-    lab, (peer,) = owning()
-    table, ids = Peers(lab.me, INCARNATION), frozenset(peer.groups)
-    table.configure(frozenset({peer.id}), lab.now, ids)
-    table.sent.sent(lab.sent_frames[-1][1].sequence, lab.now)
-    assert table.take(peer.frame(parts=2), lab.now, 0, dead_ms=D) is None
-    entries = dict(peer.groups)
-    match between:
-        case "restart":
-            peer.incarnation += 1
-            table.sent.sent(lab.run(K).sent_frames[-1][1].sequence, lab.now)
-        case "group removed":
-            table.configure(frozenset({peer.id}), lab.now)
-            table.configure(frozenset({peer.id}), lab.now, ids)
-        case _:
-            table.take(peer.set_state(State.OWNER, epoch=9).frame(part=1, parts=2), lab.now, 0, dead_ms=D)
-    assert table.take(peer.frame(parts=2, groups=tuple(entries.values())), lab.now, 0, dead_ms=D) is None
-    assert table.table[peer.id].groups == entries

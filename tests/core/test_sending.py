@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import dataclasses
 import itertools
-from typing import Any
 
 import pytest
 from msgspec import structs
@@ -12,7 +11,7 @@ from msgspec import structs
 from core.lab import CLUSTER_ID, KEY, D, K, Lab, config, group, owner, owning
 from vyos_agent.core import wire
 from vyos_agent.core.effects import Stopped
-from vyos_agent.core.events import Aligned, Configured, Stopping
+from vyos_agent.core.events import Configured, Stopping
 from vyos_agent.core.model import Drop, Ending, Keyring
 from vyos_api.states_and_reasons import Quorum, State
 
@@ -131,16 +130,6 @@ def test_receivers_use_the_intervals_of_the_sender() -> None:
     assert (entry.state, entry.rank) == (State.OWNER, 1)
 
 
-@pytest.mark.rule("SEND-1")
-@pytest.mark.parametrize("phase_ms", [0, 1, K - 1, 10**9 + 7])
-def test_alignment_never_delays_a_frame(phase_ms: int) -> None:
-    lab, _ = owning()
-    lab.feed(Aligned(phase_ms))
-    sent_ms = lab.run(6 * K).when("frame")
-    assert max(after - before for before, after in itertools.pairwise(sent_ms)) <= K
-    assert [(at_ms - phase_ms) % K for at_ms in sent_ms[-4:]] == [0] * 4
-
-
 @pytest.mark.rule("SEND-6")
 @pytest.mark.parametrize("offset_ms", [K // 2 + 1, K - 1])
 def test_member_of_a_pair_sends_together_with_its_peer(offset_ms: int) -> None:
@@ -165,12 +154,10 @@ def test_peer_that_sends_often_at_most_doubles_the_frames(peers: str, gap_ms: in
 
 
 @pytest.mark.rule("SEND-6")
-@pytest.mark.parametrize("case", ["late reply", "late copy", "aligned", "former link", "quorum"])
+@pytest.mark.parametrize("case", ["late reply", "late copy", "former link", "quorum"])
 def test_frames_that_do_not_shorten_the_interval(case: str) -> None:
     lab, (peer,) = owning(config_=config(interfaces=("eth0", "eth1")))
     peer.stop_sending()
-    if case == "aligned":
-        lab.feed(Aligned(0))
     if case == "former link":
         lab.feed(Configured(dataclasses.replace(lab.node.config, former=("eth1",))))
     if case == "quorum":
@@ -188,30 +175,3 @@ def test_frames_that_do_not_shorten_the_interval(case: str) -> None:
     count, drops = len(lab.sent), dict(lab.node.drops)
     lab.hear(wire.seal(frame, CLUSTER_ID, RING), lab.node.config.interfaces[frame.link])
     assert (len(lab.sent), lab.node.drops) == (count, drops)
-
-
-@pytest.mark.rule("SEND-7")
-@pytest.mark.parametrize(
-    "case", ["at rest", "longer interval", "standby", "dead peer", "quorum", "former link", "late", "leaving"]
-)
-def test_frames_wait_only_at_an_owner_at_rest_with_the_shortest_interval(case: str) -> None:
-    lab, (peer,) = owning(config_=config(interfaces=("eth0", "eth1")))
-    changes: dict[str, dict[str, Any]] = {
-        "longer interval": {"keepalive_ms": 11},
-        "quorum": {"quorum": Quorum.MAJORITY},
-        "former link": {"former": ("eth1",)},
-    }
-    if case == "standby":
-        peer.set_state(State.OWNER, epoch=2)
-    lab.feed(Configured(dataclasses.replace(lab.node.config, **{"keepalive_ms": 10} | changes.get(case, {}))))
-    lab.run(2 * K)
-    if case == "dead peer":
-        peer.stop_sending()
-        lab.run(2 * D)
-    if case == "late":
-        lab.stall(2 * D)
-        assert lab.run(K).state() is State.OWNER, "it is acknowledged, but judges no peer yet"
-    if case == "leaving":
-        lab.feed(Stopping())
-    assert lab.node.frames_can_wait(lab.now) is (case == "at rest")
-    assert lab.node.deadline <= lab.now + lab.node.config.keepalive_ms

@@ -20,7 +20,6 @@ from daemon.support.observing import instances, udp_sockets
 from testbed.lan.waiting import until
 from testbed.netns import ip, veth
 from vyos_agent.core.membership.peers import Peers
-from vyos_agent.core.node import Node
 from vyos_agent.core.ownership.group import GroupMachine
 from vyos_agent.daemon import daemon, supervisor
 from vyos_agent.daemon.cluster import Cluster
@@ -37,7 +36,6 @@ from vyos_agent.daemon.kernel.rtnetlink import Kernel
 from vyos_agent.daemon.process import cluster_lock
 from vyos_agent.daemon.state_store import StateStore
 from vyos_agent.daemon.telemetry.report import ClusterReporter
-from vyos_agent.daemon.transport.heartbeats import Heartbeats
 from vyos_agent.daemon.transport.staged_heartbeats import StagedHeartbeats
 from vyos_api.agent import control_protocol as protocol
 from vyos_api.agent.node_config import Address, NodeConfig, Route, RoutingRule
@@ -86,14 +84,6 @@ async def test_configure_request_replaces_the_set_of_clusters(desk: Desk, starte
     assert list(await desk.clusters()) == ["second"]
     assert "192.168.0.123" not in shown()
     assert "192.168.0.200/32" in shown()
-
-
-async def test_core_decides_whether_frames_are_deferred(desk: Desk) -> None:
-    with mock.patch.object(Heartbeats, "defer") as defer:
-        assert await desk.configure(first()) == []
-        defer.assert_called_with(False)
-        with mock.patch.object(Node, "frames_can_wait", return_value=True):
-            await until(lambda: defer.call_args == mock.call(True))
 
 
 async def test_fence_is_renewed_between_renewals_of_the_addresses(desk: Desk) -> None:

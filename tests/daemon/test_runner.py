@@ -15,7 +15,6 @@ from vyos_agent.core.effects import Effect, Hold, Send
 from vyos_agent.core.events import Datagram, Event, Held, Occupied, Stopping
 from vyos_agent.core.node import Node
 from vyos_agent.daemon.process.clock import now
-from vyos_agent.daemon.process.timer_wheel import TimerWheel
 from vyos_agent.daemon.runner import Runner
 from vyos_api.agent.node_config import Address
 from vyos_api.states_and_reasons import State
@@ -58,7 +57,7 @@ class Ports:
 
 def runner(ports: Ports, **changes: int) -> Runner:
     core = values.desired("r1", **changes).core
-    return Runner(Node(core, incarnation=7, epochs={}, now=now()), ports, TimerWheel(lambda lag_ms: None))
+    return Runner(Node(core, incarnation=7, epochs={}, now=now()), ports, lambda lag_ms: None)
 
 
 async def test_first_frame_acknowledges_no_peer() -> None:

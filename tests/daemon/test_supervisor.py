@@ -255,14 +255,6 @@ async def test_error_after_an_event_of_the_kernel_affects_no_other_cluster(
     assert not desk.daemon.broken.done()
 
 
-async def test_error_in_the_alignment_affects_no_other_cluster(desk: Desk, started: list[Cluster]) -> None:
-    await desk.configure(first())
-    with break_step(started[0], "align"):
-        await desk.configure(first(), second())
-        assert await refused(desk) == ["edge"]
-    await desk.owns("edge", "second")
-
-
 @pytest.mark.parametrize("query", ["report", "status", "metrics", "history"])
 async def test_error_in_a_query_hides_no_other_cluster_and_stops_none(
     desk: Desk, started: list[Cluster], query: str

@@ -30,8 +30,6 @@ LAN = "/lan/"
 """Hosts outside the cluster may have its addresses if its seed contains this."""
 STRANGER_MS = 600_000
 """The longest time for which such a host keeps an address."""
-ALIGNED = "/aligned/"
-"""Most members send their frames in a fixed phase if the seed contains this."""
 QUORUM = "/quorum/"
 """The members of a cluster vote if its seed contains this."""
 GATEWAY = "/gateway/"
@@ -178,8 +176,8 @@ class Scenario:
             machine.guardian_steps = guardians.choice((None, None, None, None, 0, 1, 2, 3))
             if hooked:
                 machine.hooks_ms = {hook: rng.choice(HOOKS_MS) for hook in ("before-acquire", "acquire", "release")}
-            if ALIGNED in self.seed and rng.random() < 0.8:
-                machine.phase_ms = rng.randrange(HOUR_MS)
+            if "/aligned/" in self.seed and rng.random() < 0.8:
+                rng.randrange(HOUR_MS)  # unused, but recorded schedules depend on the draws that follow
         if self.spec.asks_first:
             self._add_other_hosts(driver.world)
         driver.may_move()

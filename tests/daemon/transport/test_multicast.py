@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
 import dataclasses
 import random
@@ -11,26 +10,21 @@ import socket
 import struct
 import time
 from collections.abc import Callable, Iterator
-from typing import Any
 
 import pytest
 
-from daemon.support import values
 from daemon.support.fakes import ETH0
 from testbed import netns
-from testbed.lan.waiting import until, wait
+from testbed.lan.waiting import wait
 from testbed.netns import ip
 from vyos_agent.core import wire
 from vyos_agent.core.events import Datagram
-from vyos_agent.daemon.kernel.addresses.node_addresses import NodeAddresses
 from vyos_agent.daemon.kernel.rtnetlink import Kernel, Link
 from vyos_agent.daemon.process.clock import now
 from vyos_agent.daemon.transport import datagrams as framing
 from vyos_agent.daemon.transport.endpoints import Endpoints
-from vyos_agent.daemon.transport.heartbeats import Heartbeats
 from vyos_agent.daemon.transport.multicast import Multicast, open_socket
 from vyos_agent.daemon.transport.sources import Sources
-from vyos_agent.daemon.transport.unicast import Unicast
 from vyos_agent.guardian import process as guardian
 
 pytestmark = [pytest.mark.netns, pytest.mark.usefixtures("own_netns")]
@@ -265,30 +259,3 @@ class TestFailures:
         assert [f.data for f in take(pair.far[A])] == [data], (
             "the buffer must have room, because the kernel filters out the flood"
         )
-
-
-@pytest.mark.parametrize("end", ["not wanted", "backlog", "new configuration"])
-async def test_deferred_frames_wait_in_their_socket(pair: Pair, end: str) -> None:
-    desired, woken = values.desired(), asyncio.Event()
-    desired = dataclasses.replace(desired, core=dataclasses.replace(desired.core, cluster_id=A))
-    endpoints = dataclasses.replace(pair.endpoints, interfaces=("eth0",))
-    links: Any = Links()
-    heartbeats = Heartbeats(desired, endpoints, links, NodeAddresses(links), Unicast(), woken.set)
-    await heartbeats.apply(desired, endpoints)
-    heartbeats.listen()
-    heartbeats.defer(True)
-    count = framing.FRAMES_MAX + 1 if end == "backlog" else 1
-    assert pair.far[A].send({"peer0": [frame() for _ in range(count)]})
-    take(pair.near[A], count)  # the kernel delivers them to both sockets
-    await asyncio.sleep(0.01)  # the event loop checks its sockets once
-    assert not woken.is_set()
-    if end == "new configuration":
-        heartbeats.listen()
-    elif end == "backlog":
-        assert len(heartbeats.drain(now())) == framing.FRAMES_MAX
-        heartbeats.defer(True)
-    else:
-        heartbeats.defer(False)
-    await until(woken.is_set)
-    assert len(heartbeats.drain(now())) == 1
-    await heartbeats.close()

@@ -34,7 +34,6 @@ from vyos_agent.daemon.kernel.addresses.address_worker import AddressWorker
 from vyos_agent.daemon.kernel.routing import objects
 from vyos_agent.daemon.lan import verifier
 from vyos_agent.daemon.process import clock, cluster_lock
-from vyos_agent.daemon.process.timer_wheel import TimerWheel
 from vyos_agent.daemon.runner import Runner
 from vyos_agent.daemon.transport import datagrams, heartbeats
 from vyos_agent.guardian import process as guardian
@@ -90,7 +89,6 @@ class Agent:
             Links=functools.partial(LinkMonitor, process),
             Ruleset=lambda run: Ruleset(host.kernel),
             AddressWorker=functools.partial(_Worker, process, self.netlink),
-            TimerWheel=functools.partial(_Timers, host.phase_ms),
             ChildProcesses=lambda: self._programs,
             Monitors=lambda: self.monitors,
             Checks=lambda *arguments: self.checks,
@@ -145,17 +143,6 @@ class _Errors(logging.Handler):
     def emit(self, record: logging.LogRecord) -> None:
         if record.exc_info and self._process.alive and self._process.error is None:
             self._process.error = record.exc_info[1]
-
-
-class _Timers(TimerWheel):
-    """The timers of a daemon that behaves as if it had other clusters, if it has a phase."""
-
-    def __init__(self, phase_ms: int | None, on_lag: object) -> None:
-        super().__init__(lambda lag_ms: None)
-        self._phase_ms = phase_ms
-
-    def phases(self, keepalives_ms: Sequence[int]) -> list[int | None]:
-        return [self._phase_ms] * len(keepalives_ms)
 
 
 class _Worker(AddressWorker):

@@ -103,8 +103,6 @@ class Host:
         self.powered = False
         self.lower_devices: dict[str, str] = {}
         """The physical device of each interface that is a VLAN."""
-        self.phase_ms: int | None = None
-        """The phase of its frames, as on a node with several clusters."""
         self.guarded = False
         """Whether a guardian is started with the daemon."""
         self.guardian_steps: int | None = None

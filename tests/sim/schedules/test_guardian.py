@@ -7,7 +7,7 @@ import pytest
 from sim.build import SHARED, group
 from sim.cluster import D, K, cluster, moves, reasons, transcript
 from sim.machine.kernel import LATE_MS
-from vyos_agent.core.events import Aligned, Forced, LinkChanged
+from vyos_agent.core.events import Forced, LinkChanged
 from vyos_api.agent.node_config import Address
 from vyos_api.states_and_reasons import Force, Quorum, Reason, State
 
@@ -158,8 +158,9 @@ def test_guardian_knows_of_a_new_candidate_before_the_next_heartbeat() -> None:
     world = cluster("ab", guarded=True, keepalive_ms=5_000, dead_ms=20_000, init_dead_ms=20_000)
     world.hosts["b"].feed(LinkChanged("eth0", up=False, carries=True))
     world.run(100)
-    world.hosts["a"].feed(Aligned(world.now % 5_000))
-    world.run(5_100)
+    owner = world.hosts["a"]
+    while owner.node is not None and owner.node.deadline < owner.now + 4_000:  # until it has just sent a heartbeat
+        world.run(100)
     world.hosts["b"].feed(LinkChanged("eth0", up=True))
     world.run(100)
     world.hosts["a"].kill()

@@ -213,14 +213,6 @@ class WitnessAnswered:
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
-class Aligned:
-    """The daemon wants periodic frames to be due together with those of other clusters ([SEND-1])."""
-
-    phase_ms: int | None
-    """Frames are due at this time plus multiples of the keepalive interval; None: one interval after the last frame."""
-
-
-@dataclasses.dataclass(frozen=True, slots=True)
 class EchoesChanged:
     """Whether the owner's echo replies allow a fast takeover (Armed), or why not."""
 
@@ -268,7 +260,6 @@ Notification = (
     | Hinted
     | Stopping
     | WitnessAnswered
-    | Aligned
     | EchoesChanged
     | EchoesMissed
     | EchoesStopped

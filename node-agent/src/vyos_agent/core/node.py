@@ -20,7 +20,6 @@ from vyos_agent.core.election.local_health import LocalHealth
 from vyos_agent.core.election.reachability import Contact
 from vyos_agent.core.election.snapshot import NodeSnapshot
 from vyos_agent.core.events import (
-    Aligned,
     Checked,
     Configured,
     Datagram,
@@ -51,7 +50,7 @@ from vyos_agent.core.fast_takeover import CLAIM_GAP_MS, FastTakeover
 from vyos_agent.core.groups import Groups
 from vyos_agent.core.guardian_plan import Leave
 from vyos_agent.core.lifecycle import GracefulLeave, StallGuard
-from vyos_agent.core.membership.early_frames import ANSWER_GAP_MS, Answers
+from vyos_agent.core.membership.early_frames import Answers
 from vyos_agent.core.membership.gaps import GapHistogram
 from vyos_agent.core.membership.path_change import Staging
 from vyos_agent.core.membership.peer import FOREVER_AGO
@@ -82,8 +81,6 @@ FORMER_MAX = 256
 RETRY_MS, RETRY_MAX_MS = 10, 200
 """The first and the longest delay before a refused frame is followed by another one ([SEND-8]). The longest fits twice
 into what remains of a lifetime when it is renewed ([LEASE-4])."""
-READ_DELAY_MS = ANSWER_GAP_MS
-"""How long received frames may wait for the owner's next frame ([SEND-7]): as long as an answer may wait."""
 
 
 class Node:
@@ -113,12 +110,10 @@ class Node:
         self._epochs = dict(epochs)
         self._next_frame_ms = self._last_frame_ms = now
         self._refused_since_ms = now
-        self._phase_ms: int | None = None
         self._answers = Answers(now)
         self._decide_ms = now
         self._rest_until_ms = now
         """Until then, this node only repeats its frame and its renewal, unless an event or a frame changes anything."""
-        self._may_defer = False
         self._groups = Groups(self._health)
         self._fast_takeover = FastTakeover(self._peers, self._groups, self._health)
         self._first = True
@@ -177,10 +172,6 @@ class Node:
         """When the guardian must release the addresses if this process has not run until then ([GUARD-5])."""
         by_ms, lease_end_ms = self._last_frame_ms + self._stall_limit_ms, self._address_plan.lease.end_ms
         return min(by_ms, lease_end_ms) if lease_end_ms > self.deadline else by_ms
-
-    def frames_can_wait(self, now: int) -> bool:
-        """Whether frames that arrive before `deadline` need no step of their own ([SEND-7])."""
-        return self._may_defer and now < self._rest_until_ms
 
     @property
     def former_links_unused(self) -> bool:
@@ -249,9 +240,6 @@ class Node:
                     self._peers.sent.skip(2 * wire.LEAVE_AHEAD)
                 for datagram in event.frames:
                     self._receive(datagram)
-                return False
-            case Aligned(phase_ms):
-                self._phase_ms = phase_ms
                 return False
             case EchoesMissed():
                 self._rest_until_ms = now
@@ -349,7 +337,7 @@ class Node:
 
     def _joins_peer(self, frame: wire.Frame, at_ms: int) -> bool:
         """Whether the next frame follows the peer's at once, so that one wake-up serves both ([SEND-6])."""
-        if len(self._peers.members) != 1 or self._phase_ms is not None or self._quorum.votes or self.config.former:
+        if len(self._peers.members) != 1 or self._quorum.votes or self.config.former:
             return False
         half_ms = self.config.keepalive_ms // 2
         # A frame that followed this node's is not followed. Otherwise, the round trip would become the interval.
@@ -464,8 +452,6 @@ class Node:
         waits = self._groups.awaits_ack or self._quorum.votes or self.config.former or not self._stall_guard.awake
         waits = waits or self._fast_takeover.unsettled
         self._rest_until_ms = now if waits or self._graceful_leave.begun else min(self._timeouts_ms())
-        fast = self.config.keepalive_ms <= READ_DELAY_MS
-        self._may_defer = fast and self._groups.summary.owns_all and self._peers.all_members_believed()
 
     def _rest_end_ms(self) -> int:
         """Return when something other than the next frame is due at rest."""
@@ -588,8 +574,6 @@ class Node:
             gap_ms = min(CLAIM_GAP_MS, gap_ms)
         elif self._groups.summary.fast_frames:
             gap_ms = min(RESEND_MS, gap_ms)
-        elif self._phase_ms is not None and not self._quorum.votes:  # voters follow the owner's frames instead
-            gap_ms -= (now - self._phase_ms) % gap_ms
         self._next_frame_ms = now + gap_ms
         return send
 

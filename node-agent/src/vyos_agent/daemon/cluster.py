@@ -16,7 +16,6 @@ import msgspec
 
 from vyos_agent.core.effects import AskWitness, Decided, Effect, Persist, Send, Stopped
 from vyos_agent.core.events import (
-    Aligned,
     Configured,
     Datagram,
     Event,
@@ -60,7 +59,6 @@ from vyos_agent.daemon.lan.announcer import Announcer
 from vyos_agent.daemon.lan.prober import Prober
 from vyos_agent.daemon.process import cluster_lock
 from vyos_agent.daemon.process.clock import now
-from vyos_agent.daemon.process.timer_wheel import TimerWheel
 from vyos_agent.daemon.runner import Runner
 from vyos_agent.daemon.state_store import StateStore
 from vyos_agent.daemon.telemetry import counters, status
@@ -87,7 +85,7 @@ class SharedResources:
     """The daemon's shared resources; there is one of each."""
 
     plans: ReleasePlans
-    timers: TimerWheel
+    record_lag: Callable[[float], None]
     worker: AddressWorker
     links: Links
     addresses: NodeAddresses
@@ -155,7 +153,6 @@ class Cluster:
         self._reporter = ClusterReporter(lambda name: shared.links.get(name) is not None, now, uplinks.texts)
         self._report: control_protocol.ClusterReport | None = None
         self._revision = self._complain_ms = 0
-        self._phase_ms: int | None = None
         self._gone = asyncio.Event()
 
     # -- lifecycle
@@ -169,7 +166,7 @@ class Cluster:
         await self._heartbeats.begin(desired, state.endpoints(desired.core.cluster_id))
         events = self._configure()
         node = Node(self._heartbeats.core, incarnation=secrets.randbits(64) or 1, epochs=epochs, now=now())
-        self._runner = Runner(node, self, self._shared.timers)
+        self._runner = Runner(node, self, self._shared.record_lag)
         self._heartbeats.listen()
         self.turn(Hinted(desired.claims), *events)
 
@@ -289,12 +286,6 @@ class Cluster:
         found = self.status()
         return [] if found is None else list(status.lacking_copies(found, self.desired.core.me, command, group))
 
-    def align(self, phase_ms: int | None) -> None:
-        """Set when periodic frames are due (`TimerWheel.phases`)."""
-        if phase_ms != self._phase_ms:
-            self._phase_ms = phase_ms
-            self.turn(Aligned(phase_ms))
-
     def link_changed(self, name: str, link: Link | None) -> None:
         """Handle an interface that appeared, disappeared or changed."""
         if self._runner is not None:
@@ -394,7 +385,6 @@ class Cluster:
     def end_turn(self, at_ms: int) -> None:
         node = self.node
         self._release.end_turn(node.run_by_ms)
-        self._heartbeats.current.defer(node.frames_can_wait(at_ms))
         if self._heartbeats.changing and node.former_links_unused:
             self._heartbeats.forget()
             self._save_endpoints()

@@ -40,7 +40,6 @@ from vyos_agent.daemon.lan.prober import Prober
 from vyos_agent.daemon.process.clock import now
 from vyos_agent.daemon.process.object_locks import ObjectLocks
 from vyos_agent.daemon.process.realtime import ProcessTuning
-from vyos_agent.daemon.process.timer_wheel import TimerWheel
 from vyos_agent.daemon.self_check import Weaknesses
 from vyos_agent.daemon.state_store import StateStore
 from vyos_agent.daemon.supervisor import DaemonPorts, Supervisor
@@ -120,7 +119,7 @@ class Daemon:
         addresses = NodeAddresses(self._links)
         self._shared = SharedResources(
             plans=plans or ReleasePlans(),
-            timers=TimerWheel(self.tuning.record_lag),
+            record_lag=self.tuning.record_lag,
             worker=self._worker,
             links=self._links,
             addresses=addresses,
@@ -144,7 +143,6 @@ class Daemon:
         self._ports = DaemonPorts(
             spawn=self._spawn,
             no_room=self._no_room,
-            started=self._align,
             applied=self._save,
             changed=self._report_revision.compare_soon,
         )
@@ -268,7 +266,6 @@ class Daemon:
                     self._state.retire_manifest(cluster_id)
                 await self._supervisors[cluster_id].configure(desired)
             await self._track()
-            self._align()
             await self._sweep()
             self._refused = tuple(refused)
             for refusal in self._refusals():
@@ -297,13 +294,6 @@ class Daemon:
         if len(self._running()) < CLUSTERS_MAX:
             return ""
         return f"this node already serves {CLUSTERS_MAX} clusters, which is the maximum: use another node"
-
-    def _align(self) -> None:
-        """Let clusters with the same keepalive interval send their frames together."""
-        running = self._running()
-        phases_ms = self._shared.timers.phases([each.desired.core.keepalive_ms for each in running])
-        for each, phase_ms in zip(running, phases_ms, strict=True):
-            each.call(Cluster.align, phase_ms)
 
     def _save(self, desired: DesiredCluster) -> None:
         if self._keep_configs and not desired.from_file:

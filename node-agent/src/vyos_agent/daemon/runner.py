@@ -6,14 +6,15 @@ their frames. Turns are synchronous and never wait: slow work is done elsewhere 
 
 from __future__ import annotations
 
+import asyncio
 import collections
+from collections.abc import Callable
 from typing import Protocol
 
 from vyos_agent.core.effects import Effect, Send, Stopped
 from vyos_agent.core.events import Datagram, Event, Sent, Woke
 from vyos_agent.core.node import Node
 from vyos_agent.daemon.process.clock import SuspendWatch, now
-from vyos_agent.daemon.process.timer_wheel import TimerWheel
 
 
 class Ports(Protocol):
@@ -41,15 +42,17 @@ class Ports(Protocol):
 class Runner:
     """Drives one core node with its timer and ports."""
 
-    def __init__(self, node: Node, ports: Ports, timers: TimerWheel) -> None:
+    def __init__(self, node: Node, ports: Ports, record_lag: Callable[[float], None]) -> None:
+        """`record_lag` is called with the milliseconds by which the timer was late."""
         self.node = node
         self.over = False
         """Whether the node has ended."""
         self._ports = ports
-        self._timers = timers
+        self._record_lag = record_lag
+        self._loop = asyncio.get_running_loop()
         self._suspends = SuspendWatch()
         self._events: collections.deque[Event] = collections.deque()
-        self._armed_ms: int | None = None
+        self._timer: asyncio.TimerHandle | None = None
         self._begun = self._in_turn = False
 
     def turn(self, *events: Event) -> None:
@@ -76,7 +79,7 @@ class Runner:
     def end(self) -> None:
         """Take no further turns."""
         self.over = True
-        self._arm(None)
+        self._disarm()
 
     def _wake(self, at_ms: int) -> Woke:
         # Peers believe a frame that acknowledges theirs. The first such frame must reflect the events of the first
@@ -94,15 +97,18 @@ class Runner:
             self.end()
         self._ports.perform(effect, at_ms)
 
-    def _arm(self, at_ms: int | None) -> None:
-        if at_ms == self._armed_ms:
-            return
-        if self._armed_ms is not None:
-            self._timers.remove(self._armed_ms, self._ring)
-        self._armed_ms = at_ms
-        if at_ms is not None:
-            self._timers.add(at_ms, self._ring)
+    def _arm(self, at_ms: int) -> None:
+        if self._timer is None or self._timer.when() != at_ms / 1000:
+            self._disarm()
+            self._timer = self._loop.call_at(at_ms / 1000, self._on_timer)
 
-    def _ring(self) -> None:
-        self._armed_ms = None
+    def _disarm(self) -> None:
+        """Cancel the timer, and record how overdue it is. After a stall, a frame may start a turn before the timer."""
+        if self._timer is not None:
+            self._timer.cancel()
+            self._record_lag(max(0.0, self._loop.time() - self._timer.when()) * 1000)
+            self._timer = None
+
+    def _on_timer(self) -> None:
+        self._disarm()
         self.turn()

@@ -42,7 +42,6 @@ class DaemonPorts:
     spawn: Callable[[Coroutine[Any, Any, None]], asyncio.Task[None]]
     no_room: Callable[[], str]
     """Returns why no further cluster may start, or ""."""
-    started: Callable[[], None]
     applied: Callable[[DesiredCluster], None]
     changed: Callable[[], None]
     """Called when the report or the refusal may have changed."""
@@ -188,7 +187,6 @@ class Supervisor:
             return "the agent failed to start it and tries again; see the agent's log"
         self.cluster = cluster
         self._log.info("serving generation %d as %s", desired.config.generation, desired.config.node)
-        self._daemon.started()
         return ""
 
     async def _update(self, cluster: Cluster, desired: DesiredCluster) -> str:

@@ -47,15 +47,6 @@ class RelayedFrame:
     """The sequence of the frame with the report. Its group entries may follow in a later part of that frame."""
 
 
-@dataclasses.dataclass(frozen=True, slots=True)
-class KnownPart:
-    """The group entries in one part of a peer's frame. At rest, every frame repeats them."""
-
-    entries: tuple[wire.GroupEntry, ...]
-    kept: tuple[GroupId, ...]
-    """The groups whose entries are in `Peer.groups`."""
-
-
 @dataclasses.dataclass(slots=True)
 class Peer:
     """Everything that this node knows about one other member."""
@@ -96,8 +87,6 @@ class Peer:
     named_in: dict[GroupId, int] = dataclasses.field(default_factory=dict)
     """The sequence of the newest part that named each group. A member that was removed from a group no longer names it,
     so its last entry is out of date."""
-    known_parts: dict[int, KnownPart] = dataclasses.field(default_factory=dict)
-    """By number, the parts that were received since `groups` last changed. A repetition needs no comparison."""
     relayed_alive_ms: int = FOREVER_AGO
     """When another member received the newest frame of this incarnation, as that member reports."""
     parts: int = 1

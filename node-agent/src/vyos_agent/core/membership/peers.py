@@ -14,15 +14,7 @@ import msgspec
 
 from vyos_agent.core import wire
 from vyos_agent.core.membership.gaps import GapHistogram
-from vyos_agent.core.membership.peer import (
-    FOREVER_AGO,
-    DuplicateMember,
-    KnownPart,
-    LastFrame,
-    Peer,
-    RelayedFrame,
-    is_newer,
-)
+from vyos_agent.core.membership.peer import FOREVER_AGO, DuplicateMember, LastFrame, Peer, RelayedFrame, is_newer
 from vyos_agent.core.membership.sent_log import SentLog
 from vyos_agent.core.model import NEVER_MS, Drop, GroupId, MemberId
 from vyos_api.states_and_reasons import OWNING, State
@@ -73,7 +65,6 @@ class Peers:
         for peer in self.table.values():
             peer.groups = {g: e for g, e in peer.groups.items() if g in groups or g not in self.groups_since_ms}
             peer.named_in = {g: sequence for g, sequence in peer.named_in.items() if g in peer.groups}
-            peer.known_parts.clear()
         self.groups_since_ms = {g: self.groups_since_ms.get(g, now) for g in groups}
         for member in (members - self.members) & self.table.keys():
             self.table[member].gaps = GapHistogram()
@@ -182,15 +173,15 @@ class Peers:
         peer.relayed_alive_ms = FOREVER_AGO
         peer.groups, peer.named_in, peer.newer_frames, peer.links, peer.heard_on = {}, {}, {}, {}, frozenset()
         peer.parts_in_order = peer.whole = peer.fit_since = 0
-        peer.known_parts.clear()
         peer.unproved.clear()
         peer.promises.forget()
 
     def _accept(self, peer: Peer, frame: wire.Frame, at_ms: int, acked: int) -> None:
-        part = peer.known_parts.get(frame.part)
-        if part is None or part.entries != frame.groups:
-            part = peer.known_parts[frame.part] = self._record_groups(peer, frame.groups, frame.sequence)
-        peer.named_in |= dict.fromkeys(part.kept, frame.sequence)
+        for entry in frame.groups:
+            if entry != peer.groups.get(entry.group):
+                self._record_group(peer, entry, frame.sequence)
+            if entry.group in peer.groups:
+                peer.named_in[entry.group] = frame.sequence
         if (peer.generation, peer.dead_ms, peer.leaving) != (frame.generation, frame.dead_ms, frame.leaving):
             self.changed = True
         if frame.consent is not peer.consent:
@@ -220,24 +211,18 @@ class Peers:
         for listed in best.values():
             self._relay(peer, listed, at_ms, frame.sequence)
 
-    def _record_groups(self, peer: Peer, entries: tuple[wire.GroupEntry, ...], sequence: int) -> KnownPart:
-        """Record the entries that differ from those in the peer's earlier frames."""
-        listening = peer.listening
-        for entry in entries:
-            before = peer.groups.get(entry.group)
-            if entry == before:
-                continue
-            if entry.candidate and before is not None and not before.candidate:
-                peer.fit_since = sequence
-            self.changed = True
-            peer.known_parts.clear()
-            if entry.group not in self.groups_since_ms and len(peer.groups) >= GROUPS_MAX:
-                continue
-            peer.groups[entry.group] = entry
-            if entry.state is not State.LISTENING:
-                peer.former_claims.pop(entry.group, None)
-        self.revised |= peer.listening != listening
-        return KnownPart(entries, tuple(e.group for e in entries if e.group in peer.groups))
+    def _record_group(self, peer: Peer, entry: wire.GroupEntry, sequence: int) -> None:
+        """Record a group entry that differs from the one in the peer's previous frame."""
+        self.changed = True
+        before, was_listening = peer.groups.get(entry.group), peer.listening
+        if entry.candidate and before is not None and not before.candidate:
+            peer.fit_since = sequence
+        if entry.group not in self.groups_since_ms and len(peer.groups) >= GROUPS_MAX:
+            return
+        peer.groups[entry.group] = entry
+        if entry.state is not State.LISTENING:
+            peer.former_claims.pop(entry.group, None)
+        self.revised |= peer.listening != was_listening
 
     def _record_part(self, peer: Peer, frame: wire.Frame, acked: int) -> None:
         """Record one part of a frame. An acknowledgement counts once all parts have arrived in order.

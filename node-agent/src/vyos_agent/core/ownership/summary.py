@@ -41,15 +41,12 @@ class Summary:
         self._pairs = pairs
         self.renews = False
         """Whether this node renews any address."""
-        self.owns_all = bool(pairs)
-        """Whether this node is the owner of all its groups, and no handover has begun."""
         self.wants_answer = False
         self.fast_frames = False
         self.announce_ms = {NEVER_MS}
         """When announcements are due."""
         for machine, _ in pairs:
             self.renews = self.renews or bool(machine.renewed)
-            self.owns_all &= machine.state is State.OWNER
             self.wants_answer |= machine.wants_answer
             self.fast_frames |= machine.fast_frames
             self.announce_ms.add(machine.announcements.due_ms)

@@ -18,7 +18,6 @@ from vyos_agent.daemon.config.configure_request import DesiredCluster
 from vyos_agent.daemon.kernel.addresses.node_addresses import NodeAddresses
 from vyos_agent.daemon.kernel.links.link_monitor import Links
 from vyos_agent.daemon.kernel.rtnetlink import Link
-from vyos_agent.daemon.transport.datagrams import FRAMES_MAX
 from vyos_agent.daemon.transport.endpoints import Endpoints
 from vyos_agent.daemon.transport.multicast import Multicast, open_socket
 from vyos_agent.daemon.transport.sources import Sources
@@ -60,7 +59,7 @@ class Heartbeats:
         self._unicast = hub.open(desired.core.cluster_id, desired.config.cluster, self._frames_came)
         self.unicast_accepted = True
         """Whether the kernel accepted the latest unicast frame for at least one member."""
-        self._listening = self._deferred = self._backlog = False
+        self._listening = False
         self._opening = asyncio.Lock()
         self._tasks: set[asyncio.Task[None]] = set()
         self._retry: asyncio.TimerHandle | None = None
@@ -83,19 +82,11 @@ class Heartbeats:
 
     def listen(self) -> None:
         """Call `wake` whenever frames arrive."""
-        self._listening, self._deferred = True, False
+        self._listening = True
         for name in self._multicast.interfaces:
             self._listen(name)
         for name in self.endpoints.interfaces:  # one may have been replaced while the sockets were opened
             self.link_changed(name, self._links.get(name))
-
-    def defer(self, wanted: bool) -> None:
-        """Set whether multicast frames wait for the next `drain` instead of calling `wake`. A backlog never waits."""
-        deferred = wanted and not self._backlog
-        if deferred != self._deferred:
-            self._deferred = deferred
-            for name in self._multicast.interfaces:
-                self._listen(name)
 
     async def close(self) -> None:
         """Close every socket, after pending work that could open another."""
@@ -112,7 +103,6 @@ class Heartbeats:
     def drain(self, at_ms: int) -> tuple[Datagram, ...]:
         """Return the frames that have arrived, oldest first."""
         found = self._multicast.drain(at_ms)
-        self._backlog = len(found) == FRAMES_MAX
         for frame in found:
             self._silences.pop(frame.interface, None)
         self._rejoin_if_silent(at_ms)
@@ -209,10 +199,7 @@ class Heartbeats:
             self._wake()
 
     def _listen(self, interface: str) -> None:
-        if self._deferred:
-            self._loop.remove_reader(self._multicast.fileno(interface))
-        else:
-            self._loop.add_reader(self._multicast.fileno(interface), self._wake)
+        self._loop.add_reader(self._multicast.fileno(interface), self._wake)
 
     def _drop(self, interface: str) -> None:
         fd = self._multicast.fileno(interface)
