@@ -39,7 +39,7 @@ from vyos_api.agent.control_protocol import Deviation
 from vyos_api.agent.node_config import Address
 from vyos_api.runtime.log_format import ClusterLogger
 from vyos_api.states_and_reasons import DeviationKind
-from vyos_api.states_and_reasons import NftablesFence as FenceKind
+from vyos_api.states_and_reasons import Fence as FenceKind
 
 logger = logging.getLogger(__name__)
 
