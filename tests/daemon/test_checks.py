@@ -36,11 +36,11 @@ LOCAL = "127.0.0.1"
 
 def feed(verdict: CheckVerdict, results: str, at_ms: int = 0) -> str:
     """Feed results ("+" for success), and return the verdict after each."""
-    found = ""
-    for each in results:
-        verdict.record(each == "+", at_ms)
-        found += {None: "?", True: "+", False: "-"}[verdict.passes]
-    return found
+    verdicts = ""
+    for result in results:
+        verdict.record(result == "+", at_ms)
+        verdicts += {None: "?", True: "+", False: "-"}[verdict.passes]
+    return verdicts
 
 
 @pytest.mark.parametrize(
@@ -92,11 +92,11 @@ async def server(answer: Answer, address: str = LOCAL, port: int = 0) -> AsyncIt
             await answer(reader, writer)
         writer.transport.abort()
 
-    found = await asyncio.start_server(serve, address, port)
+    listener = await asyncio.start_server(serve, address, port)
     try:
-        yield found.sockets[0].getsockname()[1]
+        yield listener.sockets[0].getsockname()[1]
     finally:
-        found.close()
+        listener.close()
         for task in tasks:
             task.cancel()
 
@@ -138,8 +138,8 @@ async def test_tcp_check() -> None:
 )
 async def test_http_check_status_codes(line: str, expect: int | None, problem: str) -> None:
     async with server(says(line, "Content-Length: 0")) as port:
-        found = await probes.http(HttpProbe(LOCAL, port, "/healthz", "www", expect=expect))
-    assert found.removeprefix(f"port {port}: ") == problem
+        result = await probes.http(HttpProbe(LOCAL, port, "/healthz", "www", expect=expect))
+    assert result.removeprefix(f"port {port}: ") == problem
 
 
 async def test_http_request() -> None:
@@ -192,12 +192,12 @@ async def test_https_check_accepts_self_signed_certificates(tmp_path: Path) -> N
         writer.write(b"HTTP/1.1 200 OK\r\n\r\n")
         await writer.drain()
 
-    found = await asyncio.start_server(answer, LOCAL, 0, ssl=context)
-    port = found.sockets[0].getsockname()[1]
+    listener = await asyncio.start_server(answer, LOCAL, 0, ssl=context)
+    port = listener.sockets[0].getsockname()[1]
     for host in ("www.example.org", "www.example.org:8443", LOCAL, "[::1]:8443", "::1"):
         assert await probes.http(HttpProbe(LOCAL, port, "/", host, tls=True)) == "", host
     assert "port" in await probes.http(HttpProbe(LOCAL, port, "/", ".www", tls=True)), "TLS cannot send this name"
-    found.close()
+    listener.close()
     async with server(ok) as port:
         assert "port" in await probes.http(HttpProbe(LOCAL, port, "/", "www", tls=True)), "a server without TLS"
 
@@ -273,17 +273,17 @@ async def test_check_follows_a_server_that_stops_and_restarts(desk: Desk) -> Non
 )
 async def test_failed_check_reports_a_new_cause_that_lasts(results: list[str], reported: list[str]) -> None:
     left: list[str | None] = [*results, None]  # when None is taken, all results have been processed
-    found: list[str] = []
+    problems: list[str] = []
 
     async def probe() -> str | None:
         return left.pop(0) if left else None
 
     spec = check(TcpProbe(LOCAL, 1), interval_ms=1)
-    scheduled = scheduled_module.ScheduledCheck("edge/cluster", spec, lambda: found.append(scheduled.problem))
+    scheduled = scheduled_module.ScheduledCheck("edge/cluster", spec, lambda: problems.append(scheduled.problem))
     scheduled.start(spec, probe, 0)
     await until(lambda: not left)
     scheduled.stop()
-    assert found == reported
+    assert problems == reported
 
 
 async def test_hanging_server_fails_the_check(desk: Desk) -> None:

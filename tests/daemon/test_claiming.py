@@ -109,7 +109,7 @@ async def test_waiting_claim_does_not_affect_other_addresses(
     end()
     await desk.owns("edge")
     assert SLOW in shown()
-    done = [found.split()[1:3] for found in caplog.messages if " added " in found or " removed " in found]
+    done = [line.split()[1:3] for line in caplog.messages if " added " in line or " removed " in line]
     assert done == [["added", f"{OTHER}/32"], ["added", f"{SLOW}/32"]], (
         "each address must be added once, and never removed"
     )

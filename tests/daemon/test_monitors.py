@@ -16,7 +16,7 @@ from testbed import netns
 from testbed.lan.waiting import until
 from testbed.netns import ip
 from vyos_agent.daemon.health import icmp
-from vyos_agent.daemon.health.icmp import Pinger, Reply
+from vyos_agent.daemon.health.icmp import EchoReply, Pinger
 from vyos_agent.daemon.health.monitors import LATE_MS, ClusterMonitors, Monitors
 from vyos_agent.daemon.kernel.rtnetlink import IpAddress
 from vyos_agent.daemon.lan.announcer import checksum
@@ -31,7 +31,7 @@ class FakePinger(Pinger):
     def __init__(self) -> None:
         super().__init__()
         self.requests: list[tuple[str, int, int, int]] = []
-        self.replies: list[Reply] = []
+        self.replies: list[EchoReply] = []
 
     def open(self, version: int) -> int | None:
         return version  # any number serves as a descriptor
@@ -39,7 +39,7 @@ class FakePinger(Pinger):
     def send(self, ip: IpAddress, text: str, number: int, sequence: int, scope: int) -> None:
         self.requests.append((text, number, sequence, scope))
 
-    def drain(self) -> Iterator[Reply]:
+    def drain(self) -> Iterator[EchoReply]:
         replies, self.replies = self.replies, []
         yield from replies
 
@@ -47,7 +47,7 @@ class FakePinger(Pinger):
         """Add a reply to the newest request to an address."""
         _, number, newest, _ = [a for a in self.requests if a[0] == text][-1]
         family = socket.AF_INET6 if ":" in (source or text) else socket.AF_INET
-        self.replies.append(Reply(number, sequence or newest, socket.inet_pton(family, source or text)))
+        self.replies.append(EchoReply(number, sequence or newest, socket.inet_pton(family, source or text)))
 
 
 class FakeLoop:
@@ -167,7 +167,7 @@ async def test_foreign_replies_are_ignored(desk: Desk) -> None:
     desk.pinger.answer(A, source=B)
     desk.pinger.answer(A6, source="2001:db8::2")
     desk.pinger.answer(A, sequence=40)
-    desk.pinger.replies.append(Reply(999, 1, socket.inet_aton(A)))
+    desk.pinger.replies.append(EchoReply(999, 1, socket.inet_aton(A)))
     desk.loop.on_readable()
     assert desk.verdicts_seen == []
 
@@ -304,15 +304,15 @@ async def test_forged_replies_are_refused(far: str) -> None:
     try:
         pinger.open(4)
         pinger.send(ipaddress.ip_address(A), A, 5, 1, 0)
-        found: list[Reply] = []
-        await until(lambda: found.extend(pinger.drain()) or found)
-        assert found == [Reply(5, 1, socket.inet_aton(A))]
+        replies: list[EchoReply] = []
+        await until(lambda: replies.extend(pinger.drain()) or replies)
+        assert replies == [EchoReply(5, 1, socket.inet_aton(A))]
         for identifier, secret in ((our_identifier ^ 1, our_secret), (our_identifier, bytes(8))):
             netns.within(far, lambda i=identifier, s=secret: _forge(i, s))
         netns.within(far, lambda: _forge(our_identifier, our_secret, 77))
-        found.clear()
-        await until(lambda: found.extend(pinger.drain()) or found)
-        assert [r.number for r in found] == [77], (
+        replies.clear()
+        await until(lambda: replies.extend(pinger.drain()) or replies)
+        assert [r.number for r in replies] == [77], (
             "only the last reply is valid, and it shows that the forged ones before it arrived"
         )
     finally:

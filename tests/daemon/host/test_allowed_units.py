@@ -25,10 +25,10 @@ FOREVER = "ExecStart=/bin/sleep 1000"
 
 @pytest.fixture(scope="module")
 def host(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Host]:
-    with hosts.host(tmp_path_factory.mktemp("host")) as found:
+    with hosts.host(tmp_path_factory.mktemp("host")) as machine:
         for name in ("a", "sleeper", "kubelet"):
-            found.service(name, FOREVER)
-        yield found
+            machine.service(name, FOREVER)
+        yield machine
 
 
 @pytest.fixture
@@ -55,7 +55,7 @@ async def test_needed_unit_is_neither_started_nor_stopped(all_three: Desk, host:
     desk = all_three
     desk.serve()
     await desk.until(Serving.STOPPED)
-    assert desk.slot.refused == {
+    assert desk.slot.forbidden == {
         "cluster": {
             "kubelet.service": "a node needs kubelet.service (it is also named front.service)",
             "front.service": "a node needs kubelet.service (it is also named kubelet.service)",
@@ -92,7 +92,7 @@ async def test_former_lease_does_not_stop_a_refused_unit(host: Host) -> None:
         second.serve()
         await second.until(Serving.STOPPED)
         text = "the list of allowed units does not have it"
-        assert second.slot.refused == {"cluster": {"sleeper.service": text}}
+        assert second.slot.forbidden == {"cluster": {"sleeper.service": text}}
         assert host.leases() == []
         await asyncio.sleep(service_lease.life_ms(dead_ms=3000, keepalive_ms=500) / 1000 + 0.5)
         assert host.active("sleeper") == "active"
@@ -111,7 +111,7 @@ async def test_without_allowed_units_systemd_is_not_contacted(tmp_path: Path, ca
     slot.serve({"cluster": ("a.service",)})
     await until(lambda: bool(reports))
     assert [(s.state, s.message) for s in reports] == [(Serving.RUNNING, "")]
-    assert slot.refused == {"cluster": {"a.service": "no unit is allowed"}}
+    assert slot.forbidden == {"cluster": {"a.service": "no unit is allowed"}}
     assert len(changes) == 1
     assert "no connection" not in caplog.text
     assert "left as it is: a.service: no unit is allowed: remove it from the group, or allow it" in caplog.text
@@ -127,8 +127,8 @@ async def test_alias_that_is_added_later_is_noticed(host: Host) -> None:
     try:
         host.ctl("daemon-reload")
         host.ctl("start", "containerd.service")
-        desk.slot.hint()
-        await until(lambda: bool(desk.slot.refused))
+        desk.slot.check_soon()
+        await until(lambda: bool(desk.slot.forbidden))
         desk.serve()
         await desk.until(Serving.STOPPED)
         assert host.active("sleeper") == "active"
@@ -149,7 +149,7 @@ async def test_unit_whose_stop_would_stop_a_needed_unit_is_not_stopped(host: Hos
     try:
         desk.serve()
         await desk.until(Serving.STOPPED)
-        (text,) = desk.slot.refused["cluster"].values()
+        (text,) = desk.slot.forbidden["cluster"].values()
         assert text == "systemd stops kubelet.service with it, which a node needs"
         assert [host.active(name) for name in ("storage", "middle", "kubelet")] == ["active"] * 3
     finally:
@@ -168,7 +168,7 @@ async def test_unit_with_too_many_dependencies_is_not_stopped(host: Host, monkey
     try:
         desk.serve()
         await desk.until(Serving.STOPPED)
-        (text,) = desk.slot.refused["cluster"].values()
+        (text,) = desk.slot.forbidden["cluster"].values()
         assert text == "systemd stops more than 2 units with it"
         assert host.active("storage") == "active"
     finally:

@@ -25,7 +25,7 @@ from vyos_agent.daemon.components.component import DuplicateAddress
 from vyos_agent.daemon.components.hooks import HookComponent
 from vyos_agent.daemon.host import hooks as module
 from vyos_agent.daemon.host.child_process import ChildProcesses
-from vyos_agent.daemon.host.hooks import Call, Hooks
+from vyos_agent.daemon.host.hooks import HookCall, Hooks
 from vyos_agent.daemon.host.services import HostServices
 from vyos_api.agent.node_config import Address
 from vyos_api.states_and_reasons import HookEvent, Reason, State
@@ -56,7 +56,7 @@ class Desk:
 
     def calls(self) -> list[tuple[list[str], dict[str, str]]]:
         lines = self.log.read_text().splitlines() if self.log.exists() else []
-        return [(found[0], found[1]) for found in map(json.loads, lines)]
+        return [(record[0], record[1]) for record in map(json.loads, lines)]
 
     def events(self) -> list[str]:
         return [argv[0] for argv, _ in self.calls()]
@@ -81,8 +81,8 @@ async def hooks(desk: Desk) -> AsyncIterator[Hooks]:
     await made.close()
 
 
-def call(event: HookEvent = HookEvent.ACQUIRE, group: str = "cluster", **facts: str) -> Call:
-    return Call(event, "edge", group, facts)
+def call(event: HookEvent = HookEvent.ACQUIRE, group: str = "cluster", **facts: str) -> HookCall:
+    return HookCall(event, "edge", group, facts)
 
 
 async def test_hook_gets_documented_arguments_and_environment(
@@ -147,9 +147,9 @@ async def test_hooks_of_one_group_run_sequentially(desk: Desk, hooks: Hooks) -> 
         hooks.call(call(HookEvent.RELEASE)),
         hooks.call(call(HookEvent.ACQUIRE, "other")),
     )
-    found = desk.events()
-    assert found.index("acquire-cluster") < found.index("release-cluster")
-    assert sorted(found) == ["acquire-cluster", "acquire-other", "release-cluster"]
+    events = desk.events()
+    assert events.index("acquire-cluster") < events.index("release-cluster")
+    assert sorted(events) == ["acquire-cluster", "acquire-other", "release-cluster"]
 
 
 async def test_hook_is_killed_with_its_child_processes(
@@ -163,14 +163,14 @@ async def test_hook_is_killed_with_its_child_processes(
 
 
 def sleepers() -> list[str]:
-    found = []
+    processes = []
     for path in Path("/proc").glob("[0-9]*/cmdline"):
         try:
             if path.read_bytes() == b"sleep\x004711\x00":
-                found.append(str(path))
+                processes.append(str(path))
         except OSError:
             continue
-    return found
+    return processes
 
 
 async def test_hook_whose_end_cannot_be_noticed_is_killed(desk: Desk, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -392,8 +392,8 @@ async def test_change_between_owning_states_runs_no_hook(desk: Desk, hooks: Hook
 def host(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Host]:
     if reason := hosts.possible():
         pytest.skip(reason)
-    with hosts.host(tmp_path_factory.mktemp("host")) as found:
-        yield found
+    with hosts.host(tmp_path_factory.mktemp("host")) as machine:
+        yield machine
 
 
 @pytest.fixture

@@ -30,8 +30,8 @@ LOOKS_S = 1.0
 
 @pytest.fixture(scope="module")
 def host(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Host]:
-    with hosts.host(tmp_path_factory.mktemp("host")) as found:
-        yield found
+    with hosts.host(tmp_path_factory.mktemp("host")) as machine:
+        yield machine
 
 
 @pytest.fixture
@@ -312,10 +312,10 @@ async def test_services_are_checked_when_this_member_joins_the_group() -> None:
     slot.configure(dataclasses.replace(core, me="r3"))
     slot.serve({"cluster": ()})
     await until(lambda: len(reports) == 1)
-    assert slot.refused == {}
+    assert slot.forbidden == {}
     slot.configure(core)
     await until(lambda: len(reports) == 2)
-    assert list(slot.refused["cluster"]) == ["a.service"]
+    assert list(slot.forbidden["cluster"]) == ["a.service"]
     await slot.close()
 
 

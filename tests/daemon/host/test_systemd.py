@@ -20,7 +20,7 @@ from daemon.support.observing import instances
 from testbed.lan.waiting import TIMEOUT_S, until, wait
 from vyos_agent.daemon.host import systemd
 from vyos_agent.daemon.host.service_lease import ServiceLease
-from vyos_agent.daemon.host.systemd import Systemd, SystemdRefused, SystemdUnreachable
+from vyos_agent.daemon.host.systemd import Systemd, SystemdError, SystemdUnreachable
 from vyos_agent.guardian import process as guardian
 
 pytestmark = pytest.mark.skipif(bool(hosts.possible()), reason=hosts.possible())
@@ -74,13 +74,13 @@ def listens(path: Path) -> bool:
 
 @pytest.fixture
 def address(tmp_path: Path) -> Iterator[str]:
-    found = f"unix:path={tmp_path}/bus"
-    (tmp_path / "bus.conf").write_text(hosts.BUS_CONF.replace("unix:path=/run/user/bus", found))
+    bus_address = f"unix:path={tmp_path}/bus"
+    (tmp_path / "bus.conf").write_text(hosts.BUS_CONF.replace("unix:path=/run/user/bus", bus_address))
     daemon = subprocess.Popen(
         ["dbus-daemon", f"--config-file={tmp_path}/bus.conf", "--nofork", "--nopidfile"], stderr=subprocess.DEVNULL
     )
     wait(lambda: listens(tmp_path / "bus"), "the bus")
-    yield found
+    yield bus_address
     daemon.kill()
     daemon.wait()
 
@@ -118,7 +118,7 @@ async def test_hanging_systemd_counts_as_disconnected(desk: Desk, monkeypatch: p
 
 async def test_refusal_has_the_dbus_error_name(desk: Desk) -> None:
     desk.fake.refuses["StartUnit"] = "org.freedesktop.DBus.Error.AccessDenied"
-    with pytest.raises(SystemdRefused, match="not you") as refusal:
+    with pytest.raises(SystemdError, match="not you") as refusal:
         await desk.systemd.start_unit("a.service")
     assert refusal.value.name == "org.freedesktop.DBus.Error.AccessDenied"
 
@@ -126,7 +126,7 @@ async def test_refusal_has_the_dbus_error_name(desk: Desk) -> None:
 async def test_subscription_is_renewed_after_a_systemd_restart(desk: Desk) -> None:
     desk.fake.stop()
     await asyncio.sleep(0.1)
-    with pytest.raises((SystemdUnreachable, SystemdRefused)):
+    with pytest.raises((SystemdUnreachable, SystemdError)):
         await desk.systemd.state("a.service")
     await desk.fake.start()
     await until(lambda: desk.fake.calls.count("Subscribe") >= 2)

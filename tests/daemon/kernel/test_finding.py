@@ -6,7 +6,7 @@ import pytest
 
 from daemon.support import values
 from vyos_agent.daemon.config.configure_request import DesiredCluster
-from vyos_agent.daemon.kernel.addresses.interface_lookup import Finder, Subnet, find
+from vyos_agent.daemon.kernel.addresses.interface_lookup import InterfaceFinder, Subnet, find
 from vyos_agent.daemon.kernel.rtnetlink import KernelAddress
 from vyos_api.agent.node_config import Address
 
@@ -41,19 +41,19 @@ def sought(*texts: str) -> DesiredCluster:
 
 
 def places(desired: DesiredCluster) -> dict[str, str | None]:
-    return {v.ip: v.interface for v in desired.core.groups[0].addresses}
+    return {address.ip: address.interface for address in desired.core.groups[0].addresses}
 
 
 def test_only_missing_interfaces_are_filled_in() -> None:
     desired = sought("10.1.2.9/24", "172.16.0.1/24")
     assert places(desired) == {"10.1.2.9": None, "172.16.0.1": None, "192.0.2.9": "eth9"}
-    located = Finder().locate(desired, [WIDE, NARROW])
+    located = InterfaceFinder().locate(desired, [WIDE, NARROW])
     assert places(located) == {"10.1.2.9": "eth1", "172.16.0.1": None, "192.0.2.9": "eth9"}
     assert located.config == desired.config
 
 
 def test_interface_is_kept_until_another_subnet_matches() -> None:
-    finder, desired = Finder(), sought("10.1.2.9/24")
+    finder, desired = InterfaceFinder(), sought("10.1.2.9/24")
     first = finder.locate(desired, [WIDE, NARROW])
     assert finder.locate(first, []) == first
     assert places(finder.locate(first, [WIDE])) == {"10.1.2.9": "eth0", "192.0.2.9": "eth9"}
@@ -63,4 +63,4 @@ def test_interface_is_kept_until_another_subnet_matches() -> None:
 
 def test_configuration_with_all_interfaces_is_unchanged() -> None:
     desired = values.desired()
-    assert Finder().locate(desired, [WIDE]) is desired
+    assert InterfaceFinder().locate(desired, [WIDE]) is desired

@@ -55,10 +55,10 @@ def test_addresses_are_marked_and_have_a_lifetime(kernel: Kernel) -> None:
     four, six = KernelAddress(eth0, "10.0.0.1", 24), KernelAddress(eth0, "fd00::1", 128)
     ip("addr", "add", "192.168.0.11/24", "dev", "eth0")
     assert kernel.put([Put(four, 60, True, "10.0.0.255"), Put(six, 60, True, deprecated=True)]) == [None, None]
-    found = kernel.addresses(eth0)
-    assert four in found
-    assert six in found
-    assert KernelAddress(eth0, "192.168.0.11", 24, marked=False) in found
+    addresses = kernel.addresses(eth0)
+    assert four in addresses
+    assert six in addresses
+    assert KernelAddress(eth0, "192.168.0.11", 24, marked=False) in addresses
     shown = ip("-o", "addr", "show", "dev", "eth0")
     assert "10.0.0.1/24 brd 10.0.0.255 scope global dynamic" in shown
     assert "fd00::1/128 scope global nodad deprecated dynamic noprefixroute" in shown
@@ -92,9 +92,9 @@ def test_existing_address_can_be_renewed_but_not_added(kernel: Kernel) -> None:
 def test_refusals_have_the_order_of_the_requests(kernel: Kernel) -> None:
     eth0 = index(kernel)
     entries = [KernelAddress(eth0 if i % 3 else 9999, f"10.{i // 250}.0.{i % 250 + 1}", 32) for i in range(200)]
-    refusals = kernel.put([Put(e, 60, True) for e in entries])
-    assert [r is None for r in refusals] == [bool(i % 3) for i in range(200)]
-    assert {r.errno for r in refusals if r is not None} == {errno.ENODEV}
+    errors = kernel.put([Put(e, 60, True) for e in entries])
+    assert [r is None for r in errors] == [bool(i % 3) for i in range(200)]
+    assert {r.errno for r in errors if r is not None} == {errno.ENODEV}
     assert len(kernel.addresses(eth0)) >= 133
 
 
@@ -103,17 +103,17 @@ def test_only_the_exact_address_is_removed(kernel: Kernel) -> None:
     for prefix in (24, 32):
         ip("addr", "add", f"10.0.0.1/{prefix}", "dev", "eth0")
     assert kernel.remove([KernelAddress(eth0, "10.0.0.1", 32)]) == [None]
-    (refusal,) = kernel.remove([KernelAddress(eth0, "10.0.0.1", 32)])
-    assert refusal is not None
-    assert refusal.errno == errno.EADDRNOTAVAIL
+    (error,) = kernel.remove([KernelAddress(eth0, "10.0.0.1", 32)])
+    assert error is not None
+    assert error.errno == errno.EADDRNOTAVAIL
     assert "10.0.0.1/24" in ip("addr", "show", "dev", "eth0")
 
 
 def test_missing_interface(kernel: Kernel) -> None:
     gone = KernelAddress(9999, "10.0.0.1", 24)
     assert kernel.addresses(gone.index) == []
-    refusals = (*kernel.put([Put(gone, 9, True)]), *kernel.remove([gone]))
-    assert [r and (r.errno, r.strerror) for r in refusals] == [
+    errors = (*kernel.put([Put(gone, 9, True)]), *kernel.remove([gone]))
+    assert [r and (r.errno, r.strerror) for r in errors] == [
         (errno.ENODEV, "ipv4: Device not found"),
         (errno.ENODEV, "ipv4: Device not found"),
     ]
@@ -123,10 +123,10 @@ def test_missing_capability(kernel: Kernel) -> None:
     entry = KernelAddress(index(kernel), "10.0.0.1", 24)
     os.seteuid(65534)
     try:
-        refusals = kernel.put([Put(entry, 9, True)])
+        errors = kernel.put([Put(entry, 9, True)])
     finally:
         os.seteuid(0)
-    assert [r and (r.errno, r.strerror) for r in refusals] == [(errno.EPERM, "Operation not permitted")]
+    assert [r and (r.errno, r.strerror) for r in errors] == [(errno.EPERM, "Operation not permitted")]
     assert kernel.put([Put(entry, 9, True)]) == [None]
 
 
@@ -182,7 +182,7 @@ def test_netlink_messages_leave_no_reference_cycles(kernel: Kernel) -> None:
 
 def test_inconsistent_dump_is_requested_again(kernel: Kernel, monkeypatch: pytest.MonkeyPatch) -> None:
     """An inconsistent dump is requested again: an address that changes during a dump can hide another one."""
-    found, tries = kernel.addresses(), []
+    addresses, tries = kernel.addresses(), []
     once = netlink_socket.NetlinkSocket._dump  # noqa: SLF001 - the kernel interrupts a dump only in a race
 
     def interrupted(sock: netlink_socket.NetlinkSocket, request: bytes) -> tuple[list[bytes], bool]:
@@ -191,15 +191,15 @@ def test_inconsistent_dump_is_requested_again(kernel: Kernel, monkeypatch: pytes
         return (answers, True) if len(tries) == 2 else (answers[:1], False)
 
     monkeypatch.setattr(netlink_socket.NetlinkSocket, "_dump", interrupted)
-    assert kernel.addresses() == found
+    assert kernel.addresses() == addresses
     assert tries == [True, True]
 
 
 def test_kernel_error_message_is_reported(kernel: Kernel) -> None:
     run("sysctl", "-qw", "net.ipv6.conf.eth0.disable_ipv6=1")
-    (refusal,) = kernel.put([Put(KernelAddress(index(kernel), "fd00::1", 64), 9, True)])
-    assert refusal is not None
-    assert refusal.strerror == "ipv6: IPv6 is disabled on this device"
+    (error,) = kernel.put([Put(KernelAddress(index(kernel), "fd00::1", 64), 9, True)])
+    assert error is not None
+    assert error.strerror == "ipv6: IPv6 is disabled on this device"
 
 
 def test_promote_secondaries_is_read_per_interface(kernel: Kernel) -> None:

@@ -41,7 +41,7 @@ async def log(own_netns: None) -> AsyncIterator[Log]:
 
 
 def ups(log: Log, name: str) -> list[bool | None]:
-    return [link.up if link else None for found, link in log.links if found == name]
+    return [link.up if link else None for reported, link in log.links if reported == name]
 
 
 async def test_carrier_changes_are_reported(log: Log) -> None:
@@ -147,8 +147,8 @@ async def test_subnets_of_the_node(log: Log) -> None:
     kernel.close()
     addresses = NodeAddresses(log.table)
     await addresses.read()
-    found = {(s.interface, s.entry.address, s.entry.prefix) for s in addresses.subnets() if s.entry.ip.version == 4}
-    assert found == {("lo", "127.0.0.1", 8), ("eth0", "10.0.0.1", 24), ("peer0", "10.1.0.1", 16)}
+    subnets = {(s.interface, s.entry.address, s.entry.prefix) for s in addresses.subnets() if s.entry.ip.version == 4}
+    assert subnets == {("lo", "127.0.0.1", 8), ("eth0", "10.0.0.1", 24), ("peer0", "10.1.0.1", 16)}
 
 
 async def test_permanent_link_local_address_counts_on_its_interface_only(log: Log) -> None:

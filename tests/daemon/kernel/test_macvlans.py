@@ -26,19 +26,19 @@ def test_removal_restores_the_settings_of_the_real_interface(
 ) -> None:
     """The member owns the groups of `up` macvlans, and is a standby for one more."""
     wanted = [Macvlan("eth0", f"00:00:5e:00:01:{vrid:02x}") for vrid in range(1, up + 2)]
-    macvlans, former = Macvlans("edge", PreparedRelease(ReleasePlans(), "edge")), run(*ARP_SETTINGS)
+    macvlans, original = Macvlans("edge", PreparedRelease(ReleasePlans(), "edge")), run(*ARP_SETTINGS)
     with contextlib.closing(Kernel()) as kernel:
         macvlans.prepare(kernel, wanted)
         assert macvlans.set_up(kernel, sorted(macvlans.indexes)[:up]) == {}
         assert run(*ARP_SETTINGS).split() == ["1", "2"]
 
         macvlans.prepare(kernel, ())
-        for each in wanted[:deleted_by_others]:
-            ip("link", "del", each.name)
+        for macvlan in wanted[:deleted_by_others]:
+            ip("link", "del", macvlan.name)
         macvlans.set_down_unless(kernel, (), ())
         macvlans.remove_unwanted(kernel)
         assert kernel.macvlans() == []
-    assert run(*ARP_SETTINGS) == former
+    assert run(*ARP_SETTINGS) == original
     assert [record.message for record in caplog.records if record.levelno >= logging.WARNING] == []
 
 

@@ -5,7 +5,7 @@ import dataclasses
 import pytest
 
 from vyos_agent.daemon.kernel.addresses import address_diff
-from vyos_agent.daemon.kernel.addresses.address_diff import Placing, Seen
+from vyos_agent.daemon.kernel.addresses.address_diff import AddressDiff, KernelSnapshot
 from vyos_agent.daemon.kernel.rtnetlink import KernelAddress, Link
 from vyos_api.agent.node_config import Address
 
@@ -20,14 +20,14 @@ def place(
     wanted: tuple[Address, ...] = (SHARED,),
     scope: tuple[Address, ...] = (SHARED, V6),
     own: tuple[KernelAddress, ...] = (),
-) -> Placing:
-    return address_diff.place(wanted, scope, own, Seen({"eth0": ETH0}, {2: entries}))
+) -> AddressDiff:
+    return address_diff.place(wanted, scope, own, KernelSnapshot({"eth0": ETH0}, {2: entries}))
 
 
 def test_host_prefix_if_the_interface_is_in_the_subnet() -> None:
-    found = place(OWN)
-    assert found.absent == {SHARED: KernelAddress(2, "192.168.0.123", 32)}
-    assert not found.promote
+    diff = place(OWN)
+    assert diff.absent == {SHARED: KernelAddress(2, "192.168.0.123", 32)}
+    assert not diff.promote
     assert place(KernelAddress(2, "fd00::11", 64, marked=False), wanted=(V6,)).absent == {
         V6: KernelAddress(2, "fd00::123", 128)
     }
@@ -39,16 +39,16 @@ def test_configured_prefix_if_the_interface_is_not_in_the_subnet() -> None:
         (KernelAddress(2, "10.0.0.1", 8, marked=False),),
         (KernelAddress(2, "192.168.0.11", 28, marked=False),),
     ):
-        found = place(*others)
-        assert found.absent == {SHARED: KernelAddress(2, "192.168.0.123", 24)}
-        assert found.promote == {2}, (
+        diff = place(*others)
+        assert diff.absent == {SHARED: KernelAddress(2, "192.168.0.123", 24)}
+        assert diff.promote == {2}, (
             "without promote_secondaries, the kernel would remove other secondary addresses together with this one"
         )
 
 
 def test_promote_secondaries_is_not_set_again() -> None:
     link = dataclasses.replace(ETH0, promotes=True)
-    assert not address_diff.place((SHARED,), (SHARED,), (), Seen({"eth0": link}, {2: ()})).promote
+    assert not address_diff.place((SHARED,), (SHARED,), (), KernelSnapshot({"eth0": link}, {2: ()})).promote
 
 
 def test_other_shared_addresses_do_not_count_as_subnet() -> None:
@@ -57,42 +57,42 @@ def test_other_shared_addresses_do_not_count_as_subnet() -> None:
 
 @pytest.mark.parametrize("prefix", [24, 32])
 def test_existing_address_is_kept(prefix: int) -> None:
-    there = KernelAddress(2, "192.168.0.123", prefix, broadcast="192.168.0.255" if prefix == 24 else None)
-    found = place(OWN, there)
-    assert found.there == {SHARED: there}
-    assert (found.absent, found.surplus, found.failed) == ({}, (), {})
+    present = KernelAddress(2, "192.168.0.123", prefix, broadcast="192.168.0.255" if prefix == 24 else None)
+    diff = place(OWN, present)
+    assert diff.present == {SHARED: present}
+    assert (diff.absent, diff.surplus, diff.failed) == ({}, (), {})
 
 
 def test_duplicate_forms_of_an_address_are_merged() -> None:
     first, second = KernelAddress(2, "192.168.0.123", 32), KernelAddress(2, "192.168.0.123", 24)
-    found = place(OWN, first, second)
-    assert found.there == {SHARED: first}
-    assert found.surplus == (second,)
+    diff = place(OWN, first, second)
+    assert diff.present == {SHARED: first}
+    assert diff.surplus == (second,)
 
 
 def test_only_addresses_of_an_earlier_run_are_removed() -> None:
     left, other = KernelAddress(2, "192.168.0.123", 32), KernelAddress(2, "192.168.0.200", 32)
-    found = place(OWN, left, other, KernelAddress(2, "fd00::123", 128, marked=False), wanted=())
-    assert found.surplus == (left,), "addresses of another cluster, of the node, and without our mark must stay"
+    diff = place(OWN, left, other, KernelAddress(2, "fd00::123", 128, marked=False), wanted=())
+    assert diff.surplus == (left,), "addresses of another cluster, of the node, and without our mark must stay"
 
 
 def test_kernel_without_ifa_proto() -> None:
     bare = KernelAddress(2, "192.168.0.123", 32, marked=False)
     assert SHARED in place(OWN, bare).failed
-    found = place(OWN, bare, own=(KernelAddress(2, "192.168.0.123", 32),))
-    assert found.there == {SHARED: bare}
+    diff = place(OWN, bare, own=(KernelAddress(2, "192.168.0.123", 32),))
+    assert diff.present == {SHARED: bare}
     assert place(OWN, bare, wanted=(), own=(KernelAddress(2, "192.168.0.123", 32),)).surplus == (bare,)
 
 
 def test_address_of_the_node_is_never_changed() -> None:
-    found = place(dataclasses.replace(OWN, address="192.168.0.123"))
-    assert "not set by VyosCluster" in found.failed[SHARED]
-    assert (found.there, found.absent, found.surplus) == ({}, {}, ())
+    diff = place(dataclasses.replace(OWN, address="192.168.0.123"))
+    assert "not set by VyosCluster" in diff.failed[SHARED]
+    assert (diff.present, diff.absent, diff.surplus) == ({}, {}, ())
 
 
 def test_missing_interface() -> None:
-    found = address_diff.place((SHARED,), (SHARED,), (), Seen({"eth0": None}, {}))
-    assert found.failed == {SHARED: "there is no interface eth0"}
+    diff = address_diff.place((SHARED,), (SHARED,), (), KernelSnapshot({"eth0": None}, {}))
+    assert diff.failed == {SHARED: "there is no interface eth0"}
 
 
 def test_broadcast_address() -> None:
@@ -106,10 +106,13 @@ def test_broadcast_address() -> None:
 def test_link_local_address_of_another_interface_is_another_address() -> None:
     eth1 = dataclasses.replace(ETH0, index=3, name="eth1")
     mine, other = Address("fe80::1", 64, "eth0"), Address("fe80::1", 64, "eth1")
-    there = {2: [KernelAddress(2, "fe80::1", 64)], 3: [KernelAddress(3, "fe80::1", 64)]}
-    seen = Seen({"eth0": ETH0, "eth1": eth1}, there)
-    assert address_diff.place((mine, other), (mine, other), (), seen).there == {mine: there[2][0], other: there[3][0]}
-    assert address_diff.place((mine,), (mine, other), (), seen).surplus == (there[3][0],)
-    assert address_diff.place((mine,), (mine, SHARED), (), seen).surplus == (), "another cluster has it on eth1"
-    found = address_diff.place((mine,), (mine, other), (), dataclasses.replace(seen, entries={2: [], 3: there[3]}))
-    assert found.surplus == (there[3][0],), "its removal must not wait for the address on eth0"
+    present = {2: [KernelAddress(2, "fe80::1", 64)], 3: [KernelAddress(3, "fe80::1", 64)]}
+    snapshot = KernelSnapshot({"eth0": ETH0, "eth1": eth1}, present)
+    assert address_diff.place((mine, other), (mine, other), (), snapshot).present == {
+        mine: present[2][0],
+        other: present[3][0],
+    }
+    assert address_diff.place((mine,), (mine, other), (), snapshot).surplus == (present[3][0],)
+    assert address_diff.place((mine,), (mine, SHARED), (), snapshot).surplus == (), "another cluster has it on eth1"
+    diff = address_diff.place((mine,), (mine, other), (), dataclasses.replace(snapshot, entries={2: [], 3: present[3]}))
+    assert diff.surplus == (present[3][0],), "its removal must not wait for the address on eth0"

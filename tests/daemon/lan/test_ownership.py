@@ -29,13 +29,13 @@ class Stub:
         self.state = State.OWNER
         self.authority = True
         self.conflicts: list[bytes] = []
-        self.answers: dict[str, str] = {}
+        self.failures: dict[str, str] = {}
 
-    def set(self, watch: ClusterProbes, roles: dict[Address, Role]) -> None:
-        self.on_rival = watch.on_rival
+    def set(self, cluster: ClusterProbes, roles: dict[Address, Role]) -> None:
+        self.on_duplicate = cluster.on_duplicate
         self.roles = dict(roles)
-        watch.probes = {address: AddressProbe(address, watch) for address in roles}
-        for address, probe in watch.probes.items():
+        cluster.probes = {address: AddressProbe(address, cluster) for address in roles}
+        for address, probe in cluster.probes.items():
             probe.role = roles[address]
 
     def announce(self, addresses: tuple[Address, ...]) -> None:
@@ -69,7 +69,7 @@ def ownership(stub: Stub, clock: Clock) -> Verifier:
         stub,  # type: ignore[arg-type]
         lambda address: stub.announce((address,)),
         "edge",
-        beacon=lambda member, interface: None,
+        peer_ip=lambda member, interface: None,
         on_change=lambda: None,
         on_conflict=lambda address, mac: stub.conflicts.append(mac),
         on_verified=lambda address, owner: None,
@@ -82,10 +82,10 @@ def ownership(stub: Stub, clock: Clock) -> Verifier:
 @pytest.mark.rule("ARP-4")
 def test_conflict_is_answered_at_most_once_in_ten_seconds(ownership: Verifier, stub: Stub, clock: Clock) -> None:
     for _ in range(5):
-        stub.on_rival(SHARED, MAC)
+        stub.on_duplicate(SHARED, MAC)
         clock.ms += GAP_MS // 5
     assert stub.announced == [SHARED]
-    stub.on_rival(SHARED, MAC)
+    stub.on_duplicate(SHARED, MAC)
     assert stub.announced == [SHARED, SHARED]
     assert stub.conflicts == [MAC, MAC]
 
@@ -94,17 +94,17 @@ def test_conflict_is_answered_at_most_once_in_ten_seconds(ownership: Verifier, s
 @pytest.mark.parametrize("state", [s for s in State if s is not State.OWNER])
 def test_only_an_owner_without_a_pending_move_answers_a_conflict(ownership: Verifier, stub: Stub, state: State) -> None:
     stub.state = state
-    stub.on_rival(SHARED, MAC)
+    stub.on_duplicate(SHARED, MAC)
     assert stub.announced == []
 
 
 def test_owner_without_authority_does_not_answer_a_conflict(ownership: Verifier, stub: Stub) -> None:
     stub.authority = False
-    stub.on_rival(SHARED, MAC)
+    stub.on_duplicate(SHARED, MAC)
     assert stub.announced == []
     ownership.close()
     stub.authority = True
-    stub.on_rival(SHARED, MAC)
+    stub.on_duplicate(SHARED, MAC)
     assert stub.announced == []
 
 

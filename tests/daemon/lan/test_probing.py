@@ -25,7 +25,7 @@ from vyos_agent.daemon.kernel.rtnetlink import ARPHRD_ETHER, Kernel, Link
 from vyos_agent.daemon.lan import announcer, prober
 from vyos_agent.daemon.lan import listener as neighbours
 from vyos_agent.daemon.lan.listener import NeighborListener, NeighborQuery
-from vyos_agent.daemon.lan.prober import ClusterProbes, Prober, Role, WrongAnswer
+from vyos_agent.daemon.lan.prober import ClusterProbes, ProbeFailure, Prober, Role
 from vyos_agent.netlink import socket_filter
 from vyos_api.agent.node_config import Address
 from vyos_api.states_and_reasons import VerifiedReason
@@ -46,10 +46,10 @@ class Lan:
         self.owner = owner
         self.rival = rival
         kernel = Kernel()
-        found = kernel.link("eth0")
+        link = kernel.link("eth0")
         kernel.close()
-        assert found is not None
-        self.link: Link | None = found
+        assert link is not None
+        self.link: Link | None = link
 
     def has(self, place: str, *addresses: Address) -> None:
         for address in addresses:
@@ -95,15 +95,15 @@ class Desk:
         self.changes = 0
         self.rivals: list[Address] = []
         self.verified: set[tuple[Address, str]] = set()
-        self.beacons: dict[str, str] = {"r2": OWNER}
+        self.peer_ips: dict[str, str] = {"r2": OWNER}
         self.other_links: dict[str | None, Link | None] = {}
         self.prober = Prober(lambda name: lan.link if name == "eth0" else self.other_links.get(name))
-        self.watch = ClusterProbes(
+        self.cluster = ClusterProbes(
             self.prober,
             "edge",
-            beacon=lambda member, interface: self.beacons.get(member),
+            peer_ip=lambda member, interface: self.peer_ips.get(member),
             on_change=self._changed,
-            on_rival=lambda address, mac: self.rivals.append(address),
+            on_duplicate=lambda address, mac: self.rivals.append(address),
             on_verified=lambda address, owner: self.verified.add((address, owner)),
         )
 
@@ -111,20 +111,20 @@ class Desk:
         self.changes += 1
 
     def follows(self, *addresses: Address, owner: str | None = "r2", mine: bool = False) -> None:
-        self.watch.set({address: Role(owner, mine=mine) for address in addresses})
+        self.cluster.set({address: Role(owner, mine=mine) for address in addresses})
 
-    async def says(self, answers: dict[str, str]) -> None:
+    async def says(self, failures: dict[str, str]) -> None:
         try:
-            await until(lambda: self.watch.answers == answers)
+            await until(lambda: self.cluster.failures == failures)
         except AssertionError:
-            raise AssertionError(f"{self.watch.answers}, not {answers}") from None
+            raise AssertionError(f"{self.cluster.failures}, not {failures}") from None
 
     async def rounds(self, count: int) -> None:
         """Wait until each address was probed this often."""
         for _ in range(count):
-            probes = list(self.watch.probes.values())
-            await until(lambda found=probes: all(p.begun_ms is not None for p in found))  # type: ignore[misc]
-            await until(lambda found=probes: all(p.begun_ms is None for p in found))  # type: ignore[misc]
+            probes = list(self.cluster.probes.values())
+            await until(lambda probes=probes: all(p.begun_ms is not None for p in probes))  # type: ignore[misc]
+            await until(lambda probes=probes: all(p.begun_ms is None for p in probes))  # type: ignore[misc]
 
 
 @pytest.fixture
@@ -143,9 +143,9 @@ async def test_answer_of_the_owner_is_not_reported(desk: Desk, lan: Lan) -> None
     lan.has(lan.owner, SHARED, SHARED6)
     desk.follows(SHARED, SHARED6)
     await desk.rounds(3)
-    assert desk.watch.answers == {}
+    assert desk.cluster.failures == {}
     assert desk.changes == 0
-    heard = {p.address: p.heard for p in desk.watch.probes.values()}
+    heard = {p.address: p.heard for p in desk.cluster.probes.values()}
     assert heard == {address: {bytes.fromhex(lan.mac(lan.owner).replace(":", ""))} for address in (SHARED, SHARED6)}, (
         "the owner must have been probed"
     )
@@ -155,14 +155,14 @@ async def test_answer_of_the_owner_is_not_reported(desk: Desk, lan: Lan) -> None
 async def test_addresses_are_checked_in_batches(desk: Desk) -> None:
     desk.follows(*(Address(f"192.0.2.{100 + n}", 24, "eth0") for n in range(prober.BATCH_SIZE)), mine=True)
     for _ in range(2):
-        assert len({probe.next_ms for probe in desk.watch.probes.values()}) == 1
+        assert len({probe.next_ms for probe in desk.cluster.probes.values()}) == 1
         await desk.rounds(1)
 
 
 async def test_missing_answer_is_reported(desk: Desk, lan: Lan) -> None:
     desk.follows(SHARED, SHARED6)
     await desk.rounds(1)
-    assert desk.watch.answers == {}, "one probe without an answer must not be reported"
+    assert desk.cluster.failures == {}, "one probe without an answer must not be reported"
     await desk.says({SHARED.ip: "NoAnswer", SHARED6.ip: "NoAnswer"})
     lan.has(lan.owner, SHARED, SHARED6)
     await desk.says({})
@@ -180,11 +180,11 @@ async def test_answer_of_another_host_is_reported(desk: Desk, lan: Lan, caplog: 
 
 
 async def test_probe_with_an_unknown_owner(desk: Desk, lan: Lan) -> None:
-    desk.beacons.clear()
+    desk.peer_ips.clear()
     lan.has(lan.rival, SHARED)
     desk.follows(SHARED)
     await desk.rounds(3)
-    assert desk.watch.answers == {}, "if the owner is unknown, a single answer must not be reported"
+    assert desk.cluster.failures == {}, "if the owner is unknown, a single answer must not be reported"
     assert desk.verified == set()
 
 
@@ -199,7 +199,7 @@ async def test_answers_of_two_hosts_are_reported(desk: Desk, lan: Lan) -> None:
 async def test_owner_detects_a_conflicting_answer(desk: Desk, lan: Lan) -> None:
     desk.follows(SHARED, SHARED6, owner="r1", mine=True)
     await desk.rounds(2)
-    assert desk.watch.answers == {}
+    assert desk.cluster.failures == {}
     lan.has(lan.rival, SHARED, SHARED6)
     await desk.says({SHARED.ip: "TwoMACs", SHARED6.ip: "TwoMACs"})
     assert set(desk.rivals) == {SHARED, SHARED6}
@@ -248,7 +248,7 @@ async def test_arp_flood_causes_few_interface_lookups(desk: Desk, lan: Lan, monk
     netns.within(lan.rival, announce)
     await desk.says({SHARED.ip: "TwoMACs"})
     await until(lambda: len(desk.rivals) >= FLOOD)
-    assert [len(p.heard) for p in desk.watch.probes.values()] == [prober.HEARD_MAX]
+    assert [len(p.heard) for p in desk.cluster.probes.values()] == [prober.HEARD_MAX]
     assert 0 < len(lookups) <= FLOOD // 4, "lookups must be once per iteration of the event loop, not once per message"
 
 
@@ -256,10 +256,10 @@ async def test_new_owner_is_probed_again(desk: Desk, lan: Lan) -> None:
     desk.follows(SHARED)
     await desk.says({SHARED.ip: "NoAnswer"})
     desk.follows(SHARED, owner=None)
-    assert desk.watch.answers == {}
+    assert desk.cluster.failures == {}
     await desk.rounds(0)
     desk.follows(SHARED, owner="r3")
-    assert desk.watch.answers == {}
+    assert desk.cluster.failures == {}
     await desk.says({SHARED.ip: "NoAnswer"})
 
 
@@ -294,7 +294,7 @@ async def test_carrier_loss_does_not_reopen_sockets(desk: Desk, lan: Lan) -> Non
 async def test_probe_does_not_change_neighbour_tables(desk: Desk, lan: Lan) -> None:
     lan.has(lan.owner, SHARED)
     ip("neigh", "flush", "all", netns=lan.owner)
-    desk.beacons.clear()
+    desk.peer_ips.clear()
     desk.follows(SHARED)
     await desk.rounds(2)
     assert "192.0.2.1" not in ip("neigh", "show", netns=lan.owner)
@@ -309,7 +309,7 @@ async def test_answer_of_another_interface_of_the_node_is_not_a_conflict(desk: D
     lan.has("", SHARED)
     desk.follows(SHARED, owner="r1", mine=True)
     await desk.rounds(3)
-    assert desk.watch.answers == {}
+    assert desk.cluster.failures == {}
     lan.has(lan.rival, SHARED)
     await desk.says({SHARED.ip: "TwoMACs"})
 
@@ -322,18 +322,18 @@ async def test_address_in_use_is_detected(desk: Desk, lan: Lan) -> None:
     lan.has(lan.rival, SHARED, SHARED6)
     desk.follows(SHARED, SHARED6, owner="r1", mine=True)  # so that only the questions before a claim are about FREE
     assert lan.link is not None
-    question = neighbours.question(ipaddress.ip_address(FREE.ip), lan.link, None)
-    with wire.listening(lan.owner) as ear:
-        found = await desk.prober.strangers(desk.watch, [SHARED, SHARED6, FREE])
+    request_frame = neighbours.request_frame(ipaddress.ip_address(FREE.ip), lan.link, None)
+    with wire.listening(lan.owner) as tap:
+        duplicates = await desk.prober.find_duplicates(desk.cluster, [SHARED, SHARED6, FREE])
         end_s = time.time()
-        asked = [at for at, data in ear.frames() if data == question]
+        asked = [at for at, data in tap.frames() if data == request_frame]
     assert len(asked) == prober.PROBES
     assert end_s - asked[-1] > 0.9 * prober.PROBE_GAP_MS / 1000, "the last question needs time for an answer, too"
-    assert {address: mac.hex(":") for address, mac in found.items()} == dict.fromkeys(
+    assert {address: mac.hex(":") for address, mac in duplicates.items()} == dict.fromkeys(
         (SHARED, SHARED6), lan.mac(lan.rival)
     )
-    desk.prober.report(desk.watch, found)
-    assert desk.watch.answers == {SHARED.ip: "TwoMACs", SHARED6.ip: "TwoMACs"}
+    desk.prober.report(desk.cluster, duplicates)
+    assert desk.cluster.failures == {SHARED.ip: "TwoMACs", SHARED6.ip: "TwoMACs"}
     assert set(desk.rivals) == {SHARED, SHARED6}
 
 
@@ -348,19 +348,19 @@ async def test_link_local_address_in_use_on_one_of_two_interfaces(desk: Desk, la
     desk.other_links.update(links)
     one, two = (Address("fe80::99", 64, name) for name in links)
     lan.has(lan.rival, one)
-    found = await desk.prober.strangers(desk.watch, [one, two])
-    assert found.keys() == {one}
+    duplicates = await desk.prober.find_duplicates(desk.cluster, [one, two])
+    assert duplicates.keys() == {one}
     desk.follows(one, two, owner="r1", mine=True)
-    desk.prober.report(desk.watch, found)
-    assert desk.watch.answers == {"fe80::99%eth0": "TwoMACs"}
+    desk.prober.report(desk.cluster, duplicates)
+    assert desk.cluster.failures == {"fe80::99%eth0": "TwoMACs"}
 
 
 @pytest.mark.rule("ELECT-20")
 async def test_address_of_a_living_member_is_not_in_use(desk: Desk, lan: Lan) -> None:
     """What a living member owns is known, so such an address is left from its earlier incarnation."""
     lan.has(lan.owner, SHARED, SHARED6)
-    assert await desk.prober.strangers(desk.watch, [SHARED, SHARED6], ["r2", "r3"]) == {}
-    assert (await desk.prober.strangers(desk.watch, [SHARED, SHARED6], ["r3"])).keys() == {SHARED, SHARED6}
+    assert await desk.prober.find_duplicates(desk.cluster, [SHARED, SHARED6], ["r2", "r3"]) == {}
+    assert (await desk.prober.find_duplicates(desk.cluster, [SHARED, SHARED6], ["r3"])).keys() == {SHARED, SHARED6}
 
 
 @pytest.mark.rule("ELECT-17")
@@ -368,7 +368,7 @@ async def test_address_in_use_on_an_interface_with_an_alternative_name(desk: Des
     desk.other_links["uplink"] = lan.link
     address = Address(SHARED.ip, SHARED.prefix, "uplink")
     lan.has(lan.rival, address)
-    assert (await desk.prober.strangers(desk.watch, [address])).keys() == {address}
+    assert (await desk.prober.find_duplicates(desk.cluster, [address])).keys() == {address}
 
 
 @pytest.mark.rule("ELECT-17")
@@ -381,10 +381,10 @@ async def test_hundreds_of_addresses_in_use_are_detected_with_one_listener(
     ip("link", "set", "lo", "up", netns=lan.rival)
     before = packet_sockets()
     roles = [addresses] if together else [[address] for address in addresses]
-    checks = asyncio.gather(*(desk.prober.strangers(desk.watch, role, ["r2"]) for role in roles))
+    checks = asyncio.gather(*(desk.prober.find_duplicates(desk.cluster, role, ["r2"]) for role in roles))
     await asyncio.sleep(0)  # one turn of the event loop, in which every check starts
     assert len(packet_sockets() - before) == len(neighbours.KINDS)
-    assert {address for found in await checks for address in found} == set(addresses)
+    assert {address for duplicates in await checks for address in duplicates} == set(addresses)
     await until(lambda: packet_sockets() == before)
 
 
@@ -397,7 +397,7 @@ async def test_answer_from_before_the_check_does_not_count(desk: Desk, lan: Lan)
     with contextlib.closing(NeighborQuery()) as query:
         query.ask(ipaddress.ip_address(SHARED.ip), lan.link)  # the answer stays queued, because nothing is awaited
     lan.loses(lan.owner, SHARED)
-    assert await desk.prober.strangers(desk.watch, [SHARED]) == {}
+    assert await desk.prober.find_duplicates(desk.cluster, [SHARED]) == {}
 
 
 @pytest.mark.rule("ELECT-17")
@@ -412,7 +412,7 @@ async def test_address_in_use_is_detected_after_the_interface_has_returned(desk:
     assert lan.link is not None
     assert socket.if_nametoindex("eth0") == lan.link.index
     wait(lambda: "state forwarding" in netns.run("bridge", "link", "show", "dev", "p0"), "the bridge to forward")
-    assert (await desk.prober.strangers(desk.watch, [SHARED])).keys() == {SHARED}
+    assert (await desk.prober.find_duplicates(desk.cluster, [SHARED])).keys() == {SHARED}
 
 
 @pytest.mark.rule("ELECT-17")
@@ -423,16 +423,16 @@ async def test_refused_filter_skips_one_check_with_a_warning(
     desk.follows(FREE)
     with monkeypatch.context() as patch:
         patch.setattr(socket_filter, "attach", mock.Mock(side_effect=OSError(errno.ENOMEM, "no memory")))
-        assert await desk.prober.strangers(desk.watch, [SHARED]) == {}
+        assert await desk.prober.find_duplicates(desk.cluster, [SHARED]) == {}
     assert "eth0: cannot check whether its addresses are in use" in caplog.text
-    assert (await desk.prober.strangers(desk.watch, [SHARED])).keys() == {SHARED}
+    assert (await desk.prober.find_duplicates(desk.cluster, [SHARED])).keys() == {SHARED}
 
 
 async def test_probe_without_ethernet_returns_immediately(desk: Desk, lan: Lan) -> None:
     assert lan.link is not None
     lan.link = dataclasses.replace(lan.link, type=ARPHRD_ETHER + 1)
     with pytest.raises(StopIteration) as done:
-        desk.prober.strangers(desk.watch, [SHARED, SHARED6]).send(None)  # fails if it waits for anything
+        desk.prober.find_duplicates(desk.cluster, [SHARED, SHARED6]).send(None)  # fails if it waits for anything
     assert done.value.value == {}
 
 
@@ -442,24 +442,24 @@ async def test_probe_without_ethernet_returns_immediately(desk: Desk, lan: Lan) 
 async def test_socket_filter_passes_only_requested_addresses(lan: Lan) -> None:
     assert lan.link is not None
     lan.has(lan.owner, SHARED, SHARED6)
-    listener, mouth = NeighborListener(lan.link), NeighborQuery()
+    listener, query = NeighborListener(lan.link), NeighborQuery()
     other = ipaddress.ip_address(OWNER)
     try:
         listener.want([ipaddress.ip_address(SHARED.ip)])
         for address in (SHARED.ip, SHARED6.ip, OWNER):
-            assert mouth.ask(ipaddress.ip_address(address), lan.link)
-        found: list[object] = []
-        await until(lambda: found.extend(listener.hear()) or found)
-        await until(lambda: not list(listener.hear()))
-        assert len(found) == 1
+            assert query.ask(ipaddress.ip_address(address), lan.link)
+        replies: list[object] = []
+        await until(lambda: replies.extend(listener.receive()) or replies)
+        await until(lambda: not list(listener.receive()))
+        assert len(replies) == 1
         listener.want([other, ipaddress.ip_address(SHARED6.ip)])
-        mouth.ask(other, lan.link)
-        mouth.ask(ipaddress.ip_address(SHARED6.ip), lan.link)
+        query.ask(other, lan.link)
+        query.ask(ipaddress.ip_address(SHARED6.ip), lan.link)
         both: list[object] = []
-        await until(lambda: both.extend(listener.hear()) or len(both) == 2)
+        await until(lambda: both.extend(listener.receive()) or len(both) == 2)
     finally:
         listener.close()
-        mouth.close()
+        query.close()
 
 
 async def test_socket_filter_for_many_addresses(lan: Lan) -> None:
@@ -476,4 +476,4 @@ async def test_socket_filter_for_many_addresses(lan: Lan) -> None:
 
 
 def test_names_of_the_results() -> None:
-    assert {str(a) for a in WrongAnswer} <= set(VerifiedReason)
+    assert {str(a) for a in ProbeFailure} <= set(VerifiedReason)

@@ -276,7 +276,7 @@ def questions(router: Router, frames: list[tuple[float, bytes]]) -> list[float]:
     move = router.moves()[0]
     begin_s, took_s = move["atMs"] / 1000, move["stepsMs"]["addresses"] / 1000
     mac = bytes.fromhex(router.exec("cat", "/sys/class/net/eth0/address").strip().replace(":", ""))
-    question = listener.question(ipaddress.ip_address(SHARED), dataclasses.replace(ETH0, mac=mac), None)
+    question = listener.request_frame(ipaddress.ip_address(SHARED), dataclasses.replace(ETH0, mac=mac), None)
     return [at for at, data in frames if data == question and begin_s <= at <= begin_s + took_s]
 
 

@@ -14,19 +14,24 @@ from testbed.lan.waiting import until
 from vyos_agent.core.events import Served
 from vyos_agent.core.model import Config
 from vyos_agent.daemon.host.services import ClusterServices, HostServices
-from vyos_agent.daemon.host.units import Times
+from vyos_agent.daemon.host.units import UnitTimeouts
 from vyos_api import host_units
 from vyos_api.host_units import HostUnits
 from vyos_api.states_and_reasons import Serving
 
-TIMES = Times(start_s=3, stop_s=0.7, kill_s=3, ended_s=0.4, pause_s=0.05, again_s=2, link_s=1)
+TIMES = UnitTimeouts(start_s=3, stop_s=0.7, kill_s=3, ended_s=0.4, pause_s=0.05, again_s=2, link_s=1)
 
 
 class Desk:
     """The host services of one cluster with one group, and the reports that they sent."""
 
     def __init__(
-        self, host: Host, *units: str, allow: Sequence[str] = host_units.ALL, times: Times = TIMES, **changes: int
+        self,
+        host: Host,
+        *units: str,
+        allow: Sequence[str] = host_units.ALL,
+        times: UnitTimeouts = TIMES,
+        **changes: int,
     ) -> None:
         self.host = host
         self.units = units

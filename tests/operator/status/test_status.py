@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from vyos_agent.daemon.lan.prober import WrongAnswer
+from vyos_agent.daemon.lan.prober import ProbeFailure
 from vyos_api.states_and_reasons import VerifiedReason
 from vyos_operator import plan
 
@@ -414,7 +414,7 @@ def test_verified_condition(entries: list[Json], groups: list[Json], expected: t
 
 
 def test_probe_results_of_agents_are_known() -> None:
-    assert {str(a) for a in WrongAnswer} <= {str(r) for r in VerifiedReason}
+    assert {str(a) for a in ProbeFailure} <= {str(r) for r in VerifiedReason}
 
 
 @pytest.mark.parametrize(

@@ -228,13 +228,13 @@ class Lan:
 
     def __init__(self, host: Host) -> None:
         self._host = host
-        self.answers: dict[str, str] = {}
+        self.failures: dict[str, str] = {}
 
     def announce(self, address: Address) -> bool:
         self._host.world.announce(self._host, (address,))
         return True
 
-    async def strangers(
+    async def find_duplicates(
         self, probes: object, addresses: Collection[Address], living: Collection[str]
     ) -> dict[Address, bytes]:
         world = self._host.world

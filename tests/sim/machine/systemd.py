@@ -10,14 +10,14 @@ import fnmatch
 import typing
 from collections.abc import Callable, Sequence
 
-from vyos_agent.daemon.host.systemd import NO_SUCH_UNIT, UNIT_EXISTS, AffectedUnits, Properties, Row, SystemdRefused
-from vyos_agent.daemon.host.units import Times
+from vyos_agent.daemon.host.systemd import NO_SUCH_UNIT, UNIT_EXISTS, AffectedUnits, Properties, SystemdError, UnitState
+from vyos_agent.daemon.host.units import UnitTimeouts
 
 if typing.TYPE_CHECKING:
     from sim.machine.host import Host
     from sim.machine.process import Process
 
-TIMES = Times(stop_s=4, kill_s=0.5, again_s=5, again_max_s=5)
+TIMES = UnitTimeouts(stop_s=4, kill_s=0.5, again_s=5, again_max_s=5)
 """The daemon's limits for units, shortened to the length of the simulated faults."""
 
 
@@ -107,10 +107,10 @@ class Connection:
     async def close(self) -> None:
         pass
 
-    async def state(self, unit: str, *, watch: bool = True) -> Row:
+    async def state(self, unit: str, *, watch: bool = True) -> UnitState:
         systemd = self._systemd
         active = "active" if unit in systemd.running else "failed" if unit in systemd.failed else "inactive"
-        return Row(unit, "not-found" if unit in systemd.absent else "loaded", active, "", unit in systemd.jobs)
+        return UnitState(unit, "not-found" if unit in systemd.absent else "loaded", active, "", unit in systemd.jobs)
 
     async def affected(self, unit: str) -> AffectedUnits:
         return AffectedUnits(frozenset({unit}))
@@ -122,7 +122,7 @@ class Connection:
         if not unit.startswith("vyos-cluster-lease-"):
             self._systemd.queue(unit, start=False)
         elif self._systemd.leases.pop(unit, None) is None:
-            raise SystemdRefused(NO_SUCH_UNIT, unit)
+            raise SystemdError(NO_SUCH_UNIT, unit)
 
     async def kill_unit(self, unit: str, number: int) -> None:
         """A unit that is stuck does not react."""
@@ -132,14 +132,14 @@ class Connection:
 
     async def start_transient(self, unit: str, properties: Properties, aux: Sequence[tuple[str, Properties]]) -> None:
         if unit in self._systemd.leases:
-            raise SystemdRefused(UNIT_EXISTS, unit)
+            raise SystemdError(UNIT_EXISTS, unit)
         stopped = dict(aux)[properties["OnFailure"].value[0]]["Conflicts"].value
         self._systemd.start_lease(unit, tuple(stopped), properties["RuntimeMaxUSec"].value // 1000)
 
     async def restart_unit(self, unit: str) -> None:
         lease = self._systemd.leases.get(unit)
         if lease is None:
-            raise SystemdRefused(NO_SUCH_UNIT, unit)
+            raise SystemdError(NO_SUCH_UNIT, unit)
         self._systemd.start_lease(unit, lease.units, lease.life_ms)
 
     async def names(self, pattern: str) -> list[str]:

@@ -29,7 +29,7 @@ from vyos_agent.daemon.host.hooks import Hooks
 from vyos_agent.daemon.host.services import HostServices
 from vyos_agent.daemon.host.sync_process import SyncProcess
 from vyos_agent.daemon.kernel.addresses.address_worker import AddressWorker
-from vyos_agent.daemon.kernel.addresses.interface_lookup import Finder
+from vyos_agent.daemon.kernel.addresses.interface_lookup import InterfaceFinder
 from vyos_agent.daemon.kernel.addresses.node_addresses import NodeAddresses
 from vyos_agent.daemon.kernel.links.link_monitor import Links
 from vyos_agent.daemon.kernel.nftables.ruleset import Ruleset
@@ -137,7 +137,7 @@ class Daemon:
             sync=SyncProcess(addresses),
             inspector=Inspector(self._links, addresses),
         )
-        self._finder = Finder()
+        self._finder = InterfaceFinder()
         self._shared.addresses.listeners.add(self._addresses_changed)
         self._report_revision = ReportRevision(self._shown)
         self._ports = DaemonPorts(

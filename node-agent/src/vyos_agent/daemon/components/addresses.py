@@ -61,7 +61,7 @@ class AddressComponent(Component):
     def deviations(self) -> Iterator[Deviation]:
         for address in self._failed:
             yield Deviation(DeviationKind.ADDRESS, address.text, AddressProblem.FAILED)
-        for address in (a for a in self._member.desired.core.addresses if a.interface is None):
+        for address in (address for address in self._member.desired.core.addresses if address.interface is None):
             yield Deviation(DeviationKind.ADDRESS, f"{address.ip}/{address.prefix}", AddressProblem.NO_INTERFACE)
         for address, interface in self._occupied.items():
             hint = "remove it there, or take it out of the cluster"
@@ -79,21 +79,27 @@ class AddressComponent(Component):
         """An owner keeps its uplinks even while an edit leaves it without an address: they would lose their routes."""
         uplinks: dict[Macvlan, bool] = {}
         for group in (group for group in self._member.desired.core.groups if group.uplinks):
-            owns = any((g.name, g.state) == (group.name, State.OWNER) for g in self._member.node.report().groups)
+            owns = any(
+                (report.name, report.state) == (group.name, State.OWNER) for report in self._member.node.report().groups
+            )
             lifetimes_ms = [self._lifetimes_ms[address] for address in group.addresses if address in self._lifetimes_ms]
             if owns or lifetimes_ms:  # a lifetime of 0: a restarted daemon may still adopt the group
                 uplinks |= {uplink.macvlan: owns or any(lifetimes_ms) for uplink in group.uplinks if uplink.macvlan}
         self._worker.hold_uplinks(self._scope, uplinks)
 
     def _protect(self) -> None:
-        routed = (each for each in self._member.peer_addresses() if not is_link_local(each.address))
-        self._worker.protect(self._scope, frozenset(MemberPath(p.member, p.address, p.source) for p in routed))
+        routed = (peer for peer in self._member.peer_addresses() if not is_link_local(peer.address))
+        self._worker.protect(
+            self._scope, frozenset(MemberPath(peer.member, peer.address, peer.source) for peer in routed)
+        )
 
     def _named(self) -> frozenset[Address]:
         return frozenset(address for group in self._member.desired.core.groups for address in group.addresses)
 
     def _find_occupied(self) -> Occupied:
-        self._occupied = {a: name for a in sorted(self._named()) if (name := self._node_addresses.permanent_on(a))}
+        self._occupied = {
+            address: name for address in sorted(self._named()) if (name := self._node_addresses.permanent_on(address))
+        }
         return Occupied(frozenset(address.scoped for address in self._occupied))
 
     def _held(self, held: Held) -> None:

@@ -105,7 +105,9 @@ class ConnectionComponent(Component):
         desired, peers = self._member.desired, self._member.peer_addresses()
         wanted = any(group.is_gateway for group in desired.core.groups)
         self._histories = {
-            g.name: self._histories.get(g.name, AddressHistory()) for g in desired.core.groups if g.uplinks
+            group.name: self._histories.get(group.name, AddressHistory())
+            for group in desired.core.groups
+            if group.uplinks
         }
         reports = {group.name: group for group in self._member.node.report().groups} if wanted else {}
         groups = tuple(self._group(group, reports.get(group.name), peers) for group in desired.core.groups)
@@ -116,7 +118,7 @@ class ConnectionComponent(Component):
             desired.core.me,
             desired.config.port,
             keys,
-            tuple(p.address for p in peers),
+            tuple(peer.address for peer in peers),
             groups,
             desired.config.interfaces,
             bool(desired.config.fast_takeover_ms),
@@ -133,7 +135,9 @@ class ConnectionComponent(Component):
             tuple(address.ip for address in group.addresses),
             sync.networks if sync else (),
             subnets=subnets(group.addresses),
-            interfaces=tuple(sorted({name for a in group.addresses for name in (a.interface, a.device) if name})),
+            interfaces=tuple(
+                sorted({name for address in group.addresses for name in (address.interface, address.device) if name})
+            ),
             held=tuple(address.ip for address in report.addresses) if report else (),
             has_routes=report is not None and bool(group.objects),
         )
@@ -164,8 +168,8 @@ class ConnectionComponent(Component):
         history, held = self._histories[group.name], {}
         if report.state in OWNING:
             held = self._uplinks.addresses(group)
-        of_owner = profile.decode(report.profiles.get(report.owner or "", b""))
-        history.update(group, of_owner.uplink_addresses if of_owner else held)
+        owner_profile = profile.decode(report.profiles.get(report.owner or "", b""))
+        history.update(group, owner_profile.uplink_addresses if owner_profile else held)
         return msgspec.structs.replace(
             sync_config,
             addresses=sync_config.addresses + history.current,
@@ -204,12 +208,12 @@ class ConnectionComponent(Component):
         before, self._deviations = self._deviations, list(self._find_deviations())
         if before != self._deviations:
             self._member.deviations_changed()
-        for each in (each for each in self._deviations if each not in before and each.group):
-            self._log(each.group).log(
-                logging.INFO if each.state == FailoverReason.NOT_IN_SYNC else logging.WARNING,
+        for deviation in (deviation for deviation in self._deviations if deviation not in before and deviation.group):
+            self._log(deviation.group).log(
+                logging.INFO if deviation.state == FailoverReason.NOT_IN_SYNC else logging.WARNING,
                 "connections %s: %s",
-                connections_outcome(each.state),
-                each.message,
+                connections_outcome(deviation.state),
+                deviation.message,
             )
         for name in in_sync - self._in_sync:
             self._log(name).info("in sync with %s", self._owners[name])

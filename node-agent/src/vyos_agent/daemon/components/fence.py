@@ -30,7 +30,7 @@ from vyos_agent.daemon.components.component import Change, Component, LocalMembe
 from vyos_agent.daemon.host import hooks
 from vyos_agent.daemon.host.hooks import Executor
 from vyos_agent.daemon.kernel.nftables import fence_rules
-from vyos_agent.daemon.kernel.nftables.fence_rules import MARK, PROTOCOL, Wanted
+from vyos_agent.daemon.kernel.nftables.fence_rules import MARK, PROTOCOL, FenceTable
 from vyos_agent.daemon.kernel.nftables.ruleset import PREFIX, Ruleset, Tables, TableState
 from vyos_agent.daemon.kernel.rtnetlink import Link, packed
 from vyos_agent.daemon.lan import announcer
@@ -62,7 +62,7 @@ def life_ms(*, dead_ms: int, keepalive_ms: int) -> int:
     return max(dead_ms - 2 * keepalive_ms, keepalive_ms + min(keepalive_ms, STALL_MS))
 
 
-FOREIGN = Wanted(frozenset(), frozenset(), 0)
+FOREIGN = FenceTable(frozenset(), frozenset(), 0)
 """The contents of a table that an earlier run or a saved ruleset has left. Nothing renews it, so it would drop the
 packets for the addresses for good."""
 
@@ -125,7 +125,7 @@ class NftablesFence:
         self._find_link = find_link
         self._on_change = on_change
         self._clock = clock
-        self._wanted: Wanted | None = None
+        self._wanted: FenceTable | None = None
         self._known: TableState | None = ruleset.latest.get(self._table)
         """The table as it was after it was last loaded or removed."""
         self._loaded = None if self._known is None else FOREIGN
@@ -133,17 +133,21 @@ class NftablesFence:
         self._renewed_ms: dict[Address, int] = {}
         self._sock: socket.socket | None = None
         self._task: asyncio.Task[None] | None = None
-        self._moved = asyncio.Event()
+        self._changed = asyncio.Event()
         ruleset.listeners.add(self._tables_changed)
 
     def configure(self, core: Config) -> None:
         """Fence the addresses of this member's groups, or remove the fence if it is not configured."""
-        mine = [v for v in core.addresses if v.interface is not None]
+        addresses = [address for address in core.addresses if address.interface is not None]
         self._keepalive_ms = core.keepalive_ms
         life = life_ms(dead_ms=core.dead_ms, keepalive_ms=core.keepalive_ms)
-        links = frozenset(link for address in mine if (link := self._find_link(address.interface)) is not None)
-        found = frozenset((link.index, link.name) for link in links)
-        self._wanted = Wanted(frozenset(mine), found, life) if core.fence is FenceKind.NFTABLES and mine else None
+        links = frozenset(link for address in addresses if (link := self._find_link(address.interface)) is not None)
+        interfaces = frozenset((link.index, link.name) for link in links)
+        self._wanted = (
+            FenceTable(frozenset(addresses), interfaces, life)
+            if core.fence is FenceKind.NFTABLES and addresses
+            else None
+        )
         if self._wanted != self._loaded or self._task is not None:
             self._begin()
 
@@ -160,7 +164,7 @@ class NftablesFence:
         """Remove the table, unless `keep`: it then fences the addresses that are left to the next incarnation."""
         self._ruleset.listeners.discard(self._tables_changed)
         self._wanted = self._loaded if keep else None
-        self._moved.set()
+        self._changed.set()
         task = self._task
         if task is None and self._loaded != self._wanted:
             task = asyncio.get_running_loop().create_task(self._work())
@@ -182,17 +186,17 @@ class NftablesFence:
             self._begin()
 
     def _begin(self) -> None:
-        self._moved.set()
+        self._changed.set()
         if self._task is None:
             self._task = asyncio.get_running_loop().create_task(self._work(), name=f"fence of {self._name}")
 
     async def _work(self) -> None:
         """Apply the latest configuration to the kernel, and retry after failures."""
         while self._wanted != self._loaded:
-            self._moved.clear()
+            self._changed.clear()
             wanted, began_ms = self._wanted, self._clock()
-            text = fence_rules.unquotable(wanted) or await self._load(wanted)
-            if not text:
+            problem = fence_rules.unquotable(wanted) or await self._load(wanted)
+            if not problem:
                 self._loaded = wanted
                 # The new table does not contain these renewals. An owner renews in each keepalive interval, so an older
                 # renewal means that this member has lost the address.
@@ -200,16 +204,16 @@ class NftablesFence:
                 for address in [address for address, at_ms in self._renewed_ms.items() if at_ms >= since_ms]:
                     self._send(address)
                 ClusterLogger(logger, self._name).info("fence %s", "is up" if wanted else "is removed")
-            self._set_problem(f"nft: {text}" if text and wanted is not None else "")
-            if text and wanted is None:
+            self._set_problem(f"nft: {problem}" if problem and wanted is not None else "")
+            if problem and wanted is None:
                 break  # the host is shutting down or has no nft: nothing can be removed
-            if text:
+            if problem:
                 with contextlib.suppress(TimeoutError):
-                    async with asyncio.timeout(REMOVED_AGAIN_S if text == REMOVED else AGAIN_S):
-                        await self._moved.wait()
+                    async with asyncio.timeout(REMOVED_AGAIN_S if problem == REMOVED else AGAIN_S):
+                        await self._changed.wait()
         self._task = None
 
-    async def _load(self, wanted: Wanted | None) -> str:
+    async def _load(self, wanted: FenceTable | None) -> str:
         """Replace the table. Returns what went wrong, or "" for success."""
         try:
             if self._sock is None:  # without it, no address in the table could be renewed
@@ -247,12 +251,12 @@ class NftablesFence:
             if error.errno not in (errno.ENOBUFS, errno.ENETDOWN, errno.ENXIO, errno.ENODEV):
                 raise  # ENOBUFS: the rule has dropped the packet, as intended
 
-    def _text(self, wanted: Wanted | None) -> str:
+    def _text(self, wanted: FenceTable | None) -> str:
         """Return one transaction that replaces the table and includes the addresses that are live now."""
         if wanted is None:
             return fence_rules.removal(self._table)
         at_ms = self._clock()
-        left_ms = {v: wanted.life_ms - (at_ms - renewed_ms) for v, renewed_ms in self._renewed_ms.items()}
+        left_ms = {address: wanted.life_ms - (at_ms - renewed_ms) for address, renewed_ms in self._renewed_ms.items()}
         return fence_rules.replacement(self._table, wanted, left_ms, self._find_link)
 
 

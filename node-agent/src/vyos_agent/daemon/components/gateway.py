@@ -41,7 +41,9 @@ class GatewayComponent(Component):
             for examiner in self._examiners.values():
                 examiner.inspect_soon()
         elif notice is Change.NODE_ADDRESSES:
-            for name in self._examiners.keys() & {g.name for g in self._member.desired.core.groups if g.uplinks}:
+            for name in self._examiners.keys() & {
+                group.name for group in self._member.desired.core.groups if group.uplinks
+            }:
                 self._examiners[name].inspect_soon()
                 self._member.deviations_changed()  # the report has the addresses
         elif notice is Change.REPORT and (self._examiners or self._reported.gateways):
@@ -63,14 +65,18 @@ class GatewayComponent(Component):
         if self._deviations != before:
             self._log_changes(before)
             self._member.deviations_changed()
-        examined = Examined({name: result for name, e in self._examiners.items() if (result := e.examination())})
+        examined = Examined(
+            {name: result for name, examiner in self._examiners.items() if (result := examiner.examination())}
+        )
         if examined != self._reported:
             self._reported = examined
             self._member.turn(examined)
 
     def _log_changes(self, before: list[Deviation]) -> None:
-        lasting = {(d.group, d.name, d.state) for d in self._deviations}
-        for deviation in (d for d in (*before, *self._deviations) if d.kind == DeviationKind.GATEWAY):
+        lasting = {(deviation.group, deviation.name, deviation.state) for deviation in self._deviations}
+        for deviation in (
+            deviation for deviation in (*before, *self._deviations) if deviation.kind == DeviationKind.GATEWAY
+        ):
             log = ClusterLogger(logger, f"{self._member.desired.config.cluster}/{deviation.group}")
             if deviation not in before:
                 log.warning("%s: %s", deviation.state, deviation.message)

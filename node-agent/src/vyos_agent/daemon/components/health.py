@@ -29,7 +29,9 @@ class HealthComponent(Component):
         """`scope()` returns the index of the interface for link-local monitors."""
         self._member = member
         self._scope = scope
-        self._monitors = monitors.open(member.desired.config.cluster, lambda found: member.turn(Monitored(found)))
+        self._monitors = monitors.open(
+            member.desired.config.cluster, lambda reachable: member.turn(Monitored(reachable))
+        )
         self._all_checks = checks
         self._checks: ClusterChecks | None = None
         """Opened for the first check, because checks need a thread."""
@@ -60,11 +62,11 @@ class HealthComponent(Component):
 
     def deviations(self) -> Iterator[Deviation]:
         for group, checks in self._problems.items():
-            for check, why in checks.items():
-                yield Deviation(DeviationKind.CHECK, check, "Failed", group, why)
-        for (group, check), why in self._carriers.items():
-            if why:
-                yield Deviation(DeviationKind.CHECK, check, "Failed", group, why)
+            for check, problem in checks.items():
+                yield Deviation(DeviationKind.CHECK, check, "Failed", group, problem)
+        for (group, check), problem in self._carriers.items():
+            if problem:
+                yield Deviation(DeviationKind.CHECK, check, "Failed", group, problem)
 
     async def close(self, *, keep: bool) -> None:
         self._monitors.close()
@@ -77,7 +79,9 @@ class HealthComponent(Component):
 
     def _configured(self) -> Iterator[tuple[str, Check]]:
         config = self._member.desired.config
-        return ((g.name, check) for g in config.groups if config.node in g.members for check in g.checks)
+        return (
+            (group.name, check) for group in config.groups if config.node in group.members for check in group.checks
+        )
 
     def _read_carriers(self) -> bool:
         """Judge the checks of links. Returns whether a result has changed."""
@@ -85,16 +89,16 @@ class HealthComponent(Component):
         before, self._carriers = self._carriers, {}
         for group, check in self._configured():
             if isinstance(check.probe, LinkProbe) and check.immediate and check.runs_on(config.node):
-                why = self._carriers[group, check.name] = probes.link(check.probe, self._links.get)
+                problem = self._carriers[group, check.name] = probes.link(check.probe, self._links.get)
                 log = ClusterLogger(logger, f"{config.cluster}/{group}")
-                if why and why != before.get((group, check.name)):
-                    log.warning("check %s fails: %s", check.name, why)
-                elif not why and before.get((group, check.name)):
+                if problem and problem != before.get((group, check.name)):
+                    log.warning("check %s fails: %s", check.name, problem)
+                elif not problem and before.get((group, check.name)):
                     log.info("check %s passes again", check.name)
         return self._carriers != before
 
     def _all_results(self) -> Checked:
-        results = {group: dict(found) for group, found in self._results.items()}
+        results = {group: dict(verdicts) for group, verdicts in self._results.items()}
         for group, check in self._configured():
             if check.immediate or not check.runs_on(self._member.desired.config.node):
                 results.setdefault(group, {})[check.name] = not self._carriers.get((group, check.name))

@@ -8,7 +8,7 @@ from collections.abc import Mapping
 from vyos_agent.core.effects import Acquired, Decided, Effect, Offer, Prepare
 from vyos_agent.daemon.components.component import Component, DuplicateAddress, LocalMember, Notice
 from vyos_agent.daemon.host import hooks
-from vyos_agent.daemon.host.hooks import Call, Hooks
+from vyos_agent.daemon.host.hooks import HookCall, Hooks
 from vyos_api.agent.node_config import Address
 from vyos_api.states_and_reasons import OWNING, HookEvent, Reason, State
 
@@ -34,8 +34,10 @@ class HookComponent(Component):
 
     def configure(self) -> tuple[()]:
         core = self._member.desired.core
-        former = {name: found for name, found in self._addresses.items() if name in {*self._claims, *self._offers}}
-        self._addresses = former | {group.name: group.addresses for group in core.groups}
+        previous = {
+            name: addresses for name, addresses in self._addresses.items() if name in {*self._claims, *self._offers}
+        }
+        self._addresses = previous | {group.name: group.addresses for group in core.groups}
         self._started &= {group.name for group in core.my_groups}
         return ()
 
@@ -69,15 +71,17 @@ class HookComponent(Component):
                     self._call(HookEvent.STANDBY, group, notice)
             case DuplicateAddress(address, mac):
                 config = self._member.desired.config
-                facts = {"NODE": config.node, "ADDRESS": address.text, "MAC": mac.hex(":")}
-                for each in self._member.desired.core.groups:
-                    if address in each.addresses:
-                        self._programs.call(Call(HookEvent.CONFLICT, config.cluster, each.name, facts))
+                variables = {"NODE": config.node, "ADDRESS": address.text, "MAC": mac.hex(":")}
+                for configured in self._member.desired.core.groups:
+                    if address in configured.addresses:
+                        self._programs.call(HookCall(HookEvent.CONFLICT, config.cluster, configured.name, variables))
 
     def unprepared(self) -> list[str]:
         running = [name for name, preparation in self._preparations.items() if not preparation.done()]
         groups = self._member.desired.core.groups if self._programs.delays_addresses else ()
-        return running + [g.name for g in groups if g.name not in self._preparations and g.name not in self._claims]
+        return running + [
+            group.name for group in groups if group.name not in self._preparations and group.name not in self._claims
+        ]
 
     async def close(self, *, keep: bool) -> None:
         self._programs.listeners.remove(self._member.preparation_changed)
@@ -99,11 +103,11 @@ class HookComponent(Component):
 
     def _call(self, event: HookEvent, group: str, move: Offer | Decided, **more: str) -> asyncio.Future[None]:
         desired = self._member.desired
-        facts = {
+        variables = {
             "NODE": desired.config.node,
             "EPOCH": str(move.epoch),
             "REASON": str(move.reason),
             "PEER": move.peer or "",
             "ADDRESSES": " ".join(address.text for address in self._addresses.get(group, ())),
         }
-        return self._programs.call(Call(event, desired.config.cluster, group, facts | more))
+        return self._programs.call(HookCall(event, desired.config.cluster, group, variables | more))

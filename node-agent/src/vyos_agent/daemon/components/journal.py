@@ -42,11 +42,19 @@ class Journal(Component):
         groups = {group.name for group in self._member.desired.core.my_groups} | self._history.groups
         return ClusterHistory(config.cluster, self._since_ms, tuple(sorted(groups)), self._history.report())
 
-    def _decided(self, d: Decided) -> None:
+    def _decided(self, decision: Decided) -> None:
         desired = self._member.desired
-        facts = [d.reason.value, f"epoch {d.epoch}", *([d.peer] if d.peer else [])]
-        log = ClusterLogger(logger, f"{desired.config.cluster}/{d.group}", epoch=d.epoch, peer=d.peer, reason=d.reason)
-        log.info("%s -> %s (%s)", d.before, d.after, ", ".join(facts))
-        self.transitions.decided(d)
-        heard_ms = None if d.peer is None else self._member.node.last_heard_ms(d.peer)
-        self._history.decided(d, MoveContext(now(), wall_ms(), desired.core.addresses_of(d.group), heard_ms))
+        details = [decision.reason.value, f"epoch {decision.epoch}", *([decision.peer] if decision.peer else [])]
+        log = ClusterLogger(
+            logger,
+            f"{desired.config.cluster}/{decision.group}",
+            epoch=decision.epoch,
+            peer=decision.peer,
+            reason=decision.reason,
+        )
+        log.info("%s -> %s (%s)", decision.before, decision.after, ", ".join(details))
+        self.transitions.decided(decision)
+        heard_ms = None if decision.peer is None else self._member.node.last_heard_ms(decision.peer)
+        self._history.decided(
+            decision, MoveContext(now(), wall_ms(), desired.core.addresses_of(decision.group), heard_ms)
+        )

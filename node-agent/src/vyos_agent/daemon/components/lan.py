@@ -50,19 +50,19 @@ class LanComponent(Component):
             prober,
             self._announce,
             member.desired.config.cluster,
-            beacon=lambda name, interface: self._sources.get(name, {}).get(interface),
+            peer_ip=lambda name, interface: self._sources.get(name, {}).get(interface),
             on_change=member.deviations_changed,
             on_conflict=lambda address, mac: member.notify(DuplicateAddress(address, mac)),
             on_verified=lambda address, owner: member.notify(Verified(address, owner)),
-            on_stolen=self._teach_now,
+            on_mac_conflict=self._teach_now,
         )
 
     def perform(self, effect: Effect, at_ms: int) -> None:
         # The clock is read again, because the process may have been stopped since the turn began ([LEASE-5]).
         if isinstance(effect, Announce) and self._member.may_hold(now()):
-            self._member.notify(Announced([a for a in effect.addresses if self._announce(a)]))
+            self._member.notify(Announced([address for address in effect.addresses if self._announce(address)]))
         elif isinstance(effect, AskLan):
-            self._verifier.ask(effect.addresses, functools.partial(self._answered, effect.addresses))
+            self._verifier.ask(effect.addresses, functools.partial(self._probed, effect.addresses))
 
     def observe(self, notice: Notice) -> None:
         core = self._member.desired.core
@@ -85,8 +85,13 @@ class LanComponent(Component):
             yield Deviation(
                 DeviationKind.ADDRESS, address.text, AddressProblem.IN_USE, message=message, cause=mac.hex(":")
             )
-        for text, state in self._verifier.answers.items():
-            macs = (a.mac for group in self._member.desired.core.groups for a in group.addresses if a.scoped == text)
+        for text, state in self._verifier.failures.items():
+            macs = (
+                address.mac
+                for group in self._member.desired.core.groups
+                for address in group.addresses
+                if address.scoped == text
+            )
             yield Deviation(DeviationKind.ANSWER, text, state, cause=next(macs, None) or "")
 
     async def close(self, *, keep: bool) -> None:
@@ -107,7 +112,11 @@ class LanComponent(Component):
     def _teach(self) -> None:
         uplinks = {group.name: group.uplinks for group in self._member.desired.core.groups}
         groups = (group for group in self._member.node.report().groups if group.addresses)
-        held = [(g.state, macvlan) for g in groups for macvlan in macvlans(*g.addresses, *uplinks.get(g.name, ()))]
+        held = [
+            (group.state, macvlan)
+            for group in groups
+            for macvlan in macvlans(*group.addresses, *uplinks.get(group.name, ()))
+        ]
         self._timer = asyncio.get_running_loop().call_later(TEACH_S, self._teach) if held else None
         for state, macvlan in set(held):
             if (
@@ -117,13 +126,13 @@ class LanComponent(Component):
             ):
                 self._announcer.teach_switches(macvlan)
 
-    def _answered(self, asked: tuple[Address, ...], strangers: Mapping[Address, bytes]) -> None:
+    def _probed(self, asked: tuple[Address, ...], duplicates: Mapping[Address, bytes]) -> None:
         known = self._in_use
         self._in_use = {address: mac for address, mac in known.items() if address not in asked}
-        for address, mac in strangers.items():
+        for address, mac in duplicates.items():
             self._in_use[address] = known.get(address, mac)
             if address not in known:
-                about = ClusterLogger(logger, self._member.desired.config.cluster)
-                about.warning("%s has %s, so it is not added here", mac.hex(":"), address.ip)
+                log = ClusterLogger(logger, self._member.desired.config.cluster)
+                log.warning("%s has %s, so it is not added here", mac.hex(":"), address.ip)
                 self._member.notify(DuplicateAddress(address, mac))
-        self._member.turn(LanAnswered(frozenset(asked), frozenset(strangers)))
+        self._member.turn(LanAnswered(frozenset(asked), frozenset(duplicates)))

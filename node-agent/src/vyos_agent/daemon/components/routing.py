@@ -18,7 +18,7 @@ from vyos_agent.core.events import Held, Refused
 from vyos_agent.daemon.components.component import Change, Component, LocalMember, Notice
 from vyos_agent.daemon.kernel.addresses.node_addresses import NodeAddresses
 from vyos_agent.daemon.kernel.links.link_monitor import Links
-from vyos_agent.daemon.kernel.routing.objects import Refusals
+from vyos_agent.daemon.kernel.routing.objects import ObjectErrors
 from vyos_agent.daemon.process.clock import now
 from vyos_api.agent.control_protocol import Deviation
 from vyos_api.agent.node_config import Group, KernelObject, Macvlan, Route
@@ -39,8 +39,8 @@ clients for GRACE_MS and a move."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
-class _Refusal:
-    reasons: dict[KernelObject | Macvlan, str]
+class _Failure:
+    errors: dict[KernelObject | Macvlan, str]
     circumstances: object
     """What the kernel's answer may depend on."""
 
@@ -76,12 +76,12 @@ class RoutingComponent(Component):
         self._links = links
         self._addresses = addresses
         self._try_again = try_again
-        self._latest: Refusals = {}
+        self._latest: ObjectErrors = {}
         self._macvlans: Mapping[Macvlan, str] = {}
         self._conflicts: Mapping[KernelObject, str] = {}
         self._since_ms: dict[str, int] = {}
         """For each group that has a refused object now."""
-        self._refusals: dict[str, _Refusal] = {}
+        self._failures: dict[str, _Failure] = {}
         """Those that count, by group."""
         self._backoffs: dict[str, _Backoff] = {}
         self._retry_timer: asyncio.TimerHandle | None = None
@@ -92,22 +92,22 @@ class RoutingComponent(Component):
         self._backoffs = {group.name: self._backoffs[group.name] for group in groups if group.name in self._backoffs}
         if self._review_timer is None:
             self._review_later()
-        return [Refused(frozenset(self._refusals))] if self._judge() else []
+        return [Refused(frozenset(self._failures))] if self._update_failures() else []
 
     def observe(self, notice: Notice) -> None:
         if isinstance(notice, Held):
             self._latest, self._macvlans, self._conflicts = notice.refused, notice.without_macvlan, notice.conflicts
-            refused = (g.name for g in self._member.desired.core.groups if self._present(g))
-            self._since_ms = {name: self._since_ms.get(name, now()) for name in refused}
+            rejected = (group.name for group in self._member.desired.core.groups if self._current_errors(group))
+            self._since_ms = {name: self._since_ms.get(name, now()) for name in rejected}
             if self._since_ms and self._retry_timer is None:
                 self._retry_timer = asyncio.get_running_loop().call_later(RETRY_S, self._retry)
         if isinstance(notice, Held) or notice in (Change.INTERFACES, Change.NODE_ADDRESSES):
             self._report()
 
     def deviations(self) -> Iterator[Deviation]:
-        for group, refusal in self._refusals.items():
-            for found, why in refusal.reasons.items():
-                yield Deviation(DeviationKind.ROUTING, found.text, "Refused", group, why)
+        for group, failure in self._failures.items():
+            for obj, error in failure.errors.items():
+                yield Deviation(DeviationKind.ROUTING, obj.text, "Refused", group, error)
 
     async def close(self, *, keep: bool) -> None:
         for timer in filter(None, (self._retry_timer, self._review_timer)):
@@ -128,41 +128,43 @@ class RoutingComponent(Component):
         self._report()
 
     def _report(self) -> None:
-        if self._judge():
-            self._member.turn(Refused(frozenset(self._refusals)))
+        if self._update_failures():
+            self._member.turn(Refused(frozenset(self._failures)))
 
-    def _judge(self) -> bool:
+    def _update_failures(self) -> bool:
         """Decide which refusals count. Returns whether they have changed."""
-        if not (self._since_ms or self._refusals):
+        if not (self._since_ms or self._failures):
             return False
-        before, self._refusals = self._refusals, {}
+        before, self._failures = self._failures, {}
         for group in self._member.desired.core.groups:
             name, known = group.name, before.get(group.name)
-            reasons = self._present(group)
+            errors = self._current_errors(group)
             backoff = self._backoffs.setdefault(name, _Backoff())
-            if reasons:
+            if errors:
                 backoff.observe()
             untried = name not in self._latest
             if known and untried and known.circumstances == self._circumstances(group) and not backoff.expire():
-                reasons |= {found: why for found, why in known.reasons.items() if not isinstance(found, Macvlan)}
-            if reasons and (known is not None or now() >= self._since_ms.get(name, now()) + GRACE_MS - 1):
-                self._refusals[name] = _Refusal(reasons, self._circumstances(group))
-                for found in reasons.keys() - (known.reasons if known else {}).keys():
+                errors |= {obj: error for obj, error in known.errors.items() if not isinstance(obj, Macvlan)}
+            if errors and (known is not None or now() >= self._since_ms.get(name, now()) + GRACE_MS - 1):
+                self._failures[name] = _Failure(errors, self._circumstances(group))
+                for obj in errors.keys() - (known.errors if known else {}).keys():
                     log = ClusterLogger(logger, f"{self._member.desired.config.cluster}/{name}")
-                    log.warning("cannot add %s: %s; trying again", found.text, reasons[found])
-        return self._refusals != before
+                    log.warning("cannot add %s: %s; trying again", obj.text, errors[obj])
+        return self._failures != before
 
-    def _present(self, group: Group) -> dict[KernelObject | Macvlan, str]:
+    def _current_errors(self, group: Group) -> dict[KernelObject | Macvlan, str]:
         """Return the group's refusals in the address worker's latest answer."""
-        found: dict[KernelObject | Macvlan, str] = {m: why for m, why in self._macvlans.items() if m in group.macvlans}
-        refused = {**self._conflicts, **self._latest.get(group.name, {})}
-        found.update((each, why) for each, why in refused.items() if each in group.objects)
-        return found
+        errors: dict[KernelObject | Macvlan, str] = {
+            macvlan: error for macvlan, error in self._macvlans.items() if macvlan in group.macvlans
+        }
+        rejected = {**self._conflicts, **self._latest.get(group.name, {})}
+        errors.update((obj, error) for obj, error in rejected.items() if obj in group.objects)
+        return errors
 
     def _circumstances(self, group: Group) -> object:
         """Return the group's configuration, interfaces and conflicts, and the own addresses beside its next routers."""
-        names = [each.interface for each in (*group.addresses, *group.objects)]
-        routers = [ipaddress.ip_address(o.via) for o in group.objects if isinstance(o, Route) and o.via]
-        beside = {e for e in self._addresses.entries if any(router in e.network for router in routers)}
+        names = [obj.interface for obj in (*group.addresses, *group.objects)]
+        next_hops = [ipaddress.ip_address(obj.via) for obj in group.objects if isinstance(obj, Route) and obj.via]
+        own = {entry for entry in self._addresses.entries if any(hop in entry.network for hop in next_hops)}
         conflicts = self._conflicts.keys() & group.objects
-        return group.addresses, group.objects, [self._links.get(name) for name in names], conflicts, beside
+        return group.addresses, group.objects, [self._links.get(name) for name in names], conflicts, own

@@ -30,7 +30,7 @@ class ServiceComponent(Component):
             self.units.serve(effect.running)
 
     def deviations(self) -> Iterator[Deviation]:
-        for group, units in self.units.refused.items():
+        for group, units in self.units.forbidden.items():
             for unit, why in units.items():
                 message = f"{why}: {host_units.HINT}"
                 yield Deviation(DeviationKind.SERVICE, unit, host_units.NOT_ALLOWED, group, message, cause=why)

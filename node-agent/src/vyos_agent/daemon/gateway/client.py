@@ -73,18 +73,18 @@ class Client:
         """Return whether any address replies. `macs`: the owner's, for each shared address. Raises Inconclusive."""
         targets = [ipaddress.ip_address(text) for text in probe.addresses]
         paths = {target.version: self._path(probe, macs, target.version) for target in targets}
-        forwarded, of_owner = asyncio.Event(), list[tuple[_Path, asyncio.Event]]()
+        forwarded, owner_replies = asyncio.Event(), list[tuple[_Path, asyncio.Event]]()
         self._pending.clear()
         for attempt, share in enumerate(WAITS):
             for target in targets:
                 self._send(paths[target.version], target, probe.size, forwarded)
             for path in paths.values() if attempt else ():
-                of_owner.append((path, replied := asyncio.Event()))
+                owner_replies.append((path, replied := asyncio.Event()))
                 self._send(path, path.gateway, probe.size, replied)
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(share * timeout_s):
                     return await forwarded.wait()
-        for path in (path for path, replied in of_owner if not replied.is_set()):
+        for path in (path for path, replied in owner_replies if not replied.is_set()):
             hint = "check the switch ports and VLANs of both, and that the owner accepts echo requests"
             raise OwnerSilent(f"the owner does not reply at {path.gateway} on {path.link.name}: {hint}")
         return forwarded.is_set()
@@ -112,10 +112,14 @@ class Client:
     def _source(self, link: Link, gateway: Address, gateways: Sequence[Address]) -> IpAddress | None:
         """Return an own address such as a client has. The owner may rightly drop packets from any other one."""
         shared = ipaddress.ip_address(gateway.ip)
-        own = [e for e in self._addresses.entries if e.index == link.index and e.ip.version == shared.version]
+        own = [
+            entry
+            for entry in self._addresses.entries
+            if entry.index == link.index and entry.ip.version == shared.version
+        ]
         any_network = all(is_link_local(address.ip) for address in gateways)
-        usable = [e for e in own if not e.ip.is_link_local and (any_network or shared in e.network)]
-        return min(usable, key=lambda e: (e.deprecated, e.address.startswith("fd"))).ip if usable else None
+        usable = [entry for entry in own if not entry.ip.is_link_local and (any_network or shared in entry.network)]
+        return min(usable, key=lambda entry: (entry.deprecated, entry.address.startswith("fd"))).ip if usable else None
 
     def _send(self, path: _Path, target: IpAddress, size: int, replied: asyncio.Event) -> None:
         token, ethertype = secrets.token_bytes(8), _FAMILIES[target.version].ethertype

@@ -70,13 +70,13 @@ class _NextHopProbe:
             return self._state
 
     async def _probe(self, query: NeighborQuery, link: Link) -> NextHop:
-        list(self.listener.hear())  # old frames
+        list(self.listener.receive())  # old frames
         for attempt, wait_s in enumerate(PATIENT_WAITS_S if self.mac else PROBE_WAITS_S):
             if not query.ask(self._address, link, to=None if attempt else self.mac):
                 return NextHop.UNKNOWN
             await asyncio.sleep(wait_s)
             # The next hop's own requests, and its replies to the owner's kernel, would look like replies to probes.
-            for reply in (reply for reply in self.listener.hear() if reply.to_probe):
+            for reply in (reply for reply in self.listener.receive() if reply.to_probe):
                 self.mac = reply.mac
                 return NextHop.REPLIES
         return NextHop.SILENT
@@ -104,7 +104,9 @@ class Inspector:
         for unused in [key for key, probe in self._probes.items() if time.monotonic() > probe.used_s + UNUSED_S]:
             self._probes.pop(unused).listener.close()
         ruleset = await self._in_worker(lambda: self._read_firewall(config.ignored_chains))
-        routes = {profile.key(r.via, r.interface): r for r in group.objects if isinstance(r, Route) and r.via}
+        routes = {
+            profile.key(obj.via, obj.interface): obj for obj in group.objects if isinstance(obj, Route) and obj.via
+        }
         results = await asyncio.gather(*(self._next_hop(group, route, owns=owns) for route in routes.values()))
         mine = Profile(
             interfaces={
@@ -146,7 +148,7 @@ class Inspector:
         self._readings[ignored] = reading._replace(used_s=now_s)
         return reading.firewall
 
-    def _interface(self, use: profile.Use) -> Interface | None:
+    def _interface(self, use: profile.InterfaceUse) -> Interface | None:
         if (parent := self._links.get(use.interface)) is None:
             return None
         device = self._links.get(use.device) or parent
@@ -178,10 +180,15 @@ class Inspector:
     async def _link_to(self, address: IpAddress, route: Route, group: Group) -> Link | None:
         """Return the interface on which this member, as the owner, would have a next hop, if it may probe there."""
         networks = [(text, shared.interface) for shared in group.addresses for text in subnets([shared])]
-        networks += [(r.to, r.interface) for r in group.objects if isinstance(r, Route) and not r.via]
-        name = route.interface or next((n for text, n in networks if n and address in ipaddress.ip_network(text)), None)
+        networks += [(obj.to, obj.interface) for obj in group.objects if isinstance(obj, Route) and not obj.via]
+        name = route.interface or next(
+            (device for text, device in networks if device and address in ipaddress.ip_network(text)), None
+        )
         if name is None:
-            name = next((socket.if_indextoname(e.index) for e in self._addresses.entries if address in e.network), None)
+            name = next(
+                (socket.if_indextoname(entry.index) for entry in self._addresses.entries if address in entry.network),
+                None,
+            )
         if any(uplink.mac and name in uplink.names for uplink in group.uplinks):
             return None  # [UPLINK-1]
         return None if name is None else self._links.get(name) or await self._in_worker(lambda: _read_link(name))

@@ -74,10 +74,13 @@ class Profile(msgspec.Struct, frozen=True, array_like=True):
     def macs(self, group: Group) -> dict[Address, bytes]:
         """Return this member's MAC address for each shared address; empty if it lacks the interface."""
         known = {use: link.mac for key, use in interfaces(group).items() if (link := self.interfaces.get(key))}
-        return {a: known.get(Use(a.interface or "", a.device or "", a.version), b"") for a in group.addresses}
+        return {
+            address: known.get(InterfaceUse(address.interface or "", address.device or "", address.version), b"")
+            for address in group.addresses
+        }
 
 
-class Use(NamedTuple):
+class InterfaceUse(NamedTuple):
     """How a group uses an interface of this node."""
 
     interface: str
@@ -124,28 +127,30 @@ def key(*names: object) -> int:
 def configuration(group: Group) -> int:
     """Return the key of what all members of a group must agree on. Without Kubernetes, each reads its own file."""
     parts = [key(address.ip, address.prefix, address.mac) for address in group.addresses]
-    parts += (key(o.to, o.table, o.via if isinstance(o, Route) else o.source) for o in group.objects)
+    parts += (key(obj.to, obj.table, obj.via if isinstance(obj, Route) else obj.source) for obj in group.objects)
     parts += (key(check.name) for check in group.checks if not check.of_service)
     parts += uplinks(group)
     return key(*sorted(parts), *sorted(group.monitors), group.connection_sync is not None)
 
 
-def interfaces(group: Group) -> dict[int, Use]:
+def interfaces(group: Group) -> dict[int, InterfaceUse]:
     """Return the interfaces of a group. The key is from the first address, because their names may differ by node."""
-    keys: dict[Use, int] = {}
+    keys: dict[InterfaceUse, int] = {}
     for address in (address for address in group.addresses if address.interface):
-        keys.setdefault(Use(address.interface or "", address.device or "", address.version), key(address.scoped))
+        keys.setdefault(
+            InterfaceUse(address.interface or "", address.device or "", address.version), key(address.scoped)
+        )
     for route in (route for route in group.objects if isinstance(route, Route)):
         version = 6 if ":" in route.to else 4
         if route.interface and all((use.interface, use.version) != (route.interface, version) for use in keys):
-            keys[Use(route.interface, route.interface, version)] = key(route.interface, version)
+            keys[InterfaceUse(route.interface, route.interface, version)] = key(route.interface, version)
     most = INTERFACES_BESIDE_UPLINKS if group.uplinks else INTERFACES_MAX
     return {number: use for use, number in list(keys.items())[:most]}
 
 
-def uplinks(group: Group) -> dict[int, Use]:
+def uplinks(group: Group) -> dict[int, InterfaceUse]:
     """Return the uplinks of a group, by a key of their names."""
-    return {key(uplink.text): Use(uplink.interface, uplink.names[-1], 4) for uplink in group.uplinks}
+    return {key(uplink.text): InterfaceUse(uplink.interface, uplink.names[-1], 4) for uplink in group.uplinks}
 
 
 def has_nat(firewall: Firewall, group: Group) -> bool:
@@ -228,15 +233,21 @@ def own_problems(group: Group, me: str, mine: Inspection, heartbeat_port: int) -
             message = f"the owner, {me}, cannot resolve the next hop {next_hop}: {hint}"
             yield GatewayProblem(FailoverReason.NEXT_HOP_UNREACHABLE, next_hop, message)
     on_ethernet = {
-        use.interface for n, use in uplinks(group).items() if (link := mine.profile.uplinks.get(n)) and link.mac
+        use.interface
+        for number, use in uplinks(group).items()
+        if (link := mine.profile.uplinks.get(number)) and link.mac
     }
-    for macvlan in sorted(m for m in group.macvlans if not m.of_uplink or m.interface in on_ethernet):
+    for macvlan in sorted(other for other in group.macvlans if not other.of_uplink or other.interface in on_ethernet):
         chains = []
         for chain, rules in mine.firewall.rules.items():
             # Heartbeats do use the parent interface.
-            named = {name for r in rules if heartbeat_port.to_bytes(2) not in r.constants for name in r.interfaces}
-            of_parent = (m.name for m in group.macvlans if m.interface == macvlan.interface)
-            if macvlan.interface in named and not any(fnmatch.fnmatchcase(m, p) for m in of_parent for p in named):
+            named = {
+                name for rule in rules if heartbeat_port.to_bytes(2) not in rule.constants for name in rule.interfaces
+            }
+            of_parent = (other.name for other in group.macvlans if other.interface == macvlan.interface)
+            if macvlan.interface in named and not any(
+                fnmatch.fnmatchcase(other, pattern) for other in of_parent for pattern in named
+            ):
                 chains.append(chain)
         if chains:
             message = f'rules for {macvlan.interface} miss {macvlan.name} on {me}: write "{macvlan.interface}*" in '

@@ -46,7 +46,10 @@ class Uplinks:
             message = f"the owner, {me}, has no IPv{version} address on {names}: {hint}"
             yield GatewayProblem(FailoverReason.NO_UPLINK_ADDRESS, "", message)
         for uplink, entry in self._assigned(group) if owns else ():
-            lans = map(ipaddress.ip_network, subnets(a for a in group.addresses if a.interface != uplink.interface))
+            lans = map(
+                ipaddress.ip_network,
+                subnets(address for address in group.addresses if address.interface != uplink.interface),
+            )
             for lan in filter(entry.network.overlaps, lans):
                 message = f"the provider's network {entry.network} on {me} overlaps {lan}: renumber one of them"
                 yield GatewayProblem(FailoverReason.UPLINK_OVERLAPS, uplink.interface, message)
@@ -72,7 +75,9 @@ class Uplinks:
     def _assigned(self, group: Group) -> list[tuple[Uplink, KernelAddress]]:
         shared = {address.ip for address in group.addresses}  # kernels before 5.18 do not mark them
         entries = ((uplink, entry) for uplink in group.uplinks for name in uplink.names for entry in self._on(name))
-        usable = [(uplink, e) for uplink, e in entries if not e.ip.is_link_local and e.address not in shared]
+        usable = [
+            (uplink, entry) for uplink, entry in entries if not entry.ip.is_link_local and entry.address not in shared
+        ]
         return sorted(usable, key=lambda pair: pair[1].ip.version)[: limits.UPLINK_ADDRESSES]
 
     def _on(self, interface: str) -> list[KernelAddress]:
@@ -87,11 +92,11 @@ class AddressHistory:
         self._latest: UplinkAddresses = {}
         self._replaced = collections.deque[str](maxlen=2 * limits.UPLINK_ADDRESSES)
 
-    def update(self, group: Group, of_owner: UplinkAddresses) -> None:
+    def update(self, group: Group, owner_addresses: UplinkAddresses) -> None:
         """Record the addresses that the owner has now."""
         keys = [profile.key(uplink.interface, version) for uplink in group.uplinks for version in (4, 6)]
         before = {key: self._latest.get(key, ()) for key in keys}
-        self._latest = {key: of_owner.get(key) or before[key] for key in keys}
+        self._latest = {key: owner_addresses.get(key) or before[key] for key in keys}
         self._replaced.extend(ip for ip in ips(before) if ip not in self.current)
 
     @property

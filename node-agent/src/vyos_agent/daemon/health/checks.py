@@ -17,7 +17,7 @@ from typing import Any
 from vyos_agent.core.events import Results
 from vyos_agent.daemon.health import probes
 from vyos_agent.daemon.health.scheduled_check import Probe, ScheduledCheck
-from vyos_agent.daemon.host.hooks import Call, Hooks
+from vyos_agent.daemon.host.hooks import HookCall, Hooks
 from vyos_agent.daemon.host.systemd import Systemd
 from vyos_agent.daemon.kernel.rtnetlink import Link
 from vyos_agent.daemon.process import realtime
@@ -45,9 +45,9 @@ class Checks:
         self._thread = threading.Thread(target=self._work, name="checks", daemon=True)
         self._started: asyncio.Future[None] | None = None
 
-    def open(self, cluster: str, answer: Callable[[Results, Problems], None]) -> ClusterChecks:
-        """Add a cluster. `answer` is called with all results when one changes."""
-        return ClusterChecks(self, cluster, answer)
+    def open(self, cluster: str, on_result: Callable[[Results, Problems], None]) -> ClusterChecks:
+        """Add a cluster. `on_result` is called with all results when one changes."""
+        return ClusterChecks(self, cluster, on_result)
 
     def post(self, action: Callable[..., None], *arguments: Any) -> None:
         """Call a function in the thread of the checks. The first call starts the thread."""
@@ -78,10 +78,10 @@ class Checks:
 class ClusterChecks:
     """The checks of one cluster on this node."""
 
-    def __init__(self, checks: Checks, cluster: str, answer: Callable[[Results, Problems], None]) -> None:
+    def __init__(self, checks: Checks, cluster: str, on_result: Callable[[Results, Problems], None]) -> None:
         self._checks = checks
         self._cluster = cluster
-        self._answer: Callable[[Results, Problems], None] | None = answer
+        self._on_result: Callable[[Results, Problems], None] | None = on_result
         self._scheduled: dict[Key, ScheduledCheck] = {}
         """Used only in the thread of the checks."""
 
@@ -93,7 +93,12 @@ class ClusterChecks:
         `owned`: the groups that this member owns, for checks that run only on the owner.
         """
         mine = [group for group in config.groups if config.node in group.members]
-        wanted = {(g.name, c.name): c for g in mine for c in g.checks if c.runs_on(config.node) and c.periodic}
+        wanted = {
+            (group.name, check.name): check
+            for group in mine
+            for check in group.checks
+            if check.runs_on(config.node) and check.periodic
+        }
         self._checks.post(self._set, wanted, config.node, owned)
 
     def own(self, group: str, *, owns: bool) -> None:
@@ -102,27 +107,27 @@ class ClusterChecks:
 
     def close(self) -> None:
         """End all checks, and report nothing afterwards."""
-        self._answer = None
+        self._on_result = None
         self._checks.post(self._set, {}, "", frozenset())
 
     def _deliver(self, results: Results, problems: Problems) -> None:
-        if self._answer is not None:
-            self._answer(results, problems)
+        if self._on_result is not None:
+            self._on_result(results, problems)
 
     # -- called in the thread of the checks
 
     def _set(self, wanted: Mapping[Key, Check], node: str, owned: frozenset[str]) -> None:
         for key in [key for key in self._scheduled if key not in wanted]:
             self._scheduled.pop(key).stop()
-        for place, (key, spec) in enumerate(wanted.items()):
-            found = self._scheduled.get(key)
-            if found is not None and found.spec == spec:
+        for position, (key, spec) in enumerate(wanted.items()):
+            check = self._scheduled.get(key)
+            if check is not None and check.spec == spec:
                 continue
-            if found is None:
-                found = self._scheduled[key] = ScheduledCheck(f"{self._cluster}/{key[0]}", spec, self._report)
-                found.own(owns=key[0] in owned)
-            first_s = min(SPREAD_S, spec.interval_ms / 1000) * place / len(wanted)
-            found.start(spec, self._probe(key[0], spec, node), first_s)
+            if check is None:
+                check = self._scheduled[key] = ScheduledCheck(f"{self._cluster}/{key[0]}", spec, self._report)
+                check.own(owns=key[0] in owned)
+            first_s = min(SPREAD_S, spec.interval_ms / 1000) * position / len(wanted)
+            check.start(spec, self._probe(key[0], spec, node), first_s)
         self._report()
 
     def _own(self, group: str, owns: bool) -> None:
@@ -138,7 +143,7 @@ class ClusterChecks:
             case HttpProbe():
                 return functools.partial(_limited, functools.partial(probes.http, spec.probe), limit_s)
             case ExecProbe(command):
-                call = Call("check", self._cluster, group, {"NODE": node, "CHECK": spec.name})
+                call = HookCall("check", self._cluster, group, {"NODE": node, "CHECK": spec.name})
                 return functools.partial(self._in_heartbeat_thread, self._checks.hooks.check, command, limit_s, call)
             case UnitProbe():
                 ask = functools.partial(self._in_heartbeat_thread, self._unit, spec.probe)
@@ -172,16 +177,16 @@ class ClusterChecks:
 
 
 async def _cancel_all() -> None:
-    left = asyncio.all_tasks() - {asyncio.current_task()}
-    for task in left:
+    tasks = asyncio.all_tasks() - {asyncio.current_task()}
+    for task in tasks:
         task.cancel()
-    await asyncio.gather(*left, return_exceptions=True)
+    await asyncio.gather(*tasks, return_exceptions=True)
 
 
 async def _limited(probe: Callable[[], Any], limit_s: float) -> str | None:
     try:
         async with asyncio.timeout(limit_s):
-            found: str | None = await probe()
-            return found
+            problem: str | None = await probe()
+            return problem
     except TimeoutError:
         return f"no answer in {limit_s:g} s"

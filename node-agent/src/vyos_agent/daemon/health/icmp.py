@@ -33,7 +33,7 @@ SO_RCVBUFFORCE = 33
 PAYLOAD_MAX = 256
 
 
-class Reply(NamedTuple):
+class EchoReply(NamedTuple):
     """The target's number, the low 16 bits of the request's sequence number, and the sender."""
 
     number: int
@@ -70,7 +70,7 @@ class Pinger:
         with contextlib.suppress(OSError):  # counts as a request without a reply
             self._sockets[ip.version].sendto(request, to)
 
-    def drain(self) -> Iterator[Reply]:
+    def drain(self) -> Iterator[EchoReply]:
         """Return the replies that have arrived, from any sender, at most REPLIES_MAX for each IP version."""
         for version, sock in self._sockets.items():
             for _ in range(REPLIES_MAX):
@@ -82,7 +82,7 @@ class Pinger:
                 if reply is not None:
                     yield reply
 
-    def _reply(self, data: bytes, source: str, version: int) -> Reply | None:
+    def _reply(self, data: bytes, source: str, version: int) -> EchoReply | None:
         if version == 4:
             data = data[(data[0] & 0x0F) * 4 :]
         if len(data) != ECHO.size + TAIL.size:
@@ -92,7 +92,7 @@ class Pinger:
         if identifier != self._identifier or secret != self._secret:
             return None
         family = socket.AF_INET if version == 4 else socket.AF_INET6
-        return Reply(number, sequence, socket.inet_pton(family, source.partition("%")[0]))
+        return EchoReply(number, sequence, socket.inet_pton(family, source.partition("%")[0]))
 
 
 def echo_request(version: int, identifier: int, sequence: int, payload: bytes) -> bytes:

@@ -14,7 +14,7 @@ import itertools
 import logging
 from collections.abc import Callable, Iterable, Iterator, Mapping
 
-from vyos_agent.daemon.health.icmp import Pinger, Reply
+from vyos_agent.daemon.health.icmp import EchoReply, Pinger
 from vyos_agent.daemon.kernel.rtnetlink import IpAddress
 from vyos_agent.daemon.process.clock import now
 from vyos_api.runtime.log_format import ClusterLogger
@@ -30,14 +30,14 @@ LATE_MS = 1_000
 NEVER_MS = 2**62
 
 
-class Target:
+class MonitorTarget:
     """One monitored address of one cluster."""
 
-    def __init__(self, ip: IpAddress, number: int, watch: ClusterMonitors) -> None:
+    def __init__(self, ip: IpAddress, number: int, cluster: ClusterMonitors) -> None:
         self.ip = ip
         self.text = str(ip)
         self.number = number
-        self.watch = watch
+        self.cluster = cluster
         self.verdict: bool | None = None
         self.sequence = 0
         self.next_ms = 0
@@ -54,16 +54,16 @@ class Target:
         silent_ms = self.unanswered_ms
         if silent_ms is None or self.verdict is False:
             return self.next_ms
-        return min(self.next_ms, silent_ms + self.watch.dead_ms)
+        return min(self.next_ms, silent_ms + self.cluster.dead_ms)
 
-    def asked(self, at_ms: int) -> None:
+    def record_request(self, at_ms: int) -> None:
         """Record a request. The silence counts from the first unanswered one."""
         self.sequence += 1
-        self.next_ms = at_ms + self.watch.interval_ms
+        self.next_ms = at_ms + self.cluster.interval_ms
         if self.unanswered_ms is None:
             self.unanswered_ms = at_ms
 
-    def heard(self, sequence: int) -> bool:
+    def record_reply(self, sequence: int) -> bool:
         """Process a reply. Returns whether it changes the verdict."""
         behind = (self.sequence - sequence) & 0xFFFF
         if behind >= self.sequence - self.answered:
@@ -74,14 +74,14 @@ class Target:
         self.verdict = True
         return changed
 
-    def slept(self, at_ms: int) -> None:
+    def restart_timeout(self, at_ms: int) -> None:
         """Restart the time without a reply, after the process was paused."""
         if self.unanswered_ms is not None:
             self.unanswered_ms = at_ms
 
-    def judge(self, at_ms: int) -> bool:
+    def times_out(self, at_ms: int) -> bool:
         """Return whether missing replies change the verdict now."""
-        if self.unanswered_ms is None or at_ms - self.unanswered_ms < self.watch.dead_ms or self.verdict is False:
+        if self.unanswered_ms is None or at_ms - self.unanswered_ms < self.cluster.dead_ms or self.verdict is False:
             return False
         self.verdict = False
         return True
@@ -90,13 +90,13 @@ class Target:
 class ClusterMonitors:
     """The monitors of one cluster. `set` replaces them; targets that remain keep their verdict."""
 
-    def __init__(self, monitors: Monitors, name: str, answer: Callable[[Mapping[str, bool]], None]) -> None:
+    def __init__(self, monitors: Monitors, name: str, on_result: Callable[[Mapping[str, bool]], None]) -> None:
         self.name = name
         self.interval_ms = self.dead_ms = 0
         self.scope: Callable[[], int] = _no_scope
-        self.targets: dict[str, Target] = {}
+        self.targets: dict[str, MonitorTarget] = {}
         self._monitors = monitors
-        self._answer = answer
+        self._on_result = on_result
 
     def set(self, addresses: Iterable[str], *, interval_ms: int, dead_ms: int, scope: Callable[[], int]) -> None:
         """Monitor exactly these addresses. `scope()` returns the interface of the link-local ones."""
@@ -105,17 +105,17 @@ class ClusterMonitors:
 
     def close(self) -> None:
         """Stop monitoring. The cluster gets no further verdicts."""
-        self._answer = _nobody
+        self._on_result = _nobody
         self._monitors.set(self, {})
 
     @property
     def verdicts(self) -> dict[str, bool]:
         """The verdicts by address; an undecided address is missing."""
-        return {text: t.verdict for text, t in self.targets.items() if t.verdict is not None}
+        return {text: target.verdict for text, target in self.targets.items() if target.verdict is not None}
 
     def report(self) -> None:
         """Pass all verdicts to the cluster, not only those that changed."""
-        self._answer(self.verdicts)
+        self._on_result(self.verdicts)
 
 
 class Monitors:
@@ -125,7 +125,7 @@ class Monitors:
         self._pinger = pinger or Pinger()
         self._clock = clock
         self._loop = asyncio.get_running_loop()
-        self._targets: dict[int, Target] = {}
+        self._targets: dict[int, MonitorTarget] = {}
         self._numbers = itertools.count(1)
         self._queue: list[tuple[int, int]] = []
         self._grain_ms = GRAIN_MS
@@ -134,9 +134,9 @@ class Monitors:
         self._readers: set[int] = set()
         self._logged: set[str] = set()
 
-    def open(self, name: str, answer: Callable[[Mapping[str, bool]], None]) -> ClusterMonitors:
-        """Add a cluster. `answer` is called with all verdicts when one changes."""
-        return ClusterMonitors(self, name, answer)
+    def open(self, name: str, on_result: Callable[[Mapping[str, bool]], None]) -> ClusterMonitors:
+        """Add a cluster. `on_result` is called with all verdicts when one changes."""
+        return ClusterMonitors(self, name, on_result)
 
     def close(self) -> None:
         """Stop all monitoring and close the sockets."""
@@ -147,49 +147,49 @@ class Monitors:
         self._readers.clear()
         self._pinger.close()
 
-    def set(self, watch: ClusterMonitors, addresses: Mapping[str, None]) -> None:
+    def set(self, cluster: ClusterMonitors, addresses: Mapping[str, None]) -> None:
         """Set the targets of one cluster."""
-        for text in [t for t in watch.targets if t not in addresses]:
-            del self._targets[watch.targets.pop(text).number]
+        for text in [text for text in cluster.targets if text not in addresses]:
+            del self._targets[cluster.targets.pop(text).number]
         at_ms = self._clock()
-        for place, text in enumerate(addresses):
-            target = watch.targets.get(text)
+        for position, text in enumerate(addresses):
+            target = cluster.targets.get(text)
             if target is None:
-                target = watch.targets[text] = Target(ipaddress.ip_address(text), next(self._numbers), watch)
-                target.next_ms = at_ms + min(SPREAD_MS, watch.interval_ms) * place // len(addresses)
+                target = cluster.targets[text] = MonitorTarget(ipaddress.ip_address(text), next(self._numbers), cluster)
+                target.next_ms = at_ms + min(SPREAD_MS, cluster.interval_ms) * position // len(addresses)
                 self._targets[target.number] = target
-            target.next_ms = min(target.next_ms, at_ms + watch.interval_ms)
-            self._queue_up(target)
-        self._grain_ms = min([GRAIN_MS, *(t.watch.interval_ms // 2 for t in self._targets.values())])
+            target.next_ms = min(target.next_ms, at_ms + cluster.interval_ms)
+            self._enqueue(target)
+        self._grain_ms = min([GRAIN_MS, *(text.cluster.interval_ms // 2 for text in self._targets.values())])
         self._arm(0)
 
     # -- timer
 
-    def _ring(self) -> None:
+    def _on_timer(self) -> None:
         self._timer = None
         at_ms = self._clock()
         changed = self._read()  # read the replies before judging
         if at_ms - self._armed_ms > LATE_MS:
             for target in self._targets.values():
-                target.slept(at_ms)
+                target.restart_timeout(at_ms)
         for target in self._due(at_ms):
-            if target.judge(at_ms):
-                changed[target.watch] = None
-                ClusterLogger(logger, target.watch.name).warning("monitor %s does not answer", target.ip)
+            if target.times_out(at_ms):
+                changed[target.cluster] = None
+                ClusterLogger(logger, target.cluster.name).warning("monitor %s does not answer", target.ip)
             if target.next_ms <= at_ms:
-                self._ask(target, at_ms)
-            self._queue_up(target)
+                self._ping(target, at_ms)
+            self._enqueue(target)
         self._arm(at_ms + self._grain_ms)
-        for watch in changed:
-            watch.report()
+        for cluster in changed:
+            cluster.report()
 
-    def _queue_up(self, target: Target) -> None:
+    def _enqueue(self, target: MonitorTarget) -> None:
         due_ms = target.due_ms()
         if due_ms < target.queued_ms:
             target.queued_ms = due_ms
             heapq.heappush(self._queue, (due_ms, target.number))
 
-    def _due(self, at_ms: int) -> Iterator[Target]:
+    def _due(self, at_ms: int) -> Iterator[MonitorTarget]:
         """Yield the targets to process now, and drop queue entries that a reply has made invalid."""
         while self._queue and self._queue[0][0] <= at_ms:
             queued_ms, number = heapq.heappop(self._queue)
@@ -200,7 +200,7 @@ class Monitors:
             if target.due_ms() <= at_ms:
                 yield target
             else:
-                self._queue_up(target)
+                self._enqueue(target)
 
     def _arm(self, earliest_ms: int) -> None:
         due_ms = max(earliest_ms, self._queue[0][0]) if self._targets else NEVER_MS
@@ -209,7 +209,7 @@ class Monitors:
         self._disarm()
         if due_ms < NEVER_MS:
             self._armed_ms = due_ms
-            self._timer = self._loop.call_at(due_ms / 1000, self._ring)
+            self._timer = self._loop.call_at(due_ms / 1000, self._on_timer)
 
     def _disarm(self) -> None:
         if self._timer is not None:
@@ -218,8 +218,8 @@ class Monitors:
 
     # -- sockets
 
-    def _ask(self, target: Target, at_ms: int) -> None:
-        target.asked(at_ms)
+    def _ping(self, target: MonitorTarget, at_ms: int) -> None:
+        target.record_request(at_ms)
         try:
             fd = self._pinger.open(target.ip.version)
         except OSError as error:
@@ -228,11 +228,11 @@ class Monitors:
         if fd is not None:
             self._readers.add(fd)
             self._loop.add_reader(fd, self._readable)
-        self._pinger.send(target.ip, target.text, target.number, target.sequence, target.watch.scope())
+        self._pinger.send(target.ip, target.text, target.number, target.sequence, target.cluster.scope())
 
     def _readable(self) -> None:
-        for watch in self._read():
-            watch.report()
+        for cluster in self._read():
+            cluster.report()
 
     def _read(self) -> dict[ClusterMonitors, None]:
         changed: dict[ClusterMonitors, None] = {}
@@ -241,13 +241,13 @@ class Monitors:
             if target is None:
                 continue
             dead = target.verdict is False
-            if target.heard(reply.sequence):
-                changed[target.watch] = None
+            if target.record_reply(reply.sequence):
+                changed[target.cluster] = None
                 if dead:
-                    ClusterLogger(logger, target.watch.name).info("monitor %s answers again", target.ip)
+                    ClusterLogger(logger, target.cluster.name).info("monitor %s answers again", target.ip)
         return changed
 
-    def _of(self, reply: Reply) -> Target | None:
+    def _of(self, reply: EchoReply) -> MonitorTarget | None:
         target = self._targets.get(reply.number)
         return target if target is not None and reply.source == target.ip.packed else None
 

@@ -14,7 +14,7 @@ import socket
 import ssl
 from collections.abc import Callable
 
-from vyos_agent.daemon.host.systemd import Systemd, SystemdRefused, SystemdUnreachable
+from vyos_agent.daemon.host.systemd import Systemd, SystemdError, SystemdUnreachable
 from vyos_agent.daemon.kernel.rtnetlink import Link
 from vyos_api.agent.node_config import HttpProbe, LinkProbe, TcpProbe, UnitProbe
 
@@ -50,8 +50,8 @@ async def http(probe: HttpProbe) -> str:
     try:
         lines = f"GET {probe.path} HTTP/1.1", f"Host: {probe.host}", "User-Agent: vyos-cluster", "Connection: close"
         writer.write("\r\n".join((*lines, "", "")).encode("ascii"))
-        found = STATUS.match(await reader.readline())
-        if found is None:
+        status_line = STATUS.match(await reader.readline())
+        if status_line is None:
             return f"port {probe.port}: the answer is not HTTP"
         await _read_rest(reader)
     except ValueError:  # the first line is too long
@@ -60,7 +60,7 @@ async def http(probe: HttpProbe) -> str:
         return f"port {probe.port}: {_text(error)}"
     finally:
         writer.transport.abort()
-    status = int(found[1])
+    status = int(status_line[1])
     if status == probe.expect or (probe.expect is None and 200 <= status < 400):
         return ""
     return f"status {status}, not {probe.expect or '200 to 399'}"
@@ -68,10 +68,10 @@ async def http(probe: HttpProbe) -> str:
 
 def link(probe: LinkProbe, links: Callable[[str], Link | None]) -> str:
     """Look up an interface. Returns what is wrong with it, or "" if it has a carrier."""
-    found = links(probe.interface)
-    if found is None:
+    interface = links(probe.interface)
+    if interface is None:
         return f"{probe.interface} does not exist"
-    return "" if found.up else f"{probe.interface} is down"
+    return "" if interface.up else f"{probe.interface} is down"
 
 
 async def unit(probe: UnitProbe, systemd: Systemd) -> str:
@@ -79,7 +79,7 @@ async def unit(probe: UnitProbe, systemd: Systemd) -> str:
     try:
         await systemd.tried()
         row = await systemd.state(probe.name, watch=False)
-    except (SystemdRefused, SystemdUnreachable) as error:
+    except (SystemdError, SystemdUnreachable) as error:
         return f"cannot ask systemd: {error}"
     if row.active in ("active", "reloading"):
         return ""

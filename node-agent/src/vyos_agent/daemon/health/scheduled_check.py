@@ -68,12 +68,12 @@ class ScheduledCheck:
         await asyncio.sleep(first_s)
         while True:
             if self.spec.when == "Owner" and not self._owned.is_set():
-                await self._rest()
+                await self._wait_for_ownership()
             began = loop.time()
             await self._run(probe)
             await asyncio.sleep(max(0.0, began + self.spec.interval_ms / 1000 - loop.time()))
 
-    async def _rest(self) -> None:
+    async def _wait_for_ownership(self) -> None:
         """Wait until this member owns the group. A check that does not run counts as passed.
 
         If it has failed on this node, it counts as passed only after a backoff. Otherwise, the group could return

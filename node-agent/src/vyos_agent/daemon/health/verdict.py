@@ -14,7 +14,7 @@ class CheckVerdict:
         self.fall = fall
         self.rise = rise
         self.passes: bool | None = None
-        self._row = 0
+        self._streak = 0
         """The number of the latest results in a row that contradict the verdict."""
         self._recovered_ms: int | None = None
         self._doublings = 0
@@ -29,11 +29,11 @@ class CheckVerdict:
     def record(self, passed: bool, at_ms: int) -> bool:
         """Process a result. Returns whether the verdict has changed."""
         if passed is self.passes:
-            self._row = 0
+            self._streak = 0
             return False
         first_success = self.passes is None and passed
-        self._row += 1
-        if self._row < self.needed and not first_success:
+        self._streak += 1
+        if self._streak < self.needed and not first_success:
             return False
         self._change(passed, at_ms)
         return True
@@ -41,7 +41,7 @@ class CheckVerdict:
     def assume(self) -> bool:
         """Count a check that does not run on this node as passed. Returns whether the verdict has changed."""
         changed = self.passes is not True
-        self.passes, self._row = True, 0
+        self.passes, self._streak = True, 0
         return changed
 
     def _change(self, passed: bool, at_ms: int) -> None:
@@ -50,4 +50,4 @@ class CheckVerdict:
         elif not passed:
             soon = self._recovered_ms is not None and at_ms - self._recovered_ms < CALM_MS
             self._doublings = min(self._doublings + 1, DOUBLINGS_MAX) if soon else 0
-        self.passes, self._row = passed, 0
+        self.passes, self._streak = passed, 0

@@ -44,7 +44,7 @@ PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
-class Call:
+class HookCall:
     """One run of an executable."""
 
     event: str
@@ -82,7 +82,7 @@ class Hooks:
         self._directory = directory
         self._executor = executor
         self._reader = concurrent.futures.ThreadPoolExecutor(1, "hooks", realtime.use_worker_priority)
-        self._queues: dict[tuple[str, str], asyncio.Queue[tuple[Call, asyncio.Future[None]]]] = {}
+        self._queues: dict[tuple[str, str], asyncio.Queue[tuple[HookCall, asyncio.Future[None]]]] = {}
         self._tasks: dict[tuple[str, str], asyncio.Task[None]] = {}
         self._reported: set[str] = set()
         self._scanning: asyncio.Task[None] | None = None
@@ -98,15 +98,15 @@ class Hooks:
 
     async def scan(self) -> None:
         """Update `delays_addresses`."""
-        found = await self._find(HookEvent.BEFORE_ACQUIRE) is not None
-        if found != self.delays_addresses:
-            state = "found: new addresses wait for it" if found else "removed: new addresses wait for no hook"
+        exists = await self._find(HookEvent.BEFORE_ACQUIRE) is not None
+        if exists != self.delays_addresses:
+            state = "found: new addresses wait for it" if exists else "removed: new addresses wait for no hook"
             logger.info("hook %s %s", HookEvent.BEFORE_ACQUIRE, state)
-            self.delays_addresses = found
+            self.delays_addresses = exists
             for listener in tuple(self.listeners):
                 listener()
 
-    def call(self, call: Call) -> asyncio.Future[None]:
+    def call(self, call: HookCall) -> asyncio.Future[None]:
         """Run a hook after the earlier ones of its group. The future completes when it has ended or does not exist."""
         done: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         if self._directory is None:
@@ -118,15 +118,15 @@ class Hooks:
             queue = self._queues[key] = asyncio.Queue()
             self._tasks[key] = asyncio.get_running_loop().create_task(self._work(key, queue), name=f"hooks of {key}")
         if queue.qsize() >= QUEUE_MAX:
-            lost, waiter = queue.get_nowait()
-            ClusterLogger(logger, f"{lost.cluster}/{lost.group}").error(
-                "hook %s skipped: too many are waiting", lost.event
+            dropped, waiter = queue.get_nowait()
+            ClusterLogger(logger, f"{dropped.cluster}/{dropped.group}").error(
+                "hook %s skipped: too many are waiting", dropped.event
             )
             _end(waiter)
         queue.put_nowait((call, done))
         return done
 
-    async def check(self, command: str, limit_s: float, call: Call) -> str | None:
+    async def check(self, command: str, limit_s: float, call: HookCall) -> str | None:
         """Run an executable from the directory for a health check, without waiting for hooks.
 
         Returns what went wrong, "" for success, or None if it could not be tried.
@@ -159,7 +159,7 @@ class Hooks:
             await self.scan()
             await asyncio.sleep(SCAN_S)
 
-    async def _work(self, key: tuple[str, str], queue: asyncio.Queue[tuple[Call, asyncio.Future[None]]]) -> None:
+    async def _work(self, key: tuple[str, str], queue: asyncio.Queue[tuple[HookCall, asyncio.Future[None]]]) -> None:
         while not queue.empty():
             call, done = queue.get_nowait()
             try:
@@ -170,17 +170,17 @@ class Hooks:
                 _end(done)
         del self._queues[key], self._tasks[key]
 
-    async def _run(self, call: Call) -> None:
+    async def _run(self, call: HookCall) -> None:
         path = await self._find(call.event)
         if path is None:
             return
         began = asyncio.get_running_loop().time()
         limit_s = BEFORE_S if call.event == HookEvent.BEFORE_ACQUIRE else HOOK_S
-        text = await self._executor.run(call.argv(path), call.environment(), limit_s)
+        problem = await self._executor.run(call.argv(path), call.environment(), limit_s)
         took_ms = int((asyncio.get_running_loop().time() - began) * 1000)
-        level = logging.WARNING if text else logging.INFO
+        level = logging.WARNING if problem else logging.INFO
         ClusterLogger(logger, f"{call.cluster}/{call.group}").log(
-            level, "hook %s: %s (%d ms)", call.event, text or "done", took_ms
+            level, "hook %s: %s (%d ms)", call.event, problem or "done", took_ms
         )
 
     def _path(self, name: str) -> Path | None:
@@ -189,7 +189,7 @@ class Hooks:
             return None
         path = self._directory / name
         try:
-            problem = next((p for found in (self._directory, path) if (p := _unsafe(found))), None)
+            problem = next((risk for checked in (self._directory, path) if (risk := _unsafe(checked))), None)
         except OSError:
             return None
         if problem is None:

@@ -8,10 +8,10 @@ import secrets
 
 from dbus_fast import Variant
 
-from vyos_agent.daemon.host.systemd import Properties, Systemd, SystemdRefused, SystemdUnreachable
+from vyos_agent.daemon.host.systemd import Properties, Systemd, SystemdError, SystemdUnreachable
 
-LOOK_S = 0.02
-LOOK_MAX_S = 0.5
+POLL_S = 0.02
+POLL_MAX_S = 0.5
 """Longest interval at which the unit's state is checked; it increases from LOOK_S."""
 USEC = 1_000_000
 KILL_S = 1.0
@@ -54,15 +54,15 @@ async def _run(systemd: Systemd, purpose: str, argv: list[str], properties: Prop
             return await _end(systemd, unit, limit_s)
     except TimeoutError:
         return f"{unit} does not end"
-    except SystemdRefused as error:
+    except SystemdError as error:
         return f"systemd refuses: {error}"
 
 
 async def _end(systemd: Systemd, unit: str, limit_s: float) -> str:
-    wait_s = LOOK_S
+    wait_s = POLL_S
     while not (row := await systemd.state(unit, watch=False)).at_rest:
         await asyncio.sleep(wait_s)
-        wait_s = min(LOOK_MAX_S, 1.5 * wait_s)
+        wait_s = min(POLL_MAX_S, 1.5 * wait_s)
     if row.active != "failed":
         return ""
     try:

@@ -19,7 +19,7 @@ from vyos_agent.daemon.host.systemd import (
     UNIT_EXISTS,
     Properties,
     Systemd,
-    SystemdRefused,
+    SystemdError,
     SystemdUnreachable,
 )
 from vyos_api.runtime.log_format import ClusterLogger
@@ -72,7 +72,7 @@ class ServiceLease:
             await self.sweep(but=lease)
             await self._make(lease, units, life)
             self._armed, self._armed_ms, self._logged = lease, at_ms, False
-        except SystemdRefused as error:
+        except SystemdError as error:
             if not self._logged:
                 self._logged = True
                 text = "its host services will not be stopped if this process dies: systemd says: %s"
@@ -107,13 +107,13 @@ class ServiceLease:
                     lease, self._lease(stopper, life), [(stopper, self._stopper(units))]
                 )
                 return
-            except SystemdRefused as error:
+            except SystemdError as error:
                 if error.name != UNIT_EXISTS:
                     raise
             try:
                 await self._systemd.restart_unit(lease)
                 return
-            except SystemdRefused as error:
+            except SystemdError as error:
                 if error.name != NO_SUCH_UNIT or attempt + 1 == TRIES:
                     raise
 
@@ -121,7 +121,7 @@ class ServiceLease:
         try:
             await self._systemd.restart_unit(lease)
             self._armed_ms = at_ms
-        except SystemdRefused as error:
+        except SystemdError as error:
             if error.name == NO_SUCH_UNIT and self._armed == lease:
                 self._armed = None
                 ClusterLogger(logger, self._group).warning(
@@ -141,7 +141,7 @@ class ServiceLease:
     async def _end(self, lease: str) -> None:
         try:
             await self._systemd.stop_unit(lease)
-        except SystemdRefused as error:
+        except SystemdError as error:
             if error.name != NO_SUCH_UNIT:
                 ClusterLogger(logger, self._group).warning("cannot end %s: %s", lease, error)
 

@@ -15,7 +15,7 @@ from vyos_agent.core.events import Served
 from vyos_agent.core.model import Config
 from vyos_agent.daemon.host import host_command, service_lease, systemd
 from vyos_agent.daemon.host.systemd import Systemd
-from vyos_agent.daemon.host.units import Times, UnitGroup
+from vyos_agent.daemon.host.units import UnitGroup, UnitTimeouts
 from vyos_agent.daemon.process.clock import now
 from vyos_agent.guardian.plan import Calls
 from vyos_api.host_units import HostUnits
@@ -35,16 +35,16 @@ class ClusterServices:
         self,
         services: HostServices,
         name: str,
-        answer: Callable[[Served], None],
+        on_result: Callable[[Served], None],
         on_crash: Callable[[Exception], None],
         on_change: Callable[[], None],
     ) -> None:
         self.name = name
         self.on_crash = on_crash
         self._on_change = on_change
-        self._refused: dict[str, Mapping[str, str]] = {}
+        self._forbidden: dict[str, Mapping[str, str]] = {}
         self._services = services
-        self._answer = answer
+        self._on_result = on_result
         self._units: Mapping[str, tuple[str, ...]] = {}
         self._running: Mapping[str, tuple[str, ...]] = {}
         """The latest request of the core."""
@@ -57,7 +57,7 @@ class ClusterServices:
 
         Returns the new states for the core: services of a group that this member joins may run since boot.
         """
-        self._units = {g.name: g.units for g in config.my_groups if g.units}
+        self._units = {group.name: group.units for group in config.my_groups if group.units}
         self._life_ms = service_lease.life_ms(dead_ms=config.dead_ms, keepalive_ms=config.keepalive_ms)
         self._keepalive_ms = config.keepalive_ms
         # A lease must not last longer than the new keepalive interval allows.
@@ -97,32 +97,32 @@ class ClusterServices:
         leases = [group.lease.unit for name, group in self._groups.items() if name in groups]
         return self._services.prepared_kills(tuple(unit for unit in leases if unit is not None))
 
-    def hint(self) -> None:
+    def check_soon(self) -> None:
         """Check all units soon."""
         for group in self._groups.values():
-            group.hint()
+            group.check_soon()
 
     def report(self, name: str, state: Serving, message: str) -> None:
         """Report a group's state to the core."""
         if not self.closed:
-            self._answer(Served(name, state, message))
+            self._on_result(Served(name, state, message))
             self._forget_removed(name)
 
     def _forget_removed(self, name: str) -> None:
         """Forget a removed group when its services have stopped. If it is added again, its state is reported again."""
         group = self._groups.get(name)
-        if group is not None and name not in self._units and group.rested.is_set():
+        if group is not None and name not in self._units and group.idle.is_set():
             del self._groups[name]
             group.task.cancel()
 
     @property
-    def refused(self) -> Mapping[str, Mapping[str, str]]:
+    def forbidden(self) -> Mapping[str, Mapping[str, str]]:
         """The units that may not be started or stopped here, by group, with the reason."""
-        return {group: units for group, units in self._refused.items() if units and group in self._units}
+        return {group: units for group, units in self._forbidden.items() if units and group in self._units}
 
-    def refuse(self, group: str, units: Mapping[str, str]) -> None:
+    def set_forbidden(self, group: str, units: Mapping[str, str]) -> None:
         """Set the refused units of a group."""
-        self._refused[group] = units
+        self._forbidden[group] = units
         self._on_change()
 
     async def close(self, *, keep: bool = False) -> None:
@@ -138,7 +138,7 @@ class ClusterServices:
         try:
             async with asyncio.timeout(CLOSE_S):
                 for group in stopping:
-                    await group.rested.wait()
+                    await group.idle.wait()
         except TimeoutError:
             ClusterLogger(logger, self.name).error(
                 "its host services do not stop in %g s; their lease ends them", CLOSE_S
@@ -157,7 +157,7 @@ class HostServices:
         self,
         *,
         address: str | None = None,
-        times: Times | None = None,
+        times: UnitTimeouts | None = None,
         allowed: HostUnits | None = None,
     ) -> None:
         """`allowed` are the units that clusters may use. The other parameters are for tests."""
@@ -171,12 +171,12 @@ class HostServices:
     def open(
         self,
         name: str,
-        answer: Callable[[Served], None],
+        on_result: Callable[[Served], None],
         on_crash: Callable[[Exception], None],
         on_change: Callable[[], None] = lambda: None,
     ) -> ClusterServices:
         """Add a cluster. `on_change` is called when the refused units change."""
-        cluster = ClusterServices(self, name, answer, on_crash, on_change)
+        cluster = ClusterServices(self, name, on_result, on_crash, on_change)
         self._clusters.append(cluster)
         return cluster
 
@@ -211,9 +211,9 @@ class HostServices:
             connection,
             service_lease.ServiceLease(connection, cluster.name, group),
             functools.partial(cluster.report, group),
-            self._times or Times(),
+            self._times or UnitTimeouts(),
             self._allowed,
-            functools.partial(cluster.refuse, group),
+            functools.partial(cluster.set_forbidden, group),
         )
         started.task.add_done_callback(functools.partial(_ended, cluster))
         return started
@@ -226,16 +226,16 @@ class HostServices:
         return self._systemd
 
     def _unconnected(self) -> Systemd:
-        return Systemd(self._address or systemd.address(), self._hint, self._link)
+        return Systemd(self._address or systemd.address(), self._check_soon, self._link)
 
-    def _hint(self) -> None:
+    def _check_soon(self) -> None:
         for cluster in self._clusters:
-            cluster.hint()
+            cluster.check_soon()
 
     def _link(self, lost: str | None) -> None:
         if lost is None:
             logger.info("host services: connected to systemd")
-            self._hint()
+            self._check_soon()
         elif lost != self._lost:
             logger.warning("host services: no connection to systemd: %s; trying again", lost)
         self._lost = lost

@@ -57,8 +57,8 @@ class SyncProcess:
     @property
     def errors(self) -> dict[str, int]:
         """How often each SyncError has occurred; nothing while no group needs the process."""
-        found = self._errors + collections.Counter(self._reported_errors)
-        return {error.value: found[error] for error in SyncError} if self._task is not None else {}
+        counts = self._errors + collections.Counter(self._reported_errors)
+        return {error.value: counts[error] for error in SyncError} if self._task is not None else {}
 
     @property
     def listing(self) -> bool:
@@ -81,7 +81,9 @@ class SyncProcess:
         await asyncio.gather(*self._ending, return_exceptions=True)
 
     def _apply(self) -> None:
-        needed = any(g.members or g.has_routes for _, cluster in self._clusters.values() for g in cluster.groups)
+        needed = any(
+            group.members or group.has_routes for _, cluster in self._clusters.values() for group in cluster.groups
+        )
         needed |= self._has_copies and bool(self._clusters)
         if needed and self._task is None:
             self._task = asyncio.get_running_loop().create_task(self._keep(), name="connection sync")
@@ -103,13 +105,13 @@ class SyncProcess:
         while True:
             began_s = loop.time()
             try:
-                why = await self._run()
+                outcome = await self._run()
             except OSError as error:
-                why = f"cannot be started ({error.strerror})"
-            logger.error("the sync process %s; starting it again", why)
+                outcome = f"cannot be started ({error.strerror})"
+            logger.error("the sync process %s; starting it again", outcome)
             self._errors += collections.Counter([SyncError.ENDED]) + collections.Counter(self._reported_errors)
             self._reported_errors, self._listing, self._announced = {}, 0, 0
-            self._update({}, f"its sync process {why}: see the log of the agent")
+            self._update({}, f"its sync process {outcome}: see the log of the agent")
             if loop.time() - began_s > RETRY_MAX_MS / 1000:
                 backoff.worked()
             await asyncio.sleep(backoff.failed() / 1000)
@@ -136,7 +138,7 @@ class SyncProcess:
         with contextlib.suppress(ConnectionError):
             while True:
                 self._changed.clear()
-                clusters = tuple(cluster for _, cluster in sorted(self._clusters.values(), key=lambda each: each[0]))
+                clusters = tuple(cluster for _, cluster in sorted(self._clusters.values(), key=lambda named: named[0]))
                 config = SyncConfig(
                     tuple(entry.address for entry in self._addresses.entries), clusters, self._announced
                 )

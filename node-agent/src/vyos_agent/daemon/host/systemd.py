@@ -70,7 +70,7 @@ class SystemdUnreachable(Exception):
     """systemd cannot be reached; the message says why."""
 
 
-class SystemdRefused(Exception):
+class SystemdError(Exception):
     """systemd refused a request. `name` is the name of the D-Bus error."""
 
     def __init__(self, name: str, text: str) -> None:
@@ -79,7 +79,7 @@ class SystemdRefused(Exception):
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
-class Row:
+class UnitState:
     """The state of a unit (a row of ListUnitsByNames)."""
 
     id: str
@@ -109,13 +109,13 @@ class AffectedUnits:
     (Conflicts=)."""
 
 
-NOWHERE = Row("", "not-found", "inactive", "", 0)
+NOT_FOUND = UnitState("", "not-found", "inactive", "", 0)
 
 
 class Systemd:
     """The connection to systemd. Call `start` and `close` once.
 
-    Requests raise SystemdUnreachable or SystemdRefused.
+    Requests raise SystemdUnreachable or SystemdError.
     """
 
     def __init__(self, address: str, on_unit: Callable[[], None], on_link: Callable[[str | None], None]) -> None:
@@ -134,7 +134,7 @@ class Systemd:
     def start(self) -> None:
         """Connect now, and again whenever the connection is lost."""
         if self._task is None:
-            self._task = asyncio.get_running_loop().create_task(self._keep(), name="systemd")
+            self._task = asyncio.get_running_loop().create_task(self._stay_connected(), name="systemd")
 
     async def close(self) -> None:
         """Close the connection permanently."""
@@ -151,32 +151,32 @@ class Systemd:
 
     # -- requests
 
-    async def state(self, unit: str, *, watch: bool = True) -> Row:
+    async def state(self, unit: str, *, watch: bool = True) -> UnitState:
         """Return the unit's state. With `watch`, its signals are received from now on."""
         (rows,) = await self._call("ListUnitsByNames", "as", [[unit]])
         if not rows:
-            return NOWHERE  # systemd does not accept the name
+            return NOT_FOUND  # systemd does not accept the name
         name, _, load, active, _, _, path, job, _, _ = rows[0]
         if watch and path not in self._watched:
             await self._watch(path, name)
-        return Row(name, load, active, path, job)
+        return UnitState(name, load, active, path, job)
 
     async def affected(self, unit: str) -> AffectedUnits:
         """Return the unit's names, and what stops with it."""
-        row = await self.state(unit, watch=False)
-        if row.load == NOWHERE.load:
-            return AffectedUnits(frozenset({unit, row.id} - {""}))
-        first = await self._properties(row.path)
+        state = await self.state(unit, watch=False)
+        if state.load == NOT_FOUND.load:
+            return AffectedUnits(frozenset({unit, state.id} - {""}))
+        first = await self._properties(state.path)
         stopped, waiting = set(_listed(first, "Conflicts")), set(_listed(first, *STOPPED_WITH))
         while waiting - stopped and len(stopped) < AFFECTED_MAX:
             other = min(waiting - stopped)
             stopped.add(other)
             path = (await self.state(other, watch=False)).path
             if path:
-                found = await self._properties(path)
-                stopped |= {*_listed(found, "Names")} - waiting
-                waiting |= {*_listed(found, *STOPPED_WITH)}
-        return AffectedUnits(frozenset({unit, row.id, *_listed(first, "Names")}), frozenset(stopped))
+                properties = await self._properties(path)
+                stopped |= {*_listed(properties, "Names")} - waiting
+                waiting |= {*_listed(properties, *STOPPED_WITH)}
+        return AffectedUnits(frozenset({unit, state.id, *_listed(first, "Names")}), frozenset(stopped))
 
     async def start_unit(self, unit: str) -> None:
         """Queue a start."""
@@ -196,7 +196,7 @@ class Systemd:
 
     async def reset_failed(self, unit: str) -> None:
         """Reset a unit's failed state and its count of starts."""
-        with contextlib.suppress(SystemdRefused):
+        with contextlib.suppress(SystemdError):
             await self._call("ResetFailedUnit", "s", [unit])
 
     async def start_transient(
@@ -209,30 +209,30 @@ class Systemd:
     async def names(self, pattern: str) -> list[str]:
         """Return the names of loaded units that match a pattern."""
         (rows,) = await self._call("ListUnitsByPatterns", "asas", [[], [pattern]])
-        return [str(row[0]) for row in rows]
+        return [str(state[0]) for state in rows]
 
     async def is_oneshot(self, unit: str) -> bool:
         """Return whether the unit is a service that runs once and ends."""
-        row = await self.state(unit)
+        state = await self.state(unit)
         try:
-            return str(await self._property(row.path, "Service", "Type")) == "oneshot"
-        except SystemdRefused:
+            return str(await self._property(state.path, "Service", "Type")) == "oneshot"
+        except SystemdError:
             return False  # not a service: a mount or a target
 
     async def result(self, unit: str) -> tuple[str, int]:
         """Return how a service ended: systemd's result and the exit status of the main process."""
-        row = await self.state(unit, watch=False)
-        both = [await self._property(row.path, "Service", name) for name in ("Result", "ExecMainStatus")]
+        state = await self.state(unit, watch=False)
+        both = [await self._property(state.path, "Service", name) for name in ("Result", "ExecMainStatus")]
         return str(both[0]), int(both[1])
 
     async def _property(self, path: str, kind: str, name: str) -> Any:
         message = Message(SYSTEMD, path, PROPERTIES, "Get", signature="ss", body=[f"{SYSTEMD}.{kind}", name])
-        (value,) = await self._ask(message)
+        (value,) = await self._send(message)
         return value.value
 
     async def _properties(self, path: str) -> Properties:
-        (found,) = await self._ask(Message(SYSTEMD, path, PROPERTIES, "GetAll", signature="s", body=[UNITS]))
-        return dict(found)
+        (properties,) = await self._send(Message(SYSTEMD, path, PROPERTIES, "GetAll", signature="s", body=[UNITS]))
+        return dict(properties)
 
     async def _watch(self, path: str, name: str) -> None:
         changed = f"type='signal',sender='{SYSTEMD}',path='{path}',interface='{PROPERTIES}',member='PropertiesChanged'"
@@ -242,24 +242,24 @@ class Systemd:
         self._watched.add(path)
 
     async def _match(self, rule: str) -> None:
-        await self._ask(Message(BUS, BUS_PATH, BUS, "AddMatch", signature="s", body=[rule]))
+        await self._send(Message(BUS, BUS_PATH, BUS, "AddMatch", signature="s", body=[rule]))
 
     async def _call(self, member: str, signature: str, body: list[Any]) -> list[Any]:
-        return await self._ask(Message(SYSTEMD, PATH, MANAGER, member, signature=signature, body=body))
+        return await self._send(Message(SYSTEMD, PATH, MANAGER, member, signature=signature, body=body))
 
-    async def _ask(self, message: Message) -> list[Any]:
+    async def _send(self, message: Message) -> list[Any]:
         bus = self._bus
         if bus is None:
             raise SystemdUnreachable(self._error)
-        return await _asked(bus, message)
+        return await _call_on(bus, message)
 
     # -- connection
 
-    async def _keep(self) -> None:
+    async def _stay_connected(self) -> None:
         backoff = Backoff(RETRY_MS, RETRY_MAX_MS)
         while True:
             try:
-                async with _connected(self._address, self._heard) as bus:
+                async with _connected(self._address, self._on_message) as bus:
                     self._bus = bus
                     backoff.worked()
                     self._tried.set()
@@ -276,7 +276,7 @@ class Systemd:
             self._on_link(self._error)
             await asyncio.sleep(backoff.failed() / 1000)
 
-    def _heard(self, message: Message) -> None:
+    def _on_message(self, message: Message) -> None:
         """Handle a message; signals show that a unit may have changed."""
         if message.message_type is not MessageType.SIGNAL:
             return
@@ -287,16 +287,16 @@ class Systemd:
 
 
 @contextlib.asynccontextmanager
-async def _connected(address: str, heard: Callable[[Message], None]) -> AsyncIterator[MessageBus]:
+async def _connected(address: str, on_message: Callable[[Message], None]) -> AsyncIterator[MessageBus]:
     """Connect and subscribe to systemd's signals; the connection is closed at the end."""
     bus = None  # until `connect` returns: if that is cancelled, it closes the socket, but may not reset `connected`
     try:
         async with asyncio.timeout(CALL_S):
             bus = await MessageBus(bus_address=address).connect()
-            bus.add_message_handler(heard)
-            await _asked(bus, Message(SYSTEMD, PATH, MANAGER, "Subscribe"))
+            bus.add_message_handler(on_message)
+            await _call_on(bus, Message(SYSTEMD, PATH, MANAGER, "Subscribe"))
             rule = f"type='signal',sender='{BUS}',member='NameOwnerChanged',arg0='{SYSTEMD}'"
-            await _asked(bus, Message(BUS, BUS_PATH, BUS, "AddMatch", signature="s", body=[rule]))
+            await _call_on(bus, Message(BUS, BUS_PATH, BUS, "AddMatch", signature="s", body=[rule]))
         yield bus
     finally:
         if bus is not None and bus.connected:
@@ -309,7 +309,7 @@ async def _end(bus: MessageBus) -> None:
     await bus.wait_for_disconnect()  # type: ignore[no-untyped-call]
 
 
-async def _asked(bus: MessageBus, message: Message) -> list[Any]:
+async def _call_on(bus: MessageBus, message: Message) -> list[Any]:
     try:
         async with asyncio.timeout(CALL_S):
             reply: Message | None = await bus.call(message)
@@ -325,7 +325,7 @@ async def _asked(bus: MessageBus, message: Message) -> list[Any]:
         if reply.error_name in ABSENT:
             bus.disconnect()
             raise SystemdUnreachable(text)
-        raise SystemdRefused(reply.error_name or "", text)
+        raise SystemdError(reply.error_name or "", text)
     return list(reply.body)
 
 

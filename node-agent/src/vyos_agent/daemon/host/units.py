@@ -17,7 +17,14 @@ import signal
 from collections.abc import Callable, Collection, Mapping
 
 from vyos_agent.daemon.host.service_lease import ServiceLease
-from vyos_agent.daemon.host.systemd import AFFECTED_MAX, AffectedUnits, Row, Systemd, SystemdRefused, SystemdUnreachable
+from vyos_agent.daemon.host.systemd import (
+    AFFECTED_MAX,
+    AffectedUnits,
+    Systemd,
+    SystemdError,
+    SystemdUnreachable,
+    UnitState,
+)
 from vyos_api import host_units
 from vyos_api.host_units import HostUnits
 from vyos_api.runtime.backoff import Backoff
@@ -36,7 +43,7 @@ UNUSABLE = {"not-found": "does not exist on this node", "masked": "is masked on 
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
-class Times:
+class UnitTimeouts:
     """Time limits in seconds."""
 
     start_s: float = 60.0
@@ -76,15 +83,15 @@ class UnitGroup:
         systemd: Systemd,
         lease: ServiceLease,
         on_state: Callable[[Serving, str], None],
-        times: Times,
+        times: UnitTimeouts,
         allowed: HostUnits,
-        on_refused: Callable[[Mapping[str, str]], None],
+        on_forbidden: Callable[[Mapping[str, str]], None],
     ) -> None:
-        """`on_refused` is called when the set of units that are not `allowed` changes, with the reason for each."""
+        """`on_forbidden` is called when the set of units that are not `allowed` changes, with the reason for each."""
         self.name = name
         self._allowed = allowed
-        self._on_refused = on_refused
-        self._refused: Mapping[str, str] = {}
+        self._on_forbidden = on_forbidden
+        self._forbidden: Mapping[str, str] = {}
         self._swept = False
         self.times = times
         self._systemd = systemd
@@ -96,16 +103,16 @@ class UnitGroup:
         self._elsewhere: Collection[str] = ()
         self._wanted: tuple[str, ...] | None = None
         self._life_ms = 0
-        self._level = self._round_level = 0
-        self._moved = asyncio.Event()
-        self._hinted = asyncio.Event()
-        self._hints = 0
-        self.rested = asyncio.Event()
+        self._revision = self._round_revision = 0
+        self._changed = asyncio.Event()
+        self._signaled = asyncio.Event()
+        self._signals = 0
+        self.idle = asyncio.Event()
         """Set while no unit is wanted or running."""
         self._reported: tuple[Serving, str] | None = None
         self._ran: set[str] = set()
         """Units that ran since they became wanted."""
-        self._over: set[str] = set()
+        self._finished_oneshots: set[str] = set()
         """Those of them that are oneshot services and have ended successfully."""
         self._acted = False
         self._backoff = Backoff(round(1000 * times.again_s), round(1000 * times.again_max_s))
@@ -116,19 +123,19 @@ class UnitGroup:
         """Run exactly `wanted` of the group's `units`, as long as the lease is renewed within `life_ms`."""
         self._configured = tuple(dict.fromkeys([*units, *wanted]))
         # A unit that left the configuration is stopped once, and afterwards belongs to the administrator.
-        known = tuple(dict.fromkeys([*self._configured, *(() if self.rested.is_set() else self._units)]))
+        known = tuple(dict.fromkeys([*self._configured, *(() if self.idle.is_set() else self._units)]))
         if (wanted, known, life_ms) == (self._wanted, self._units, self._life_ms):
             return
         if wanted != self._wanted:
-            self._level += 1
+            self._revision += 1
             self._reported = None
-            self.rested.clear()
+            self.idle.clear()
             self._backoff.worked()
             self._ran.intersection_update(wanted)
-            self._over.intersection_update(wanted)
+            self._finished_oneshots.intersection_update(wanted)
         self._wanted, self._units, self._life_ms = wanted, known, life_ms
-        self._moved.set()
-        self.hint()
+        self._changed.set()
+        self.check_soon()
 
     def adjust(self, units: tuple[str, ...], life_ms: int, elsewhere: Collection[str]) -> None:
         """Change the group's units, or how long they may run without a renewal.
@@ -139,10 +146,10 @@ class UnitGroup:
         if self._wanted is not None:
             self.serve(self._wanted, units, life_ms)
 
-    def hint(self) -> None:
+    def check_soon(self) -> None:
         """Check the units soon, because one may have changed."""
-        self._hints += 1
-        self._hinted.set()
+        self._signals += 1
+        self._signaled.set()
 
     def stop(self) -> None:
         """Stop all units, if any were ever configured."""
@@ -153,31 +160,31 @@ class UnitGroup:
         """Apply the wanted state until cancelled."""
         while True:
             if self._wanted is None:
-                await self._moved.wait()
-            self._moved.clear()
-            self._round_level = self._level
+                await self._changed.wait()
+            self._changed.clear()
+            self._round_revision = self._revision
             try:
                 await self._round()
             except Superseded:
                 continue
             except UnitError as problem:
                 await self._failed(problem.state, str(problem))
-            except SystemdRefused as refusal:
-                await self._failed(Serving.FAILED, f"systemd refuses: {refusal}")
+            except SystemdError:
+                await self._failed(Serving.FAILED, f"systemd refuses: {error}")
             except SystemdUnreachable as error:
                 await self._unreachable(str(error))
 
     async def _round(self) -> None:
         """Make one pass, and wait for a reason to make another."""
         assert self._wanted is not None
-        seen, self._acted = self._hints, False
+        seen, self._acted = self._signals, False
         self._report(*await self._pass(self._wanted))
         self._backoff.worked()
         if self._acted:
-            await self._wait(self._moved, self.times.pause_s)
-        if self._hints == seen:
-            self._hinted.clear()
-            await self._wait(self._hinted, CHECK_S)
+            await self._wait(self._changed, self.times.pause_s)
+        if self._signals == seen:
+            self._signaled.clear()
+            await self._wait(self._signaled, CHECK_S)
 
     async def _failed(self, state: Serving, text: str) -> None:
         """Report a failure, and wait before the next attempt unless the wanted units change."""
@@ -185,17 +192,17 @@ class UnitGroup:
             ClusterLogger(logger, self.name).warning("%s", text)
         self._report(state, text)
         self._ran.clear()
-        self._over.clear()
+        self._finished_oneshots.clear()
         wait_s = self._backoff.failed() / 1000
-        await self._wait(self._moved, CHECK_S if state is Serving.ABSENT else wait_s)
+        await self._wait(self._changed, CHECK_S if state is Serving.ABSENT else wait_s)
 
     async def _unreachable(self, text: str) -> None:
         """Treat a lost connection to the bus as a failure if it lasts."""
-        self._hinted.clear()
-        await self._wait(self._hinted, self.times.link_s)
-        if not self._hinted.is_set():
+        self._signaled.clear()
+        await self._wait(self._signaled, self.times.link_s)
+        if not self._signaled.is_set():
             self._report(Serving.FAILED, f"cannot communicate with systemd: {text}")
-            await self._hinted.wait()
+            await self._signaled.wait()
 
     async def _wait(self, event: asyncio.Event, timeout_s: float) -> None:
         try:
@@ -205,10 +212,10 @@ class UnitGroup:
             pass
 
     def _report(self, state: Serving, text: str = "") -> None:
-        if self._round_level == self._level and self._reported != (state, text):
+        if self._round_revision == self._revision and self._reported != (state, text):
             self._reported = (state, text)
             if not self._wanted and state in (Serving.STOPPED, Serving.ABSENT):
-                self.rested.set()
+                self.idle.set()
             self._on_state(state, text)
 
     # -- one pass
@@ -217,10 +224,10 @@ class UnitGroup:
         problems: list[str] = []
         missing: list[str] = []
         owned = bool(wanted)
-        await self._sort_out()
-        wanted = tuple(unit for unit in wanted if unit not in self._refused)
+        await self._find_forbidden()
+        wanted = tuple(unit for unit in wanted if unit not in self._forbidden)
         for unit in reversed(self._units):
-            if unit not in wanted and unit not in self._refused and unit not in self._elsewhere:
+            if unit not in wanted and unit not in self._forbidden and unit not in self._elsewhere:
                 await self._stop(unit, problems, missing)
         if problems:
             raise UnitError(Serving.FAILED, "; ".join(problems))
@@ -240,120 +247,120 @@ class UnitGroup:
             await self._start(unit)
         return Serving.RUNNING, ""
 
-    async def _sort_out(self) -> None:
+    async def _find_forbidden(self) -> None:
         """Find the units that are not allowed. They are neither started nor stopped, not even by a lease from before a
         restart."""
-        level, found = self._level, {}
+        revision, forbidden = self._revision, {}
         for unit in self._units:
             affected = AffectedUnits(frozenset({unit})) if self._allowed.none else await self._systemd.affected(unit)
-            why = self._allowed.refusal(affected.names, affected.stopped)
+            reason = self._allowed.refusal(affected.names, affected.stopped)
             if len(affected.stopped) >= AFFECTED_MAX:
-                why = f"systemd stops more than {AFFECTED_MAX} units with it"
-            if why is not None:
-                also = sorted(affected.names - {unit})
-                found[unit] = f"{why} (it is also named {also[0]})" if also else why
-        if level != self._level:
+                reason = f"systemd stops more than {AFFECTED_MAX} units with it"
+            if reason is not None:
+                aliases = sorted(affected.names - {unit})
+                forbidden[unit] = f"{reason} (it is also named {aliases[0]})" if aliases else reason
+        if revision != self._revision:
             raise Superseded
-        if found != self._refused:
-            for unit, why in sorted(found.items() - self._refused.items()):
-                ClusterLogger(logger, self.name).error("left as it is: %s: %s: %s", unit, why, host_units.HINT)
-            self._refused = found
-            self._on_refused(found)
-        if found and not self._swept and not self._allowed.none:
+        if forbidden != self._forbidden:
+            for unit, reason in sorted(forbidden.items() - self._forbidden.items()):
+                ClusterLogger(logger, self.name).error("left as it is: %s: %s: %s", unit, reason, host_units.HINT)
+            self._forbidden = forbidden
+            self._on_forbidden(forbidden)
+        if forbidden and not self._swept and not self._allowed.none:
             await self.lease.sweep()
             self._swept = True
 
-    async def _state(self, unit: str) -> Row:
-        level = self._level
-        row = await self._systemd.state(unit)
-        if level != self._level:
+    async def _state(self, unit: str) -> UnitState:
+        revision = self._revision
+        state = await self._systemd.state(unit)
+        if revision != self._revision:
             raise Superseded
-        return row
+        return state
 
-    async def _settle(self, unit: str, settled: Callable[[Row], bool], timeout_s: float) -> Row:
+    async def _settle(self, unit: str, settled: Callable[[UnitState], bool], timeout_s: float) -> UnitState:
         """Wait until a unit has settled, or for the timeout, and return its state."""
         end = self._clock() + timeout_s
         while True:
-            self._hinted.clear()
-            row = await self._state(unit)
+            self._signaled.clear()
+            state = await self._state(unit)
             left_s = end - self._clock()
-            if settled(row) or left_s <= 0:
-                return row
-            await self._wait(self._hinted, min(SETTLE_CHECK_S, left_s))
-            if self._moved.is_set():
+            if settled(state) or left_s <= 0:
+                return state
+            await self._wait(self._signaled, min(SETTLE_CHECK_S, left_s))
+            if self._changed.is_set():
                 raise Superseded
 
     async def _stop(self, unit: str, problems: list[str], missing: list[str]) -> None:
-        row = await self._state(unit)
-        unusable = _unusable(unit, row)
+        state = await self._state(unit)
+        unusable = _unusable(unit, state)
         if unusable is not None:
             missing.append(unusable)
-        if row.at_rest:
+        if state.at_rest:
             return
         self._report(Serving.STOPPING)
         self._acted = True
         await self._systemd.stop_unit(unit)
-        row = await self._settle(unit, lambda r: r.at_rest, self.times.stop_s)
-        if not row.at_rest:
+        state = await self._settle(unit, lambda state: state.at_rest, self.times.stop_s)
+        if not state.at_rest:
             ClusterLogger(logger, self.name).error("%s did not stop in %g s: killing it", unit, self.times.stop_s)
             await self._systemd.kill_unit(unit, signal.SIGKILL)
-            row = await self._settle(unit, lambda r: r.at_rest, self.times.kill_s)
-        if row.at_rest:
+            state = await self._settle(unit, lambda state: state.at_rest, self.times.kill_s)
+        if state.at_rest:
             ClusterLogger(logger, self.name).info("stopped %s", unit)
         else:
             problems.append(f"{unit} does not stop, even after SIGKILL")
 
     async def _start(self, unit: str) -> None:
-        row = await self._state(unit)
-        if unit in self._over:
+        state = await self._state(unit)
+        if unit in self._finished_oneshots:
             return
-        if row.at_rest and unit in self._ran:
-            row = await self._settle(unit, lambda r: not r.at_rest, self.times.ended_s)
-            if row.at_rest:
-                raise UnitError(Serving.FAILED, await self._how_it_ended(unit, row))
+        if state.at_rest and unit in self._ran:
+            state = await self._settle(unit, lambda state: not state.at_rest, self.times.ended_s)
+            if state.at_rest:
+                raise UnitError(Serving.FAILED, await self._how_it_ended(unit, state))
         # A stop may still be in progress, if the group was given up a moment ago. The start then follows it.
-        if row.at_rest or (unit not in self._ran and (row.job or row.active == "deactivating")):
+        if state.at_rest or (unit not in self._ran and (state.job or state.active == "deactivating")):
             self._report(Serving.STARTING)
             self._acted = True
-            if row.active == "failed":
+            if state.active == "failed":
                 await self._systemd.reset_failed(unit)
             await self._systemd.start_unit(unit)
-        row = await self._settle(unit, lambda r: r.active not in BUSY and not r.job, self.times.start_s)
-        if row.active not in UP and not await self._runs_once(unit, row):
+        state = await self._settle(unit, lambda state: state.active not in BUSY and not state.job, self.times.start_s)
+        if state.active not in UP and not await self._runs_once(unit, state):
             self._acted = True
-            raise UnitError(Serving.FAILED, await self._how_it_started(unit, row))
+            raise UnitError(Serving.FAILED, await self._how_it_started(unit, state))
         if unit not in self._ran:
             ClusterLogger(logger, self.name).info("%s runs", unit)
         self._ran.add(unit)
 
-    async def _runs_once(self, unit: str, row: Row) -> bool:
+    async def _runs_once(self, unit: str, state: UnitState) -> bool:
         """Return whether this is a oneshot service that has ended successfully."""
-        if row.active != "inactive" or not await self._systemd.is_oneshot(unit):
+        if state.active != "inactive" or not await self._systemd.is_oneshot(unit):
             return False
-        self._over.add(unit)
+        self._finished_oneshots.add(unit)
         return True
 
-    async def _how_it_ended(self, unit: str, row: Row) -> str:
-        if row.active == "failed":
+    async def _how_it_ended(self, unit: str, state: UnitState) -> str:
+        if state.active == "failed":
             return f"{unit} has failed: {await self._result(unit)}"
         return f"{unit} has ended, or was stopped by another program or a user"
 
-    async def _how_it_started(self, unit: str, row: Row) -> str:
-        if row.active in BUSY:
+    async def _how_it_started(self, unit: str, state: UnitState) -> str:
+        if state.active in BUSY:
             return f"{unit} did not start in {self.times.start_s:g} s"
-        if row.active == "failed":
+        if state.active == "failed":
             return f"{unit} did not start: {await self._result(unit)}"
         return f"{unit} ended immediately"
 
     async def _result(self, unit: str) -> str:
         try:
             result, status = await self._systemd.result(unit)
-        except SystemdRefused:
+        except SystemdError:
             return "see its journal"
         return f"{result}, status {status}" if status else result
 
 
-def _unusable(unit: str, row: Row) -> str | None:
-    if row.load in ("loaded", "merged"):
+def _unusable(unit: str, state: UnitState) -> str | None:
+    if state.load in ("loaded", "merged"):
         return None
-    return f"{unit} {UNUSABLE.get(row.load, f'cannot be loaded ({row.load})')}"
+    return f"{unit} {UNUSABLE.get(state.load, f'cannot be loaded ({state.load})')}"

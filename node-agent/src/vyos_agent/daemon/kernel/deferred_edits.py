@@ -31,11 +31,11 @@ def defer(desired: DesiredCluster, previous: AppliedGroups) -> DesiredCluster:
     with contextlib.closing(Kernel()) as kernel:
         edit = _Edit(kernel, core.groups, previous)
         # Addresses are first, because their subnets decide which next hops are reachable.
-        mine = [edit.with_addresses(group) for group in core.my_groups]
-        mine = [edit.with_routes_and_checks(group, mine) for group in mine]
+        my_groups = [edit.with_addresses(group) for group in core.my_groups]
+        my_groups = [edit.with_routes_and_checks(group, my_groups) for group in my_groups]
     if not edit.deferred:
         return desired
-    by_name = {group.name: group for group in mine}
+    by_name = {group.name: group for group in my_groups}
     groups = tuple(by_name.get(group.name, group) for group in core.groups)
     return dataclasses.replace(
         desired,
@@ -63,8 +63,8 @@ class _Edit:
         addresses = (self._address(group, address) for address in group.addresses)
         return msgspec.structs.replace(group, addresses=tuple(filter(None, addresses)), uplinks=self._uplinks(group))
 
-    def with_routes_and_checks(self, group: Group, mine: list[Group]) -> Group:
-        objects = (self._route(group, o, mine) if isinstance(o, Route) else o for o in group.objects)
+    def with_routes_and_checks(self, group: Group, my_groups: list[Group]) -> Group:
+        objects = (self._route(group, obj, my_groups) if isinstance(obj, Route) else obj for obj in group.objects)
         checks = (self._check(group, check) for check in group.checks)
         return msgspec.structs.replace(group, objects=tuple(objects), checks=tuple(checks))
 
@@ -93,23 +93,31 @@ class _Edit:
         if previous is None or previous.units != group.units:
             return group.uplinks
         written = {uplink.interface for uplink in group.uplinks}
-        removed = [u for u in previous.uplinks if u.mac and u.interface not in written and self._exists(u.interface)]
-        missing = [u for u in group.uplinks if u not in previous.uplinks and not self._exists(u.interface)]
+        removed = [
+            uplink
+            for uplink in previous.uplinks
+            if uplink.mac and uplink.interface not in written and self._exists(uplink.interface)
+        ]
+        missing = [
+            uplink for uplink in group.uplinks if uplink not in previous.uplinks and not self._exists(uplink.interface)
+        ]
         for new, old in zip(missing, removed, strict=False):
             self._report(group, new.text, f"{new.interface} does not exist, so the {old.text} stays")
         return previous.uplinks if removed and missing else group.uplinks
 
-    def _route(self, group: Group, route: Route, mine: list[Group]) -> Route:
+    def _route(self, group: Group, route: Route, my_groups: list[Group]) -> Route:
         if route in self._in_use or route.type != "unicast":
             return route
-        similar = (o for o in self._removed if isinstance(o, Route) and (o.to, o.table) == (route.to, route.table))
+        similar = (
+            obj for obj in self._removed if isinstance(obj, Route) and (obj.to, obj.table) == (route.to, route.table)
+        )
         old = min(similar, key=lambda other: other.metric != route.metric, default=None)
         if old is None:
             return route
         kept = msgspec.structs.replace(old, metric=route.metric, mac=route.mac)
         problem = self._interface_problem(route.interface) if route.interface not in (None, old.interface) else ""
-        problem = problem or self._route_problem(route, mine)
-        if not problem or (route not in self._waiting and self._route_problem(kept, mine)):
+        problem = problem or self._route_problem(route, my_groups)
+        if not problem or (route not in self._waiting and self._route_problem(kept, my_groups)):
             return route
         self._report(group, route.text, f"{problem}, so the {kept.text} stays")
         return kept
@@ -141,21 +149,30 @@ class _Edit:
             return f"{interface} does not exist"
         return "" if link.up else f"{interface} is down"
 
-    def _route_problem(self, route: Route, mine: list[Group]) -> str:
+    def _route_problem(self, route: Route, my_groups: list[Group]) -> str:
         """Return why the kernel would reject a route if this member owned its groups, or ""."""
         link = self._kernel.link(route.interface) if route.interface else None
         if route.interface and link is None:
             return f"{route.interface} does not exist"
         own = [entry for entry in self._kernel.addresses() if not entry.marked]
-        shared = [address for group in mine for address in group.addresses]
+        shared = [address for group in my_groups for address in group.addresses]
         if route.source not in (None, *(entry.address for entry in own), *(address.ip for address in shared)):
             return f"{route.source} is not an address of this member"
         if route.via is None or route.on_link or is_link_local(route.via):
             return ""
-        direct = (o for group in mine for o in group.objects if isinstance(o, Route) and o.interface and not o.via)
+        direct = (
+            obj
+            for group in my_groups
+            for obj in group.objects
+            if isinstance(obj, Route) and obj.interface and not obj.via
+        )
         networks = [
             *(str(entry.network) for entry in own if link is None or entry.index == link.index),
-            *(f"{a.ip}/{a.prefix}" for a in shared if route.interface in (None, a.interface, a.device)),
+            *(
+                f"{address.ip}/{address.prefix}"
+                for address in shared
+                if route.interface in (None, address.interface, address.device)
+            ),
             *(other.to for other in direct if route.interface in (None, other.interface)),
         ]
         next_hop = ipaddress.ip_address(route.via)

@@ -48,7 +48,7 @@ def _dump(kind: int) -> Iterator[dict[str, Any]]:
             for message in MarshalRtnl().parse(sock.recv(1 << 16)):
                 if message["header"]["type"] in (NLMSG_DONE, NLMSG_ERROR):
                     return
-                fields = (*message.items(), *((each[0], each[1]) for each in message["attrs"]))
+                fields = (*message.items(), *((attribute[0], attribute[1]) for attribute in message["attrs"]))
                 yield {name: value for name, value in fields if isinstance(value, int | str) and name != "UNKNOWN"}
 
 
@@ -62,8 +62,8 @@ def _sysctls() -> Iterator[tuple[str, str]]:
 
 def main() -> None:
     """Print the facts."""
-    found = {name: list(itertools.islice(_dump(kind), OBJECTS_MAX)) for name, kind in DUMPS.items()}
-    json.dump({"kernel": os.uname().release, **found, "sysctls": dict(_sysctls())}, sys.stdout, indent=1)
+    dumps = {name: list(itertools.islice(_dump(kind), OBJECTS_MAX)) for name, kind in DUMPS.items()}
+    json.dump({"kernel": os.uname().release, **dumps, "sysctls": dict(_sysctls())}, sys.stdout, indent=1)
 
 
 if __name__ == "__main__":

@@ -41,7 +41,7 @@ IpAddress = ipaddress.IPv4Address | ipaddress.IPv6Address
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
-class Details:
+class LinkDetails:
     """What only macvlans need to know of an interface. A change is no event for a cluster."""
 
     enabled: bool = False
@@ -72,7 +72,7 @@ class Link:
     """Whether secondary addresses survive the removal of the primary address of their subnet."""
     in_vrf: bool = False
     """Whether it belongs to a VRF, which has its own routing table."""
-    details: Details = dataclasses.field(default=Details(), compare=False)
+    details: LinkDetails = dataclasses.field(default=LinkDetails(), compare=False)
 
     @property
     def on_ethernet(self) -> bool:
@@ -168,7 +168,7 @@ class Kernel:
     def macvlans(self) -> list[Link]:
         """Return all macvlans, also those of other programs. Raises OSError."""
         # A kernel that has not loaded the driver returns all interfaces.
-        return [link for answer in self._socket.dump(_MACVLANS_REQUEST) if (link := _link(answer)).details.lower]
+        return [link for reply in self._socket.dump(_MACVLANS_REQUEST) if (link := _link(reply)).details.lower]
 
     def attempt(self, requests: Sequence[bytes]) -> list[OSError | None]:
         """Send encoded requests in one batch. Returns the kernel's refusal, or None, for each."""
@@ -176,28 +176,28 @@ class Kernel:
 
     def change(self, requests: Sequence[bytes]) -> None:
         """Send encoded requests in one batch. Raises the kernel's first refusal."""
-        for refusal in filter(None, self.attempt(requests)):
-            raise refusal
+        for error in filter(None, self.attempt(requests)):
+            raise error
 
     def addresses(self, index: int = 0) -> list[KernelAddress]:
         """Return the addresses of one interface, or of all interfaces if `index` is 0. Raises OSError."""
         try:
-            answers = self._socket.dump(_addresses_request(index))
+            replies = self._socket.dump(_addresses_request(index))
         except OSError as error:
             if error.errno == errno.ENODEV:
                 return []
             raise
-        return [entry for answer in answers if (entry := _entry(answer)) is not None and index in (0, entry.index)]
+        return [entry for reply in replies if (entry := _entry(reply)) is not None and index in (0, entry.index)]
 
     def route(self, address: str, source: str | None = None) -> Egress | None:
         """Return the path of this node's packets to an address, or None if there is none. Raises OSError."""
         try:
-            answer = self._socket.get(_route_request(address, source))
+            reply = self._socket.get(_route_request(address, source))
         except OSError as error:
             if error.errno in routes.NO_ROUTE:
                 return None
             raise
-        return _route(answer)
+        return _route(reply)
 
     def put(self, puts: Sequence[Put]) -> list[OSError | None]:
         """Add or renew addresses in one batch. Returns the kernel's refusal, or None, for each."""
@@ -209,18 +209,18 @@ class Kernel:
 
     def objects(self) -> list[KernelObject]:
         """Return the routes and rules that a daemon has added. See `ObjectKind.listed`. Raises OSError."""
-        return [found for kind in KINDS.values() for found in kind.listed(self._socket)]
+        return [obj for kind in KINDS.values() for obj in kind.listed(self._socket)]
 
-    def add_object(self, found: KernelObject, shared: Iterable[KernelAddress], *, replace: bool) -> OSError | None:
+    def add_object(self, obj: KernelObject, shared: Iterable[KernelAddress], *, replace: bool) -> OSError | None:
         """Add a route or a rule, or `replace` ours with the same key. Returns the kernel's refusal, or None.
 
         `shared`: the cluster's addresses on this node. A next hop in the subnet of one uses its interface.
         """
         try:
-            index = self._index(found, shared) if isinstance(found, Route) else None
+            index = self._index(obj, shared) if isinstance(obj, Route) else None
         except OSError as error:
             return error
-        return self._socket.change([KINDS[type(found)].addition(found, index, replace=replace)])[0]
+        return self._socket.change([KINDS[type(obj)].addition(obj, index, replace=replace)])[0]
 
     def route_state(self, route: Route, shared: Iterable[KernelAddress]) -> routes.RouteState:
         """Compare what `add_object` would add with the kernel's route of the same key. Raises OSError."""
@@ -243,9 +243,9 @@ class Kernel:
             raise OSError(errno.ENODEV, f"there is no interface {route.interface}")
         return self._outgoing(route, link).index
 
-    def is_taken(self, found: KernelObject) -> bool:
+    def is_taken(self, obj: KernelObject) -> bool:
         """Return whether the kernel is known to have a route with the key of this object."""
-        return isinstance(found, Route) and routes.is_taken(self._socket, found)
+        return isinstance(obj, Route) and routes.is_taken(self._socket, obj)
 
     def _outgoing(self, route: Route, named: Link) -> Link:
         """Return the group's macvlan on a route's interface, unless that interface has the next router's subnet."""
@@ -257,7 +257,7 @@ class Kernel:
 
     def remove_objects(self, objects: Iterable[KernelObject]) -> list[OSError]:
         """Remove routes and rules in one batch. Returns the kernel's refusals."""
-        return [refusal for refusal in self._socket.change(object_removals(objects)) if refusal is not None]
+        return [error for error in self._socket.change(object_removals(objects)) if error is not None]
 
     def promote(self, index: int) -> None:
         """Set promote_secondaries on an interface. Raises OSError."""
@@ -303,8 +303,8 @@ def _route_request(address: str, source: str | None) -> bytes:
 
 
 @functools.lru_cache(maxsize=4096)
-def _route(answer: bytes) -> Egress:
-    with decoded(rtmsg(), answer) as route:
+def _route(reply: bytes) -> Egress:
+    with decoded(rtmsg(), reply) as route:
         local = route["type"] == rtnl.rt_type["local"]
         return Egress(local, route.get_attr("RTA_OIF") or 0, route.get_attr("RTA_GATEWAY"))
 
@@ -323,7 +323,7 @@ def removal(entry: KernelAddress) -> bytes:
 
 def object_removals(objects: Iterable[KernelObject]) -> list[bytes]:
     """Encode the requests that remove routes and rules."""
-    return [KINDS[type(found)].removal(found) for found in objects]
+    return [KINDS[type(obj)].removal(obj) for obj in objects]
 
 
 @functools.lru_cache(maxsize=4096)
@@ -344,8 +344,8 @@ def _put(put: Put) -> bytes:
 
 
 @functools.lru_cache(maxsize=256)
-def _link(answer: bytes) -> Link:
-    with decoded(ifinfmsg(), answer) as link:
+def _link(reply: bytes) -> Link:
+    with decoded(ifinfmsg(), reply) as link:
         kind = link["ifi_type"]
         mac = link.get_attr("IFLA_ADDRESS") if kind in (ARPHRD_ETHER, ARPHRD_LOOPBACK) else None
         families = link.get_attr("IFLA_AF_SPEC")
@@ -359,7 +359,7 @@ def _link(answer: bytes) -> Link:
             promotes=bool(inet and inet["promote_secondaries"]),
             in_vrf=bool(link.get_attr("IFLA_MASTER"))
             and link.get_nested("IFLA_LINKINFO", "IFLA_INFO_SLAVE_KIND") == "vrf",
-            details=Details(
+            details=LinkDetails(
                 enabled=bool(link["flags"] & IFF_UP),
                 lower=link.get_attr("IFLA_LINK")
                 if link.get_nested("IFLA_LINKINFO", "IFLA_INFO_KIND") == "macvlan"
@@ -374,12 +374,12 @@ def _link(answer: bytes) -> Link:
 
 
 @functools.lru_cache(maxsize=8192)
-def _entry(answer: bytes) -> KernelAddress | None:
+def _entry(reply: bytes) -> KernelAddress | None:
     """Decode one address. Returns None if it is not an IP address.
 
     Cached, because a node may have thousands of permanent ones (kube-proxy in IPVS mode).
     """
-    with decoded(ifaddrmsg(), answer) as address:
+    with decoded(ifaddrmsg(), reply) as address:
         if address["family"] not in (socket.AF_INET, socket.AF_INET6):
             return None
         lifetime = address.get_attr("IFA_CACHEINFO")

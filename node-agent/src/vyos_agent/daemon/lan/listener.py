@@ -79,7 +79,7 @@ class NeighborListener:
         for kind in {KINDS[ip.version] for ip in before ^ self._wanted}:
             socket_filter.attach(self._sockets[kind], _filter(kind, self._wanted))
 
-    def hear(self) -> Iterator[NeighborReply]:
+    def receive(self) -> Iterator[NeighborReply]:
         """Return the answers that have arrived. Never blocks."""
         for kind, sock in self._sockets.items():
             for _ in range(READS_MAX):
@@ -114,7 +114,7 @@ def _close(sockets: Iterable[socket.socket]) -> None:
         sock.close()
 
 
-def question(ip: IpAddress, link: Link, source: ipaddress.IPv6Address | None) -> bytes | None:
+def request_frame(ip: IpAddress, link: Link, source: ipaddress.IPv6Address | None) -> bytes | None:
     """Build the frame that asks for an address. Returns None for IPv6 on an interface without a source address.
 
     With the source `::`, it is a check for duplicates, which the holder answers to all nodes.
@@ -171,16 +171,16 @@ def _filter(kind: int, ips: Iterable[IpAddress]) -> bytes:
     ends = sorted({int.from_bytes(ip.packed[-4:], "big") for ip in ips if ip.version == version})
     if not ends:
         return socket_filter.program([(socket_filter.LD_LEN, 0), (socket_filter.JEQ, 0)])
-    found = [[(socket_filter.JEQ, end)] for end in ends] if len(ends) <= FILTERED_MAX else []
+    matches = [[(socket_filter.JEQ, end)] for end in ends] if len(ends) <= FILTERED_MAX else []
     if version == 4:
-        return socket_filter.program([(socket_filter.LD_W, ARP_SENDER_IP)], found)
+        return socket_filter.program([(socket_filter.LD_W, ARP_SENDER_IP)], matches)
     checks = [
         (socket_filter.LD_B, IPV6_NEXT),
         (socket_filter.JEQ, announcer.ICMPV6),
         (socket_filter.LD_B, IPV6_BODY),
         (socket_filter.JEQ, announcer.NEIGHBOUR_ADVERTISEMENT),
     ]
-    return socket_filter.program([*checks, (socket_filter.LD_W, NA_OPTIONS - 4)], found)
+    return socket_filter.program([*checks, (socket_filter.LD_W, NA_OPTIONS - 4)], matches)
 
 
 def own_address(link: Link) -> ipaddress.IPv6Address | None:
@@ -198,13 +198,13 @@ def own_macs() -> frozenset[bytes]:
 
     A node with two interfaces on one LAN answers on both for all its addresses (arp_ignore), which is no conflict.
     """
-    found: set[bytes] = set()
+    macs: set[bytes] = set()
     with contextlib.suppress(OSError), socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as sock, open(NET_DEV) as table:
         for line in table.readlines()[2:]:
             name = line.partition(":")[0].strip().encode()
             with contextlib.suppress(OSError):
-                found.add(fcntl.ioctl(sock, SIOCGIFHWADDR, struct.pack("40s", name))[MAC_AT : MAC_AT + 6])
-    return frozenset(found)
+                macs.add(fcntl.ioctl(sock, SIOCGIFHWADDR, struct.pack("40s", name))[MAC_AT : MAC_AT + 6])
+    return frozenset(macs)
 
 
 class NeighborQuery:
@@ -221,7 +221,7 @@ class NeighborQuery:
         if not link.on_ethernet:
             return False
         source = ipaddress.IPv6Address(0) if duplicate else own_address(link) if ip.version == 6 else None
-        frame = question(ip, link, source)
+        frame = request_frame(ip, link, source)
         if frame is not None:
             with contextlib.suppress(OSError):
                 return self._sock.sendto(to + frame[6:] if to else frame, (link.name, 0)) > 0

@@ -57,7 +57,7 @@ Target = tuple[str, IpAddress]
 """An interface's name, and an address on its LAN."""
 
 
-class WrongAnswer(enum.StrEnum):
+class ProbeFailure(enum.StrEnum):
     """A wrong answer for an address on the LAN."""
 
     NO_ANSWER = "NoAnswer"
@@ -81,49 +81,54 @@ class Role:
 class AddressProbe:
     """The checks of one address of one cluster."""
 
-    def __init__(self, address: Address, watch: ClusterProbes) -> None:
+    def __init__(self, address: Address, cluster: ClusterProbes) -> None:
         self.address = address
         self.ip: IpAddress = ipaddress.ip_address(address.ip)
         self.interface = address.interface or ""  # only addresses with an interface are checked
         self.mac = packed(address.mac) if address.mac else None
         self.reached = False
         """Whether the virtual MAC has answered the request that was sent only to it."""
-        self.watch = watch
+        self.cluster = cluster
         self.role = Role(None, mine=False)
-        self.verdict: WrongAnswer | None = None
+        self.verdict: ProbeFailure | None = None
         self.since_ms = 0
         """When this member's role last changed."""
         self.next_ms = 0
         """When the next check begins or, during a check, when its next step is due."""
         self.begun_ms: int | None = None
         self.asked = 0
-        self.beacon: IpAddress | None = None
+        self.peer_ip: IpAddress | None = None
         """Another address of the owner, used to learn its MAC."""
         self.heard: set[bytes] = set()
-        self.owners: set[bytes] = set()
+        self.owner_macs: set[bytes] = set()
         self.misses = 0
 
     @property
-    def answered(self) -> bool:
+    def verified(self) -> bool:
         """Whether the owner answered and no other host did. False if the owner's MAC is unknown."""
-        owners = self.owners if self.mac is None else {self.mac} if self.reached else set()
-        return not self.role.mine and len(self.heard) == 1 and self.heard <= owners
+        owner_macs = self.owner_macs if self.mac is None else {self.mac} if self.reached else set()
+        return not self.role.mine and len(self.heard) == 1 and self.heard <= owner_macs
 
-    def judge(self) -> WrongAnswer | None:
+    def judge(self) -> ProbeFailure | None:
         """Return the result at the end of a check."""
-        if self.role.mine:  # a conflict begins in Prober._rival
+        if self.role.mine:  # a conflict begins in Prober._on_duplicate
             self.misses = 0 if self.heard or self.verdict is None else self.misses + 1
             return None if self.misses >= MISSES else self.verdict
-        owners = self.owners if self.mac is None else self.owners | {self.mac}
-        dropped = self.mac is not None and not self.reached and bool(self.heard or self.owners) and self.heard <= owners
+        owner_macs = self.owner_macs if self.mac is None else self.owner_macs | {self.mac}
+        dropped = (
+            self.mac is not None
+            and not self.reached
+            and bool(self.heard or self.owner_macs)
+            and self.heard <= owner_macs
+        )
         if dropped or not self.heard:
             self.misses += 1
-            missing = WrongAnswer.VIRTUAL_MAC_DROPPED if dropped else WrongAnswer.NO_ANSWER
+            missing = ProbeFailure.VIRTUAL_MAC_DROPPED if dropped else ProbeFailure.NO_ANSWER
             return missing if self.misses >= MISSES else self.verdict
         self.misses = 0
         if len(self.heard) > 1:
-            return WrongAnswer.TWO_MACS
-        return WrongAnswer.WRONG_MAC if owners and not self.heard <= owners else None
+            return ProbeFailure.TWO_MACS
+        return ProbeFailure.WRONG_MAC if owner_macs and not self.heard <= owner_macs else None
 
 
 @dataclasses.dataclass(eq=False, slots=True)
@@ -132,10 +137,10 @@ class ClusterProbes:
 
     prober: Prober
     name: str
-    beacon: Callable[[str, str], str | None]
+    peer_ip: Callable[[str, str], str | None]
     """Returns the address that a member's frames come from on an interface."""
     on_change: Callable[[], None]
-    on_rival: Callable[[Address, bytes], None]
+    on_duplicate: Callable[[Address, bytes], None]
     """Called with the MAC of another host that answers for an address of this node."""
     on_verified: Callable[[Address, str], None]
     """Called with the owner of an address after each check in which only its MAC answered."""
@@ -147,9 +152,11 @@ class ClusterProbes:
             self.prober.set(self, roles)
 
     @property
-    def answers(self) -> dict[str, str]:
-        """The `WrongAnswer` of each address that has one, by `Address.scoped`."""
-        return {address.scoped: str(p.verdict) for address, p in self.probes.items() if p.verdict is not None}
+    def failures(self) -> dict[str, str]:
+        """The `ProbeFailure` of each address that has one, by `Address.scoped`."""
+        return {
+            address.scoped: str(probe.verdict) for address, probe in self.probes.items() if probe.verdict is not None
+        }
 
     def close(self) -> None:
         """Stop checking this cluster's addresses. The sockets stay open if other clusters need them."""
@@ -157,8 +164,8 @@ class ClusterProbes:
 
 
 @dataclasses.dataclass(slots=True)
-class AnswerRecord:
-    """The MACs that have answered for one address, and the number of calls of `Prober.strangers` that wait for them."""
+class ReplyRecord:
+    """The MACs that have replied for one address, and the number of running checks that need them."""
 
     users: int = 0
     macs: set[bytes] = dataclasses.field(default_factory=set)
@@ -175,7 +182,7 @@ class Prober:
         self._probes: list[AddressProbe] = []
         self._awaited: dict[str, dict[IpAddress, list[AddressProbe]]] = {}
         """The checks that an answer concerns, by its interface and address."""
-        self._records: dict[Target, AnswerRecord] = {}
+        self._records: dict[Target, ReplyRecord] = {}
         self._listeners: dict[str, NeighborListener] = {}
         self._listen_timer: asyncio.TimerHandle | None = None
         self._logged: set[str] = set()
@@ -192,64 +199,68 @@ class Prober:
         self._probes.clear()
         self._query.close()
 
-    def set(self, watch: ClusterProbes, roles: Mapping[Address, Role]) -> None:
+    def set(self, cluster: ClusterProbes, roles: Mapping[Address, Role]) -> None:
         """Set this member's roles for the addresses of one cluster."""
         at_ms = now()
-        for address in watch.probes.keys() - roles.keys():
-            del watch.probes[address]
+        for address in cluster.probes.keys() - roles.keys():
+            del cluster.probes[address]
         for address, role in roles.items():
-            probe = watch.probes.get(address) or AddressProbe(address, watch)
-            if probe.role != role or address not in watch.probes:
-                watch.probes[address] = probe
+            probe = cluster.probes.get(address) or AddressProbe(address, cluster)
+            if probe.role != role or address not in cluster.probes:
+                cluster.probes[address] = probe
                 probe.role, probe.since_ms, probe.begun_ms = role, at_ms, None
                 probe.verdict, probe.misses = None, 0
                 probe.next_ms = at_ms + FIRST_MS + int(next(self._first_jitter) * FIRST_MS)
-        self._probes = [p for p in self._probes if p.watch is not watch] + list(watch.probes.values())
-        if all(probe.interface in self._listeners for probe in watch.probes.values()):
+        self._probes = [probe for probe in self._probes if probe.cluster is not cluster] + list(cluster.probes.values())
+        if all(probe.interface in self._listeners for probe in cluster.probes.values()):
             self._listen_soon()
         else:
             self._listen()  # opening the listeners of many clusters together would delay the event loop
         self._arm()
 
-    def report(self, watch: ClusterProbes, strangers: Mapping[Address, bytes]) -> None:
+    def report(self, cluster: ClusterProbes, duplicates: Mapping[Address, bytes]) -> None:
         """Report a conflict for each address that both this node and another host have."""
-        for address, mac in strangers.items():
-            probe = watch.probes.get(address)
+        for address, mac in duplicates.items():
+            probe = cluster.probes.get(address)
             if probe is not None and probe.role.mine:
-                self._rival(probe, mac, now())
+                self._on_duplicate(probe, mac, now())
 
-    async def strangers(
-        self, watch: ClusterProbes, addresses: Collection[Address], living: Collection[str] = ()
+    async def find_duplicates(
+        self, cluster: ClusterProbes, addresses: Collection[Address], live_peers: Collection[str] = ()
     ) -> dict[Address, bytes]:
         """Return those of the addresses that another host has, and its MAC.
 
-        `living`: members whose answers are ignored. Their frames say what they own, so any other address that they have
+        `live_peers` are ignored. Their frames say what they own, so any other address that they have
         is left over from an earlier incarnation.
         """
         names = {address.interface for address in addresses}
         links = {name: link for name in names if name and (link := self._link_named(name)) is not None and link.up}
-        own = {(v.interface, ipaddress.ip_address(v.ip)): v for v in addresses if v.interface in links}
-        beacons = {
+        own = {
+            (address.interface, ipaddress.ip_address(address.ip)): address
+            for address in addresses
+            if address.interface in links
+        }
+        peer_ips = {
             (name, ipaddress.ip_address(text))
             for name in links
-            for member in living
-            if (text := watch.beacon(member, name)) is not None
+            for member in live_peers
+            if (text := cluster.peer_ip(member, name)) is not None
         }
-        asked = [*own, *beacons - own.keys()]
+        asked = [*own, *peer_ips - own.keys()]
         with self._recording(asked) as macs:
             for name in links.keys() - self._listeners.keys():
-                ClusterLogger(logger, watch.name).warning("%s: cannot check whether its addresses are in use", name)
+                ClusterLogger(logger, cluster.name).warning("%s: cannot check whether its addresses are in use", name)
             for _ in range(PROBES):
                 sent = False
                 for name, ip in asked:
                     sent |= self._query.ask(ip, links[name], duplicate=(name, ip) in own)
-                    self._hear(name)  # hundreds of answers would not fit into the receive buffer
+                    self._receive(name)  # hundreds of answers would not fit into the receive buffer
                 if not sent:
                     break
                 await asyncio.sleep(PROBE_GAP_MS / 1000)
             for name in links:
-                self._hear(name)
-        members = {mac for target in beacons for mac in macs[target]}
+                self._receive(name)
+        members = {mac for target in peer_ips for mac in macs[target]}
         if any(macs[target] - members for target in own):
             members |= own_macs() - {packed(address.mac) for address in addresses if address.mac}
         return {address: min(others) for target, address in own.items() if (others := macs[target] - members)}
@@ -262,11 +273,13 @@ class Prober:
         """
         names = {name for name, _ in targets}
         for name in names:
-            self._hear(name)
+            self._receive(name)
         for target in targets:
-            self._records.setdefault(target, AnswerRecord()).users += 1
+            self._records.setdefault(target, ReplyRecord()).users += 1
         try:
-            ready = {n for n in names if n in self._listeners and self._listeners[n].fits(self._link_named(n))}
+            ready = {
+                name for name in names if name in self._listeners and self._listeners[name].fits(self._link_named(name))
+            }
             if not all(name in ready and ip in self._awaited[name] for name, ip in targets):
                 self._listen()
             yield {target: self._records[target].macs for target in targets}
@@ -280,14 +293,14 @@ class Prober:
     # -- timer
 
     def _arm(self) -> None:
-        due_ms = min((p.next_ms for p in self._probes), default=None)
+        due_ms = min((probe.next_ms for probe in self._probes), default=None)
         if self._timer is not None:
             self._timer.cancel()
             self._timer = None
         if due_ms is not None:
-            self._timer = self._loop.call_at(max(due_ms, now() + GRAIN_MS) / 1000, self._ring)
+            self._timer = self._loop.call_at(max(due_ms, now() + GRAIN_MS) / 1000, self._on_timer)
 
-    def _ring(self) -> None:
+    def _on_timer(self) -> None:
         self._timer = None
         at_ms = now()
         changed: dict[ClusterProbes, None] = {}
@@ -298,10 +311,10 @@ class Prober:
         self._listen()
         for probe, jitter in zip(due, _jitter(), strict=False):
             if self._due(probe, at_ms, jitter):
-                changed[probe.watch] = None
+                changed[probe.cluster] = None
         self._arm()
-        for watch in changed:
-            watch.on_change()
+        for cluster in changed:
+            cluster.on_change()
 
     def _due(self, probe: AddressProbe, at_ms: int, jitter: float) -> bool:
         """Take the next step of a check. Returns whether the result changed. `jitter` is between 0 and 1."""
@@ -309,39 +322,39 @@ class Prober:
         if link is None or not link.up or probe.role.owner is None:
             probe.begun_ms = None
             probe.next_ms = at_ms + ROUND_MS
-            return self._find(probe, None)
+            return self._set_verdict(probe, None)
         if probe.asked < ASKS:
             probe.asked += 1
             probe.reached = probe.mac in probe.heard
             self._query.ask(probe.ip, link, to=probe.mac if probe.asked == 1 and not probe.role.mine else None)
-            if probe.beacon is not None:
-                self._query.ask(probe.beacon, link)
+            if probe.peer_ip is not None:
+                self._query.ask(probe.peer_ip, link)
             probe.next_ms = at_ms + ASK_GAP_MS
             if probe.asked == ASKS:
                 probe.next_ms = (probe.begun_ms or at_ms) + WAIT_MS
             return False
         probe.begun_ms = None
         verdict = probe.judge()
-        if probe.answered and probe.role.owner is not None:
-            probe.watch.on_verified(probe.address, probe.role.owner)
+        if probe.verified and probe.role.owner is not None:
+            probe.cluster.on_verified(probe.address, probe.role.owner)
         unsettled = verdict is not None and (probe.role.mine or verdict != probe.verdict)
         wait_ms = AGAIN_MS if unsettled or probe.misses == 1 else ROUND_MS
         probe.next_ms = at_ms + wait_ms + int(jitter * wait_ms / 4)
         if wait_ms > AGAIN_MS + SHARED_MS:
             probe.next_ms -= probe.next_ms % SHARED_MS
-        return self._find(probe, verdict)
+        return self._set_verdict(probe, verdict)
 
     def _begin(self, probe: AddressProbe, at_ms: int) -> None:
-        probe.begun_ms, probe.asked, probe.heard, probe.owners, probe.beacon = at_ms, 0, set(), set(), None
+        probe.begun_ms, probe.asked, probe.heard, probe.owner_macs, probe.peer_ip = at_ms, 0, set(), set(), None
         if not probe.role.mine and probe.role.owner is not None:
-            text = probe.watch.beacon(probe.role.owner, probe.interface)
-            probe.beacon = ipaddress.ip_address(text) if text is not None else None
+            text = probe.cluster.peer_ip(probe.role.owner, probe.interface)
+            probe.peer_ip = ipaddress.ip_address(text) if text is not None else None
 
-    def _find(self, probe: AddressProbe, verdict: WrongAnswer | None) -> bool:
+    def _set_verdict(self, probe: AddressProbe, verdict: ProbeFailure | None) -> bool:
         if verdict is probe.verdict:
             return False
         probe.verdict = verdict
-        name, address = probe.watch.name, probe.address.ip
+        name, address = probe.cluster.name, probe.address.ip
         if verdict is None:
             ClusterLogger(logger, name).info("%s: the answers on the LAN are correct again", address)
         else:
@@ -365,12 +378,14 @@ class Prober:
         for name, address in self._records:
             wanted.setdefault(name, {})[address] = []
         for probe in self._probes:
-            for ip in (probe.ip, probe.beacon if probe.begun_ms is not None else None):
+            for ip in (probe.ip, probe.peer_ip if probe.begun_ms is not None else None):
                 if ip is not None:
                     wanted.setdefault(probe.interface, {}).setdefault(ip, []).append(probe)
         self._awaited = wanted
         for name in [
-            n for n, listener in self._listeners.items() if n not in wanted or not listener.fits(self._link_named(n))
+            name
+            for name, listener in self._listeners.items()
+            if name not in wanted or not listener.fits(self._link_named(name))
         ]:
             self._stop_listening(name)
         for name, ips in wanted.items():
@@ -390,7 +405,7 @@ class Prober:
             return None
         listener = self._listeners[name] = NeighborListener(link)
         for fd in listener.filenos():
-            self._loop.add_reader(fd, self._hear, name)
+            self._loop.add_reader(fd, self._receive, name)
         return listener
 
     def _stop_listening(self, name: str) -> None:
@@ -399,24 +414,24 @@ class Prober:
             self._loop.remove_reader(fd)
         listener.close()
 
-    def _hear(self, name: str) -> None:
+    def _receive(self, name: str) -> None:
         listener = self._listeners.get(name)
         if listener is None:
             return
         # Read the MACs once for all queued replies, because a node can have hundreds of interfaces.
         ours = functools.cache(own_macs)
-        for reply in listener.hear():
+        for reply in listener.receive():
             if (record := self._records.get((name, reply.ip))) is not None:
                 _add_limited(record.macs, reply.mac, RECORDED_MAX)
             for probe in self._awaited[name].get(reply.ip, ()):
-                if probe.watch.probes.get(probe.address) is probe:  # the listener may not be updated yet
-                    self._take(probe, reply, listener.link, ours)
+                if probe.cluster.probes.get(probe.address) is probe:  # the listener may not be updated yet
+                    self._process_reply(probe, reply, listener.link, ours)
 
-    def _take(
+    def _process_reply(
         self, probe: AddressProbe, reply: NeighborReply, link: Link, ours: Callable[[], Collection[bytes]]
     ) -> None:
-        if reply.ip == probe.beacon:
-            _add_limited(probe.owners, reply.mac)
+        if reply.ip == probe.peer_ip:
+            _add_limited(probe.owner_macs, reply.mac)
         if reply.ip != probe.ip or reply.mac == link.mac or (reply.mac != probe.mac and reply.mac in ours()):
             return
         if probe.role.mine and reply.mac == probe.mac and reply.receiver != link.mac:
@@ -424,15 +439,15 @@ class Prober:
         _add_limited(probe.heard, reply.mac)
         at_ms = now()
         if probe.role.mine and at_ms - probe.since_ms >= FIRST_MS:
-            self._rival(probe, reply.mac, at_ms)
+            self._on_duplicate(probe, reply.mac, at_ms)
 
-    def _rival(self, probe: AddressProbe, mac: bytes, at_ms: int) -> None:
+    def _on_duplicate(self, probe: AddressProbe, mac: bytes, at_ms: int) -> None:
         if probe.begun_ms is None and probe.next_ms > at_ms + AGAIN_MS:
             probe.next_ms = at_ms + AGAIN_MS  # the conflict may be over soon
             self._arm()
-        probe.watch.on_rival(probe.address, mac)
-        if self._find(probe, WrongAnswer.TWO_MACS):
-            probe.watch.on_change()
+        probe.cluster.on_duplicate(probe.address, mac)
+        if self._set_verdict(probe, ProbeFailure.TWO_MACS):
+            probe.cluster.on_change()
 
 
 def _jitter() -> Iterator[float]:

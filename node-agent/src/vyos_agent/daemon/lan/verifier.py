@@ -31,18 +31,18 @@ class Verifier:
         announce: Callable[[Address], object],
         name: str,
         *,
-        beacon: Callable[[str, str], str | None],
+        peer_ip: Callable[[str, str], str | None],
         on_change: Callable[[], None],
         on_conflict: Callable[[Address, bytes], None],
         on_verified: Callable[[Address, str], None],
-        on_stolen: Callable[[], None] = lambda: None,
+        on_mac_conflict: Callable[[], None] = lambda: None,
         clock: Callable[[], int] = now,
     ) -> None:
         """`on_conflict(address, mac)` is called when another node claims one of the addresses, at most once per GAP_MS.
-        `on_stolen()` is called each time that another node sends from a virtual MAC address of this one.
+        `on_mac_conflict()` is called each time that another node sends from a virtual MAC address of this one.
         The other functions are those of `ClusterProbes`."""
         self._prober = prober
-        self._on_conflict, self._on_stolen = on_conflict, on_stolen
+        self._on_conflict, self._on_mac_conflict = on_conflict, on_mac_conflict
         self._asking: set[asyncio.Task[None]] = set()
         """The checks of the LAN that are in progress."""
         self._announce = announce
@@ -50,14 +50,14 @@ class Verifier:
         self._node: Node | None = None
         self._rechecks = 0
         self._announced_ms: dict[Address, int] = {}
-        self._watch = ClusterProbes(prober, name, beacon, on_change, self._rival, on_verified)
+        self._probes = ClusterProbes(prober, name, peer_ip, on_change, self._on_duplicate, on_verified)
 
     def update(self, core: Config, node: Node) -> None:
         """Update this member's role for each address, which determines the expected answers."""
         self._node = node
         self._rechecks = 1 + core.dead_ms // RECHECK_MS if core.fast_takeover_ms else 0
         groups = {group.name: group for group in core.groups}
-        self._watch.set(
+        self._probes.set(
             {
                 address: Role(report.owner, mine=report.state in OWNING)
                 for report in node.report().groups
@@ -69,38 +69,38 @@ class Verifier:
 
     def first_claim(self, addresses: Collection[Address]) -> None:
         """Ask the LAN whether addresses without a known owner are in use, and report each answer as a conflict."""
-        self.ask(addresses, lambda found: self._prober.report(self._watch, found))
+        self.ask(addresses, lambda duplicates: self._prober.report(self._probes, duplicates))
 
-    def ask(self, addresses: Collection[Address], answered: Callable[[Mapping[Address, bytes]], None]) -> None:
+    def ask(self, addresses: Collection[Address], on_result: Callable[[Mapping[Address, bytes]], None]) -> None:
         """Ask the LAN which of these addresses other hosts have. `answered` is called once, with their MACs."""
-        self._start(self._ask(addresses, answered))
+        self._start(self._ask(addresses, on_result))
 
     def _start(self, check: Coroutine[None, None, None]) -> None:
         task = asyncio.get_running_loop().create_task(check)
         self._asking.add(task)
         task.add_done_callback(self._asking.discard)
 
-    async def _ask(self, addresses: Collection[Address], answered: Callable[[Mapping[Address, bytes]], None]) -> None:
+    async def _ask(self, addresses: Collection[Address], on_result: Callable[[Mapping[Address, bytes]], None]) -> None:
         peers = self._node.report().peers if self._node is not None else ()
-        living = [peer.name for peer in peers if peer.state not in AWAY]
-        answered(await self._prober.strangers(self._watch, addresses, living))
+        live_peers = [peer.name for peer in peers if peer.state not in AWAY]
+        on_result(await self._prober.find_duplicates(self._probes, addresses, live_peers))
 
     @property
-    def answers(self) -> dict[str, str]:
-        """The `WrongAnswer` of each address that has one, by `Address.scoped`."""
-        return self._watch.answers
+    def failures(self) -> dict[str, str]:
+        """The `ProbeFailure` of each address that has one, by `Address.scoped`."""
+        return self._probes.failures
 
     def close(self) -> None:
         """Stop checking. The `answered` of a pending `ask` is not called."""
         for task in self._asking:
             task.cancel()
-        self._watch.close()
+        self._probes.close()
         self._node = None
 
-    def _rival(self, address: Address, mac: bytes) -> None:
+    def _on_duplicate(self, address: Address, mac: bytes) -> None:
         """Announce the address again if this node owns it. During a handover, answers from both nodes are normal."""
         if mac.hex(":") == address.mac:
-            self._on_stolen()
+            self._on_mac_conflict()
         at_ms = self._clock()
         last_ms = self._announced_ms.get(address)
         if (last_ms is None or at_ms - last_ms >= GAP_MS) and self._owns(address):
@@ -116,11 +116,11 @@ class Verifier:
             await asyncio.sleep(RECHECK_MS / 1000)
             if not self._owns(address):
                 return
-            if not await self._prober.strangers(self._watch, [address]) and self._owns(address):
+            if not await self._prober.find_duplicates(self._probes, [address]) and self._owns(address):
                 self._announce(address)
                 return
 
     def _owns(self, address: Address) -> bool:
         if self._node is None or not self._node.may_hold(self._clock()):
             return False
-        return any(address in g.addresses and g.state is State.OWNER for g in self._node.report().groups)
+        return any(address in group.addresses and group.state is State.OWNER for group in self._node.report().groups)

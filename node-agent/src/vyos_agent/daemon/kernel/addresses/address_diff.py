@@ -53,7 +53,7 @@ def granted(old: Grant | None, life_ms: int, at_ms: int) -> Grant:
 # removed, the kernel also removes the secondary ones, unless the interface has promote_secondaries. A shared address
 # therefore gets the prefix of its subnet only on interfaces with that setting.
 @dataclasses.dataclass(frozen=True, slots=True)
-class Seen:
+class KernelSnapshot:
     """State of the kernel: interfaces and macvlans by configured name (None if missing), and their addresses by
     index."""
 
@@ -62,10 +62,10 @@ class Seen:
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
-class Placing:
+class AddressDiff:
     """The difference between wanted and existing addresses."""
 
-    there: dict[Address, KernelAddress]
+    present: dict[Address, KernelAddress]
     """Wanted addresses that exist and are ours."""
     absent: dict[Address, KernelAddress]
     """Wanted addresses to add, and in which form."""
@@ -77,67 +77,84 @@ class Placing:
     """Interfaces that need promote_secondaries before any change."""
     failed: dict[Address, str]
     outdated: frozenset[Address]
-    """Those of `there` that are deprecated in the kernel and should not be, or the reverse."""
+    """Those of `present` that are deprecated in the kernel and should not be, or the reverse."""
 
 
 def place(
     wanted: Collection[Address],
     scope: Collection[Address],
     own: Collection[KernelAddress],
-    seen: Seen,
-    guests: Collection[Address] = (),
-) -> Placing:
+    snapshot: KernelSnapshot,
+    host_only: Collection[Address] = (),
+) -> AddressDiff:
     """Compare wanted and existing addresses.
 
-    `scope` are all addresses of the cluster, `own` those that this run of the daemon added. `guests` have had a host
+    `scope` are all addresses of the cluster, `own` those that this run of the daemon added. `host_only` have had a host
     prefix beside an IPv4 address of the router. They get it back when that returns, or the router's own connections
     would use them. Others keep their subnet, because the kernel drops masqueraded connections with an address.
     """
-    there: dict[Address, KernelAddress] = {}
+    present: dict[Address, KernelAddress] = {}
     absent: dict[Address, KernelAddress] = {}
     failed: dict[Address, str] = {}
     kept: set[KernelAddress] = set()
     outdated: set[Address] = set()
     for address in wanted:
-        link, real = seen.links.get(address.device or ""), seen.links.get(address.interface or "")
+        link, real = snapshot.links.get(address.device or ""), snapshot.links.get(address.interface or "")
         if link is None or real is None:
             failed[address] = f"there is no interface {address.interface or 'with its subnet'}"
             continue
-        entries = seen.entries[link.index]
-        same = [e for e in entries if e.address == address.ip]
-        ours = [e for e in same if _ours(e, own)]
-        others = [e for e in entries if not _ours(e, own)]
+        entries = snapshot.entries[link.index]
+        same = [entry for entry in entries if entry.address == address.ip]
+        ours = [entry for entry in same if _ours(entry, own)]
+        others = [entry for entry in entries if not _ours(entry, own)]
         # The route to a subnet stays on the real interface, but each interface needs its own for link-local addresses.
-        beside = others if is_link_local(address.ip) else [e for e in seen.entries[real.index] if not _ours(e, own)]
+        beside = (
+            others
+            if is_link_local(address.ip)
+            else [entry for entry in snapshot.entries[real.index] if not _ours(entry, own)]
+        )
         new = KernelAddress(link.index, address.ip, _prefix(address, beside), deprecated=_deprecates(address, others))
         fit = next(
-            (e for e in ours if _fits(e, address, new) and (address not in guests or e.prefix == new.prefix)), None
+            (
+                entry
+                for entry in ours
+                if _fits(entry, address, new) and (address not in host_only or entry.prefix == new.prefix)
+            ),
+            None,
         )
         if fit is not None:  # it stays, even if another program has set the same address with another prefix
-            there[address] = dataclasses.replace(fit, deprecated=new.deprecated)
+            present[address] = dataclasses.replace(fit, deprecated=new.deprecated)
             outdated.update([address] if fit.deprecated != new.deprecated else [])
             kept.add(fit)
         elif same and not ours:
             failed[address] = f"{address.interface} has {address.ip} already, not set by VyosCluster: remove it there"
         else:
             absent[address] = new
-    mine = {
-        rtnetlink.place(v, seen.links.get(name or "")) for v in (*scope, *wanted) for name in (v.interface, v.device)
+    places = {
+        rtnetlink.place(address, snapshot.links.get(name or ""))
+        for address in (*scope, *wanted)
+        for name in (address.interface, address.device)
     }
-    mine |= {e.place for e in own}
-    everything = [e for entries in seen.entries.values() for e in entries]
-    gone = [e for e in everything if _ours(e, own) and e.place in mine and e not in kept]
-    replaced = {address: tuple(e for e in gone if e.place == new.place) for address, new in absent.items()}
-    later = {e for entries in replaced.values() for e in entries}
-    surplus = tuple(e for e in gone if e not in later)
-    brings = [e for e in (*gone, *absent.values()) if e.ip.version == 4 and e.prefix < e.ip.max_prefixlen]
-    promoting = {link.index for link in seen.links.values() if link is not None and link.promotes}
+    places |= {entry.place for entry in own}
+    existing = [entry for entries in snapshot.entries.values() for entry in entries]
+    unwanted = [entry for entry in existing if _ours(entry, own) and entry.place in places and entry not in kept]
+    replaced = {
+        address: tuple(entry for entry in unwanted if entry.place == new.place) for address, new in absent.items()
+    }
+    later = {entry for entries in replaced.values() for entry in entries}
+    surplus = tuple(entry for entry in unwanted if entry not in later)
+    with_subnet = [
+        entry
+        for entry in (*unwanted, *absent.values())
+        if entry.ip.version == 4 and entry.prefix < entry.ip.max_prefixlen
+    ]
+    promoting = {link.index for link in snapshot.links.values() if link is not None and link.promotes}
     replaced = {address: entries for address, entries in replaced.items() if entries}
-    promote = frozenset(e.index for e in brings) - promoting
-    return Placing(there, absent, surplus, replaced, promote, failed, frozenset(outdated))
+    promote = frozenset(entry.index for entry in with_subnet) - promoting
+    return AddressDiff(present, absent, surplus, replaced, promote, failed, frozenset(outdated))
 
 
-def alone(entry: KernelAddress) -> KernelAddress:
+def as_host(entry: KernelAddress) -> KernelAddress:
     """Return the same address with a host prefix: adding or removing it does not affect a subnet."""
     return dataclasses.replace(entry, prefix=entry.ip.max_prefixlen)
 
@@ -149,9 +166,9 @@ def conflict(
 
     Its route must not replace the route to a subnet on another interface, which would cut the node off from it.
     """
-    if any(e.address == new.address for e in others):
+    if any(entry.address == new.address for entry in others):
         return f"this node has {new.address} already, on another interface: remove it there"
-    if in_vrf or new == alone(new):
+    if in_vrf or new == as_host(new):
         return None
     for other in others:
         inside = new.ip in other.network and new.prefix >= other.prefix
@@ -205,7 +222,11 @@ def _plain(entry: KernelAddress) -> KernelAddress:
 def _prefix(address: Address, others: Collection[KernelAddress]) -> int:
     """Return the configured prefix, or a host prefix if the subnet of another program's address contains this one."""
     ip = ipaddress.ip_address(address.ip)
-    return ip.max_prefixlen if any(e.ip.version == ip.version and ip in e.network for e in others) else address.prefix
+    return (
+        ip.max_prefixlen
+        if any(entry.ip.version == ip.version and ip in entry.network for entry in others)
+        else address.prefix
+    )
 
 
 def _deprecates(address: Address, others: Collection[KernelAddress]) -> bool:
@@ -215,4 +236,6 @@ def _deprecates(address: Address, others: Collection[KernelAddress]) -> bool:
     would only do harm: dnsmasq and strongSwan ignore deprecated addresses.
     """
     link_local = is_link_local(address.ip)
-    return ":" in address.ip and any(e.ip.version == 6 and is_link_local(e.address) == link_local for e in others)
+    return ":" in address.ip and any(
+        entry.ip.version == 6 and is_link_local(entry.address) == link_local for entry in others
+    )

@@ -24,11 +24,11 @@ from typing import Any
 from vyos_agent.core.effects import Objects
 from vyos_agent.core.events import Held
 from vyos_agent.daemon.kernel.addresses import address_diff, subnet_routes
-from vyos_agent.daemon.kernel.addresses.address_diff import SLIP_MS, Grant, Placing, Seen, granted
+from vyos_agent.daemon.kernel.addresses.address_diff import SLIP_MS, AddressDiff, Grant, KernelSnapshot, granted
 from vyos_agent.daemon.kernel.addresses.kube_proxy import without_harmless_copies
 from vyos_agent.daemon.kernel.addresses.prepared_release import PreparedRelease
 from vyos_agent.daemon.kernel.links.macvlans import Macvlans
-from vyos_agent.daemon.kernel.routing.objects import GroupObjects, MemberPath, Refusals
+from vyos_agent.daemon.kernel.routing.objects import GroupObjects, MemberPath, ObjectErrors
 from vyos_agent.daemon.kernel.rtnetlink import Kernel, KernelAddress, Put
 from vyos_agent.daemon.process import realtime
 from vyos_agent.daemon.process.clock import now
@@ -54,12 +54,12 @@ class AddressScope:
         name: str,
         named: frozenset[Address],
         gate: Callable[[int], bool],
-        answer: Callable[[Held], None],
+        on_result: Callable[[Held], None],
         release: PreparedRelease,
     ) -> None:
         self.name = name
         self.gate = gate
-        self.answer = answer
+        self.on_result = on_result
         self.release = release
         """Always contains all addresses that the kernel may have."""
         # Protected by the worker's lock:
@@ -71,7 +71,7 @@ class AddressScope:
         self.uplinks: Mapping[Macvlan, bool] = {}
         self.protected: frozenset[MemberPath] = frozenset()
         """What no route or rule may divert."""
-        self.level = 0
+        self.revision = 0
         """Increases when the set of wanted addresses changes. Answers for an older level are not delivered."""
         self.verify = True
         """Read the kernel's addresses before the next change, because the known ones may be out of date."""
@@ -88,14 +88,14 @@ class AddressScope:
         self.macvlans = Macvlans(name, release)
         self.placed: dict[Address, KernelAddress] = {}
         self.own: set[KernelAddress] = set()
-        self.guests: set[Address] = set()
+        self.host_only: set[Address] = set()
         """The wanted IPv4 addresses that have had a host prefix."""
         self.added: set[Address] = set()
         """The addresses that were added since the last answer."""
         self.leftovers: set[KernelAddress] = set()
         """Addresses that the kernel still has, and that the guardian must remove: those whose renewal was refused, and
         former forms (prefix, broadcast or interface), which are kept until the new form is added."""
-        self.answered: int | None = None
+        self.applied: int | None = None
         """The level of the last answer, if the kernel had exactly the wanted addresses."""
 
 
@@ -147,7 +147,7 @@ class AddressWorker(threading.Thread):
     def hold(
         self, scope: AddressScope, lifetimes_ms: Mapping[Address, int], at_ms: int, objects: Objects = _NONE
     ) -> None:
-        """Carry out a Hold. The cluster's `answer` is called in the event loop if the result has changed."""
+        """Carry out a Hold. The cluster's `on_result` is called in the event loop if the result has changed."""
         with self._lock:
             old = scope.wanted or {}
             same = old.keys() == lifetimes_ms.keys()
@@ -157,7 +157,7 @@ class AddressWorker(threading.Thread):
                 for address, life_ms in lifetimes_ms.items()
             }
             if scope.wanted is None or not same or objects != scope.wanted_objects:
-                scope.level += 1
+                scope.revision += 1
                 scope.reported = None
             scope.wanted, scope.wanted_objects = wanted, objects
             self._wake(scope)
@@ -194,7 +194,7 @@ class AddressWorker(threading.Thread):
                     self._wake(scope)
 
     def close(self, scope: AddressScope, *, keep: bool = False) -> None:
-        """Remove the cluster, and all its addresses unless `keep`. `answer` is no longer called."""
+        """Remove the cluster, and all its addresses unless `keep`. `on_result` is no longer called."""
         with self._lock:
             self._scopes.remove(scope)
             scope.closed = scope.verify = True
@@ -257,11 +257,11 @@ class AddressWorker(threading.Thread):
         with self._lock:
             scope = next(iter(self._dirty))
             del self._dirty[scope]
-            wanted, named, level, verify = scope.wanted, scope.named, scope.level, scope.verify
+            wanted, named, revision, verify = scope.wanted, scope.named, scope.revision, scope.verify
             objects, uplinks, protected, scope.verify = scope.wanted_objects, scope.uplinks, scope.protected, False
         if wanted is None:
             return
-        renews = scope.answered == level and not verify
+        renews = scope.applied == revision and not verify
         if not renews:
             scope.objects.remove_unwanted(kernel, objects, scope.named_objects)
         try:
@@ -269,21 +269,21 @@ class AddressWorker(threading.Thread):
         except OSError as error:
             ClusterLogger(logger, scope.name).error("cannot read addresses from the kernel: %s", error.strerror)
             failed = dict.fromkeys(wanted, error.strerror or str(error))
-            self._doubt(scope)
+            self._verify_next(scope)
         scope.macvlans.set_down_unless(kernel, (*scope.placed.values(), *scope.leftovers), uplinks)
         if uplinks and scope.gate(self._clock()):
             scope.macvlans.set_uplinks_up(kernel, filter(uplinks.get, uplinks))
-        refused = None if renews else self._add_objects(kernel, scope, wanted, objects, protected)
-        complete = not failed and len(scope.placed) == len(wanted) and (renews or refused is not None)
-        scope.answered = level if complete else None
+        errors = None if renews else self._add_objects(kernel, scope, wanted, objects, protected)
+        complete = not failed and len(scope.placed) == len(wanted) and (renews or errors is not None)
+        scope.applied = revision if complete else None
         if renews and complete:
             return  # the last answer is still true
         # An address without a lifetime was only looked up, so its absence is no failure.
         failed = {address: text for address, text in failed.items() if wanted[address].life_ms}
-        scope.own = {dataclasses.replace(e, marked=True) for e in (*scope.placed.values(), *scope.leftovers)}
+        scope.own = {dataclasses.replace(entry, marked=True) for entry in (*scope.placed.values(), *scope.leftovers)}
         scope.release.cover(scope.own)
         with self._lock:
-            scope.indexes = frozenset(e.index for e in scope.placed.values())
+            scope.indexes = frozenset(entry.index for entry in scope.placed.values())
         left_ms = {
             address: max(LAST_SECOND_MS, (entry.left_s - 1) * 1000)
             for address, entry in scope.placed.items()
@@ -291,8 +291,8 @@ class AddressWorker(threading.Thread):
         }
         added, scope.added = frozenset(scope.added), set()
         conflicts = scope.objects.conflicts(kernel, scope.named_objects)
-        held = Held(frozenset(scope.placed), failed, left_ms, added, refused or {}, scope.macvlans.refused, conflicts)
-        self._call_in_loop(self._deliver, scope, level, held)
+        held = Held(frozenset(scope.placed), failed, left_ms, added, errors or {}, scope.macvlans.errors, conflicts)
+        self._call_in_loop(self._deliver, scope, revision, held)
         scope.macvlans.remove_unwanted(kernel)  # last, because it is slow
 
     def _add_objects(
@@ -302,7 +302,7 @@ class AddressWorker(threading.Thread):
         wanted: Mapping[Address, Grant],
         objects: Objects,
         protected: frozenset[MemberPath],
-    ) -> Refusals | None:
+    ) -> ObjectErrors | None:
         """Add the routes and rules, and return the refusals; None: they must wait for the addresses or the gate."""
         if not objects:
             return {}
@@ -311,77 +311,87 @@ class AddressWorker(threading.Thread):
         try:
             return scope.objects.add(kernel, objects, protected, scope.placed.values())
         except OSError as error:
-            return {group: dict.fromkeys(found, error.strerror or str(error)) for group, found in objects.items()}
+            return {group: dict.fromkeys(of_group, error.strerror or str(error)) for group, of_group in objects.items()}
 
     def _apply(
         self, kernel: Kernel, scope: AddressScope, wanted: Mapping[Address, Grant], named: frozenset[Address]
     ) -> dict[Address, str]:
         """Make the kernel's addresses match the wanted ones. Returns the errors by address."""
-        guests = {v for v, entry in scope.placed.items() if entry.ip.version == 4 and entry.prefix == 32}
-        scope.guests = (scope.guests | guests) & wanted.keys()
-        found = self._compare(kernel, scope, wanted, named)
-        for index in found.promote:
-            self._promote(kernel, scope, found, index)
-        replaced = {address: olds for address, olds in found.replaced.items() if wanted[address].life_ms}
-        swept = [old for address, olds in found.replaced.items() if address not in replaced for old in olds]
-        self._remove(kernel, scope, [*found.surplus, *swept])
-        scope.placed = dict(found.there)
-        scope.leftovers = {old for olds in replaced.values() for old in olds}
-        outdated = found.outdated | {v for v, entry in found.there.items() if scope.macvlans.is_down(entry.index)}
-        return found.failed | self._write(kernel, scope, wanted, found.absent, replaced, outdated)
+        host_only = {address for address, entry in scope.placed.items() if entry.ip.version == 4 and entry.prefix == 32}
+        scope.host_only = (scope.host_only | host_only) & wanted.keys()
+        diff = self._compare(kernel, scope, wanted, named)
+        for index in diff.promote:
+            self._promote(kernel, scope, diff, index)
+        replaced = {address: previous for address, previous in diff.replaced.items() if wanted[address].life_ms}
+        swept = [old for address, previous in diff.replaced.items() if address not in replaced for old in previous]
+        self._remove(kernel, scope, [*diff.surplus, *swept])
+        scope.placed = dict(diff.present)
+        scope.leftovers = {old for previous in replaced.values() for old in previous}
+        outdated = diff.outdated | {
+            address for address, entry in diff.present.items() if scope.macvlans.is_down(entry.index)
+        }
+        return diff.failed | self._write(kernel, scope, wanted, diff.absent, replaced, outdated)
 
     def _compare(
         self, kernel: Kernel, scope: AddressScope, wanted: Mapping[Address, Grant], named: frozenset[Address]
-    ) -> Placing:
-        names = {v.interface for v in (*wanted, *named, *scope.placed) if v.interface is not None}
+    ) -> AddressDiff:
+        names = {address.interface for address in (*wanted, *named, *scope.placed) if address.interface is not None}
         links = {name: kernel.link(name) for name in names}
-        macvlans = scope.named_macvlans.union(scope.uplinks, (v.macvlan for v in wanted if v.macvlan))
+        macvlans = scope.named_macvlans.union(scope.uplinks, (address.macvlan for address in wanted if address.macvlan))
         links |= scope.macvlans.prepare(kernel, macvlans)
-        indexes = {link.index for link in links.values() if link is not None} | {e.index for e in scope.own}
+        indexes = {link.index for link in links.values() if link is not None} | {entry.index for entry in scope.own}
         indexes |= scope.macvlans.indexes
         entries_of = functools.cache(kernel.addresses)
-        seen = Seen(links, {i: entries_of(i) for i in indexes})
-        found = address_diff.place(wanted, named, scope.own, seen, scope.guests)
-        routes = {v: route for v in found.absent if v.scoped == v.ip and (route := kernel.route(v.ip))}
-        existing = without_harmless_copies(kernel.addresses()) if any(r.local for r in routes.values()) else []
+        snapshot = KernelSnapshot(links, {index: entries_of(index) for index in indexes})
+        diff = address_diff.place(wanted, named, scope.own, snapshot, scope.host_only)
+        routes = {
+            address: route
+            for address in diff.absent
+            if address.scoped == address.ip and (route := kernel.route(address.ip))
+        }
+        existing = (
+            without_harmless_copies(kernel.addresses()) if any(egress.local for egress in routes.values()) else []
+        )
         for address, route in routes.items():
-            new, link = found.absent[address], links[address.interface or ""]
+            new, link = diff.absent[address], links[address.interface or ""]
             others: Collection[KernelAddress] = ()
             if route.local:
                 others = existing
-            elif route.index != new.index and new != address_diff.alone(new):
+            elif route.index != new.index and new != address_diff.as_host(new):
                 others = entries_of(route.index)
-            ours = {*found.surplus, *found.replaced.get(address, ())}
-            others = [e for e in others if e not in ours]
+            ours = {*diff.surplus, *diff.replaced.get(address, ())}
+            others = [entry for entry in others if entry not in ours]
             if problem := address_diff.conflict(new, others, scope.own, in_vrf=link is not None and link.in_vrf):
-                found.failed[address] = problem
-                del found.absent[address]
-        for primary in subnet_routes.missing(kernel, (*found.there, *found.absent), seen):
+                diff.failed[address] = problem
+                del diff.absent[address]
+        for primary in subnet_routes.missing(kernel, (*diff.present, *diff.absent), snapshot):
             if subnet_routes.restore(kernel, primary):
                 ClusterLogger(logger, scope.name).warning(
                     "restored the missing route to the subnet %s", primary.network
                 )
             elif primary.ip.version == 6:
-                renewed = {address for address, entry in found.there.items() if entry == primary}
-                found = dataclasses.replace(found, outdated=found.outdated | renewed)
-        return found
+                renewed = {address for address, entry in diff.present.items() if entry == primary}
+                diff = dataclasses.replace(diff, outdated=diff.outdated | renewed)
+        return diff
 
-    def _promote(self, kernel: Kernel, scope: AddressScope, found: Placing, index: int) -> None:
+    def _promote(self, kernel: Kernel, scope: AddressScope, diff: AddressDiff, index: int) -> None:
         try:
             kernel.promote(index)
         except OSError as error:
             text = "cannot set promote_secondaries (%s): adding addresses without their subnet"
             ClusterLogger(logger, scope.name).warning(text, error.strerror)
-            alone = {v: address_diff.alone(e) for v, e in found.absent.items() if e.index == index}
-            found.absent.update(alone)
+            as_host = {
+                address: address_diff.as_host(entry) for address, entry in diff.absent.items() if entry.index == index
+            }
+            diff.absent.update(as_host)
 
     def _remove(self, kernel: Kernel, scope: AddressScope, entries: Sequence[KernelAddress]) -> None:
-        for entry, refusal in zip(entries, kernel.remove(entries), strict=True):
-            if refusal is None:
+        for entry, error in zip(entries, kernel.remove(entries), strict=True):
+            if error is None:
                 ClusterLogger(logger, scope.name).info("removed %s/%d", entry.address, entry.prefix)
-            elif refusal.errno not in GONE:
+            elif error.errno not in GONE:
                 ClusterLogger(logger, scope.name).error(
-                    "cannot remove %s/%d: %s", entry.address, entry.prefix, refusal.strerror
+                    "cannot remove %s/%d: %s", entry.address, entry.prefix, error.strerror
                 )
 
     def _write(
@@ -395,60 +405,66 @@ class AddressWorker(threading.Thread):
     ) -> dict[Address, str]:
         """Add absent addresses and renew due or outdated ones, if the gate permits. Then remove the former forms."""
         at_ms, releases = self._clock(), scope.release.count
-        todo: dict[Address, Put] = {}
+        puts: dict[Address, Put] = {}
         for address, grant in wanted.items():
             new = address in absent
             entry, life_s = absent[address] if new else scope.placed.get(address), grant.seconds(at_ms)
             if entry is not None and life_s and (grant.due or new or address in outdated):
-                todo[address] = address_diff.put(address, entry, life_s, new=new)
-        if not todo or not scope.gate(at_ms):
+                puts[address] = address_diff.put(address, entry, life_s, new=new)
+        if not puts or not scope.gate(at_ms):
             return {}
-        scope.release.cover({put.entry for put in todo.values()}, more=True)
-        failed = self._set_macvlans_up(kernel, scope, todo)
-        todo = {address: put for address, put in todo.items() if address not in failed}
-        successors = {old: todo[address].entry for address, olds in replaced.items() if address in todo for old in olds}
-        former = set(successors)
+        scope.release.cover({put.entry for put in puts.values()}, more=True)
+        failed = self._set_macvlans_up(kernel, scope, puts)
+        puts = {address: put for address, put in puts.items() if address not in failed}
+        successors = {
+            old: puts[address].entry for address, previous in replaced.items() if address in puts for old in previous
+        }
+        previous = set(successors)
         blocking = {old for old, entry in successors.items() if address_diff.blocks(old, entry)}
-        stand_ins = self._make_room(kernel, scope, todo, blocking) if blocking else []
-        for (address, put), refusal in zip(todo.items(), kernel.put(list(todo.values())), strict=True):
-            if refusal is not None:
+        stand_ins = self._make_room(kernel, scope, puts, blocking) if blocking else []
+        for (address, put), error in zip(puts.items(), kernel.put(list(puts.values())), strict=True):
+            if error is not None:
                 if scope.placed.pop(address, None) is not None:
                     scope.leftovers.add(put.entry)
-                failed[address] = refusal.strerror or str(refusal)
+                failed[address] = error.strerror or str(error)
                 continue
             if put.new:
                 scope.placed[address] = put.entry
                 scope.added.add(address)
-                device = address.interface if address.macvlan in scope.macvlans.refused else address.device
+                device = address.interface if address.macvlan in scope.macvlans.errors else address.device
                 text = "added %s/%d to %s for %d s"
                 ClusterLogger(logger, scope.name).info(text, address.ip, put.entry.prefix, device, put.life_s)
-        if link_locals := scope.macvlans.link_locals(todo, wanted):
+        if link_locals := scope.macvlans.link_locals(puts, wanted):
             kernel.put(link_locals)
-        if former:
-            self._remove(kernel, scope, [*(former - blocking), *stand_ins])
-            scope.leftovers -= former
-        if self._undo_if_late(kernel, scope, todo.values(), at_ms, releases):
-            scope.placed = {v: e for v, e in scope.placed.items() if v not in todo}
+        if previous:
+            self._remove(kernel, scope, [*(previous - blocking), *stand_ins])
+            scope.leftovers -= previous
+        if self._undo_if_late(kernel, scope, puts.values(), at_ms, releases):
+            scope.placed = {address: entry for address, entry in scope.placed.items() if address not in puts}
         if failed or len(scope.placed) < len(wanted):
-            self._doubt(scope)
-        self._written(scope, wanted, todo)
+            self._verify_next(scope)
+        self._written(scope, wanted, puts)
         return failed
 
-    def _set_macvlans_up(self, kernel: Kernel, scope: AddressScope, todo: Mapping[Address, Put]) -> dict[Address, str]:
+    def _set_macvlans_up(self, kernel: Kernel, scope: AddressScope, puts: Mapping[Address, Put]) -> dict[Address, str]:
         """Set the macvlans of these addresses up. Returns the errors by address."""
-        down = {v: put.entry.index for v, put in todo.items() if v.mac and scope.macvlans.is_down(put.entry.index)}
-        refused = scope.macvlans.set_up(kernel, set(down.values())) if down else {}
+        down = {
+            address: put.entry.index
+            for address, put in puts.items()
+            if address.mac and scope.macvlans.is_down(put.entry.index)
+        }
+        errors = scope.macvlans.set_up(kernel, set(down.values())) if down else {}
         failed = {}
         for address, index in down.items():
-            if index in refused:
-                failed[address] = f"cannot set {address.device} up: {refused[index].strerror}"
+            if index in errors:
+                failed[address] = f"cannot set {address.device} up: {errors[index].strerror}"
                 scope.placed.pop(address, None)
             else:
                 scope.added.add(address)  # so that it is announced, also if another program has set the link down
         return failed
 
     def _make_room(
-        self, kernel: Kernel, scope: AddressScope, todo: Mapping[Address, Put], blocking: Collection[KernelAddress]
+        self, kernel: Kernel, scope: AddressScope, puts: Mapping[Address, Put], blocking: Collection[KernelAddress]
     ) -> list[KernelAddress]:
         """Remove former forms that prevent the addition of new ones. Returns the temporary addresses that replace them.
 
@@ -456,33 +472,38 @@ class AddressWorker(threading.Thread):
         needs a temporary address with another prefix. An IPv6 address can have only one prefix: there, the address is
         missing for a millisecond.
         """
-        blocked = {old.address for old in blocking if old.ip.version == 4 and old != address_diff.alone(old)}
-        stand_ins = [Put(address_diff.alone(p.entry), p.life_s, new=True) for v, p in todo.items() if v.ip in blocked]
+        blocked = {old.address for old in blocking if old.ip.version == 4 and old != address_diff.as_host(old)}
+        stand_ins = [
+            Put(address_diff.as_host(put.entry), put.life_s, new=True)
+            for address, put in puts.items()
+            if address.ip in blocked
+        ]
         if stand_ins:
             scope.release.cover({put.entry for put in stand_ins}, more=True)
             kernel.put(stand_ins)
         self._remove(kernel, scope, list(blocking))
         return [put.entry for put in stand_ins]
 
-    def _doubt(self, scope: AddressScope) -> None:
+    def _verify_next(self, scope: AddressScope) -> None:
         """Let the next change begin by reading the kernel's addresses."""
         with self._lock:
             scope.verify = True
 
-    def _written(self, scope: AddressScope, wanted: Mapping[Address, Grant], todo: Mapping[Address, Put]) -> None:
+    def _written(self, scope: AddressScope, wanted: Mapping[Address, Grant], puts: Mapping[Address, Put]) -> None:
         with self._lock:
             if scope.wanted is not None:
                 scope.wanted = {
-                    v: g.written() if v in todo and g is wanted.get(v) else g for v, g in scope.wanted.items()
+                    address: grant.written() if address in puts and grant is wanted.get(address) else grant
+                    for address, grant in scope.wanted.items()
                 }
 
-    def _call_in_loop(self, what: Callable[..., None], *args: object) -> None:
+    def _call_in_loop(self, callback: Callable[..., None], *args: object) -> None:
         with contextlib.suppress(RuntimeError):  # the event loop is closed
-            self._loop.call_soon_threadsafe(what, *args)
+            self._loop.call_soon_threadsafe(callback, *args)
 
-    def _deliver(self, scope: AddressScope, level: int, held: Held) -> None:
+    def _deliver(self, scope: AddressScope, revision: int, held: Held) -> None:
         scope.unreported |= held.added
-        if scope.closed or level != scope.level:
+        if scope.closed or revision != scope.revision:
             return
         # Lifetimes that a previous run has left matter in the first answer only.
         left_ms = held.left_ms if scope.first else {}
@@ -494,4 +515,4 @@ class AddressWorker(threading.Thread):
             if scope.reported is None or scope.reported.failed.get(address) != text:
                 ClusterLogger(logger, scope.name).warning("cannot hold %s: %s", address.text, text)
         scope.reported = dataclasses.replace(held, left_ms={}, added=frozenset())
-        scope.answer(held)
+        scope.on_result(held)

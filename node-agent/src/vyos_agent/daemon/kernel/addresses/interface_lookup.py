@@ -31,16 +31,16 @@ def find(address: str, subnets: Iterable[Subnet], preferred: Sequence[str]) -> s
     Of equal subnets, one on a preferred interface wins, then the one on the oldest interface.
     """
     ip = ipaddress.ip_address(address)
-    fits = [s for s in subnets if s.entry.ip.version == ip.version and ip in s.entry.network]
+    fits = [subnet for subnet in subnets if subnet.entry.ip.version == ip.version and ip in subnet.entry.network]
     best = min(
         fits,
-        key=lambda s: (-s.entry.prefix, _place(s.interface, preferred), s.entry.index),
+        key=lambda subnet: (-subnet.entry.prefix, _place(subnet.interface, preferred), subnet.entry.index),
         default=None,
     )
     return None if best is None else best.interface
 
 
-class Finder:
+class InterfaceFinder:
     """Finds interfaces, and remembers them by cluster and address."""
 
     def __init__(self) -> None:
@@ -50,13 +50,13 @@ class Finder:
         """Fill in the interface of each address that names none, if one is found."""
         if not desired.sought:
             return desired
-        found: dict[str, str] = {}
+        interfaces: dict[str, str] = {}
         for address in desired.sought:
             key = (desired.config.cluster, address)
-            here = find(address, subnets, desired.config.interfaces) or self._found.get(key)
-            if here is not None:
-                found[address] = self._found[key] = here
-        return dataclasses.replace(desired, core=_with(desired.core, {a: found.get(a) for a in desired.sought}))
+            interface = find(address, subnets, desired.config.interfaces) or self._found.get(key)
+            if interface is not None:
+                interfaces[address] = self._found[key] = interface
+        return dataclasses.replace(desired, core=_with(desired.core, {ip: interfaces.get(ip) for ip in desired.sought}))
 
     def keep(self, clusters: Collection[str]) -> None:
         """Forget all clusters except these."""
@@ -68,7 +68,8 @@ def _with(core: Config, interfaces: Mapping[str, str | None]) -> Config:
         msgspec.structs.replace(
             group,
             addresses=tuple(
-                dataclasses.replace(v, interface=interfaces.get(v.ip, v.interface)) for v in group.addresses
+                dataclasses.replace(address, interface=interfaces.get(address.ip, address.interface))
+                for address in group.addresses
             ),
         )
         for group in core.groups

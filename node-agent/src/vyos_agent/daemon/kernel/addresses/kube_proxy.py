@@ -26,4 +26,4 @@ def without_harmless_copies(entries: list[KernelAddress]) -> list[KernelAddress]
             strict = setting.read().strip() in _STRICT
     except OSError:  # not in IPVS mode
         return entries
-    return [e for e in entries if e.index != index or (e.ip.version == 4 and not strict)]
+    return [entry for entry in entries if entry.index != index or (entry.ip.version == 4 and not strict)]

@@ -46,17 +46,17 @@ class NodeAddresses:
         """Read the addresses now, so that a new cluster knows them before it can claim a group."""
         self._stale = False
         try:
-            found = await self._links.run(self._ask)
+            entries = await self._links.run(self._ask)
         except OSError as error:
             logger.error("cannot read addresses from the kernel: %s", error.strerror)
             if not self._closed and self._timer is None:
                 self._timer = asyncio.get_running_loop().call_later(RETRY_S, self._begin)
             return
-        before, self._entries = self._entries, found
-        self._families, self._ips = {}, frozenset(entry.address for entry in found)
-        for entry in found:
+        before, self._entries = self._entries, entries
+        self._families, self._ips = {}, frozenset(entry.address for entry in entries)
+        for entry in entries:
             self._families[entry.index] = self._families.get(entry.index, frozenset()) | {entry.ip.version}
-        if _comparable(before) != _comparable(found):
+        if _comparable(before) != _comparable(entries):
             for listener in tuple(self.listeners):
                 listener()
 
@@ -82,12 +82,12 @@ class NodeAddresses:
     def permanent_on(self, address: Address) -> str | None:
         """Return the interface on which the administrator has set this address permanently, or None."""
         wanted = place(address, self._links.get(address.interface))
-        entries = [e for e in self.entries if e.place == wanted and e.left_s > PERMANENT_S]
+        entries = [entry for entry in self.entries if entry.place == wanted and entry.left_s > PERMANENT_S]
         return next((name for entry in entries if (name := _interface(entry)) is not None), None)
 
     def subnets(self) -> list[Subnet]:
         """Return the addresses that have a subnet."""
-        entries = [e for e in self.entries if e.prefix < e.ip.max_prefixlen]
+        entries = [entry for entry in self.entries if entry.prefix < entry.ip.max_prefixlen]
         return [Subnet(name, entry) for entry in entries if (name := _interface(entry)) is not None]
 
     async def close(self) -> None:
@@ -111,7 +111,7 @@ class NodeAddresses:
     @staticmethod
     def _ask() -> tuple[KernelAddress, ...]:
         with contextlib.closing(Kernel()) as kernel:
-            return tuple(e for e in without_harmless_copies(kernel.addresses()) if not e.marked)
+            return tuple(entry for entry in without_harmless_copies(kernel.addresses()) if not entry.marked)
 
 
 def _interface(entry: KernelAddress) -> str | None:
@@ -123,4 +123,4 @@ def _interface(entry: KernelAddress) -> str | None:
 
 def _comparable(entries: tuple[KernelAddress, ...] | None) -> object:
     """Return what callers can query, including the lifetimes that a comparison of entries ignores."""
-    return None if entries is None else frozenset((e, e.left_s > PERMANENT_S) for e in entries)
+    return None if entries is None else frozenset((entry, entry.left_s > PERMANENT_S) for entry in entries)

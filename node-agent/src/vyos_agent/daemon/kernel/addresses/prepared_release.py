@@ -138,14 +138,14 @@ class PreparedRelease:
 
     def _encode(self) -> None:
         # The macvlans without a kept address are set down, or deleted if they are many.
-        used = {e.index for e in self._entries if e.place in self._kept}.union(self._kept_uplinks)
+        used = {entry.index for entry in self._entries if entry.place in self._kept}.union(self._kept_uplinks)
         down = unused = self._macvlans.keys() - used
         if len(unused) > link_requests.DOWN_MAX:
             # One remains on each real interface, because its alias has the settings that a later run restores.
             down = set({self._macvlans[index]: index for index in unused}.values())
         self._requests = (
-            *rtnetlink.object_removals(found for group in self._groups for found in self._objects.get(group, ())),
-            *(rtnetlink.removal(e) for e in self._entries if e.place not in self._kept),
+            *rtnetlink.object_removals(obj for group in self._groups for obj in self._objects.get(group, ())),
+            *(rtnetlink.removal(entry) for entry in self._entries if entry.place not in self._kept),
             *(link_requests.up_or_down(index, up=False) for index in down),
             *(link_requests.deletion(frozenset(unused - down)) if unused - down else ()),
         )

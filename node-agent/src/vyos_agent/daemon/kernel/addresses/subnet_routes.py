@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from vyos_agent.daemon.kernel.addresses.address_diff import Seen
+from vyos_agent.daemon.kernel.addresses.address_diff import KernelSnapshot
 from vyos_agent.daemon.kernel.routing import routes
 from vyos_agent.daemon.kernel.rtnetlink import Kernel, KernelAddress
 from vyos_api.agent.node_config import Address, is_link_local
@@ -17,7 +17,7 @@ FOREVER_S = 2**32 - 1
 """The lifetime of a permanent address (INFINITY_LIFE_TIME)."""
 
 
-def missing(kernel: Kernel, addresses: Iterable[Address], seen: Seen) -> list[KernelAddress]:
+def missing(kernel: Kernel, addresses: Iterable[Address], snapshot: KernelSnapshot) -> list[KernelAddress]:
     """Return the primary address, shared or not, of each of these addresses' subnets that has lost its route.
 
     Raises OSError. Interfaces in a VRF are skipped, because their routes are in another table.
@@ -25,13 +25,15 @@ def missing(kernel: Kernel, addresses: Iterable[Address], seen: Seen) -> list[Ke
     by_index: dict[int, list[KernelAddress]] = {}
     for address in addresses:
         for name in {address.interface, address.device}:
-            link = seen.links.get(name or "")
+            link = snapshot.links.get(name or "")
             if link is not None and link.up and not link.in_vrf and not is_link_local(address.ip):
                 by_index.setdefault(link.index, []).append(KernelAddress(link.index, address.ip, address.prefix))
     lost: list[KernelAddress] = []
     for index, shared in by_index.items():
         # The kernel lists the primary address of a subnet first.
-        primaries = {entry.network: entry for entry in reversed(list(seen.entries[index])) if entry.has_subnet_route}
+        primaries = {
+            entry.network: entry for entry in reversed(list(snapshot.entries[index])) if entry.has_subnet_route
+        }
         lost += (
             primary
             for subnet, primary in primaries.items()

@@ -232,8 +232,8 @@ class Links:
         """Request the state of every tracked interface. Events that arrive in the meantime cause another request."""
         self._stale = False
         names = self._wanted
-        found = await asyncio.get_running_loop().run_in_executor(self._worker, self._ask, names)
-        for name, link in found.items():
+        links = await asyncio.get_running_loop().run_in_executor(self._worker, self._ask, names)
+        for name, link in links.items():
             if name in self._wanted and not (self._stale and name in self._table):
                 self._set(name, link)
 

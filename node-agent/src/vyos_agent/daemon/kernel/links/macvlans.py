@@ -62,15 +62,15 @@ class Mark(NamedTuple):
 
 
 def _mark(link: Link) -> Mark | None:
-    found = re.fullmatch(r"vyos-cluster: interface (\d+) had \w+=(\d+) \w+=(\d+) \w+=(\d+)", link.details.alias)
-    return Mark(*map(int, found.groups())) if found else None
+    match = re.fullmatch(r"vyos-cluster: interface (\d+) had \w+=(\d+) \w+=(\d+) \w+=(\d+)", link.details.alias)
+    return Mark(*map(int, match.groups())) if match else None
 
 
 class Macvlans:
     """The macvlans of one cluster. Only the address worker uses it."""
 
     def __init__(self, name: str, release: PreparedRelease) -> None:
-        self.refused: dict[Macvlan, str] = {}
+        self.errors: dict[Macvlan, str] = {}
         """Those that cannot be used, and why."""
         self._log = ClusterLogger(logger, name)
         self._release = release
@@ -85,7 +85,7 @@ class Macvlans:
         Returns, by the macvlan's name, the interface that gets its addresses: the macvlan itself, the real interface if
         the macvlan is refused, or None if that is missing.
         """
-        self._wanted, self.refused = {each.name for each in wanted}, {}
+        self._wanted, self.errors = {macvlan.name for macvlan in wanted}, {}
         if not (wanted or self._links):
             return {}
         devices: dict[str, Link | None] = {}
@@ -94,21 +94,21 @@ class Macvlans:
             if renamed := [link for link in existing if link.index in known and link.name not in self._links]:
                 _delete(kernel, renamed)
                 existing = kernel.macvlans()
-            parents = {name: kernel.link(name) for name in {each.interface for each in wanted}}
+            parents = {name: kernel.link(name) for name in {macvlan.interface for macvlan in wanted}}
             if updates := [request for link in parents.values() if link for request in _mark_updates(link, existing)]:
                 kernel.attempt(updates)
                 existing = kernel.macvlans()
             names = self._wanted | self._links.keys()
             self._links = {link.name: link for link in existing if link.name in names and _mark(link)}
             of_all = functools.cache(_of_all)
-            for each in sorted(wanted):
-                parent = devices[each.name] = parents[each.interface]
-                if each.of_uplink and parent and parent.type != rtnetlink.ARPHRD_ETHER:
+            for macvlan in sorted(wanted):
+                parent = devices[macvlan.name] = parents[macvlan.interface]
+                if macvlan.of_uplink and parent and parent.type != rtnetlink.ARPHRD_ETHER:
                     continue
                 try:
-                    devices[each.name] = parent and self._prepare(kernel, each, parent, existing, of_all)
+                    devices[macvlan.name] = parent and self._prepare(kernel, macvlan, parent, existing, of_all)
                 except OSError as error:
-                    self.refused[each] = error.strerror or str(error)
+                    self.errors[macvlan] = error.strerror or str(error)
         self._up = {link.index for link in self._links.values() if link.details.enabled}
         marks = {link.index: _mark(link) for link in self._links.values()}
         self._release.cover_macvlans({index: mark.parent for index, mark in marks.items() if mark})
@@ -128,16 +128,20 @@ class Macvlans:
 
         One batch is much faster during a move: after each system call, this thread waits for the busy event loop.
         """
-        refusals = kernel.attempt([link_requests.up_or_down(index, up=True) for index in indexes])
-        refused = {index: refusal for index, refusal in zip(indexes, refusals, strict=True) if refusal}
-        self._up.update(indexes - refused.keys())
-        return refused
+        results = kernel.attempt([link_requests.up_or_down(index, up=True) for index in indexes])
+        errors = {index: error for index, error in zip(indexes, results, strict=True) if error}
+        self._up.update(indexes - errors.keys())
+        return errors
 
     def set_uplinks_up(self, kernel: Kernel, uplinks: Iterable[Macvlan]) -> None:
-        """Set these macvlans up if they exist. Errors are added to `refused`."""
-        down = {link.index: m for m in uplinks if (link := self._links.get(m.name)) and self.is_down(link.index)}
+        """Set these macvlans up if they exist. Errors are added to `errors`."""
+        down = {
+            link.index: macvlan
+            for macvlan in uplinks
+            if (link := self._links.get(macvlan.name)) and self.is_down(link.index)
+        }
         for index, error in self.set_up(kernel, set(down)).items() if down else ():
-            self.refused = self.refused | {down[index]: error.strerror or str(error)}
+            self.errors = self.errors | {down[index]: error.strerror or str(error)}
 
     def set_down_unless(self, kernel: Kernel, addresses: Iterable[KernelAddress], uplinks: Iterable[Macvlan]) -> None:
         """Set the macvlans down that have none of these addresses, and are none of `uplinks`.
@@ -166,14 +170,14 @@ class Macvlans:
         if not self._links:
             return []
         provided = {address.device for address in wanted if is_link_local(address.ip)}
-        found: dict[str, Put] = {}
+        by_link: dict[str, Put] = {}
         for address, put in puts.items():
             link = self._links.get(address.device or "")
             if link is not None and link.index == put.entry.index and ":" in address.ip and link.name not in provided:
                 own = bytes([link.mac[0] ^ 2]) + link.mac[1:3] + b"\xff\xfe" + link.mac[3:]
                 entry = KernelAddress(link.index, str(ipaddress.IPv6Address(b"\xfe\x80" + bytes(6) + own)), 64)
-                found[link.name] = Put(entry, put.life_s, new=False)
-        return list(found.values())
+                by_link[link.name] = Put(entry, put.life_s, new=False)
+        return list(by_link.values())
 
     def _remove(self, kernel: Kernel, indexes: Collection[int]) -> bool:
         """Delete these macvlans, and forget them. Returns whether that has worked."""
@@ -192,16 +196,19 @@ class Macvlans:
         self, kernel: Kernel, wanted: Macvlan, parent: Link, existing: list[Link], of_all: Callable[[str], int]
     ) -> Link:
         mac, link = rtnetlink.packed(wanted.mac), self._links.get(wanted.name)
-        beside = [each for each in existing if each.details.lower == (parent.details.lower or parent.index)]
-        for other in (parent, *(each for each in beside if each.details.enabled and each.name != wanted.name)):
+        siblings = [macvlan for macvlan in existing if macvlan.details.lower == (parent.details.lower or parent.index)]
+        for other in (
+            parent,
+            *(macvlan for macvlan in siblings if macvlan.details.enabled and macvlan.name != wanted.name),
+        ):
             if other.mac == mac and _mark(other) is None:
                 raise OSError(
                     errno.EADDRINUSE, f"{other.name} has this MAC address, and does not belong to VyosCluster"
                 )
-        for name, most in TOLERATED.items():
-            if not wanted.mac.startswith(VRRP_MACS[6]) and (value := of_all(name)) > most:
-                raise OSError(errno.EINVAL, f"net.ipv4.conf.all.{name} is {value}: set it to {most}")
-        if link is not None and (link.mac != mac or link not in beside):
+        for name, maximum in TOLERATED.items():
+            if not wanted.mac.startswith(VRRP_MACS[6]) and (value := of_all(name)) > maximum:
+                raise OSError(errno.EINVAL, f"net.ipv4.conf.all.{name} is {value}: set it to {maximum}")
+        if link is not None and (link.mac != mac or link not in siblings):
             _delete(kernel, [self._links.pop(link.name)])
             link = None
         if link is None:
@@ -225,9 +232,9 @@ class Macvlans:
 def sweep(kernel: Kernel, is_used: Callable[[str], bool]) -> list[str]:
     """Delete the macvlans of a former run, except those in use. Returns their names. Raises OSError."""
     with _lock:
-        left = [link for link in kernel.macvlans() if _mark(link) and not is_used(link.name)]
-        _delete(kernel, left)
-    return [link.name for link in left]
+        leftovers = [link for link in kernel.macvlans() if _mark(link) and not is_used(link.name)]
+        _delete(kernel, leftovers)
+    return [link.name for link in leftovers]
 
 
 def _mark_updates(parent: Link, existing: Iterable[Link]) -> list[bytes]:
@@ -244,7 +251,7 @@ def _create(kernel: Kernel, wanted: Macvlan, parent: Link, existing: Iterable[Li
     if kernel.link(wanted.name) is not None:
         raise OSError(errno.EEXIST, f"{wanted.name} exists, and does not belong to VyosCluster")
     first = Mark(parent.index, *(parent.details.ipv4.get(name, 0) for name in Mark._fields[1:]))
-    mark = next((found for link in existing if (found := _mark(link)) and found.parent == parent.index), first)
+    mark = next((other for link in existing if (other := _mark(link)) and other.parent == parent.index), first)
     # In the mode private, the kernel would hide the frames of a second owner from the real interface.
     kind = [("IFLA_INFO_KIND", "macvlan"), ("IFLA_INFO_DATA", {"attrs": [("IFLA_MACVLAN_MODE", "bridge")]})]
     name = ("IFLA_IFNAME", wanted.name)

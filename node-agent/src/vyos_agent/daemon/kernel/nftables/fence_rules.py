@@ -24,7 +24,7 @@ would break every saved copy of the router's ruleset."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
-class Wanted:
+class FenceTable:
     """The contents of a table."""
 
     addresses: frozenset[Address]
@@ -40,12 +40,12 @@ def removal(table: str) -> str:
 
 
 def replacement(
-    table: str, wanted: Wanted, left_ms: Mapping[Address, int], find_link: Callable[[str | None], Link | None]
+    table: str, wanted: FenceTable, left_ms: Mapping[Address, int], find_link: Callable[[str | None], Link | None]
 ) -> str:
     """Return the transaction that replaces a table. `left_ms`: how long addresses may answer without a renewal."""
     # Each zone has a pair of sets: an IP version, and the link-local or the MAC addresses of one interface.
     zones: dict[str, list[Address]] = {"4": [], "6": []}
-    for address in sorted(wanted.addresses, key=lambda v: v.scoped):
+    for address in sorted(wanted.addresses, key=lambda address: address.scoped):
         link = find_link(address.interface)
         if is_link_local(address.ip):
             zones.setdefault(f"6_{link.index if link is not None else 0}", []).append(address)
@@ -53,32 +53,35 @@ def replacement(
             zones["6" if ":" in address.ip else "4"].append(address)
         if address.mac is not None and link is not None:
             zones.setdefault(f"mac_{link.index}", []).append(address)
-    alive = {v: ms for v, ms in left_ms.items() if ms > 0}
+    alive = {address: ms for address, ms in left_ms.items() if ms > 0}
     body = f"{_sets(zones, alive, wanted.life_ms)} {_chains(sorted(wanted.links), zones, wanted.life_ms)}"
     return f"{removal(table)}; table netdev {table} {{ {body} }}"
 
 
-def unquotable(wanted: Wanted | None) -> str:
+def unquotable(wanted: FenceTable | None) -> str:
     """Return why this cannot be written as a ruleset. The kernel's name for an interface may differ from the configured
     one."""
     names = sorted(name for _, name in wanted.links) if wanted is not None else []
-    found = next((name for name in names if not UNQUOTABLE.isdisjoint(name)), None)
-    return "" if found is None else f"it cannot take the interface name {found!r}: rename the interface"
+    invalid = next((name for name in names if not UNQUOTABLE.isdisjoint(name)), None)
+    return "" if invalid is None else f"it cannot take the interface name {invalid!r}: rename the interface"
 
 
 def _sets(zones: Mapping[str, Sequence[Address]], left_ms: Mapping[Address, int], life: int) -> str:
-    found: list[str] = []
-    for zone, mine in zones.items():
+    sets: list[str] = []
+    for zone, addresses in zones.items():
         kind = zone.partition("_")[0]
-        key, elements = KEYS[kind], {v: str(v.mac) if kind == "mac" else _element(v) for v in mine}
+        key, elements = (
+            KEYS[kind],
+            {address: str(address.mac) if kind == "mac" else _element(address) for address in addresses},
+        )
         fenced = ", ".join(dict.fromkeys(elements.values()))
-        ends_ms = {element: left_ms[v] for v, element in elements.items() if v in left_ms}
+        ends_ms = {element: left_ms[address] for address, element in elements.items() if address in left_ms}
         # A renewal keeps an element's own timeout, and nft could not load a listing in which that is the shorter time.
         alive = ", ".join(f"{element} timeout {life}ms expires {ms}ms" for element, ms in ends_ms.items())
-        found.append(f"set fenced{zone} {{ {key}; {f'elements = {{ {fenced} }};' if fenced else ''} }}")
+        sets.append(f"set fenced{zone} {{ {key}; {f'elements = {{ {fenced} }};' if fenced else ''} }}")
         flags = f"size 65535; flags dynamic,timeout; timeout {life}ms;"
-        found.append(f"set live{zone} {{ {key}; {flags} {f'elements = {{ {alive} }};' if alive else ''} }}")
-    return "; ".join(found) + ";"
+        sets.append(f"set live{zone} {{ {key}; {flags} {f'elements = {{ {alive} }};' if alive else ''} }}")
+    return "; ".join(sets) + ";"
 
 
 def _element(address: Address) -> str:
@@ -89,12 +92,12 @@ def _element(address: Address) -> str:
 def _chains(links: Iterable[tuple[int, str]], zones: Iterable[str], life: int) -> str:
     ours = f"meta mark {MARK:#x}"
     local = "fib daddr . iif type local"  # a router that forwards packets to the owner must not drop them
-    out = [
+    egress = [
         f"{ours} ip protocol {PROTOCOL} ip daddr @fenced4 update @live4 {{ ip daddr timeout {life}ms }} drop",
         f"{ours} {IS_IPV6} @nh,48,8 {PROTOCOL} @nh,192,128 @fenced6 "
         f"update @live6 {{ @nh,192,128 timeout {life}ms }} drop",
     ]
-    come = [
+    ingress = [
         f"ip daddr @fenced4 ip daddr != @live4 {local} drop",
         f"{IS_IPV6} @nh,192,128 @fenced6 @nh,192,128 != @live6 {local} drop",
         "arp operation request arp daddr ip @fenced4 arp daddr ip != @live4 drop",
@@ -102,13 +105,13 @@ def _chains(links: Iterable[tuple[int, str]], zones: Iterable[str], life: int) -
     ]
     text = ""
     for number, (index, name) in enumerate(links):
-        for hook, rules in (("egress", out), ("ingress", come)):
+        for hook, rules in (("egress", egress), ("ingress", ingress)):
             head = f'type filter hook {hook} device "{name}" priority -300;'
-            link_local = [re.sub("@(fenced6|live6)", rf"@\1_{index}", r) for r in rules if "@fenced6" in r]
-            found = [*rules, *(link_local if f"6_{index}" in zones else ())]
+            link_local = [re.sub("@(fenced6|live6)", rf"@\1_{index}", rule) for rule in rules if "@fenced6" in rule]
+            chain = [*rules, *(link_local if f"6_{index}" in zones else ())]
             if f"mac_{index}" in zones:
-                found = [*_mac_rules(hook, index, life), *found]
-            text += f"chain {hook}{number} {{ {head} {'; '.join(found)}; }} ; "
+                chain = [*_mac_rules(hook, index, life), *chain]
+            text += f"chain {hook}{number} {{ {head} {'; '.join(chain)}; }} ; "
     return text
 
 

@@ -120,8 +120,11 @@ class _Table:
             hook_policy_type = [chain.get(kind) for kind in (4, 5, 7)]
             # Newer kernels list more attributes, which are zero unless the rule uses them.
             content = [
-                [(name, sorted(item for item in operands.items() if any(item[1]))) for name, operands in r.expressions]
-                for r in rules
+                [
+                    (name, sorted(item for item in operands.items() if any(item[1])))
+                    for name, operands in rule.expressions
+                ]
+                for rule in rules
             ]
             firewall.digests[title] = digest((title, firewall.digests.get(title), hook_policy_type, content))
             if _FAMILIES.get(self._family) in ("inet", "ip", "ip6"):

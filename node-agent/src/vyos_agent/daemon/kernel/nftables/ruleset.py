@@ -163,19 +163,19 @@ class Ruleset:
         return self._socket
 
     def _read(self) -> Tables:
-        dump, found = self._netlink().dump, {}
-        for table in [dict(unpack(answer)) for answer in dump(message(GET_TABLE, NLM_F_DUMP, family=0))]:
+        dump, tables = self._netlink().dump, {}
+        for table in [dict(unpack(reply)) for reply in dump(message(GET_TABLE, NLM_F_DUMP, family=0))]:
             name = table[_NAME].rstrip(b"\0").decode(errors="replace")
             if name.startswith(PREFIX):
                 rules = list(dump(message(GET_RULE, NLM_F_DUMP, {_NAME: table[_NAME]}, family=0)))
-                found[name] = TableState(int.from_bytes(table.get(_HANDLE, b"")), len(rules))
-        return found
+                tables[name] = TableState(int.from_bytes(table.get(_HANDLE, b"")), len(rules))
+        return tables
 
     def _commit(self, requests: list[bytes]) -> None:
         begin, end = (message(kind, 0, family=0, subsystem=NFTABLES) for kind in (_BATCH_BEGIN, _BATCH_END))
-        refusal = next(filter(None, self._netlink().change([begin, *requests, end])), None)
-        if refusal is not None:
-            raise refusal
+        error = next(filter(None, self._netlink().change([begin, *requests, end])), None)
+        if error is not None:
+            raise error
 
 
 def _discard(events: socket.socket) -> None:

@@ -23,16 +23,16 @@ class ObjectKind(Protocol):
     IGNORED_EVENTS: tuple[tuple[tuple[int, int], ...], ...]
     """Filter checks for events of these groups that need no immediate check."""
 
-    def addition(self, found: Any, index: int | None, *, replace: bool) -> bytes:
+    def addition(self, obj: Any, index: int | None, *, replace: bool) -> bytes:
         """Encode the request that adds an object. `index`: its interface. `replace`: one of ours has the same key."""
 
-    def removal(self, found: Any) -> bytes:
+    def removal(self, obj: Any) -> bytes:
         """Encode the request that removes the object with this key, if it is ours. See `guardian.process.GONE`."""
 
     def listed(self, netlink: NetlinkSocket) -> Iterator[Any]:
         """Yield our objects in the kernel. They need only the fields that `removal` uses. Raises OSError."""
 
-    def may_divert(self, found: Any, ip: ipaddress.IPv4Address | ipaddress.IPv6Address) -> bool:
+    def may_divert(self, obj: Any, ip: ipaddress.IPv4Address | ipaddress.IPv6Address) -> bool:
         """Return whether the object could change the path to another member, and must be refused if it does."""
 
 

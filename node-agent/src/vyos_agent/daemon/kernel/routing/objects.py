@@ -25,7 +25,7 @@ from vyos_api.runtime.log_format import ClusterLogger
 
 logger = logging.getLogger(__name__)
 
-Refusals = Mapping[str, Mapping[KernelObject, str]]
+ObjectErrors = Mapping[str, Mapping[KernelObject, str]]
 """Why objects were refused, by group."""
 
 
@@ -52,12 +52,12 @@ class GroupObjects:
 
     def remove_unwanted(self, kernel: Kernel, wanted: Objects, named: Iterable[KernelObject]) -> None:
         """Remove all other objects. The first call finds those of the configuration that a former run has left."""
-        keys = {found.key for objects in wanted.values() for found in objects}
+        keys = {obj.key for objects in wanted.values() for obj in objects}
         try:
-            if self._first and (ours := keys.union(found.key for found in named)):
-                self._present = {found.key: found for found in kernel.objects() if found.key in ours}
+            if self._first and (ours := keys.union(obj.key for obj in named)):
+                self._present = {obj.key: obj for obj in kernel.objects() if obj.key in ours}
             self._first = False
-            self._remove(kernel, [found for key, found in self._present.items() if key not in keys])
+            self._remove(kernel, [obj for key, obj in self._present.items() if key not in keys])
         except OSError as error:  # the addresses must not wait for that
             self._log.error("cannot remove routes and rules: %s", error.strerror)
         self._release.cover_objects({group: (*objects, *self._previous(objects)) for group, objects in wanted.items()})
@@ -69,67 +69,67 @@ class GroupObjects:
 
     def add(
         self, kernel: Kernel, wanted: Objects, protected: frozenset[MemberPath], shared: Collection[KernelAddress]
-    ) -> Refusals:
+    ) -> ObjectErrors:
         """Add the objects that are missing or differ, unless they change one of these paths. Raises OSError.
 
         `shared`: the cluster's addresses on this node.
         """
         new, self._protected = protected - self._protected, protected
         # An object that was added before a member was known must be tried again, if it may be the cause of a detour.
-        detours = [p for p in new if self._present and not _is_direct(kernel, p)]
-        self._remove(kernel, [found for found in self._present.values() if _concerned(found, detours)])
+        detours = [peer for peer in new if self._present and not _is_direct(kernel, peer)]
+        self._remove(kernel, [obj for obj in self._present.values() if _concerned(obj, detours)])
         return {
-            group: {found: why for found in objects if (why := self._add(kernel, found, protected, shared))}
+            group: {obj: error for obj in objects if (error := self._add(kernel, obj, protected, shared))}
             for group, objects in wanted.items()
         }
 
     def conflicts(self, kernel: Kernel, named: Iterable[KernelObject]) -> dict[KernelObject, str]:
         """Return the objects that the kernel would refuse because of another program's, and the fix."""
         try:
-            return {o: _conflict(o) for o in named if o.key not in self._present and kernel.is_taken(o)}
+            return {obj: _conflict(obj) for obj in named if obj.key not in self._present and kernel.is_taken(obj)}
         except OSError:  # a takeover tries them anyway
             return {}
 
     def _add(
-        self, kernel: Kernel, found: KernelObject, protected: Iterable[MemberPath], shared: Collection[KernelAddress]
+        self, kernel: Kernel, obj: KernelObject, protected: Iterable[MemberPath], shared: Collection[KernelAddress]
     ) -> str:
         """Add one object. Returns why it is refused, or ""."""
-        former = self._present.get(found.key)
-        before = {p: kernel.route(p.address, p.source) for p in _concerned(found, protected)}
-        error = kernel.add_object(found, shared, replace=False)
-        if error is not None and error.errno == errno.EEXIST and former is not None:
-            state = kernel.route_state(found, shared) if isinstance(found, Route) else RouteState.CURRENT
+        previous = self._present.get(obj.key)
+        before = {peer: kernel.route(peer.address, peer.source) for peer in _concerned(obj, protected)}
+        error = kernel.add_object(obj, shared, replace=False)
+        if error is not None and error.errno == errno.EEXIST and previous is not None:
+            state = kernel.route_state(obj, shared) if isinstance(obj, Route) else RouteState.CURRENT
             if state is RouteState.REPLACED:
-                self._forget(found)
+                self._forget(obj)
             elif state is RouteState.OVERRIDDEN:
-                self._overridden.add(found.key)
+                self._overridden.add(obj.key)
                 return "a route of another program overrides it; remove that one, or give it a higher metric"
-            elif state is RouteState.CURRENT and former == found:
-                self._overridden.discard(found.key)
+            elif state is RouteState.CURRENT and previous == obj:
+                self._overridden.discard(obj.key)
                 return ""
-            elif found.key in self._overridden:  # the kernel would replace the other program's route
-                self._remove(kernel, [former])
-                error = kernel.add_object(found, shared, replace=False)
+            elif obj.key in self._overridden:  # the kernel would replace the other program's route
+                self._remove(kernel, [previous])
+                error = kernel.add_object(obj, shared, replace=False)
             else:
-                error = kernel.add_object(found, shared, replace=True)
+                error = kernel.add_object(obj, shared, replace=True)
         if error is not None:  # a previous form stays, because it may still forward
-            return _conflict(found) if error.errno == errno.EEXIST else error.strerror or str(error)
-        self._present[found.key] = found
-        for each, path in before.items():
-            if path is not None and kernel.route(each.address, each.source) != path:
-                kernel.remove_objects([self._forget(found)])
-                return f"it would divert the traffic to {each.member} at {each.address}"
-        self._log.info("added %s", found.text)
+            return _conflict(obj) if error.errno == errno.EEXIST else error.strerror or str(error)
+        self._present[obj.key] = obj
+        for peer, path in before.items():
+            if path is not None and kernel.route(peer.address, peer.source) != path:
+                kernel.remove_objects([self._forget(obj)])
+                return f"it would divert the traffic to {peer.member} at {peer.address}"
+        self._log.info("added %s", obj.text)
         return ""
 
     def _remove(self, kernel: Kernel, objects: Collection[KernelObject]) -> None:
         if not objects:
             return
-        for refusal in kernel.remove_objects(objects):
-            if refusal.errno not in GONE:
-                raise refusal
-        for found in objects:
-            self._log.info("removed %s", self._forget(found).text)
+        for error in kernel.remove_objects(objects):
+            if error.errno not in GONE:
+                raise error
+        for obj in objects:
+            self._log.info("removed %s", self._forget(obj).text)
 
     def _forget(self, gone: KernelObject) -> KernelObject:
         self._overridden.discard(gone.key)
@@ -140,9 +140,9 @@ def sweep(is_used: Callable[[KernelObject | str], bool]) -> None:
     """Remove what a former run has left. `is_used`: whether a cluster has an object, or a macvlan of this name."""
     try:
         with contextlib.closing(Kernel()) as kernel:
-            left = [found for found in kernel.objects() if not is_used(found)]
-            kernel.remove_objects(left)
-            texts = [*(found.text for found in left), *macvlans.sweep(kernel, is_used)]
+            leftovers = [obj for obj in kernel.objects() if not is_used(obj)]
+            kernel.remove_objects(leftovers)
+            texts = [*(obj.text for obj in leftovers), *macvlans.sweep(kernel, is_used)]
     except OSError as error:
         logger.error("cannot remove the kernel objects of a former run: %s", error.strerror)
         return
@@ -150,14 +150,16 @@ def sweep(is_used: Callable[[KernelObject | str], bool]) -> None:
         logger.info("removed %s, which a former run has left", text)
 
 
-def _conflict(found: KernelObject) -> str:
-    return f"another program has added one like it; {found.HINT}"
+def _conflict(obj: KernelObject) -> str:
+    return f"another program has added one like it; {obj.HINT}"
 
 
-def _concerned(found: KernelObject, paths: Iterable[MemberPath]) -> list[MemberPath]:
-    return [p for p in sorted(paths, key=str) if KINDS[type(found)].may_divert(found, ipaddress.ip_address(p.address))]
+def _concerned(obj: KernelObject, paths: Iterable[MemberPath]) -> list[MemberPath]:
+    return [
+        peer for peer in sorted(paths, key=str) if KINDS[type(obj)].may_divert(obj, ipaddress.ip_address(peer.address))
+    ]
 
 
-def _is_direct(kernel: Kernel, each: MemberPath) -> bool:
-    path = kernel.route(each.address, each.source)
+def _is_direct(kernel: Kernel, peer: MemberPath) -> bool:
+    path = kernel.route(peer.address, peer.source)
     return path is not None and path.gateway is None

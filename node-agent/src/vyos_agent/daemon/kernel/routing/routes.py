@@ -64,18 +64,18 @@ class InstalledRoute(NamedTuple):
 
 
 @functools.lru_cache(maxsize=1024)
-def addition(found: Route, index: int | None, *, replace: bool) -> bytes:
+def addition(route: Route, index: int | None, *, replace: bool) -> bytes:
     """Encode the request that adds a route. The kernel refuses it if another program has one with its key."""
-    return _new_route(found, index, NLM_F_CREATE | (NLM_F_REPLACE if replace else NLM_F_EXCL))
+    return _new_route(route, index, NLM_F_CREATE | (NLM_F_REPLACE if replace else NLM_F_EXCL))
 
 
 @functools.lru_cache(maxsize=1024)
-def removal(found: Route) -> bytes:
+def removal(route: Route) -> bytes:
     """Encode the request that removes our route with this key and next hop, of any type and scope.
 
     Without the next hop, it would also remove those that other programs have added to an IPv6 route.
     """
-    return _request(rtnl.RTM_DELROUTE, 0, found, {"scope": RT_SCOPE_NOWHERE}, {"RTA_GATEWAY": found.via})
+    return _request(rtnl.RTM_DELROUTE, 0, route, {"scope": RT_SCOPE_NOWHERE}, {"RTA_GATEWAY": route.via})
 
 
 def subnet_addition(subnet: str, index: int, address: str) -> bytes:
@@ -149,16 +149,16 @@ def lookup(netlink: NetlinkSocket, address: str) -> InstalledRoute | None:
         raise
 
 
-def is_taken(netlink: NetlinkSocket, found: Route) -> bool:
+def is_taken(netlink: NetlinkSocket, route: Route) -> bool:
     """Return whether the kernel has a route with this key, without reading its tables. Raises OSError.
 
     A request without NLM_F_CREATE adds nothing, but the kernel still checks NLM_F_EXCL (fib_table_insert). For IPv6,
     it would add the route, so only a route that is in use is found.
     """
-    if ":" in found.to:
-        other = _foreign_ipv6(netlink, found)
-        return other is not None and other.route.key == found.key
-    return _exists(netlink, _request(rtnl.RTM_NEWROUTE, NLM_F_EXCL, found, {"type": rtnl.rt_type["blackhole"]}, {}))
+    if ":" in route.to:
+        other = _foreign_ipv6(netlink, route)
+        return other is not None and other.route.key == route.key
+    return _exists(netlink, _request(rtnl.RTM_NEWROUTE, NLM_F_EXCL, route, {"type": rtnl.rt_type["blackhole"]}, {}))
 
 
 def listed(netlink: NetlinkSocket) -> Iterator[Route]:
@@ -195,10 +195,10 @@ def _exists(netlink: NetlinkSocket, request: bytes) -> bool:
     return error is not None and error.errno == errno.EEXIST
 
 
-def may_divert(found: Route, ip: ipaddress.IPv4Address | ipaddress.IPv6Address) -> bool:
+def may_divert(route: Route, ip: ipaddress.IPv4Address | ipaddress.IPv6Address) -> bool:
     """Return whether the route covers the address. The default route of the main table may rightly do so."""
-    to = ipaddress.ip_network(found.to)
-    return ip in to and (to.prefixlen > 0 or found.table != MAIN_TABLE)
+    to = ipaddress.ip_network(route.to)
+    return ip in to and (to.prefixlen > 0 or route.table != MAIN_TABLE)
 
 
 def _new_route(route: Route, index: int | None, flags: int, protocol: int = PROTOCOL) -> bytes:

@@ -18,21 +18,21 @@ EVENT_GROUPS: int = rtnl.RTMGRP_IPV4_RULE | rtnl.RTMGRP_IPV6_RULE
 IGNORED_EVENTS: tuple[tuple[tuple[int, int], ...], ...] = ()
 
 
-def addition(found: RoutingRule, index: int | None, *, replace: bool) -> bytes:
+def addition(rule: RoutingRule, index: int | None, *, replace: bool) -> bytes:
     """Encode the request that adds a rule. Its key is the whole rule, so there is nothing to replace."""
-    return _request(rtnl.RTM_NEWRULE, NLM_F_CREATE | NLM_F_EXCL, found)
+    return _request(rtnl.RTM_NEWRULE, NLM_F_CREATE | NLM_F_EXCL, rule)
 
 
-def removal(found: RoutingRule) -> bytes:
+def removal(rule: RoutingRule) -> bytes:
     """Encode the request that removes a rule of ours."""
-    return _request(rtnl.RTM_DELRULE, 0, found)
+    return _request(rtnl.RTM_DELRULE, 0, rule)
 
 
 def listed(netlink: NetlinkSocket) -> Iterator[RoutingRule]:
     """Yield our rules."""
     versions = {family: version for version, family in FAMILIES.items()}
-    for answer in netlink.dump(encode(fibmsg(), rtnl.RTM_GETRULE, NLM_F_DUMP, {"family": socket.AF_UNSPEC})):
-        with decoded(fibmsg(), answer) as rule:
+    for reply in netlink.dump(encode(fibmsg(), rtnl.RTM_GETRULE, NLM_F_DUMP, {"family": socket.AF_UNSPEC})):
+        with decoded(fibmsg(), reply) as rule:
             if rule["family"] in versions and rule.get_attr("FRA_PROTOCOL") == PROTOCOL:
                 source, to = (
                     network_text(rule["family"], rule.get_attr(name), rule[prefix]) if rule[prefix] else None
@@ -42,10 +42,10 @@ def listed(netlink: NetlinkSocket) -> Iterator[RoutingRule]:
                 yield RoutingRule(versions[rule["family"]], table, priority, source, to, rule.get_attr("FRA_FWMARK"))
 
 
-def may_divert(found: RoutingRule, ip: ipaddress.IPv4Address | ipaddress.IPv6Address) -> bool:
+def may_divert(rule: RoutingRule, ip: ipaddress.IPv4Address | ipaddress.IPv6Address) -> bool:
     """Return whether the rule could apply to this node's packets to the address. They have no mark."""
-    reaches = ip.version == found.version and (found.to is None or ip in ipaddress.ip_network(found.to))
-    return reaches and found.mark is None
+    reaches = ip.version == rule.version and (rule.to is None or ip in ipaddress.ip_network(rule.to))
+    return reaches and rule.mark is None
 
 
 @functools.lru_cache(maxsize=1024)
