@@ -169,7 +169,7 @@ class UnitGroup:
                 continue
             except UnitError as problem:
                 await self._failed(problem.state, str(problem))
-            except SystemdError:
+            except SystemdError as error:
                 await self._failed(Serving.FAILED, f"systemd refuses: {error}")
             except SystemdUnreachable as error:
                 await self._unreachable(str(error))
