@@ -50,7 +50,8 @@ check: setup ## check format, types, imports, generated files and links, and run
 	$(PYTEST) -q -n auto --dist worksteal -m "$(LIGHT) and not slow"
 check-types: setup
 	$(BIN)/mypy
-	$(BIN)/mypy benchmarks hack testbed tests/e2e tests/documents tests/release tests/stability tests/vm
+	$(BIN)/mypy benchmarks hack testbed tests/e2e tests/documents tests/release tests/stability tests/vm \
+	  tests/sim/long_simulation.py tests/fuzz/fuzzer.py
 check-files: setup
 	$(BIN)/ruff format --check .
 	$(BIN)/ruff check .
@@ -115,7 +116,7 @@ e2e-long: setup ## run the end-to-end tests that take minutes each, two to three
 
 .PHONY: sim
 sim: setup ## simulate HOURS (10) of clusters and faults from SEED (random); a failure prints how to repeat it
-	$(RUN) hack.long_simulation --hours $${HOURS:-10} $${SEED:+--seed $$SEED} --jobs $$(nproc)
+	$(RUN) sim.long_simulation --hours $${HOURS:-10} $${SEED:+--seed $$SEED} --jobs $$(nproc)
 
 .PHONY: explore
 explore: setup ## search for failures with new random seeds for MINUTES (10): simulator, Hypothesis, frames, test order

@@ -33,10 +33,10 @@ def searches(seed: int, jobs: int, markers: str) -> Iterator[str]:
     tests = sorted((ROOT / "tests").rglob("test_*.py"))
     properties = [str(path.relative_to(ROOT)) for path in tests if "from hypothesis import" in path.read_text()]
     while True:
-        yield f"{python} hack.long_simulation --hours {SIM_HOURS} --seed explore-{seed} --jobs {jobs} --out build"
+        yield f"{python} sim.long_simulation --hours {SIM_HOURS} --seed explore-{seed} --jobs {jobs} --out build"
         # Ten times as many examples would exceed the time limit of a test
         yield f"HYPOTHESIS_PROFILE=explore {pytest} --timeout=0 --hypothesis-seed={seed} {' '.join(properties)}"
-        yield f"{python} hack.fuzz --inputs {FUZZ_INPUTS} --seed {seed}"
+        yield f"{python} fuzz.fuzzer --inputs {FUZZ_INPUTS} --seed {seed}"
         yield f"{pytest} -p randomly --randomly-seed={seed}"
         seed += 1
 

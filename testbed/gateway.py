@@ -7,6 +7,7 @@ import re
 from collections.abc import Iterator
 
 from testbed import layout, netns
+from testbed.lan import wiring
 from testbed.layout import LAN_NETNS
 from testbed.machines import network
 from testbed.product import ROOT
@@ -47,8 +48,7 @@ def host(name: str, lan: str, mac: str) -> Iterator[None]:
     """
     with netns.named(layout.netns(name)) as (place,):
         try:
-            network.ip(place, *f"link add eth0 up address {mac} type veth peer name {name} netns {LAN_NETNS}".split())
-            network.ip(LAN_NETNS, "link", "set", name, "master", f"br-{lan}", "up")
+            wiring.connect(place, "eth0", switch=LAN_NETNS, bridge=f"br-{lan}", port=name, mac=mac)
             yield
         finally:
             quiet("ip", "-n", LAN_NETNS, "link", "del", name)

@@ -18,3 +18,11 @@ def test_modules_have_no_import_cycles() -> None:
     graph = grimp.build_graph("vyos_api", "vyos_operator", "vyos_agent", "vyos_cluster", cache_dir=None)
     imports = {module: graph.find_modules_directly_imported_by(module) for module in graph.modules}
     graphlib.TopologicalSorter(imports).prepare()  # raises CycleError, which names the modules
+
+
+def test_tools_import_no_tests_and_the_testbed_imports_no_tools() -> None:
+    graph = grimp.build_graph("testbed", "hack", "benchmarks", include_external_packages=True, cache_dir=None)
+    tests = {path.name for path in (ROOT / "tests").iterdir()} - {"operator"}  # also a module of the standard library
+    assert not graph.modules & tests
+    for tool in ("hack", "benchmarks"):
+        assert not graph.direct_import_exists(importer="testbed", imported=tool, as_packages=True)

@@ -9,22 +9,20 @@ from __future__ import annotations
 import contextlib
 import dataclasses
 import os
-import select
 import socket
-import threading
 import time
 from collections.abc import Iterator, Mapping
 from pathlib import Path
 
 from pyroute2.config import AF_BRIDGE
 from pyroute2.netlink import NLA_F_NESTED
-from pyroute2.netlink.rtnl import RTM_DELADDR, RTM_NEWADDR, RTM_NEWLINK, RTM_SETLINK, RTMGRP_IPV4_IFADDR
-from pyroute2.netlink.rtnl.ifaddrmsg import ifaddrmsg
+from pyroute2.netlink.rtnl import RTM_NEWLINK, RTM_SETLINK
 from pyroute2.netlink.rtnl.ifinfmsg import IFF_UP, ifinfmsg
 
 from testbed import netns
-from testbed.instruments.sockets import be_prompt
-from vyos_agent.netlink.netlink_socket import RECEIVE_BYTES, NetlinkMessage, NetlinkSocket, decoded, encode, split
+from testbed.lan import wiring
+from testbed.lan.watcher import AddressEvent, AddressListener
+from vyos_agent.netlink.netlink_socket import NetlinkSocket, encode
 
 PREFIX = "vcb"
 NODES = ("r1", "r2")
@@ -37,7 +35,6 @@ SHARED_RANGE = "10.77.1.0/24"
 LINKS = ("eth0", "eth1")
 
 BR_STATE_DISABLED, BR_STATE_FORWARDING = 0, 3
-SO_RCVBUFFORCE = 33
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -49,61 +46,36 @@ class Change:
     holds: bool
 
 
-class Watcher(threading.Thread):
+class TrialWatcher(AddressListener):
     """Records when the kernels of the routers add or remove the probed address."""
 
     def __init__(self, places: Mapping[str, str]) -> None:
-        super().__init__(daemon=True)
+        super().__init__(places)
         self.holds = dict.fromkeys(places, False)
         self.changes: list[Change] = []
         self.addresses: dict[str, set[str]] = {node: set() for node in places}
         """All shared addresses that each router has, including those that are not probed."""
         self.counts = dict.fromkeys(places, 0)
         """How often each router has added or removed one of them."""
-        self._socks = {netns.within(place, _address_socket): node for node, place in places.items()}
-        self._over = threading.Event()
-
-    def run(self) -> None:
-        be_prompt()
-        while not self._over.is_set():
-            ready, _, _ = select.select(list(self._socks), [], [], 0.2)
-            at_ns = time.time_ns()
-            # Events have no timestamps. All queued ones get the same time, so that reading them creates no overlap.
-            queued = []
-            while ready:
-                queued += [(self._socks[sock], sock.recv(RECEIVE_BYTES)) for sock in ready]
-                ready, _, _ = select.select(list(self._socks), [], [], 0)
-            for node, data in queued:
-                for message in split(data):
-                    self._take(node, message, at_ns)
-
-    def stop(self) -> None:
-        self._over.set()
-        self.join()
-        for sock in self._socks:
-            sock.close()
 
     def owners(self) -> set[str]:
         """Return the routers that have the probed address now."""
         return {node for node, holds in self.holds.items() if holds}
 
-    def _take(self, node: str, message: NetlinkMessage, at_ns: int) -> None:
-        holds = message.kind == RTM_NEWADDR
-        if not holds and message.kind != RTM_DELADDR:
-            return
-        with decoded(ifaddrmsg(), message.data) as event:
-            address = event.get_attr("IFA_LOCAL")
-        self.counts[node] += holds != (address in self.addresses[node])
-        (self.addresses[node].add if holds else self.addresses[node].discard)(address)
-        if address == SHARED and self.holds[node] != holds:  # a renewal of the lifetime is not a change
-            self.holds[node] = holds
-            self.changes.append(Change(at_ns, node, holds))
+    def record(self, events: Iterator[AddressEvent]) -> None:
+        at_ns = time.time_ns()
+        for node, _, address, _, holds, _ in events:
+            self.counts[node] += holds != (address in self.addresses[node])
+            (self.addresses[node].add if holds else self.addresses[node].discard)(address)
+            if address == SHARED and self.holds[node] != holds:  # a renewal of the lifetime is not a change
+                self.holds[node] = holds
+                self.changes.append(Change(at_ns, node, holds))
 
 
 class Lan:
     """The network of one lane, created by `lan`."""
 
-    def __init__(self, places: Mapping[str, str], watcher: Watcher) -> None:
+    def __init__(self, places: Mapping[str, str], watcher: TrialWatcher) -> None:
         self.places = places
         self.watcher = watcher
         self._switch = netns.within(places["lan"], NetlinkSocket)
@@ -163,15 +135,13 @@ def lan(tag: str) -> Iterator[Lan]:
         for place in places.values():
             six = ("net.ipv6.conf.all.disable_ipv6=1", "net.ipv6.conf.default.disable_ipv6=1")
             netns.run("ip", "netns", "exec", place, "sysctl", "-qw", *six)
-        for bridge in ("br0", "br1"):
-            options = ("stp_state", "0", "forward_delay", "0", "mcast_snooping", "0")
-            netns.ip("link", "add", bridge, "type", "bridge", *options, netns=places["lan"])
-            netns.ip("link", "set", bridge, "up", netns=places["lan"])
-        for host, number in HOSTS.items():
-            _cable(places, host, "eth0", "br0", f"{NET}{number}/23", mac(host))
-            if host in NODES:
-                _cable(places, host, "eth1", "br1", f"{NET2}{number}/24", mac(host, 1))
-        watcher = Watcher({node: places[node] for node in NODES})
+        for link, (hosts, network, prefix) in enumerate(((tuple(HOSTS), NET, 23), (NODES, NET2, 24))):
+            wiring.add_bridge(places["lan"], f"br{link}")
+            for host in hosts:
+                port = {"switch": places["lan"], "bridge": f"br{link}", "port": _ports(host)[link]}
+                address = f"{network}{HOSTS[host]}/{prefix} broadcast +"
+                wiring.connect(places[host], LINKS[link], address, mac=mac(host, link), **port)
+        watcher = TrialWatcher({node: places[node] for node in NODES})
         watcher.start()
         wires = Lan(places, watcher)
         try:
@@ -201,21 +171,5 @@ def _ports(host: str) -> tuple[str, ...]:
     return tuple(f"p-{host}-{link}" for link in (LINKS if host in NODES else LINKS[:1]))
 
 
-def _cable(places: Mapping[str, str], host: str, link: str, bridge: str, address: str, hardware: str) -> None:
-    port, switch, place = f"p-{host}-{link}", places["lan"], places[host]
-    peer = ("peer", "name", link, "address", hardware, "netns", place)
-    netns.ip("link", "add", port, "type", "veth", *peer, netns=switch)
-    netns.ip("link", "set", port, "master", bridge, "up", netns=switch)
-    netns.ip("addr", "add", address, "brd", "+", "dev", link, netns=place)
-    netns.ip("link", "set", link, "up", netns=place)
-
-
 def _index(place: str, name: str) -> int:
     return netns.within(place, lambda: socket.if_nametoindex(name))
-
-
-def _address_socket() -> socket.socket:
-    sock = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW | socket.SOCK_CLOEXEC, socket.NETLINK_ROUTE)
-    sock.setsockopt(socket.SOL_SOCKET, SO_RCVBUFFORCE, 1 << 22)
-    sock.bind((0, RTMGRP_IPV4_IFADDR))
-    return sock

@@ -24,7 +24,7 @@ from multiprocessing.connection import Connection
 from benchmarks.failover import cage
 from benchmarks.failover.lan import HOSTS, NET, NODES, SHARED, mac
 from testbed import netns
-from testbed.instruments.probe import checksum
+from testbed.instruments.probe import echo_request
 from testbed.instruments.sockets import arrival_ns, be_prompt, stamp_packets
 
 EVERY_NS = 1_000_000
@@ -36,9 +36,7 @@ STALL_NS = 20_000_000
 ETH_P_ALL, ETH_P_IP = 0x0003, b"\x08\x00"
 SOL_PACKET, PACKET_IGNORE_OUTGOING = 263, 23
 SO_RCVBUFFORCE, SO_ATTACH_FILTER = 33, 26
-ECHO = struct.Struct("!BBHHHQ")
-"""ICMP header (RFC 792), with the request's number as data."""
-ECHO_REQUEST, ECHO_REPLY = 8, 0
+ECHO_REPLY = 0
 UDP, VRRP = 17, 112
 HEARTBEAT_PORT = 694
 """UDP port of heartbeat and of our daemon."""
@@ -142,14 +140,14 @@ class _Sockets:
         end_ns = at_ns + LONGEST_S * 1_000_000_000
         with self.out, self.heard:
             while at_ns < end_ns and not shared[STOP]:
-                packet = _echo(ident, len(sent))
+                packet = echo_request(4, ident, len(sent))
                 sent.append(time.time_ns())
                 with contextlib.suppress(OSError):  # no reply to ARP, or no buffer space: counts as a lost request
                     self.out.sendto(packet, (SHARED, 0))
                 for when, data in self._read():
                     if data[12:14] == ETH_P_IP and data[23] == 1 and data[26:30] == target and data[34] == ECHO_REPLY:
                         who = routers.get(data[6:12], 0)
-                        answers.append((when, ECHO.unpack_from(data, 34)[5], who))
+                        answers.append((when, int.from_bytes(data[42:50]), who))
                         shared[LAST] = when - when % ROUTER_CODES + who
                     else:
                         others.append((when, data))
@@ -182,8 +180,3 @@ def _heartbeats(captured: list[tuple[int, bytes]]) -> Iterator[tuple[int, str]]:
 def _is_heartbeat(data: bytes) -> bool:
     """Return True if an IPv4 packet belongs to the protocol of one of the systems."""
     return data[23] == VRRP or (data[23] == UDP and int.from_bytes(data[36:38]) == HEARTBEAT_PORT)
-
-
-def _echo(ident: int, number: int) -> bytes:
-    packet = ECHO.pack(ECHO_REQUEST, 0, 0, ident, number & 0xFFFF, number)
-    return packet[:2] + checksum(packet) + packet[4:]

@@ -21,8 +21,8 @@ from pathlib import Path
 from benchmarks.scale import installation, machine
 from benchmarks.scale.fleet import Fleet
 from benchmarks.scale.http import Http, connected
-from kube_sync.fakes import Daemon
 from testbed.apiserver import CLUSTERS, ApiServer, apiserver
+from testbed.fake_daemon import Daemon
 from testbed.paths import REPO
 from testbed.shell import progress
 from vyos_api.runtime import env_settings

@@ -8,9 +8,9 @@ import re
 from dataclasses import dataclass
 from pathlib import Path
 
-from hack.release import environment
 from hack.release.archives import pack
 from testbed import debian
+from testbed.containers import environment
 from testbed.containers.images import DOCKERFILES, LABEL, buildah
 from testbed.paths import REPO
 from testbed.shell import CAGE, TestbedError, run, step

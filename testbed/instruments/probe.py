@@ -135,10 +135,7 @@ class Probe:
         be_prompt()
         due_s = time.monotonic()
         while not self._stop.is_set():
-            number = len(self.samples)
-            packet = _HEADER.pack(_ECHO[self._version], 0, 0, self._identifier, number & 0xFFFF)
-            if self._version == 4:  # for IPv6, the kernel computes the checksum
-                packet = packet[:2] + checksum(packet) + packet[4:]
+            packet = echo_request(self._version, self._identifier, len(self.samples))
             sample = Sample(time.monotonic())
             self.samples.append(sample)  # before sending, because the reply may arrive during the call
             with contextlib.suppress(OSError):  # no ARP reply or no route: counts as a lost probe
@@ -174,6 +171,12 @@ class Probe:
             number = len(self.samples) - 1 - ((len(self.samples) - 1 - sequence) & 0xFFFF)
             if number >= 0 and self.samples[number].answered_s is None:
                 self.samples[number].answered_s = arrived_s
+
+
+def echo_request(version: int, identifier: int, number: int) -> bytes:
+    """Return an ICMP echo request with its number as data. For IPv6, the kernel replaces the checksum."""
+    packet = _HEADER.pack(_ECHO[version], 0, 0, identifier, number & 0xFFFF) + number.to_bytes(8)
+    return packet[:2] + checksum(packet) + packet[4:]
 
 
 def checksum(packet: bytes) -> bytes:

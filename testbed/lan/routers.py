@@ -9,106 +9,29 @@ from __future__ import annotations
 import collections
 import contextlib
 import dataclasses
-import itertools
 import json
 import os
 import secrets
-import select
 import signal
-import socket
 import subprocess
 import sys
-import threading
-import time
 from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Any
 
 import msgspec
-from pyroute2.netlink.rtnl import RTM_NEWADDR, RTMGRP_IPV4_IFADDR, RTMGRP_IPV6_IFADDR
-from pyroute2.netlink.rtnl.ifaddrmsg import ifaddrmsg
 
 from testbed import netns
-from testbed.instruments.sockets import be_prompt
+from testbed.lan import wiring
 from testbed.lan.waiting import wait
+from testbed.lan.watcher import Watcher
 from vyos_agent import control_client
-from vyos_agent.daemon.kernel.links.link_monitor import SO_RCVBUFFORCE
-from vyos_agent.daemon.kernel.rtnetlink import MARK
-from vyos_agent.netlink.netlink_socket import RECEIVE_BYTES, decoded, split
 from vyos_api.agent.control_protocol import Deviation
 
 START_S = 60.0
 """Seconds for a Python process to start on a busy machine, and for the first exchange of frames."""
 LATE_MS = 2000
 """By how much a busy machine may delay a daemon."""
-
-
-class Watcher(threading.Thread):
-    """Record who held each shared address when, from the events of every router's kernel."""
-
-    def __init__(self, places: Mapping[str, str]) -> None:
-        super().__init__(daemon=True)
-        self._sockets = {netns.within(place, _address_events): name for name, place in places.items()}
-        self._held: set[tuple[str, int, str, int]] = set()
-        """The shared addresses as (router, interface, address, prefix length)."""
-        self._over = threading.Event()
-        self.spans: dict[str, list[tuple[float, frozenset[str]]]] = {}
-        """By address: (time, holders) for each change of holders."""
-
-    def run(self) -> None:
-        be_prompt()
-        while not self._over.is_set():
-            ready = self._ready(0.1)
-            at = time.monotonic()
-            changed: set[str] = set()
-            # Sockets are read one after the other. If an address moves in between, it seems to have two holders or none
-            while ready:
-                changed.update(*(self._read(one) for one in ready))
-                ready = self._ready(0)
-            for address in changed:
-                holders = frozenset(name for name, _, held, _ in self._held if held == address)
-                spans = self.spans.setdefault(address, [(0.0, frozenset())])
-                if spans[-1][1] != holders:
-                    spans.append((at, holders))
-
-    def _ready(self, timeout_s: float) -> list[socket.socket]:
-        return select.select(list(self._sockets), [], [], timeout_s)[0]
-
-    def _read(self, events: socket.socket) -> set[str]:
-        """Read one datagram of a router, and return the addresses that it is about."""
-        found = set()
-        for message in split(events.recv(RECEIVE_BYTES)):
-            with decoded(ifaddrmsg(), message.data) as event:
-                address = event.get_attr("IFA_LOCAL") or event.get_attr("IFA_ADDRESS")
-                entry = (self._sockets[events], event["index"], address, event["prefixlen"])
-                if event.get_attr("IFA_PROTO") == MARK:
-                    (self._held.add if message.kind == RTM_NEWADDR else self._held.discard)(entry)
-                    found.add(address)
-        return found
-
-    def stop(self) -> None:
-        self._over.set()
-        self.join()
-        for one in self._sockets:
-            one.close()
-
-    def holders(self, address: str) -> frozenset[str]:
-        return self.spans.get(address, [(0.0, frozenset())])[-1][1]
-
-    def changes(self) -> int:
-        """Return how often the holders of any address have changed."""
-        return sum(len(spans) for spans in list(self.spans.values()))
-
-    def most(self, address: str, since: float) -> int:
-        """Return the largest number of routers that held the address at the same time."""
-        spans = self.spans[address]
-        return max(len(names) for i, (_, names) in enumerate(spans) if i + 1 == len(spans) or spans[i + 1][0] > since)
-
-    def without_holder_s(self, address: str, since: float) -> float:
-        """Return for how many seconds no router held the address."""
-        spans = [*self.spans[address], (time.monotonic(), frozenset({"end"}))]
-        pairs = itertools.pairwise(spans)
-        return sum(max(0.0, end - max(begin, since)) for (begin, names), (end, _) in pairs if not names)
 
 
 @dataclasses.dataclass(slots=True)
@@ -326,12 +249,14 @@ def lan(directory: Path, *names: str, links: int = 1) -> Iterator[Lan]:
     places = {name: f"edge-{tag}-{name}" for name in names}
     with netns.named(f"edge-{tag}-lan", *places.values()) as (bridge, *_):
         for link in range(links):
-            netns.ip("link", "add", f"br{link}", "type", "bridge", "mcast_snooping", "0", netns=bridge)
-            netns.ip("link", "set", f"br{link}", "up", netns=bridge)
+            wiring.add_bridge(bridge, f"br{link}")
         routers = {}
         for number, (name, place) in enumerate(places.items(), 1):
             for link in range(links):
-                _plug(bridge, name, place, number, link)
+                addresses = f"192.168.{link}.1{number}/24", f"fd0{link}::1{number}/64"
+                wiring.connect(
+                    place, f"eth{link}", *addresses, switch=bridge, bridge=f"br{link}", port=_port(name, link)
+                )
             (directory / name).mkdir()
             routers[name] = Router(name, place, directory / name)
         watcher = Watcher(places)
@@ -347,23 +272,6 @@ def lan(directory: Path, *names: str, links: int = 1) -> Iterator[Lan]:
                     router.process.wait()
 
 
-def _plug(bridge: str, name: str, place: str, number: int, link: int) -> None:
-    port, own = _port(name, link), f"eth{link}"
-    netns.ip("link", "add", own, "type", "veth", "peer", "name", port, "netns", bridge, netns=place)
-    netns.ip("link", "set", port, "master", f"br{link}", "up", netns=bridge)
-    netns.ip("addr", "add", f"192.168.{link}.1{number}/24", "dev", own, netns=place)
-    netns.ip("addr", "add", f"fd0{link}::1{number}/64", "dev", own, "nodad", netns=place)
-    netns.ip("link", "set", own, "up", netns=place)
-
-
 def _port(name: str, link: int) -> str:
     """Return the name of the bridge's end of a veth pair."""
     return f"p{link or ''}-{name}"
-
-
-def _address_events() -> socket.socket:
-    """Return a socket that receives each change of an address in this namespace."""
-    events = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW | socket.SOCK_CLOEXEC, socket.NETLINK_ROUTE)
-    events.setsockopt(socket.SOL_SOCKET, SO_RCVBUFFORCE, 8 << 20)  # the default holds fewer than 200 events
-    events.bind((0, RTMGRP_IPV4_IFADDR | RTMGRP_IPV6_IFADDR))
-    return events

@@ -5,6 +5,7 @@ change.
 from pathlib import Path
 
 from testbed import layout
+from testbed.lan import wiring
 from testbed.layout import LAN_NETNS, NODES, PORTS, netns
 from testbed.shell import quiet, run
 
@@ -28,10 +29,7 @@ def up() -> None:
     """Create the LANs, and connect ctl, client and the root namespace. Nodes are connected when they boot."""
     _make(LAN_NETNS)
     for interface in layout.INTERFACES:
-        # A simple switch: no spanning tree, and no multicast snooping, because there is no querier
-        options = "type bridge stp_state 0 forward_delay 0 mcast_snooping 0"
-        ip(LAN_NETNS, "link", "add", f"br-{interface}", *options.split())
-        ip(LAN_NETNS, "link", "set", f"br-{interface}", "up")
+        wiring.add_bridge(LAN_NETNS, f"br-{interface}")
     if not Path("/proc/sys/net/bridge").exists():  # a module in Debian's kernel; the nodes' kube-proxy needs it too
         run("modprobe", "br_netfilter")
     # Without this, iptables rules would apply to bridged frames. The default is 1 in each new namespace.
@@ -97,12 +95,8 @@ def _cable(name: str) -> None:
     """Create a machine's cables. The switch's ends are named MACHINE.INTERFACE, so that faults can select them."""
     for interface in PORTS[name]:
         port = f"{name}.{interface}"
-        # Inside the namespace: Linux 6.1 refuses a name that an interface of this machine has, such as eth0
-        ip(netns(name), *f"link add {interface} type veth peer name {port} netns {LAN_NETNS}".split())
-        ip(LAN_NETNS, "link", "set", port, "master", f"br-{interface}", "up")
-        ip(netns(name), "addr", "add", f"{layout.address(name, interface)}/24", "dev", interface)
-        ip(netns(name), "addr", "add", f"{layout.address6(name, interface)}/64", "dev", interface, "nodad")
-        ip(netns(name), "link", "set", interface, "up")
+        addresses = f"{layout.address(name, interface)}/24", f"{layout.address6(name, interface)}/64"
+        wiring.connect(netns(name), interface, *addresses, switch=LAN_NETNS, bridge=f"br-{interface}", port=port)
 
 
 def _remove(name: str) -> None:

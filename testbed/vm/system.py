@@ -12,8 +12,8 @@ from collections.abc import Callable
 from pathlib import Path
 from py_compile import PycInvalidationMode
 
-from hack.release import environment
 from testbed import debian
+from testbed.containers import environment
 from testbed.paths import HERE, REPO, cache, digest
 from testbed.shell import run, step
 

@@ -1,4 +1,4 @@
-"""Run the fuzzer of hack/fuzz.py for a few seconds."""
+"""Run the fuzzer of tests/fuzz/fuzzer.py for a few seconds."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ import pytest
 
 from core.frames import GROUP, HEADER, PEER
 from core.lab import CLUSTER_ID, INCARNATION, KEY, Lab, config, group, member
-from hack import fuzz as frames
+from fuzz import fuzzer as frames
 from vyos_agent.core.model import Drop, wire_id
 from vyos_api.agent.node_config import Address
 

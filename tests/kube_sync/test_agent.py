@@ -14,7 +14,8 @@ import pytest
 
 from daemon.support.fakes import Clock
 from daemon.support.observing import instances
-from kube_sync.fakes import Daemon, FakeApi, config, config_map, keys, vyos_cluster
+from kube_sync.fakes import FakeApi, config, config_map, keys, vyos_cluster
+from testbed.fake_daemon import Daemon
 from testbed.lan.waiting import until
 from vyos_agent.kube_sync import configurer, http_server
 from vyos_agent.kube_sync.api import cluster_cache

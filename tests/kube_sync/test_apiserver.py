@@ -16,10 +16,10 @@ import pytest
 
 from chart.helm import AGENT_NAMESPACE
 from kube_sync import fakes
-from kube_sync.fakes import Daemon
-from kube_sync.proxy import Proxy, proxy
 from testbed.apiserver import CLUSTERS, ApiServer, Refused
+from testbed.fake_daemon import Daemon
 from testbed.instruments.refusing import refusing
+from testbed.lan.proxy import Proxy
 from testbed.lan.waiting import until
 from vyos_agent.kube_sync.status.status_entries import StatusEntry
 from vyos_api import names
@@ -166,11 +166,11 @@ def node(
     ) -> AsyncIterator[Agent]:
         folder = tmp_path / name
         folder.mkdir(exist_ok=True)
-        port = unused_tcp_port_factory()
         upstream = way_port or urlsplit(apiserver.url).port
         assert upstream is not None
+        way = Proxy(("127.0.0.1", upstream))
         kubeconfig = agents[name].with_name(f"proxied-{name}.conf")
-        kubeconfig.write_text(agents[name].read_text().replace(apiserver.url, f"https://127.0.0.1:{port}"))
+        kubeconfig.write_text(agents[name].read_text().replace(apiserver.url, f"https://127.0.0.1:{way.port}"))
         daemon = Daemon(folder / "control.sock", name)
         environ = {
             "PATH": os.environ["PATH"],
@@ -182,10 +182,10 @@ def node(
             "RELIST_SECONDS": str(relist_s),
             "LOG_LEVEL": "DEBUG",
         }
-        with await asyncio.to_thread(open, folder / "log", "wb") as log:
-            async with proxy(port, upstream) as way, daemon.life():
+        with contextlib.closing(way), await asyncio.to_thread(open, folder / "log", "wb") as log:
+            async with daemon.life():
                 if not reachable:
-                    await way.stop()
+                    way.cut()
                 process = await asyncio.create_subprocess_exec(
                     sys.executable, "-m", "vyos_agent.kube_sync", env=environ, stdout=log, stderr=log
                 )
@@ -317,11 +317,11 @@ async def test_agent_recovers_from_an_api_server_outage(operator: Operator, node
     await asyncio.to_thread(operator.create)
     async with node() as agent:
         await until(lambda: agent.daemon.generations == {"edge": 1})
-        await agent.proxy.stop()
+        agent.proxy.cut()
         await agent.daemon.own("edge", "g1", epoch=3)
         await asyncio.sleep(4)
         assert agent.daemon.generations == {"edge": 1}
-        await agent.proxy.start()
+        agent.proxy.mend()
         await shows(lambda: operator.group().get("epoch") == 3, what="the status catches up")
         await asyncio.to_thread(operator.delete)
         await until(lambda: agent.daemon.generations == {})
@@ -331,10 +331,11 @@ async def test_agent_recovers_from_an_api_server_that_hangs(operator: Operator, 
     await asyncio.to_thread(operator.create)
     async with node() as agent:
         await until(lambda: agent.daemon.generations == {"edge": 1})
-        agent.proxy.freeze()
+        agent.proxy.hang()
         await agent.daemon.own("edge", "g1", epoch=3)
         await asyncio.sleep(7)
-        await agent.proxy.thaw()
+        agent.proxy.cut()
+        agent.proxy.mend()
         await shows(lambda: operator.group().get("epoch") == 3, what="the status catches up")
 
 
@@ -359,10 +360,10 @@ async def test_agent_recovers_from_refused_requests(
 async def test_next_list_finds_changes_missed_by_a_silent_watch(operator: Operator, node: Any) -> None:
     async with node(relist_s=3) as agent:
         await until(lambda: agent.daemon.requests)
-        agent.proxy.freeze()
+        agent.proxy.hang()
         await asyncio.to_thread(operator.create)
         await asyncio.sleep(1)
-        agent.proxy.forward_new_connections()  # the old ones stay open and silent
+        agent.proxy.thaw()
         await until(lambda: agent.daemon.generations == {"edge": 1})
 
 
@@ -372,14 +373,14 @@ async def test_start_without_api_server(operator: Operator, node: Any) -> None:
         agent.daemon.running = {"edge": fakes.config(uid=created["metadata"]["uid"])}
         await asyncio.sleep(2.5)
         assert not agent.daemon.requests
-        await agent.proxy.start()
+        agent.proxy.mend()
         await until(lambda: agent.daemon.requests and agent.daemon.generations == {"edge": 1})
 
 
 async def test_start_after_the_cluster_was_deleted(operator: Operator, node: Any) -> None:
     async with node(reachable=False) as agent:
         agent.daemon.running = {"edge": fakes.config(uid="of-old")}
-        await agent.proxy.start()
+        agent.proxy.mend()
         await until(lambda: agent.daemon.requests and agent.daemon.generations == {})
 
 

@@ -13,7 +13,7 @@ from lightkube import KubeConfig
 from lightkube.config.models import Cluster, User
 
 from daemon.support.fakes import Clock
-from kube_sync.fakes import Daemon
+from testbed.fake_daemon import Daemon
 from vyos_agent.control_client import ANSWER_MAX, AsyncSession, ControlError, Session
 from vyos_agent.kube_sync import http_server
 from vyos_agent.kube_sync.api.kube_client import Api, ApiProblem, WatchedKind

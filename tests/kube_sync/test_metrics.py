@@ -12,7 +12,8 @@ from typing import Any, cast
 
 from prometheus_client.parser import text_string_to_metric_families
 
-from kube_sync.fakes import Daemon, FakeApi, documented_metrics
+from kube_sync.fakes import FakeApi, documented_metrics
+from testbed.fake_daemon import Daemon
 from testbed.lan.waiting import until
 from vyos_agent.kube_sync import metrics
 from vyos_agent.kube_sync.api.kube_client import Api, Counts

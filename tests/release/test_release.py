@@ -17,9 +17,10 @@ from typing import Any
 import pytest
 import yaml
 
-from hack.release import archives, checks, environment
+from hack.release import archives, checks
 from hack.release.images import MACHINES, Builder, last_stage
 from release.test_version import ROOT
+from testbed.containers import environment
 from testbed.containers.images import DOCKERFILES, IMAGES, buildah, images
 from testbed.machines import nodes
 from testbed.product import Product, group, manifest

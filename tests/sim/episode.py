@@ -1,6 +1,6 @@
 """Run a scenario: bursts of faults and quiet periods in turn, until its time is over or an invariant fails.
 
-A transcript has the seed and the bursts. `hack.long_simulation --replay` runs it again, and `shrink` shortens it.
+A transcript has the seed and the bursts. `sim.long_simulation --replay` runs it again, and `shrink` shortens it.
 """
 
 from __future__ import annotations

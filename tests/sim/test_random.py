@@ -1,6 +1,6 @@
 """Random faults in random order, then a quiet period. All invariants are checked after every step.
 
-`make explore` runs the same search with new seeds, and `hack.long_simulation` runs it for hours.
+`make explore` runs the same search with new seeds, and `sim.long_simulation` runs it for hours.
 """
 
 from __future__ import annotations

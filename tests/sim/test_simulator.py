@@ -4,8 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from hack import shrink
-from sim import episode
+from sim import episode, shrink
 from sim.build import config, group
 from sim.checks.frame_checks import Broken
 from sim.cluster import D, cluster

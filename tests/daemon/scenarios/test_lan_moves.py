@@ -2,12 +2,10 @@
 
 from __future__ import annotations
 
-import contextlib
 import os
 import re
 import signal
 import socket
-import subprocess
 import time
 from collections.abc import Iterator
 from pathlib import Path
@@ -332,7 +330,7 @@ def test_fence_silences_a_frozen_owner(routers: Lan, tmp_path: Path) -> None:
         answers.extend(at for at, data in ear.frames() if is_answer(data))
         return len(answers)
 
-    with wire.listening(routers["r1"].place) as ear, pinging(routers, SHARED):
+    with wire.listening(routers["r1"].place) as ear, Probe(SHARED, interval_ms=5, place=routers.place):
         wait(lambda: hear() > 10, "r1 to answer")
         at = time.monotonic()
         routers["r1"].send(signal.SIGSTOP)
@@ -356,14 +354,3 @@ def test_fence_silences_a_frozen_owner(routers: Lan, tmp_path: Path) -> None:
 def is_answer(data: bytes) -> bool:
     """Return whether this is an answer to a ping of the shared address."""
     return data[12:14] == b"\x08\x00" and data[23] == socket.IPPROTO_ICMP and data[34] == ECHO_REPLY
-
-
-@contextlib.contextmanager
-def pinging(found: Lan, address: str) -> Iterator[None]:
-    """Ping an address every 5 ms from the bridge's namespace."""
-    process = subprocess.Popen(found.inside("ping", "-q", "-n", "-i0.005", address), stdout=subprocess.DEVNULL)
-    try:
-        yield
-    finally:
-        process.kill()
-        process.wait()

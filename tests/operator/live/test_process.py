@@ -17,13 +17,13 @@ import pytest
 
 from testbed.apiserver import ApiServer
 from testbed.apiserver import apiserver as run_apiserver
+from testbed.lan.proxy import Proxy, proxy
 from vyos_operator.__main__ import POLL_S
 from vyos_operator.plan import REPORTED_S
 
 from .. import harness
 from ..conftest import ROOT, settled
 from ..harness import Agents, Api, Operator, ago, spec, until
-from ..proxy import Proxy, proxy
 
 pytestmark = pytest.mark.apiserver
 Make = Callable[..., Agents]

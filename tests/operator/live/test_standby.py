@@ -11,13 +11,13 @@ from pathlib import Path
 
 import pytest
 
+from testbed.lan.proxy import proxy
 from vyos_api import names
 from vyos_operator.kube import election
 
 from .. import harness
 from ..conftest import settled
 from ..harness import AGENT_NS, OPERATOR_NS, Api, Json, Operator, spec, until
-from ..proxy import proxy
 from .test_process import Make
 
 pytestmark = pytest.mark.apiserver

@@ -1,9 +1,9 @@
-"""A TCP proxy between the operator and the API server that can stop forwarding."""
+"""A TCP proxy in front of an API server, which can hang or drop connections."""
 
 import contextlib
 import socket
 import threading
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 
 
 class Proxy:
@@ -15,7 +15,7 @@ class Proxy:
         self.port: int = self._listener.getsockname()[1]
         self._open: list[tuple[socket.socket, socket.socket]] = []
         self._may_pass: dict[socket.socket, threading.Event] = {}
-        self._refusing = False
+        self._refusing = self._hanging = False
         self._threads: list[threading.Thread] = []
         self._start(self._accept)
 
@@ -23,7 +23,13 @@ class Proxy:
         for event in list(self._may_pass.values()):
             event.clear()
 
+    def hang(self) -> None:
+        """Silence new connections as well as the open ones, until `thaw`."""
+        self._hanging = True
+        self.freeze()
+
     def thaw(self) -> None:
+        self._hanging = False
         for event in list(self._may_pass.values()):
             event.set()
 
@@ -68,8 +74,9 @@ class Proxy:
             far = socket.create_connection(self._target)
             self._open.append((near, far))
             event = threading.Event()
-            event.set()
             self._may_pass[near] = event
+            if not self._hanging:
+                event.set()
             for source, sink in ((near, far), (far, near)):
                 self._start(self._pump, source, sink, event)
 
@@ -83,10 +90,5 @@ class Proxy:
                 end.shutdown(socket.SHUT_RDWR)  # the other direction ends too, and `close` closes both
 
 
-@contextlib.contextmanager
-def proxy(port: int) -> Iterator[Proxy]:
-    found = Proxy(("127.0.0.1", port))
-    try:
-        yield found
-    finally:
-        found.close()
+def proxy(port: int) -> contextlib.closing[Proxy]:
+    return contextlib.closing(Proxy(("127.0.0.1", port)))

@@ -1,6 +1,6 @@
 """Fuzz the frame decoder with forged datagrams, and with random bodies under a valid authentication tag.
 
-    python -m hack.fuzz --inputs 10000000 --seed 1          (with tests/ on the path)
+    python -m fuzz.fuzzer --inputs 10000000 --seed 1          (with tests/ on the path)
 
 Half of the inputs are forgeries: frames that were changed after sealing, cut, joined, filled with noise, or sealed with
 another key. The decoder must accept none. The other half are fuzzed bodies under a valid tag. For these, the decoder
@@ -168,7 +168,7 @@ def run(inputs: int, seed: int) -> collections.Counter[str]:
 
 
 def main() -> int:
-    parser = argparse.ArgumentParser(prog="python -m hack.fuzz", description=__doc__.splitlines()[0])
+    parser = argparse.ArgumentParser(prog="python -m fuzz.fuzzer", description=__doc__.splitlines()[0])
     parser.add_argument("--inputs", type=int, default=10_000_000)
     parser.add_argument("--seed", type=int, default=1)
     chosen = parser.parse_args()

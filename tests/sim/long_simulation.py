@@ -1,7 +1,7 @@
 """Run thousands of random scenarios until enough hours are simulated.
 
-    python -m hack.long_simulation --hours 1000 [--seed 7] [--jobs 2]  print the counts; stop at the first failure
-    python -m hack.long_simulation --replay FILE                       run a transcript again, and print its log
+    python -m sim.long_simulation --hours 1000 [--seed 7] [--jobs 2]  print the counts; stop at the first failure
+    python -m sim.long_simulation --replay FILE                       run a transcript again, and print its log
 
 Set PYTHONPATH=tests.
 
@@ -23,9 +23,8 @@ import sys
 import time
 from collections.abc import Iterator, Sequence
 
-from hack import shrink
 from hack.state_table import ROWS
-from sim import episode
+from sim import episode, shrink
 from sim.episode import Outcome
 from sim.faults.kinds import KINDS
 from sim.memo import shared_decoding
@@ -141,7 +140,7 @@ def run(seed: str) -> Outcome:
 def main(argv: Sequence[str]) -> int:
     """Run the command, and return the exit code."""
     parser = argparse.ArgumentParser(
-        prog="hack.long_simulation", description=__doc__.splitlines()[0] if __doc__ else None
+        prog="sim.long_simulation", description=__doc__.splitlines()[0] if __doc__ else None
     )
     parser.add_argument("--hours", type=float, default=1.0, help="simulated hours")
     parser.add_argument("--seed", default=str(random.randrange(10**9)), help="default: a random one")
@@ -190,9 +189,7 @@ def failed(outcome: Outcome, folder: pathlib.Path) -> int:
     path = folder / f"failed-{outcome.seed.replace('/', '-')}.txt"
     comment = "".join(f"# {line}\n" for line in str(short.broken).splitlines())
     path.write_text(comment + episode.write(short.seed, short.bursts))
-    print(
-        f"{path.read_text()}\nrun it again: PYTHONPATH=tests {sys.executable} -m hack.long_simulation --replay {path}"
-    )
+    print(f"{path.read_text()}\nrun it again: PYTHONPATH=tests {sys.executable} -m sim.long_simulation --replay {path}")
     return 1
 
 
