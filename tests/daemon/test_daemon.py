@@ -33,7 +33,6 @@ from vyos_agent.daemon.host.services import HostServices
 from vyos_agent.daemon.kernel.addresses.address_worker import AddressWorker
 from vyos_agent.daemon.kernel.links.link_monitor import Links
 from vyos_agent.daemon.kernel.rtnetlink import Kernel
-from vyos_agent.daemon.process import cluster_lock
 from vyos_agent.daemon.state_store import StateStore
 from vyos_agent.daemon.telemetry.report import ClusterReporter
 from vyos_agent.daemon.transport.staged_heartbeats import StagedHeartbeats
@@ -197,14 +196,14 @@ async def test_only_one_daemon_per_cluster(desk: Desk) -> None:
 async def test_cluster_without_a_free_file_descriptor_is_tried_again(
     desk: Desk, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    def full(uid: str) -> None:
-        attempts.append(uid)
+    def full(cluster: Cluster, *_: object, **__: object) -> None:
+        attempts.append(cluster)
         raise OSError(errno.EMFILE, os.strerror(errno.EMFILE))
 
-    attempts: list[str] = []
+    attempts: list[Cluster] = []
     monkeypatch.setattr(supervisor, "RETRY_MS", 1)
     with monkeypatch.context() as patch:
-        patch.setattr(cluster_lock, "lock", full)
+        patch.setattr(Cluster, "__init__", full)
         assert await desk.configure(first()) == ["edge@1: cannot be started: Too many open files"]
         await until(lambda: len(attempts) > 1)
     await desk.owns("edge")
@@ -655,7 +654,7 @@ async def test_cluster_that_cannot_start_leaves_nothing_behind(desk: Desk, monke
         mock.patch.object(AddressWorker, "open", autospec=True, side_effect=AddressWorker.open) as opened,
         mock.patch.object(AddressWorker, "close", autospec=True, side_effect=AddressWorker.close) as closed,
     ):
-        patch.setattr("vyos_agent.daemon.cluster.Runner", broken)
+        patch.setattr("vyos_agent.daemon.runner.Runner.__init__", broken)
         (refused,) = await desk.configure(first())
         assert "failed to start it" in refused
         assert [call.args for call in closed.call_args_list] == [call.args for call in opened.call_args_list]

@@ -23,7 +23,6 @@ from vyos_agent.daemon import supervisor
 from vyos_agent.daemon.cluster import Cluster
 from vyos_agent.daemon.host.services import HostServices
 from vyos_agent.daemon.kernel.rtnetlink import Kernel
-from vyos_agent.daemon.process import cluster_lock
 from vyos_agent.daemon.transport.staged_heartbeats import StagedHeartbeats
 from vyos_api.agent.node_config import Address
 from vyos_api.runtime.backoff import Backoff
@@ -201,7 +200,7 @@ async def test_configure_tries_at_once_to_start_a_cluster_that_could_not_start(
     desk: Desk, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(supervisor, "RETRY_MS", NEVER_MS)
-    with mock.patch.object(cluster_lock, "lock", side_effect=OSError(errno.EMFILE, "no descriptor")):
+    with mock.patch.object(Cluster, "__init__", side_effect=OSError(errno.EMFILE, "no descriptor")):
         assert await desk.configure(first()) == ["edge@1: cannot be started: no descriptor"]
     assert await desk.configure(first()) == []
 

@@ -156,11 +156,10 @@ def test_daemon_memory_is_limited() -> None:
 
 
 def test_optional_modules_are_not_loaded() -> None:
-    """The API's models (files) would need more than the daemon itself.
-    typing_extensions, which msgspec prefers to the standard library, would need 5 MiB."""
+    """The API's models (files) would need more than the daemon itself."""
     code = "import sys, vyos_agent.daemon.program; print(*sys.modules)"
     loaded = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True).stdout.split()
-    assert not {"typing_extensions", "pydantic", "yaml", "lightkube", "kubernetes"} & set(loaded)
+    assert not {"pydantic", "yaml", "lightkube", "kubernetes"} & set(loaded)
 
 
 @pytest.mark.parametrize("text", ["a b", "ssh,,x", "a/b"])

@@ -203,7 +203,7 @@ class TestDates:
         pair.near[A].send({"eth0": [frame()]})
         arrived(pair)
         real = time.time_ns
-        monkeypatch.setattr(framing.time, "time_ns", lambda: real() + step_s * 1_000_000_000)
+        monkeypatch.setattr(time, "time_ns", lambda: real() + step_s * 1_000_000_000)
         at = now()
         (found,) = pair.far[A].drain(at)
         assert found.at_ms == at

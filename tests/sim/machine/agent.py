@@ -1,7 +1,7 @@
 """One run of the product's daemon and its guardian on a simulated machine.
 
-Everything is the product's code, except for the names that this module replaces: those by which the product reaches
-the clock, the kernel, the network, systemd and the disk.
+Everything is the product's code, except for the models of the clock, the kernel, the network, systemd and the disk
+that this module passes in.
 """
 
 from __future__ import annotations
@@ -9,33 +9,22 @@ from __future__ import annotations
 import contextlib
 import functools
 import io
-import logging
-import select
 import struct
 import typing
-from collections.abc import Callable, Iterator, Sequence
-from pathlib import Path
-from types import SimpleNamespace
-from unittest import mock
+from collections.abc import Callable, Sequence
 
 from sim.build import desired
 from sim.machine import echoes, surroundings, systemd
 from sim.machine.kernel import INTERFACES, FenceSocket, LinkMonitor, Netlink, Ruleset
-from sim.machine.process import Process, Replacement
+from sim.machine.process import Process
 from sim.machine.sockets import Poll, Socket
 from vyos_agent.core.events import Event
-from vyos_agent.daemon import cluster, daemon
-from vyos_agent.daemon.components import fast_takeover, fence
+from vyos_agent.daemon import daemon
 from vyos_agent.daemon.config.configure_request import DesiredClusters
-from vyos_agent.daemon.host import hooks, services
-from vyos_agent.daemon.kernel import deferred_edits
-from vyos_agent.daemon.kernel.addresses import node_addresses
+from vyos_agent.daemon.host import services
 from vyos_agent.daemon.kernel.addresses.address_worker import AddressWorker
-from vyos_agent.daemon.kernel.routing import objects
-from vyos_agent.daemon.lan import verifier
-from vyos_agent.daemon.process import clock, cluster_lock
 from vyos_agent.daemon.runner import Runner
-from vyos_agent.daemon.transport import datagrams, heartbeats
+from vyos_agent.daemon.system import System
 from vyos_agent.guardian import process as guardian
 from vyos_agent.guardian.plan import PreparedDatagram, ReleasePlans
 
@@ -55,10 +44,8 @@ class Agent:
         self.guardian = Guardian(host) if host.guarded else None
         self.netlink = Netlink(self.process)
         self.monitors, self.checks = surroundings.Monitors(host), surroundings.Checks(host)
-        self._programs, self._lan = surroundings.Programs(host), surroundings.Lan(host)
         self._runner: Runner | None = None
         self.stopping = False
-        self.process.replace(self._machine())
         self.process.run(self._start)
 
     def call(self, callback: Callable[..., object], *arguments: object) -> None:
@@ -83,66 +70,48 @@ class Agent:
         self.call(lambda: self._runner.turn(event) if self._runner is not None else None)
 
     def _start(self) -> None:
-        host, process = self._host, self.process
-        with mock.patch.multiple(
-            daemon,
-            Links=functools.partial(LinkMonitor, process),
-            Ruleset=lambda run: Ruleset(host.kernel),
-            AddressWorker=functools.partial(_Worker, process, self.netlink),
-            ChildProcesses=lambda: self._programs,
-            Monitors=lambda: self.monitors,
-            Checks=lambda *arguments: self.checks,
-            SyncProcess=lambda addresses: surroundings.SyncProcess(host),
-            Inspector=lambda links, addresses: surroundings.Inspector(host),
-            Announcer=lambda links: self._lan,
-            Prober=lambda links: self._lan,
-        ):
-            self.daemon = daemon.Daemon(
-                host.config.me,
-                surroundings.Disk(host),
-                keep_configs=False,
-                services=services.HostServices(address="unix:path=bus", times=systemd.TIMES),
-                hooks=Path("hooks") if host.hooks_ms else None,
-                plans=self.guardian.plans if self.guardian is not None else None,
-            )
+        host = self._host
+        client: typing.Any = functools.partial(systemd.Connection, self.process)
+        hooks: typing.Any = surroundings.HookPath(host, "hooks") if host.hooks_ms else None
+        self.daemon = daemon.Daemon(
+            host.config.me,
+            surroundings.Disk(host),
+            keep_configs=False,
+            services=services.HostServices(address="unix:path=bus", times=systemd.TIMES, client=client),
+            hooks=hooks,
+            plans=self.guardian.plans if self.guardian is not None else None,
+            system=System(**self._models()),
+        )
         self.daemon.start()
 
-    def _machine(self) -> Iterator[Replacement]:
-        host, log = self._host, logging.getLogger("vyos_agent")
-        yield clock, "time", host.clock
-        yield datagrams, "time", host.clock
-        yield datagrams, "select", SimpleNamespace(poll=Poll, POLLIN=select.POLLIN)
-        yield heartbeats, "open_socket", lambda endpoints, _, index: Socket(host, INTERFACES[index], endpoints.port)
-        yield node_addresses, "Kernel", lambda: self.netlink
-        yield deferred_edits, "Kernel", lambda: self.netlink
-        yield objects, "Kernel", lambda: self.netlink
-        yield node_addresses, "socket", SimpleNamespace(if_indextoname=INTERFACES.__getitem__)
-        yield fast_takeover, "PingThread", functools.partial(echoes.PingThread, host)
-        yield fence, "open_socket", lambda: FenceSocket(host.kernel)
-        yield services, "Systemd", functools.partial(systemd.Connection, self.process)
-        yield hooks, "_unsafe", self._programs.find
-        yield verifier, "ClusterProbes", lambda *arguments: self._lan
-        yield cluster_lock, "lock", lambda uid: io.BytesIO()
-        yield cluster, "Node", host.make_node
-        yield cluster, "Runner", self._make_runner
-        yield log, "handlers", [_Errors(self.process)]
-        yield log, "propagate", False
+    def _models(self) -> dict[str, typing.Any]:
+        host, process = self._host, self.process
+        return {
+            "clock": host.clock,
+            "kernel": lambda: self.netlink,
+            "links": functools.partial(LinkMonitor, process),
+            "interface_name": INTERFACES.__getitem__,
+            "address_worker": functools.partial(_Worker, process, self.netlink),
+            "ruleset": lambda run: Ruleset(host.kernel),
+            "inspector": lambda links, addresses: surroundings.Inspector(host),
+            "multicast_socket": lambda endpoints, _, index: Socket(host, INTERFACES[index], endpoints.port),
+            "poll": Poll,
+            "fence_socket": lambda: FenceSocket(host.kernel),
+            "lock": lambda name: io.BytesIO(),
+            "announcer": lambda links: surroundings.Lan(host),
+            "prober": lambda links: surroundings.Lan(host),
+            "monitors": lambda: self.monitors,
+            "checks": lambda *arguments: self.checks,
+            "ping_thread": functools.partial(echoes.PingThread, host),
+            "child_processes": lambda: surroundings.Programs(host),
+            "sync_process": lambda addresses: surroundings.SyncProcess(host),
+            "node": host.make_node,
+            "runner": self._make_runner,
+        }
 
     def _make_runner(self, *arguments: typing.Any) -> Runner:
         self._runner = Runner(*arguments)
         return self._runner
-
-
-class _Errors(logging.Handler):
-    """Ends the simulation at an exception that the daemon survives, such as a broken invariant."""
-
-    def __init__(self, process: Process) -> None:
-        super().__init__(logging.ERROR)
-        self._process = process
-
-    def emit(self, record: logging.LogRecord) -> None:
-        if record.exc_info and self._process.alive and self._process.error is None:
-            self._process.error = record.exc_info[1]
 
 
 class _Worker(AddressWorker):
@@ -178,12 +147,10 @@ class Guardian:
         self.steps_left = host.guardian_steps
         """How many system calls it makes before it dies; None: it does not die by itself."""
         self.plans = ReleasePlans(typing.cast(typing.Any, self))
-        self._guardian = guardian.Guardian(0, self.plans)
+        self._guardian = guardian.Guardian(0, self.plans, typing.cast(typing.Any, self))
         self._armed_ms: int | None = None
         self._work: list[Callable[[], None]] = []
-        time = SimpleNamespace(monotonic_ns=host.clock.monotonic_ns, sleep=lambda s: self.process.sleep(round(s * 1e3)))
-        calls = {"time": time, "remove": self._remove, "send": self._send, "call": self._call}
-        self.process.replace((guardian, name, model) for name, model in calls.items())
+        self.monotonic_ns = host.clock.monotonic_ns
 
     @property
     def count(self) -> int:
@@ -225,12 +192,15 @@ class Guardian:
             if self.steps_left < 0:
                 raise _Died
 
-    def _remove(self, requests: tuple[bytes, ...]) -> bool:
+    def sleep(self, wait_s: float) -> None:
+        self.process.sleep(round(wait_s * 1000))
+
+    def remove(self, requests: tuple[bytes, ...]) -> bool:
         self._step()
         self._host.kernel.request(requests)
         return True
 
-    def _send(self, prepared: Sequence[PreparedDatagram]) -> None:
+    def send(self, prepared: Sequence[PreparedDatagram]) -> None:
         self._step()
         network = self._host.world.network
         network.begin_frame(self._host.name)
@@ -238,7 +208,7 @@ class Guardian:
             (index,) = struct.unpack_from("=i", ancillary[0][2])
             network.send(self._host.name, INTERFACES[index], data, port)
 
-    def _call(self, path: str, messages: tuple[bytes, ...]) -> None:
+    def call(self, path: str, messages: tuple[bytes, ...]) -> None:
         self._step()
         for lease in [name for name in self._host.systemd.leases if name.encode() in b"".join(messages)]:
             self._host.systemd.kill_lease(lease)

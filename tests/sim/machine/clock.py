@@ -18,8 +18,6 @@ MILLION = 1_000_000
 class Clock:
     """Clocks in whole milliseconds. The product reads them in place of the module `time`."""
 
-    CLOCK_BOOTTIME = time.CLOCK_BOOTTIME
-
     def __init__(self, world: World, *, local_ms: int = 0, ppm: int = 0) -> None:
         """`ppm` is how much faster than the simulator's time they run."""
         self._world = world
@@ -44,7 +42,7 @@ class Clock:
         return (self.now + self._wall_offset_ms) * MILLION
 
     def clock_gettime_ns(self, clock: int) -> int:
-        assert clock == self.CLOCK_BOOTTIME
+        assert clock == time.CLOCK_BOOTTIME
         return (self.now + self.suspended_ms) * MILLION
 
     def world_ms(self, local_ms: int) -> int:

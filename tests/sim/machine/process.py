@@ -8,11 +8,13 @@ from __future__ import annotations
 
 import asyncio
 import collections
+import contextvars
 import functools
 import inspect
+import logging
 import math
 import typing
-from collections.abc import Callable, Coroutine, Iterable
+from collections.abc import Callable, Coroutine
 from typing import Any
 
 import greenlet
@@ -24,8 +26,7 @@ if typing.TYPE_CHECKING:
 _AbstractLoop: Any = asyncio.AbstractEventLoop
 """Without its type, because the simulated loop has only some of the methods."""
 Action = Callable[[], object]
-Replacement = tuple[object, str, object]
-"""A module or object, the name of an attribute by which the product reaches its machine, and the model for it."""
+LOG = logging.getLogger("vyos_agent")
 
 
 class Process:
@@ -38,13 +39,11 @@ class Process:
         self.loop = EventLoop(self)
         self.error: BaseException | None = None
         """An exception that the product caught and logged. It ends the simulation."""
-        self._replaced: list[tuple[object, str, object, object]] = []
+        self.context = contextvars.Context()
+        """The context variables of all threads of this process. The daemon keeps its clock there."""
+        self._log_handlers: list[logging.Handler] = [_Errors(self)]
         self._waiting: list[Action] = []
         self._sleeping: set[greenlet.greenlet] = set()
-
-    def replace(self, replacements: Iterable[Replacement]) -> None:
-        """Set what is replaced while this process runs."""
-        self._replaced = [(owner, name, model, getattr(owner, name)) for owner, name, model in replacements]
 
     def run(self, action: Action) -> None:
         """Call a function as part of this process: now, or as soon as the process can run."""
@@ -69,7 +68,13 @@ class Process:
 
     def start_thread(self, work: Action) -> None:
         """Call a function soon, in a thread that may sleep."""
-        self.at(self.host.now, lambda: greenlet.greenlet(work).switch())
+        self.at(self.host.now, lambda: self.run_in_thread(work))
+
+    def run_in_thread(self, work: Action) -> None:
+        """Call a function now, in a thread. Returns when that ends or sleeps."""
+        thread = greenlet.greenlet(work)
+        thread.gr_context = self.context
+        thread.switch()
 
     def sleep(self, wait_ms: int) -> None:
         """Suspend the calling thread for this time, and then until the process can run."""
@@ -91,14 +96,26 @@ class Process:
     def _inside(self, action: Action) -> None:
         outer = asyncio._get_running_loop()  # noqa: SLF001 (the documented interface for other event loops)
         asyncio._set_running_loop(self.loop)  # noqa: SLF001
-        for owner, name, model, _ in self._replaced:
-            setattr(owner, name, model)
+        thread = greenlet.getcurrent()
+        previous = thread.gr_context, LOG.handlers, LOG.propagate
+        thread.gr_context, LOG.handlers, LOG.propagate = self.context, self._log_handlers, False
         try:
             action()
         finally:
-            for owner, name, _, real in self._replaced:
-                setattr(owner, name, real)
+            thread.gr_context, LOG.handlers, LOG.propagate = previous
             asyncio._set_running_loop(outer)  # noqa: SLF001
+
+
+class _Errors(logging.Handler):
+    """Ends the simulation at an exception that the daemon survives, such as a broken invariant."""
+
+    def __init__(self, process: Process) -> None:
+        super().__init__(logging.ERROR)
+        self._process = process
+
+    def emit(self, record: logging.LogRecord) -> None:
+        if record.exc_info and self._process.alive and self._process.error is None:
+            self._process.error = record.exc_info[1]
 
 
 class EventLoop(_AbstractLoop):  # type: ignore[misc]
@@ -116,7 +133,7 @@ class EventLoop(_AbstractLoop):  # type: ignore[misc]
         return self._clock.now / 1000
 
     def call_soon(self, callback: Callable[..., object], *args: object, context: Any = None) -> asyncio.Handle:
-        handle = asyncio.Handle(callback, args, self, context)
+        handle = asyncio.Handle(callback, args, self, context or self._process.context.copy())
         self._ready.append(handle)
         if not (self._running or self._due):
             self._due = True
@@ -126,7 +143,7 @@ class EventLoop(_AbstractLoop):  # type: ignore[misc]
     call_soon_threadsafe = call_soon
 
     def call_at(self, when: float, callback: Callable[..., object], *args: object, context: Any = None) -> Any:
-        handle = asyncio.TimerHandle(when, callback, args, self, context)
+        handle = asyncio.TimerHandle(when, callback, args, self, context or self._process.context.copy())
         # A wait of less than a millisecond must not end at once, or a loop that waits for the rest would never end.
         at_ms = max(math.ceil(when * 1000 - 0.001), self._clock.now + (when > self.time()))
         self._process.host.at_local(at_ms, functools.partial(self._ring, handle))
@@ -184,7 +201,7 @@ class EventLoop(_AbstractLoop):  # type: ignore[misc]
         if self._process.host.trap is None:
             self._iterate()
         else:
-            greenlet.greenlet(self._iterate).switch()
+            self._process.run_in_thread(self._iterate)
 
     def _iterate(self) -> None:
         self._running, busy = True, True

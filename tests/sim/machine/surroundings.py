@@ -6,6 +6,7 @@ from __future__ import annotations
 import asyncio
 import typing
 from collections.abc import Callable, Collection, Iterable, Mapping
+from types import SimpleNamespace
 
 from vyos_agent.core.events import Results
 from vyos_agent.daemon.components.fence import NFT
@@ -47,16 +48,26 @@ class Disk(StateStore):
         self._host.endpoints = endpoints
 
 
+class HookPath(typing.NamedTuple):
+    """The directory of the hooks or a file in it, in place of a `Path`."""
+
+    host: Host
+    name: str
+
+    def __truediv__(self, name: str) -> HookPath:
+        return HookPath(self.host, name)
+
+    def stat(self) -> SimpleNamespace:
+        if self.name in set(HookEvent) and self.name not in self.host.hooks_ms:
+            raise FileNotFoundError
+        return SimpleNamespace(st_uid=0, st_mode=0o755)
+
+
 class Programs:
     """Runs hooks and nft, which take time."""
 
     def __init__(self, host: Host) -> None:
         self._host = host
-
-    def find(self, path: typing.Any) -> None:
-        """Raise OSError unless this is the directory of the hooks or one of them."""
-        if path.name in set(HookEvent) and path.name not in self._host.hooks_ms:
-            raise FileNotFoundError
 
     async def run(self, argv: list[str], environment: dict[str, str], limit_s: float) -> str:
         host = self._host
@@ -228,7 +239,6 @@ class Lan:
 
     def __init__(self, host: Host) -> None:
         self._host = host
-        self.failures: dict[str, str] = {}
 
     def announce(self, address: Address) -> bool:
         self._host.world.announce(self._host, (address,))
@@ -242,7 +252,7 @@ class Lan:
         await asyncio.sleep(ASK_MS / 1000)
         return dict.fromkeys(world.taken(self._host, addresses, living), bytes(6))
 
-    def set(self, roles: object) -> None:
+    def set(self, probes: object, roles: object) -> None:
         pass
 
     def report(self, probes: object, strangers: object) -> None:

@@ -57,12 +57,14 @@ from vyos_agent.daemon.kernel.nftables.ruleset import Ruleset
 from vyos_agent.daemon.kernel.rtnetlink import Link
 from vyos_agent.daemon.lan.announcer import Announcer
 from vyos_agent.daemon.lan.prober import Prober
-from vyos_agent.daemon.process import cluster_lock
 from vyos_agent.daemon.process.clock import now
 from vyos_agent.daemon.runner import Runner
 from vyos_agent.daemon.state_store import StateStore
+from vyos_agent.daemon.system import System
 from vyos_agent.daemon.telemetry import counters, status
 from vyos_agent.daemon.telemetry.report import ClusterReporter
+from vyos_agent.daemon.transport.endpoints import Endpoints
+from vyos_agent.daemon.transport.heartbeats import Heartbeats
 from vyos_agent.daemon.transport.link_state import LinkStates
 from vyos_agent.daemon.transport.staged_heartbeats import StagedHeartbeats
 from vyos_agent.daemon.transport.unicast import Unicast
@@ -84,6 +86,7 @@ STOP_S = (STOP_LIMIT_MS + RELEASE_LIMIT_MS) / 1000 + 1
 class SharedResources:
     """The daemon's shared resources; there is one of each."""
 
+    system: System
     plans: ReleasePlans
     record_lag: Callable[[float], None]
     worker: AddressWorker
@@ -126,18 +129,18 @@ class Cluster:
         """When this object was created."""
         self._shared = shared
         self._on_change, self._on_crash, self._on_end = on_change, on_crash, on_end
-        self._lock = cluster_lock.lock(desired.config.cluster)
-        self._heartbeats = StagedHeartbeats(desired, shared.links, shared.addresses, shared.unicast, self.turn)
+        self._lock = shared.system.lock(desired.config.cluster)
+        self._heartbeats = StagedHeartbeats(desired, self._new_heartbeats)
         self._link_states = LinkStates(shared.links, shared.addresses, self._heartbeats, self.turn)
         self._release = PreparedRelease(shared.plans, desired.config.cluster)
         self._services = ServiceComponent(self, shared.services)
         uplinks = Uplinks(shared.links, shared.addresses)
         self._connections = ConnectionComponent(self, shared.sync, shared.links, uplinks)
         self._journal = Journal(self)
-        self._fast_takeover = FastTakeoverComponent(self, shared.links)
+        self._fast_takeover = FastTakeoverComponent(self, shared.links, shared.system.ping_thread)
         self._components: list[Component] = [
             # The fence is first, so that a new address answers at once.
-            FenceComponent(self, shared.executor, shared.ruleset, shared.links.get),
+            FenceComponent(self, shared.executor, shared.ruleset, shared.links.get, shared.system.fence_socket),
             AddressComponent(self, shared.worker, shared.addresses, self._release),
             RoutingComponent(self, shared.links, shared.addresses, shared.worker.check_objects),
             LanComponent(self, shared.prober, shared.announcer),
@@ -159,14 +162,14 @@ class Cluster:
 
     async def start(self) -> None:
         """Open the sockets and begin to listen. Missing interfaces are joined when they appear."""
-        desired, state = self.desired, self._shared.state
+        desired, state, system = self.desired, self._shared.state, self._shared.system
         # Reading the disk may take seconds, and this thread sends the heartbeats of other clusters.
         epochs = await asyncio.to_thread(state.epochs, desired.core.cluster_id)
         await self._shared.addresses.read()
         await self._heartbeats.begin(desired, state.endpoints(desired.core.cluster_id))
         events = self._configure()
-        node = Node(self._heartbeats.core, incarnation=secrets.randbits(64) or 1, epochs=epochs, now=now())
-        self._runner = Runner(node, self, self._shared.record_lag)
+        node = system.node(self._heartbeats.core, incarnation=secrets.randbits(64) or 1, epochs=epochs, now=now())
+        self._runner = system.runner(node, self, self._shared.record_lag)
         self._heartbeats.listen()
         self.turn(Hinted(desired.claims), *events)
 
@@ -222,6 +225,11 @@ class Cluster:
         self._save_endpoints()
         events = [event for component in self._components for event in component.configure()]
         return [*self._link_states.events(self.desired), *events, self._unprepared()]
+
+    def _new_heartbeats(self, desired: DesiredCluster, endpoints: Endpoints) -> Heartbeats:
+        shared = self._shared
+        sockets = shared.system.multicast_socket, shared.system.poll
+        return Heartbeats(desired, endpoints, shared.links, shared.addresses, shared.unicast, self.turn, *sockets)
 
     def _unprepared(self) -> Unprepared:
         return Unprepared(frozenset(group for component in self._components for group in component.unprepared()))

@@ -21,28 +21,19 @@ from vyos_agent.core.ownership.handover import PREPARE_LIMIT_MS
 from vyos_agent.daemon.cluster import Cluster, SharedResources
 from vyos_agent.daemon.config import configure_request
 from vyos_agent.daemon.config.configure_request import DesiredCluster, DesiredClusters, RejectedCluster
-from vyos_agent.daemon.gateway.inspector import Inspector
-from vyos_agent.daemon.health.checks import Checks
-from vyos_agent.daemon.health.monitors import Monitors
-from vyos_agent.daemon.host.child_process import ChildProcesses
 from vyos_agent.daemon.host.hooks import Hooks
 from vyos_agent.daemon.host.services import HostServices
-from vyos_agent.daemon.host.sync_process import SyncProcess
-from vyos_agent.daemon.kernel.addresses.address_worker import AddressWorker
 from vyos_agent.daemon.kernel.addresses.interface_lookup import InterfaceFinder
 from vyos_agent.daemon.kernel.addresses.node_addresses import NodeAddresses
-from vyos_agent.daemon.kernel.links.link_monitor import Links
-from vyos_agent.daemon.kernel.nftables.ruleset import Ruleset
 from vyos_agent.daemon.kernel.routing import objects
 from vyos_agent.daemon.kernel.rtnetlink import Link
-from vyos_agent.daemon.lan.announcer import Announcer
-from vyos_agent.daemon.lan.prober import Prober
-from vyos_agent.daemon.process.clock import now
+from vyos_agent.daemon.process import clock
 from vyos_agent.daemon.process.object_locks import ObjectLocks
 from vyos_agent.daemon.process.realtime import ProcessTuning
 from vyos_agent.daemon.self_check import Weaknesses
 from vyos_agent.daemon.state_store import StateStore
 from vyos_agent.daemon.supervisor import DaemonPorts, Supervisor
+from vyos_agent.daemon.system import LINUX, System
 from vyos_agent.daemon.telemetry.revision import ReportRevision
 from vyos_agent.daemon.transport.link_state import watched
 from vyos_agent.daemon.transport.unicast import Unicast
@@ -78,6 +69,7 @@ class Daemon:
         services: HostServices | None = None,
         hooks: Path | None = None,
         plans: ReleasePlans | None = None,
+        system: System = LINUX,
     ) -> None:
         """`keep_configs`: whether the state directory keeps the configurations for the next start. A daemon that keeps
         none reads a manifest on the router itself, and so runs programs as its own children.
@@ -85,6 +77,7 @@ class Daemon:
         `services` decides which host services clusters may use. `hooks` is the directory of the hooks. `plans` is the
         memory that this process shares with its guardian.
         """
+        clock.SOURCE.set(system.clock)
         self.node = node
         self.broken: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         """Completed with the error if the process cannot continue."""
@@ -105,37 +98,38 @@ class Daemon:
         self._lock = asyncio.Lock()
         self._tasks: set[asyncio.Task[None]] = set()
         self._swept = False
-        self._object_locks = ObjectLocks()
-        self._worker = AddressWorker(asyncio.get_running_loop(), on_crash=self._break)
-        self._links = Links(
+        self._object_locks = ObjectLocks(system.lock)
+        self._worker = system.address_worker(asyncio.get_running_loop(), on_crash=self._break)
+        self._links = system.links(
             on_link=self._link_changed,
             on_address=self._address_moved,
             on_routing=self._worker.check_objects,
             on_subnet_route=self._worker.check,
         )
         services = services or HostServices()
-        executor = services if keep_configs else ChildProcesses()
+        executor = services if keep_configs else system.child_processes()
         programs = Hooks(hooks, executor)
-        addresses = NodeAddresses(self._links)
+        addresses = NodeAddresses(self._links, system.kernel, system.interface_name)
         self._shared = SharedResources(
+            system=system,
             plans=plans or ReleasePlans(),
             record_lag=self.tuning.record_lag,
             worker=self._worker,
             links=self._links,
             addresses=addresses,
-            ruleset=Ruleset(self._links.run),
-            announcer=Announcer(self._links.get),
+            ruleset=system.ruleset(self._links.run),
+            announcer=system.announcer(self._links.get),
             state=state,
-            monitors=Monitors(),
-            checks=Checks(programs, services.connection, self._links.get),
+            monitors=system.monitors(),
+            checks=system.checks(programs, services.connection, self._links.get),
             services=services,
             unicast=Unicast(),
-            prober=Prober(self._links.get),
+            prober=system.prober(self._links.get),
             hooks=programs,
             executor=executor,
             witness=self.witness,
-            sync=SyncProcess(addresses),
-            inspector=Inspector(self._links, addresses),
+            sync=system.sync_process(addresses),
+            inspector=system.inspector(self._links, addresses),
         )
         self._finder = InterfaceFinder()
         self._shared.addresses.listeners.add(self._addresses_changed)
@@ -277,7 +271,7 @@ class Daemon:
         """After the first configuration, remove the kernel objects that no cluster names. They have no lifetime."""
         if not self._swept:
             self._swept = True
-            await self._links.run(lambda: objects.sweep(self._object_locks.is_locked))
+            await self._links.run(lambda: objects.sweep(self._shared.system.kernel, self._object_locks.is_locked))
 
     @property
     def cluster_names(self) -> frozenset[str]:
@@ -437,11 +431,11 @@ class Daemon:
 
     async def await_copies(self, command: Force, cluster: str | None, group: str | None) -> list[str]:
         """Wait until the targets of a command are in sync, as long as a planned move may. Returns why some are not."""
-        end_ms = now() + PREPARE_LIMIT_MS
+        end_ms = clock.now() + PREPARE_LIMIT_MS
         while True:
             found = (each.call(Cluster.lacking_copies, command, group) or () for each in self._named(cluster))
             reasons = [reason for each in found for reason in each]
-            if not reasons or now() >= end_ms:
+            if not reasons or clock.now() >= end_ms:
                 return reasons
             await asyncio.sleep(COPIES_POLL_S)
 

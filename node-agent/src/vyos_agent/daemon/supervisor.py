@@ -164,7 +164,7 @@ class Supervisor:
         previous = self._shared.state.groups(desired.core.cluster_id)
         if not deferred_edits.has_new_parts(desired, previous):
             return desired
-        return await self._shared.links.run(lambda: deferred_edits.defer(desired, previous))
+        return await self._shared.links.run(lambda: deferred_edits.defer(self._shared.system.kernel, desired, previous))
 
     async def _start(self, desired: DesiredCluster) -> str:
         """Return why the cluster cannot be started, or "" if it runs now."""

@@ -75,13 +75,14 @@ def start() -> ReleasePlans:
     os.close(writer)
     fcntl.fcntl(reader, fcntl.F_SETOWN, os.getpid())
     fcntl.fcntl(reader, fcntl.F_SETFL, os.O_ASYNC)  # sends SIGIO when the daemon's end is closed
-    os._exit(Guardian(daemon, plans).run(alarms))
+    os._exit(Guardian(daemon, plans, SystemCalls()).run(alarms))
 
 
 class Guardian:
     """Watches one daemon."""
 
-    def __init__(self, daemon: int, plans: ReleasePlans) -> None:
+    def __init__(self, daemon: int, plans: ReleasePlans, system: SystemCalls) -> None:
+        self._system = system
         self._daemon = daemon
         self._plans = plans
         self._done: dict[int, int] = {}
@@ -127,9 +128,9 @@ class Guardian:
 
     def release_overdue(self) -> None:
         """Carry out the plans of the clusters for which the daemon has not run in time."""
-        if self._due(_now_ms()):
-            time.sleep(DOUBT_S)
-            self.release(self._due(_now_ms()))
+        if self._due(self._system.monotonic_ns() // 1_000_000):
+            self._system.sleep(DOUBT_S)
+            self.release(self._due(self._system.monotonic_ns() // 1_000_000))
 
     def _due(self, at_ms: int) -> list[int]:
         """Return the plans that are due at this time and have not been carried out yet."""
@@ -143,17 +144,17 @@ class Guardian:
             self._done[number] = self._plans.run_by_ms[number]
             plan = self._plans.read(number)  # first, because the daemon replaces it after a release
             self._plans.releases[number] += 1
-            if plan is not None and remove(plan[0]):
-                send(plan[1])
+            if plan is not None and self._system.remove(plan[0]):
+                self._system.send(plan[1])
                 datagrams += plan[1]
                 calls.append(plan[2])
         for _ in range(REPEATS - 1 if datagrams else 0):
-            time.sleep(REPEAT_S)
-            send(datagrams)
+            self._system.sleep(REPEAT_S)
+            self._system.send(datagrams)
         with contextlib.suppress(OSError):  # the leases of the services expire anyway
             for path, messages in calls:
                 if messages:
-                    call(path, messages)
+                    self._system.call(path, messages)
 
 
 def remove(requests: tuple[bytes, ...]) -> bool:
@@ -263,5 +264,8 @@ def _set_priority() -> None:
         name.write("guardian")
 
 
-def _now_ms() -> int:
-    return time.monotonic_ns() // 1_000_000
+class SystemCalls:
+    """The guardian's access to the clock, the kernel, the network and systemd. The simulator passes in a model."""
+
+    monotonic_ns, sleep = staticmethod(time.monotonic_ns), staticmethod(time.sleep)
+    remove, send, call = staticmethod(remove), staticmethod(send), staticmethod(call)

@@ -24,8 +24,8 @@ BOUNDS_MS = (1, 2, 5, 10, 20, 30, 50, 100, 150, 200, 300, 500, 1_000, 3_000)
 class FastTakeoverComponent(Component):
     """The pings of one cluster."""
 
-    def __init__(self, member: LocalMember, links: Links) -> None:
-        self._member, self._links = member, links
+    def __init__(self, member: LocalMember, links: Links, new_thread: type[PingThread]) -> None:
+        self._member, self._links, self._new_thread = member, links, new_thread
         self._thread: PingThread | None = None
         self._settings: tuple[str, int, tuple[str, ...]] | None = None
         """The owner, the timeout and the interfaces with which the thread was started."""
@@ -45,7 +45,7 @@ class FastTakeoverComponent(Component):
             return
         if self._thread is not None:
             self._thread.stop()
-        self._settings, self._thread = settings, PingThread() if settings else None
+        self._settings, self._thread = settings, self._new_thread() if settings else None
         self._update_addresses(report.pinged)
         if self._thread is not None:
             pings = OwnerPings(self._thread, config.fast_takeover_ms, self._record_silence)

@@ -67,6 +67,13 @@ FOREIGN = FenceTable(frozenset(), frozenset(), 0)
 packets for the addresses for good."""
 
 
+def open_socket() -> socket.socket:
+    """Open the socket whose packets renew the fence. Raises OSError."""
+    sock = socket.socket(socket.AF_PACKET, socket.SOCK_RAW | socket.SOCK_NONBLOCK | socket.SOCK_CLOEXEC, 0)
+    sock.setsockopt(socket.SOL_SOCKET, SO_MARK, MARK)
+    return sock
+
+
 class FenceComponent(Component):
     """Keeps the fence in step with the configuration, and opens it for the addresses that the core holds."""
 
@@ -76,10 +83,13 @@ class FenceComponent(Component):
         executor: Executor,
         ruleset: Ruleset,
         find_link: Callable[[str | None], Link | None],
+        open_socket: Callable[[], socket.socket],
     ) -> None:
         self._member = member
         name = member.desired.config.cluster
-        self._fence = NftablesFence(name, executor, ruleset, find_link, member.deviations_changed)
+        self._fence = NftablesFence(
+            name, executor, ruleset, find_link, member.deviations_changed, open_socket=open_socket
+        )
 
     def configure(self) -> tuple[()]:
         self._fence.configure(self._member.desired.core)
@@ -115,6 +125,7 @@ class NftablesFence:
         find_link: Callable[[str | None], Link | None],
         on_change: Callable[[], None],
         clock: Callable[[], int] = now,
+        open_socket: Callable[[], socket.socket] = open_socket,
     ) -> None:
         self.problem = ""
         """Why the fence is missing although it is configured; "" if it is not missing."""
@@ -122,6 +133,7 @@ class NftablesFence:
         self._table = f"{PREFIX}cluster-{hashlib.sha256(name.encode()).hexdigest()[:12]}"
         self._executor = executor
         self._ruleset = ruleset
+        self._open_socket = open_socket
         self._find_link = find_link
         self._on_change = on_change
         self._clock = clock
@@ -217,7 +229,7 @@ class NftablesFence:
         """Replace the table. Returns what went wrong, or "" for success."""
         try:
             if self._sock is None:  # without it, no address in the table could be renewed
-                self._sock = open_socket()
+                self._sock = self._open_socket()
             problem = await self._executor.run([NFT, self._text(wanted)], {"PATH": hooks.PATH}, NFT_S)
             if problem:
                 return problem
@@ -258,13 +270,6 @@ class NftablesFence:
         at_ms = self._clock()
         left_ms = {address: wanted.life_ms - (at_ms - renewed_ms) for address, renewed_ms in self._renewed_ms.items()}
         return fence_rules.replacement(self._table, wanted, left_ms, self._find_link)
-
-
-def open_socket() -> socket.socket:
-    """Open the socket whose packets renew the fence. Raises OSError."""
-    sock = socket.socket(socket.AF_PACKET, socket.SOCK_RAW | socket.SOCK_NONBLOCK | socket.SOCK_CLOEXEC, 0)
-    sock.setsockopt(socket.SOL_SOCKET, SO_MARK, MARK)
-    return sock
 
 
 def frame(address: str, mac: bytes) -> bytes:

@@ -159,10 +159,11 @@ class HostServices:
         address: str | None = None,
         times: UnitTimeouts | None = None,
         allowed: HostUnits | None = None,
+        client: type[Systemd] = Systemd,
     ) -> None:
         """`allowed` are the units that clusters may use. The other parameters are for tests."""
         self._allowed = allowed or HostUnits()
-        self._address = address
+        self._address, self._client = address, client
         self._times = times
         self._systemd: Systemd | None = None
         self._clusters: list[ClusterServices] = []
@@ -226,7 +227,7 @@ class HostServices:
         return self._systemd
 
     def _unconnected(self) -> Systemd:
-        return Systemd(self._address or systemd.address(), self._check_soon, self._link)
+        return self._client(self._address or systemd.address(), self._check_soon, self._link)
 
     def _check_soon(self) -> None:
         for cluster in self._clusters:

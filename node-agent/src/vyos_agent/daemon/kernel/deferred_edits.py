@@ -25,10 +25,10 @@ def has_new_parts(desired: DesiredCluster, previous: AppliedGroups) -> bool:
     return bool(previous.in_use and _parts(desired.core.my_groups) - _parts(previous.in_use))
 
 
-def defer(desired: DesiredCluster, previous: AppliedGroups) -> DesiredCluster:
+def defer(open_kernel: type[Kernel], desired: DesiredCluster, previous: AppliedGroups) -> DesiredCluster:
     """Return what this member can run now, with a deviation for each deferred part. Blocks. Raises OSError."""
     core = desired.core
-    with contextlib.closing(Kernel()) as kernel:
+    with contextlib.closing(open_kernel()) as kernel:
         edit = _Edit(kernel, core.groups, previous)
         # Addresses are first, because their subnets decide which next hops are reachable.
         my_groups = [edit.with_addresses(group) for group in core.my_groups]

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import contextvars
 import time
+from typing import Protocol
 
 from vyos_agent.core.model import Millis
 
@@ -12,14 +14,31 @@ SUSPEND_MIN_MS = 100
 and the votes of a quorum have a margin of 150 ms for it ([QUORUM-2])."""
 
 
+class Clock(Protocol):
+    """The functions of the module `time` that the daemon uses."""
+
+    def monotonic_ns(self) -> int:
+        """Return the monotonic time."""
+
+    def time_ns(self) -> int:
+        """Return the wall-clock time."""
+
+    def clock_gettime_ns(self, clock_id: int, /) -> int:
+        """Return the time of a POSIX clock."""
+
+
+SOURCE = contextvars.ContextVar[Clock]("clock", default=time)
+"""The clock that this module reads. A `Daemon` sets it, and its tasks and callbacks inherit it."""
+
+
 def now() -> Millis:
     """Return monotonic milliseconds, the time of the core and of asyncio."""
-    return Millis(time.monotonic_ns() // NS_PER_MS)
+    return Millis(SOURCE.get().monotonic_ns() // NS_PER_MS)
 
 
 def wall_ms() -> int:
     """Return wall-clock milliseconds since 1970, for display only."""
-    return time.time_ns() // NS_PER_MS
+    return SOURCE.get().time_ns() // NS_PER_MS
 
 
 class SuspendWatch:
@@ -38,8 +57,9 @@ class SuspendWatch:
 
     @staticmethod
     def _suspended_ms() -> int:
+        clock = SOURCE.get()
         # In this order, a delay between the two calls makes the result too small, and never too large.
-        return (time.clock_gettime_ns(time.CLOCK_BOOTTIME) - time.monotonic_ns()) // NS_PER_MS
+        return (clock.clock_gettime_ns(time.CLOCK_BOOTTIME) - clock.monotonic_ns()) // NS_PER_MS
 
 
 class Calendar:

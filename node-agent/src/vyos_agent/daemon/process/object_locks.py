@@ -9,7 +9,7 @@ from __future__ import annotations
 import contextlib
 import hashlib
 import socket
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 
 from vyos_agent.core.model import Config
 from vyos_agent.daemon.process import cluster_lock
@@ -19,7 +19,8 @@ from vyos_api.agent.node_config import ConfigError, KernelObject
 class ObjectLocks:
     """The locks of one daemon. They end with its process."""
 
-    def __init__(self) -> None:
+    def __init__(self, lock: Callable[[str], socket.socket]) -> None:
+        self._lock = lock
         self._locks: dict[str, socket.socket] = {}
 
     def hold(self, configs: Iterable[Config]) -> None:
@@ -29,7 +30,7 @@ class ObjectLocks:
             self._locks.pop(name).close()
         for name in names - self._locks.keys():
             with contextlib.suppress(cluster_lock.ClusterLocked, OSError):  # a cluster also works without its locks
-                self._locks[name] = cluster_lock.lock(name)
+                self._locks[name] = self._lock(name)
 
     def check(self, config: Config) -> None:
         """Raise ConfigError if another daemon has locked an object of this configuration."""
@@ -42,7 +43,7 @@ class ObjectLocks:
         """Return whether any daemon has locked a route, a rule, or the macvlan of this name."""
         try:
             with contextlib.suppress(OSError):
-                cluster_lock.lock(_name(used)).close()
+                self._lock(_name(used)).close()
         except cluster_lock.ClusterLocked:
             return True
         return _name(used) in self._locks

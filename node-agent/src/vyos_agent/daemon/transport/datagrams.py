@@ -10,12 +10,12 @@ import operator
 import select
 import socket
 import struct
-import time
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 
 from vyos_agent.core import wire
 from vyos_agent.core.events import Datagram
 from vyos_agent.core.model import LinkName
+from vyos_agent.daemon.process import clock
 from vyos_agent.daemon.process.clock import NS_PER_MS
 from vyos_agent.guardian.process import prepare_sending
 from vyos_agent.netlink import socket_filter
@@ -43,11 +43,12 @@ _ARRIVAL = operator.attrgetter("at_ms")
 class DatagramReader:
     """Reads several sockets together, and dates their frames."""
 
-    def __init__(self) -> None:
+    def __init__(self, poll: Callable[[], select.poll] = select.poll) -> None:
         self._sockets: dict[int, tuple[LinkName, socket.socket]] = {}
-        self._poll = select.poll()
+        self._poll = poll()
+        self._clock = clock.SOURCE.get()
         self._drained_ms: int | None = None
-        self._offset_ns = time.time_ns() - time.monotonic_ns()
+        self._offset_ns = self._clock.time_ns() - self._clock.monotonic_ns()
 
     def add(self, link: LinkName, sock: socket.socket) -> None:
         """Read this non-blocking socket, too."""
@@ -64,8 +65,8 @@ class DatagramReader:
 
         It takes one datagram from each socket in turn, so that a flood on one interface does not block the others.
         """
-        wall_ns = time.time_ns()
-        before_ns, self._offset_ns = self._offset_ns, wall_ns - time.monotonic_ns()
+        wall_ns = self._clock.time_ns()
+        before_ns, self._offset_ns = self._offset_ns, wall_ns - self._clock.monotonic_ns()
         stepped = abs(self._offset_ns - before_ns) > STEP_NS
         floor = now if stepped or self._drained_ms is None else self._drained_ms
         self._drained_ms = now

@@ -10,6 +10,7 @@ import asyncio
 import errno
 import functools
 import logging
+import select
 from collections.abc import Callable, Mapping
 
 from vyos_agent.core.events import Datagram
@@ -19,7 +20,7 @@ from vyos_agent.daemon.kernel.addresses.node_addresses import NodeAddresses
 from vyos_agent.daemon.kernel.links.link_monitor import Links
 from vyos_agent.daemon.kernel.rtnetlink import Link
 from vyos_agent.daemon.transport.endpoints import Endpoints
-from vyos_agent.daemon.transport.multicast import Multicast, open_socket
+from vyos_agent.daemon.transport.multicast import Multicast, OpenSocket, open_socket
 from vyos_agent.daemon.transport.sources import Sources
 from vyos_agent.daemon.transport.unicast import Unicast
 from vyos_agent.guardian.plan import PreparedDatagram
@@ -46,6 +47,8 @@ class Heartbeats:
         addresses: NodeAddresses,
         hub: Unicast,
         wake: Callable[[], None],
+        open_socket: OpenSocket = open_socket,
+        poll: Callable[[], select.poll] = select.poll,
     ) -> None:
         self._desired = desired
         self.endpoints = endpoints
@@ -55,7 +58,8 @@ class Heartbeats:
         self._silences: dict[LinkName, tuple[int, int]] = {}
         """Since when no frame has arrived on each interface, and when the group is joined there again."""
         self._wake = wake
-        self._multicast = Multicast(endpoints)
+        self._open_socket = open_socket
+        self._multicast = Multicast(endpoints, poll)
         self._unicast = hub.open(desired.core.cluster_id, desired.config.cluster, self._frames_came)
         self.unicast_accepted = True
         """Whether the kernel accepted the latest unicast frame for at least one member."""
@@ -237,7 +241,7 @@ class Heartbeats:
 
     async def _open(self, name: str, link: Link) -> None:
         endpoints = self._multicast.endpoints
-        opening = functools.partial(open_socket, endpoints, self._desired.core.cluster_id, link.index)
+        opening = functools.partial(self._open_socket, endpoints, self._desired.core.cluster_id, link.index)
         try:
             sock = await self._links.run(opening)
         except OSError as error:

@@ -10,6 +10,7 @@ import collections
 import contextlib
 import errno
 import logging
+import select
 import socket
 import struct
 from collections.abc import Callable, Mapping, Sequence
@@ -25,6 +26,7 @@ logger = logging.getLogger(__name__)
 
 SO_BINDTOIFINDEX = 62
 """Missing in Python's socket module; from asm-generic/socket.h."""
+OpenSocket = Callable[[Endpoints, bytes, int], socket.socket]
 
 
 def open_socket(endpoints: Endpoints, cluster_id: bytes, index: int) -> socket.socket:
@@ -59,7 +61,7 @@ def join_again(sock: socket.socket, group: str, index: int) -> None:
 class Multicast:
     """The open sockets of one cluster, by interface."""
 
-    def __init__(self, endpoints: Endpoints) -> None:
+    def __init__(self, endpoints: Endpoints, poll: Callable[[], select.poll] = select.poll) -> None:
         self.endpoints = endpoints
         self.errors: collections.Counter[str] = collections.Counter()
         """Datagrams that the kernel refused, by the error's name."""
@@ -68,7 +70,7 @@ class Multicast:
         """The interface, source address and TTL of the frames, for each socket that has a source."""
         self.failing: dict[str, str] = {}
         """The error's name, for each interface that refused the latest frame."""
-        self._reader = datagrams.DatagramReader()
+        self._reader = datagrams.DatagramReader(poll)
 
     def address(self, source_for: Callable[[str, int], str | None], ttl: int) -> None:
         """Set the TTL of the frames, and their source, which is `source_for(group, index)` on each interface."""

@@ -18,12 +18,9 @@ from vyos_agent.core import wire
 from vyos_agent.core.events import Datagram
 from vyos_agent.core.model import Config, Keyring, LinkName, VirtualLink, interface_of
 from vyos_agent.daemon.config.configure_request import DesiredCluster
-from vyos_agent.daemon.kernel.addresses.node_addresses import NodeAddresses
-from vyos_agent.daemon.kernel.links.link_monitor import Links
 from vyos_agent.daemon.kernel.rtnetlink import Link
 from vyos_agent.daemon.transport.endpoints import Endpoints, endpoints_of
 from vyos_agent.daemon.transport.heartbeats import Heartbeats
-from vyos_agent.daemon.transport.unicast import Unicast
 from vyos_agent.guardian.plan import PreparedDatagram
 from vyos_api.runtime.log_format import ClusterLogger
 
@@ -88,13 +85,13 @@ class StagedHeartbeats:
     """The current and the former endpoints of one cluster, with the methods of `Heartbeats`."""
 
     def __init__(
-        self, desired: DesiredCluster, links: Links, addresses: NodeAddresses, hub: Unicast, wake: Callable[[], None]
+        self, desired: DesiredCluster, new_heartbeats: Callable[[DesiredCluster, Endpoints], Heartbeats]
     ) -> None:
         self._desired = desired
-        self._links, self._addresses, self._hub, self._wake = links, addresses, hub, wake
+        self._new_heartbeats = new_heartbeats
         self._loop = asyncio.get_running_loop()
         self._endpoints = endpoints_of(desired)
-        self.current = self._heartbeats_of(desired, self._endpoints)
+        self.current = self._new_heartbeats(desired, self._endpoints)
         self._former: list[Former] = []
         self._count = 0
         self._errors: dict[str, Mapping[str, int]] = {}
@@ -109,7 +106,7 @@ class StagedHeartbeats:
     async def begin(self, desired: DesiredCluster, saved: Sequence[Endpoints]) -> None:
         """Open the sockets. `saved` has the endpoints in use before a restart, newest first."""
         found = [w for w in saved if not self._endpoints.reaches(w, desired.core.keyring)]
-        former = [self._new_former(w, self._heartbeats_of(desired, w)) for w in found]
+        former = [self._new_former(w, self._new_heartbeats(desired, w)) for w in found]
         await self._open(desired, self._endpoints, self.current, former[:FORMER_MAX])
 
     async def apply(self, desired: DesiredCluster) -> None:
@@ -121,7 +118,7 @@ class StagedHeartbeats:
         if new.reaches(self._endpoints, desired.core.keyring):
             current, former = self.current, list(self._former)
         else:
-            current = self._heartbeats_of(desired, new)
+            current = self._new_heartbeats(desired, new)
             former = [self._new_former(self._endpoints, self.current), *self._former]
             text = "heartbeats also use the former endpoints until every member has the new configuration"
             ClusterLogger(logger, desired.config.cluster).info(text)
@@ -257,9 +254,6 @@ class StagedHeartbeats:
     @property
     def _all(self) -> list[Heartbeats]:
         return [self.current, *(each.heartbeats for each in self._former)]
-
-    def _heartbeats_of(self, desired: DesiredCluster, endpoints: Endpoints) -> Heartbeats:
-        return Heartbeats(desired, endpoints, self._links, self._addresses, self._hub, self._wake)
 
     def _new_former(self, found: Endpoints, heartbeats: Heartbeats) -> Former:
         self._count += 1

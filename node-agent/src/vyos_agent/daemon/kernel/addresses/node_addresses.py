@@ -30,10 +30,12 @@ RETRY_S = 1.0
 class NodeAddresses:
     """The node's own addresses. One object per daemon, used in the event loop."""
 
-    def __init__(self, links: Links) -> None:
+    def __init__(
+        self, links: Links, open_kernel: type[Kernel] = Kernel, name_of: Callable[[int], str] = socket.if_indextoname
+    ) -> None:
         self.listeners: set[Callable[[], None]] = set()
         """Called after each change."""
-        self._links = links
+        self._links, self._open_kernel, self._name_of = links, open_kernel, name_of
         self._entries: tuple[KernelAddress, ...] | None = None
         self._families: dict[int, frozenset[int]] = {}
         self._ips: frozenset[str] = frozenset()
@@ -83,12 +85,12 @@ class NodeAddresses:
         """Return the interface on which the administrator has set this address permanently, or None."""
         wanted = place(address, self._links.get(address.interface))
         entries = [entry for entry in self.entries if entry.place == wanted and entry.left_s > PERMANENT_S]
-        return next((name for entry in entries if (name := _interface(entry)) is not None), None)
+        return next((name for entry in entries if (name := self._interface(entry)) is not None), None)
 
     def subnets(self) -> list[Subnet]:
         """Return the addresses that have a subnet."""
         entries = [entry for entry in self.entries if entry.prefix < entry.ip.max_prefixlen]
-        return [Subnet(name, entry) for entry in entries if (name := _interface(entry)) is not None]
+        return [Subnet(name, entry) for entry in entries if (name := self._interface(entry)) is not None]
 
     async def close(self) -> None:
         """Stop reading addresses."""
@@ -108,17 +110,15 @@ class NodeAddresses:
         if self._stale:
             self.moved()
 
-    @staticmethod
-    def _ask() -> tuple[KernelAddress, ...]:
-        with contextlib.closing(Kernel()) as kernel:
+    def _ask(self) -> tuple[KernelAddress, ...]:
+        with contextlib.closing(self._open_kernel()) as kernel:
             return tuple(entry for entry in without_harmless_copies(kernel.addresses()) if not entry.marked)
 
-
-def _interface(entry: KernelAddress) -> str | None:
-    try:
-        return socket.if_indextoname(entry.index)
-    except OSError:  # it was removed since
-        return None
+    def _interface(self, entry: KernelAddress) -> str | None:
+        try:
+            return self._name_of(entry.index)
+        except OSError:  # it was removed since
+            return None
 
 
 def _comparable(entries: tuple[KernelAddress, ...] | None) -> object:

@@ -136,10 +136,10 @@ class GroupObjects:
         return self._present.pop(gone.key)
 
 
-def sweep(is_used: Callable[[KernelObject | str], bool]) -> None:
+def sweep(open_kernel: type[Kernel], is_used: Callable[[KernelObject | str], bool]) -> None:
     """Remove what a former run has left. `is_used`: whether a cluster has an object, or a macvlan of this name."""
     try:
-        with contextlib.closing(Kernel()) as kernel:
+        with contextlib.closing(open_kernel()) as kernel:
             leftovers = [obj for obj in kernel.objects() if not is_used(obj)]
             kernel.remove_objects(leftovers)
             texts = [*(obj.text for obj in leftovers), *macvlans.sweep(kernel, is_used)]
