@@ -14,7 +14,7 @@ from vyos_agent.kube_sync.status import status_entries
 from vyos_agent.kube_sync.status.status_entries import RecordedClaim
 from vyos_api import limits
 from vyos_api.agent.control_protocol import ClusterReport, Count, Deviation, GroupReport, Refusal, Report, Votes
-from vyos_api.models.status import GroupStatus, NodeStatus
+from vyos_api.models.status import GroupRecord, NodeStatus
 from vyos_api.states_and_reasons import OWNING
 
 PUBLIC_KEY = "A" * 43 + "="
@@ -94,7 +94,7 @@ def test_deviation_has_only_the_fields_that_apply() -> None:
 def test_entries_match_the_schema() -> None:
     dead = Deviation("Peer", "node2", "Dead", since_ms=SINCE_MS)
     made = found(cluster(OWNER, deviations=(dead,)), refused=(Refusal("edge", 4, "no"),))
-    GroupStatus.model_validate(made["vyos-cluster-group-g1"])
+    GroupRecord.model_validate(made["vyos-cluster-group-g1"])
     assert NodeStatus.model_validate(made["vyos-cluster-node-node1"]).config_generation == 3
 
 
@@ -242,7 +242,7 @@ LONGEST = Deviation(LONG, LONG, LONG, LONG, LONG, LONG, SINCE_MS)
 )
 def test_entries_stay_within_the_limits_of_the_schema(report: ClusterReport) -> None:
     for entry in status_entries.entries("node1", PUBLIC_KEY, whole(report), report, EMPTY):
-        (GroupStatus if entry.field == "groups" else NodeStatus).model_validate(entry.value)
+        (GroupRecord if entry.field == "groups" else NodeStatus).model_validate(entry.value)
 
 
 def test_deviations_of_all_members_fit_into_one_object() -> None:

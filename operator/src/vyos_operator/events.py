@@ -11,7 +11,7 @@ from collections.abc import Iterator
 from vyos_api.agent.node_config import NodeConfig
 from vyos_api.keys import secret_strength
 from vyos_api.member_liveness import milliseconds
-from vyos_api.models.status import GroupStatus, Status
+from vyos_api.models.status import GroupRecord, Status
 from vyos_api.states_and_reasons import (
     CONNECTIONS_LOST,
     AcceptedReason,
@@ -159,7 +159,7 @@ def _deviation_events(world: World, running: NodeConfig, known: Status) -> Itera
                 yield manifests.event(world, *identity, action=reason, reason=reason, note=note, warning=True)
 
 
-def _move(world: World, group: GroupStatus, known: Status) -> str:
+def _move(world: World, group: GroupRecord, known: Status) -> str:
     """Return a sentence that says why a group has its owner. It begins with the cause."""
     owner, name = group.owner, f"group {group.name}"
     former = world.former.get(group.name)

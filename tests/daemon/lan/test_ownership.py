@@ -10,7 +10,7 @@ import pytest
 
 from daemon.support import values
 from daemon.support.fakes import Clock
-from vyos_agent.core.report import GroupReport
+from vyos_agent.core.report import CoreGroupReport
 from vyos_agent.daemon.lan.prober import AddressProbe, ClusterProbes, Role
 from vyos_agent.daemon.lan.verifier import GAP_MS, Verifier
 from vyos_api.agent.node_config import Address
@@ -45,7 +45,7 @@ class Stub:
         return self.authority
 
     def report(self) -> Any:
-        group = GroupReport("cluster", self.state, "r1", 7, Reason.PEER_DEAD, 0, (SHARED,))
+        group = CoreGroupReport("cluster", self.state, "r1", 7, Reason.PEER_DEAD, 0, (SHARED,))
 
         class Report:
             groups = (group,)

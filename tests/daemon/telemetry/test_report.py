@@ -13,7 +13,7 @@ from daemon.support import values
 from daemon.support.fakes import Clock
 from vyos_agent.core.model import Keyring
 from vyos_agent.core.quorum_rule import QuorumReport
-from vyos_agent.core.report import GroupReport, NodeReport, PeerReport
+from vyos_agent.core.report import CoreGroupReport, NodeReport, PeerReport
 from vyos_agent.daemon.kernel.rtnetlink import Link
 from vyos_agent.daemon.process import clock as clocks
 from vyos_agent.daemon.telemetry import status
@@ -26,7 +26,7 @@ from vyos_api.states_and_reasons import Liveness, Reason, Serving, State, Witnes
 SHARED = Address("192.168.0.123", 24, "eth0")
 REPORT = NodeReport(
     generation=2,
-    groups=(GroupReport("cluster", State.OWNER, "r1", 7, Reason.PEER_DEAD, 999_000, (SHARED,)),),
+    groups=(CoreGroupReport("cluster", State.OWNER, "r1", 7, Reason.PEER_DEAD, 999_000, (SHARED,)),),
     peers=(PeerReport("r2", Liveness.ALIVE, 998_000),),
     links={"eth0": True},
 )

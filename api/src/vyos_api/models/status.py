@@ -61,7 +61,7 @@ class Condition(LenientModel):
     """The cause and the fix, in plain English."""
 
 
-class GroupStatus(LenientModel):
+class GroupRecord(LenientModel):
     """The owner of a group, written by the owner when it takes the group."""
 
     model_config = ConfigDict(json_schema_extra={"x-kubernetes-map-type": "atomic"})
@@ -232,7 +232,7 @@ class Status(LenientModel):
     conditions: Annotated[Many[Condition], Field(max_length=limits.CONDITIONS), ListMap("type")] = ()
     """The conditions Accepted, Programmed, Available, Verified, FailoverReady and Degraded, and with fastTakeover
     FastTakeoverArmed. Reconciling and Stalled exist only while they are True."""
-    groups: Annotated[Many[GroupStatus], Field(max_length=limits.GROUPS), ListMap("name")] = ()
+    groups: Annotated[Many[GroupRecord], Field(max_length=limits.GROUPS), ListMap("name")] = ()
     """The owner of each group."""
     nodes: Annotated[Many[NodeStatus], Field(max_length=limits.MEMBERS), ListMap("name")] = ()
     """The report of each member."""

@@ -14,7 +14,7 @@ from vyos_api import placement, service_checks
 from vyos_api.agent.control_protocol import CheckStatus, ConnectionCounts, Votes
 from vyos_api.agent.node_config import OBJECTS_CHECK, object_texts
 from vyos_api.member_liveness import deaths, living
-from vyos_api.models.status import Condition, Deviation, GroupStatus, NodeStatus
+from vyos_api.models.status import Condition, Deviation, GroupRecord, NodeStatus
 from vyos_api.models.v1alpha1 import Group as GroupSpec
 from vyos_api.models.v1alpha1 import VyosCluster
 from vyos_api.names import owner_label
@@ -74,7 +74,7 @@ class ReportedGroup:
     """The members that are alive according to all reports."""
 
     @property
-    def record(self) -> GroupStatus | None:
+    def record(self) -> GroupRecord | None:
         """The group's entry in the status, written by its last owner."""
         return next((g for g in self.cluster.status.groups if g.name == self.spec.name), None)
 

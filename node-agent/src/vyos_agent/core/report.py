@@ -21,7 +21,7 @@ from vyos_api.states_and_reasons import OWNING, Arming, Liveness, Reason, Servin
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
-class GroupReport:
+class CoreGroupReport:
     """One group as this member sees it."""
 
     name: str
@@ -84,7 +84,7 @@ class NodeReport:
     """The state of one cluster on one node."""
 
     generation: int
-    groups: tuple[GroupReport, ...]
+    groups: tuple[CoreGroupReport, ...]
     peers: tuple[PeerReport, ...]
     links: Mapping[LinkName, bool]
     monitors: Mapping[str, bool | None] = dataclasses.field(default_factory=dict)
@@ -99,7 +99,9 @@ class NodeReport:
     """None: it is not configured."""
 
 
-def groups(entries: Iterable[tuple[GroupMachine, GroupSnapshot]], held: frozenset[Address]) -> tuple[GroupReport, ...]:
+def groups(
+    entries: Iterable[tuple[GroupMachine, GroupSnapshot]], held: frozenset[Address]
+) -> tuple[CoreGroupReport, ...]:
     """Return a report for every group of which this node is a member, or which it has not released yet."""
     return tuple(_group(machine, snap, held) for machine, snap in entries if machine.rank >= 0 or machine.busy)
 
@@ -110,12 +112,12 @@ def peers(config: Config, table: Peers) -> tuple[PeerReport, ...]:
     return tuple(_peer(name, table.table[MemberId(wire_id(name))], config.interfaces) for name in others)
 
 
-def _group(machine: GroupMachine, snap: GroupSnapshot, held: frozenset[Address]) -> GroupReport:
+def _group(machine: GroupMachine, snap: GroupSnapshot, held: frozenset[Address]) -> CoreGroupReport:
     # The condition Available must not become true before the group's addresses can be used.
     owner = machine.owner_tracker.owner if not machine.unserved else None
     waits = machine.state is State.OWNER and machine.services.wanted is not True
     syncs = machine.group.connection_sync is not None
-    return GroupReport(
+    return CoreGroupReport(
         name=machine.group.name,
         state=machine.state,
         owner=_name(owner.owner, snap.node.names) if owner is not None else None,

@@ -11,7 +11,7 @@ from collections.abc import Collection, Mapping
 
 from vyos_api.agent.node_config import Group, NodeConfig
 from vyos_api.member_liveness import deaths, is_away, living, misses
-from vyos_api.models.status import GroupStatus, NodeStatus, Status
+from vyos_api.models.status import GroupRecord, NodeStatus, Status
 from vyos_api.states_and_reasons import OWNING, DeviationKind, State
 from vyos_operator.observed import Absence
 from vyos_operator.status import agent_pods
@@ -145,7 +145,7 @@ def assess(
 
 
 def _ownerless(
-    group: str, record: GroupStatus | None, owning: tuple[str, ...], alive: frozenset[str], dead: frozenset[str]
+    group: str, record: GroupRecord | None, owning: tuple[str, ...], alive: frozenset[str], dead: frozenset[str]
 ) -> str | None:
     """Return a sentence that says why a group has no owner; None if it has one."""
     if record is None:

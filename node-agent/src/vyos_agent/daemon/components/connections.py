@@ -11,7 +11,7 @@ import msgspec
 
 from vyos_agent.core.effects import Decided
 from vyos_agent.core.events import Event, InSync, Listing
-from vyos_agent.core.report import GroupReport
+from vyos_agent.core.report import CoreGroupReport
 from vyos_agent.daemon.components.component import Change, Component, LocalMember, Notice, PeerAddress
 from vyos_agent.daemon.gateway import profile
 from vyos_agent.daemon.gateway.uplinks import AddressHistory, Uplinks, ips
@@ -128,7 +128,7 @@ class ConnectionComponent(Component):
         for name in self._lost - before:
             self._log(name).warning("connections may be lost, because this member was not in sync")
 
-    def _group(self, group: Group, report: GroupReport | None, peers: Sequence[PeerAddress]) -> GroupSyncConfig:
+    def _group(self, group: Group, report: CoreGroupReport | None, peers: Sequence[PeerAddress]) -> GroupSyncConfig:
         sync = group.connection_sync
         sync_config = GroupSyncConfig(
             group.name,
@@ -163,7 +163,7 @@ class ConnectionComponent(Component):
             without_copy=lacking if report.state in OWNING else self.catching_up,
         )
 
-    def _with_uplinks(self, sync_config: GroupSyncConfig, group: Group, report: GroupReport) -> GroupSyncConfig:
+    def _with_uplinks(self, sync_config: GroupSyncConfig, group: Group, report: CoreGroupReport) -> GroupSyncConfig:
         """Add the addresses that the owner has from the provider ([UPLINK-2])."""
         history, held = self._histories[group.name], {}
         if report.state in OWNING:

@@ -11,7 +11,7 @@ import msgspec
 
 from vyos_agent.core.events import Examination
 from vyos_agent.core.model import MemberId, wire_id
-from vyos_agent.core.report import GroupReport
+from vyos_agent.core.report import CoreGroupReport
 from vyos_agent.daemon.gateway import profile
 from vyos_agent.daemon.gateway.forwarding_check import ForwardingTester
 from vyos_agent.daemon.gateway.inspector import Inspector
@@ -54,7 +54,7 @@ class Examiner:
     def __init__(self, inspector: Inspector, config: NodeConfig, group: Group, on_change: Callable[[], None]) -> None:
         """`on_change` is called when `examination` or `deviations` may have changed, but not by `update`."""
         self._inspector, self._config, self._group, self._on_change = inspector, config, group, on_change
-        self._report: GroupReport | None = None
+        self._report: CoreGroupReport | None = None
         self._results: Mapping[str, bool | None] = {}
         self._mine: Inspection | None = None
         self._peers: dict[str, Profile] = {}
@@ -87,7 +87,7 @@ class Examiner:
         self._alert_until_ms = now() + ALERT_MS
         self._wake.set()
 
-    def update(self, report: GroupReport, results: Mapping[str, bool | None]) -> None:
+    def update(self, report: CoreGroupReport, results: Mapping[str, bool | None]) -> None:
         """Follow the core. `results`: of this member's checks in the group."""
         before, self._report, self._results = self._report, report, results
         peers = report.profiles.keys() & self._group.members
@@ -211,7 +211,7 @@ class Examiner:
         since_ms = {problem._replace(message=""): at_ms for problem, at_ms in self._problems.items()}
         self._problems = {problem: since_ms.get(problem._replace(message=""), now()) for problem in problems}
 
-    def _start_checks(self, report: GroupReport) -> None:
+    def _start_checks(self, report: CoreGroupReport) -> None:
         owner = report.owner if report.state is State.STANDBY and report.owner in self._peers else ""
         specs = [check for check in self._group.forwarding_checks if owner and check.runs_on(owner)]
         macs = self._peers[owner].macs(self._group) if specs else {}
@@ -233,5 +233,5 @@ class Examiner:
             self._handed_over_for = set()
 
 
-def _relevant(report: GroupReport) -> object:
+def _relevant(report: CoreGroupReport) -> object:
     return report.owner, report.state in OWNING, report.profiles, report.failed_forwarding

@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterator, Sequence
 import msgspec
 
 from vyos_agent.core.model import UNICAST, Keyring
-from vyos_agent.core.report import FastTakeoverReport, GroupReport, NodeReport, PeerReport
+from vyos_agent.core.report import CoreGroupReport, FastTakeoverReport, NodeReport, PeerReport
 from vyos_agent.daemon.process.clock import Calendar
 from vyos_api import host_units
 from vyos_api.agent import control_protocol as protocol
@@ -86,7 +86,7 @@ class ClusterReporter:
         return protocol.Votes(quorum.votes, quorum.needed, self._witness)
 
     def _group(
-        self, group: GroupReport, units: tuple[str, ...], uplinks: tuple[str, ...] | None
+        self, group: CoreGroupReport, units: tuple[str, ...], uplinks: tuple[str, ...] | None
     ) -> protocol.GroupReport:
         return protocol.GroupReport(
             name=group.name,

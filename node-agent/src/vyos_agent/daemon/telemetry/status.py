@@ -11,7 +11,7 @@ from collections.abc import Iterator, Mapping, Sequence
 import msgspec
 
 from vyos_agent.core.model import LinkName
-from vyos_agent.core.report import GroupReport, NodeReport
+from vyos_agent.core.report import CoreGroupReport, NodeReport
 from vyos_agent.daemon.telemetry.report import interfaces
 from vyos_agent.sync_protocol import GroupState
 from vyos_api.agent import control_protocol as protocol
@@ -49,7 +49,7 @@ def cluster(
 def _group(
     written: Group,
     reported: protocol.GroupReport,
-    group: GroupReport,
+    group: CoreGroupReport,
     report: NodeReport,
     deviations: Sequence[protocol.Deviation],
     connections: GroupState | None,
@@ -97,7 +97,7 @@ def lacking_copies(found: protocol.ClusterStatus, me: str, command: Force, name:
             yield f"{target.name} could not carry the connections of group {group.name} ({why})"
 
 
-def _waits(group: GroupReport, report: NodeReport, deviations: Sequence[protocol.Deviation]) -> list[str]:
+def _waits(group: CoreGroupReport, report: NodeReport, deviations: Sequence[protocol.Deviation]) -> list[str]:
     """Return why this member does not claim a group without an owner."""
     if group.owner is not None:
         return []
