@@ -68,7 +68,7 @@ GUARDIAN = (
         "leave-frame-before-the-removal",
         "the guardian sends the leave frame only if the kernel has removed the addresses",
         "remove",
-        "refusals <= GONE",
+        "errors <= GONE",
         "True",
         _P + "test_missing_address_counts_as_removed",
     ),

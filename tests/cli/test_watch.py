@@ -102,7 +102,7 @@ def test_hung_daemon_is_reported(tmp_path: Path, monkeypatch: pytest.MonkeyPatch
         hung.bind(str(tmp_path / "sock"))
         hung.listen()
         result = CliRunner().invoke(app, ["watch", "--once", "--socket", str(tmp_path / "sock")])
-    assert (result.exit_code, "the daemon did not answer in time" in result.output) == (1, True)
+    assert (result.exit_code, "the daemon did not reply in time" in result.output) == (1, True)
 
 
 def test_view_of_a_vyoscluster_status() -> None:

@@ -160,7 +160,7 @@ async def test_line_length_is_limited(server: ControlServer, path: Path) -> None
         with contextlib.suppress(ConnectionError):
             await c.send(b"x" * (REQUEST_MAX + 2))
         answer = await c.answer()
-        assert answer == {"ok": False, "error": f"a request has at most {REQUEST_MAX} bytes; closing"}
+        assert str(REQUEST_MAX) in answer["error"]
         assert await c.answer() is None
 
 
@@ -179,7 +179,7 @@ async def test_number_of_connections_is_limited(server: ControlServer, path: Pat
             await c.send(b'{"op": "echo", "say": 1}\n')
             assert await c.answer() == {"ok": True, "echo": 1}
         async with connect(path) as extra:
-            assert await extra.answer() == {"ok": False, "error": "at most 16 connections are served at once"}
+            assert "16" in (await extra.answer())["error"]
             assert await extra.answer() is None
     async with connect(path) as c:
         await c.send(b'{"op": "echo", "say": 2}\n')

@@ -14,7 +14,7 @@ from lightkube.config.models import Cluster, User
 
 from daemon.support.fakes import Clock
 from testbed.fake_daemon import Daemon
-from vyos_agent.control_client import ANSWER_MAX, AsyncSession, ControlError, Session
+from vyos_agent.control_client import REPLY_MAX, AsyncSession, ControlError, Session
 from vyos_agent.kube_sync import http_server
 from vyos_agent.kube_sync.api.kube_client import Api, ApiProblem, WatchedKind
 from vyos_agent.kube_sync.http_server import LoopActivity, Server, probes
@@ -151,9 +151,9 @@ class TestControl:
                 b'{"ok": true, "report": {"revision": true}}\n',
                 "the daemon is from another release: report.revision: Expected `int`, got `bool`",
             ),
-            (b"hello\n", "the daemon's answer is not JSON"),
-            (b"{}\n", "the daemon refused the request without a reason"),
-            (b"x" * (ANSWER_MAX + 1), f"the daemon's answer has more than {ANSWER_MAX} bytes"),
+            (b"hello\n", "the daemon's reply is not JSON"),
+            (b"{}\n", "the daemon rejected the request without a reason"),
+            (b"x" * (REPLY_MAX + 1), f"the daemon's reply has more than {REPLY_MAX} bytes"),
         ],
         ids=["nothing", "half a line", "a list", "no report", "no revision", "no JSON", "no ok", "too long"],
     )
@@ -193,7 +193,7 @@ class TestControl:
         async with daemon.life():
             with contextlib.closing(AsyncSession(daemon.path)) as session:
                 revision = (await session.ask(ReportRequest(), ReportAnswer)).report.revision
-                with pytest.raises(ControlError, match="the daemon did not answer in time"):
+                with pytest.raises(ControlError, match="the daemon did not reply in time"):
                     await session.ask(ReportRequest(revision, 5000), ReportAnswer, timeout_s=0.05)
                 with pytest.raises(ControlError, match="unknown op 'sing'"):
                     await session.ask(UnknownRequest(), Answer)

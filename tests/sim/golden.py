@@ -33,7 +33,7 @@ class Transcript(World):
 
     def announce(self, host: Host, addresses: Iterable[Address]) -> None:
         addresses = tuple(addresses)
-        self.note(host.name, f"announces {', '.join(v.ip for v in addresses)}")
+        self.note(host.name, f"announces {', '.join(address.ip for address in addresses)}")
         super().announce(host, addresses)
 
     def update_holders(self, host: Host) -> None:

@@ -23,12 +23,12 @@ def shared_decoding() -> Iterator[None]:
 
     def unseal(data: bytes, cluster_id: bytes, keyring: Keyring) -> wire.Frame | Drop:
         key = (data, cluster_id, id(keyring))
-        found = known.get(key)
-        if found is None or found[1] is not keyring:
+        cached = known.get(key)
+        if cached is None or cached[1] is not keyring:
             if len(known) >= SIZE_MAX:
                 known.clear()
-            found = known[key] = (original(data, cluster_id, keyring), keyring)
-        return found[0]
+            cached = known[key] = (original(data, cluster_id, keyring), keyring)
+        return cached[0]
 
     wire.unseal = unseal
     try:

@@ -88,7 +88,7 @@ class Network:
         """How long all packets of a host wait in the queues of its congested interfaces."""
         self.tape: collections.deque[Recorded] = collections.deque(maxlen=TAPE_MAX)
         self.ways: list[tuple[str, ...]] = []
-        """The interfaces that frames go over: of the configuration, and of former ones that somebody has still."""
+        """The interfaces that frames go over: of the configuration, and of old ones that somebody has still."""
         self.pairs: dict[tuple[str, str], Pair] = collections.defaultdict(Pair)
         self.frames: collections.Counter[str] = collections.Counter()
         """Number of frames that each host has sent. All parts and links of one turn count as one frame."""
@@ -161,7 +161,7 @@ class Network:
 
     @property
     def changing(self) -> bool:
-        """Whether some member has a former way still, or another one than the others."""
+        """Whether some member has an old way still, or another one than the others."""
         return len(self.ways) > 1
 
     # -- facts about pairs of hosts
@@ -225,7 +225,7 @@ class Network:
             frame = rng.choice(tape)
             for target in targets:
                 interface = rng.choice(self._world.interfaces)
-                # Copied from the new way to the former one, frames may cut a member off: docs/protocol.md section 24.
+                # Copied from the new way to the old one, frames may cut a member off: docs/protocol.md section 24.
                 interface = frame.interface if self.changing else interface
                 self.deliver(target, interface, frame.data, i * gap_ms, frame.port)
         return count if tape else 0

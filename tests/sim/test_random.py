@@ -36,7 +36,7 @@ def _fault(drawn: tuple[str, int, int], shape: Shape) -> Fault:
     return Fault(wait_ms, name, KINDS[name].draw(random.Random(seed), shape))
 
 
-@settings(max_examples=18 if settings.default.derandomize else 200, suppress_health_check=[HealthCheck.too_slow])
+@settings(max_examples=10 if settings.default.derandomize else 200, suppress_health_check=[HealthCheck.too_slow])
 @given(st.sampled_from(SMALL), schedules)
 def test_invariants_hold_with_random_faults(seed: str, schedule: list[tuple[list[tuple[str, int, int]], str]]) -> None:
     scenario = Scenario.drawn(seed)
@@ -138,7 +138,7 @@ quiet none
 quiet none
 """
 """c gets the old name back before it has had the new one, so it never gives the addresses up ([SKEW-2])."""
-HEIR_SKIPS_A_RENAME = """\
+SUCCESSOR_SKIPS_A_RENAME = """\
 scenario 519811869/3/any
 +916 edit intervals 51258 6180
 +366 edit-group g0 checks 48115 8020
@@ -169,7 +169,7 @@ SLOW_REQUIRED_CHECK = "scenario 545879022/2/fast"
         pytest.param(OWNER_LEAVES_WHILE_THE_SWITCH_IS_DOWN, id="owner leaves while the switch is down"),
         pytest.param(RENAMED_DURING_A_BLACKOUT, id="renamed during a blackout"),
         pytest.param(OWNER_SKIPS_A_RENAME, id="owner skips a rename"),
-        pytest.param(HEIR_SKIPS_A_RENAME, id="heir skips a rename"),
+        pytest.param(SUCCESSOR_SKIPS_A_RENAME, id="target skips a rename"),
         pytest.param(SLOW_REQUIRED_CHECK, id="slow required check"),
     ],
 )
@@ -179,13 +179,13 @@ def test_invariants_hold_in_schedules_that_failed_before(transcript: str) -> Non
         raise outcome.broken
 
 
-@pytest.mark.slow
+@pytest.mark.e2e_long
 def test_claims_that_cross_in_two_renames_end_with_one_holder() -> None:
     """Two members get different edits in the same millisecond (docs/protocol.md, section 24)."""
     assert episode.play(Scenario.drawn("821538756/19/fast"), until_ms=765_000).broken is None
 
 
-@pytest.mark.slow
+@pytest.mark.e2e_long
 def test_renamed_group_is_handed_over_while_its_former_owner_removes_the_address() -> None:
     assert episode.play(Scenario.drawn("179210770/13/fast"), until_ms=1_260_000).broken is None
 

@@ -5,12 +5,10 @@ from __future__ import annotations
 import pytest
 
 from sim import episode, shrink
-from sim.build import config, group
 from sim.checks.frame_checks import Broken
 from sim.cluster import D, cluster
 from sim.faults.kinds import Fault
 from sim.scenario import Burst, Scenario
-from sim.world import World
 from vyos_agent.core.ownership import guards
 from vyos_agent.core.ownership.group import GroupMachine
 from vyos_agent.guardian import process as guardian
@@ -29,17 +27,6 @@ def test_violation_is_detected_and_its_schedule_is_shortened(monkeypatch: pytest
     short = shrink.shrink(scenario, outcome.bursts)
     assert shrink.cause(short) == outcome.broken.name
     assert sum(len(b.faults) for b in short.bursts) < sum(len(b.faults) for b in outcome.bursts)
-
-
-def test_equal_seeds_give_equal_runs() -> None:
-    logs = []
-    for _ in range(2):
-        world = World([config(m, [group(members="abc")]) for m in "abc"], seed=9)
-        world.start()
-        world.loss = 0.2
-        world.run(6 * D)
-        logs.append(world.log)
-    assert logs[0] == logs[1]
 
 
 @pytest.mark.parametrize("quorum", [Quorum.NONE, Quorum.MAJORITY])

@@ -66,7 +66,7 @@ class World:
         """The same for each group."""
         self.unit_edited_ms: dict[str, int] = {}
         """When a configuration last added a unit to a group, or removed it."""
-        self.former_configs: collections.deque[tuple[int, Config]] = collections.deque(maxlen=64)
+        self.old_configs: collections.deque[tuple[int, Config]] = collections.deque(maxlen=64)
         """Configurations with other intervals or another quorum rule, and until when they may still have an effect."""
         self.interfaces: tuple[str, ...] = ()
         self.network = Network(self, seed, delay_ms)
@@ -205,13 +205,13 @@ class World:
         self.disturbed()
         intervals = operator.attrgetter("keepalive_ms", "dead_ms", "init_dead_ms", "quorum")
         if intervals(before) != intervals(host.config):
-            self.former_configs.append((self.now + before.init_dead_ms + 3 * before.dead_ms, before))
+            self.old_configs.append((self.now + before.init_dead_ms + 3 * before.dead_ms, before))
         old, new = (
             {(g.name, unit) for g in c.groups if c.me in g.members for unit in g.units} for c in (before, host.config)
         )
-        for each in host.config.groups:
-            if not set(each.addresses).issubset(before.addresses_of(each.name)):  # [SKEW-1], [SKEW-2]
-                self.waits("new address", host, host.config.init_dead_ms, each.name, blocks=True)
+        for edited in host.config.groups:
+            if not set(edited.addresses).issubset(before.addresses_of(edited.name)):  # [SKEW-1], [SKEW-2]
+                self.waits("new address", host, host.config.init_dead_ms, edited.name, blocks=True)
         self.unit_edited_ms |= {unit: self.now for _, unit in old ^ new}
         self.recalculate()
 
@@ -347,7 +347,7 @@ class World:
         if newest is not self._newest:
             if self._newest is not None:
                 before = {(g.name, address) for g in self._newest.groups for address in g.addresses}
-                for name, address in {(g.name, v) for g in newest.groups for v in g.addresses} - before:
+                for name, address in {(g.name, shared) for g in newest.groups for shared in g.addresses} - before:
                     self.edited_ms[address] = self.added_ms[name, address] = self.now
             self._newest, self._groups = newest, {g.name: g for g in newest.groups}
             self._brought |= {address: g.name for g in newest.groups for address in g.addresses}
@@ -363,13 +363,13 @@ class World:
 
     def owners(self, name: str = "g") -> set[str]:
         """Return the hosts that report that they own the group and are not handing it over."""
-        found = set()
+        names = set()
         for host in self.hosts.values():
             if host.node is not None:
                 states = {g.name: g.state for g in host.node.report().groups}
                 if states.get(name) in (State.OWNER, State.SUSPENDED):
-                    found.add(host.name)
-        return found
+                    names.add(host.name)
+        return names
 
     def holders(self, address: Address = SHARED) -> set[str]:
         """Return the hosts that answer ARP requests for the address."""
@@ -377,7 +377,7 @@ class World:
 
     def taken(self, asker: Host, addresses: Iterable[Address], living: Collection[str]) -> frozenset[Address]:
         """Return which of the addresses another host has, as `asker` finds out. The `living` members do not count."""
-        found = frozenset(
+        names = frozenset(
             address
             for address in addresses
             if address in self.strangers
@@ -386,8 +386,8 @@ class World:
                 for name in self.holders(address).difference(living, [asker.name])
             )
         )
-        self.refused_ms |= dict.fromkeys(found, self.now)
-        return found
+        self.refused_ms |= dict.fromkeys(names, self.now)
+        return names
 
     def is_withheld(self, address: Address) -> bool:
         """Return whether an owner may lack an address, because another host has it or had it a moment ago."""
@@ -422,7 +422,7 @@ class World:
         return self._quorum_rules() != {Quorum.NONE}
 
     def _quorum_rules(self) -> set[Quorum]:
-        former = (config.quorum for until, config in self.former_configs if until > self.now)
+        former = (config.quorum for until, config in self.old_configs if until > self.now)
         return {*(host.config.quorum for host in self.hosts.values()), *former}
 
     @property

@@ -5,7 +5,7 @@
     python -m vyos_agent.control_client SOCKET OP [JSON]
 
 JSON contains the fields of the request except `op`. With '-', they are read from stdin, so that keys do not appear on
-the command line. The program prints the answer. Its exit code is 0 for success, 1 for a failure, and 2 for a usage
+the command line. The program prints the reply. Its exit code is 0 for success, 1 for a failure, and 2 for a usage
 error.
 """
 
@@ -30,12 +30,12 @@ if typing.TYPE_CHECKING:
 A = typing.TypeVar("A", bound="Answer")
 
 TIMEOUT_S = 90.0
-"""Longer than the longest poll (`Timeout` in vyos_api/control_protocol.py)."""
+"""Default timeout of a request. It exceeds the longest poll (`Timeout` in vyos_api/agent/control_protocol.py)."""
 REQUEST_MAX = 4 << 20
 """Limit of a request in bytes, including the newline (docs/control-socket.md)."""
-ANSWER_MAX = 8 << 20
-"""Limit of an answer in bytes. A report of 32 clusters with 32 groups of 32 addresses is smaller than 4 MiB."""
-TOO_LONG = f"the daemon's answer has more than {ANSWER_MAX} bytes"
+REPLY_MAX = 8 << 20
+"""Limit of a reply in bytes. A report of 32 clusters with 32 groups of 32 addresses is smaller than 4 MiB."""
+TOO_LONG = f"the daemon's reply has more than {REPLY_MAX} bytes"
 
 
 class ControlError(Exception):
@@ -43,7 +43,7 @@ class ControlError(Exception):
 
 
 class Session:
-    """A connection for several requests. The first one opens it, and the next one after an error reopens it."""
+    """A connection for several requests. It is opened on first use, and again after an error."""
 
     def __init__(self, path: str | Path, timeout_s: float = TIMEOUT_S) -> None:
         self._path = path
@@ -55,7 +55,7 @@ class Session:
         return str(self._path)
 
     def ask(self, request: Request, kind: type[A]) -> A:
-        """Send a request, and decode its answer as this type. Raises ControlError, also if the daemon refuses it."""
+        """Send a request, and decode its reply as this type. Raises ControlError, also if the daemon rejects it."""
         return decode(self, self.exchange(encode(self, request)), kind)
 
     def exchange(self, line: bytes) -> bytes:
@@ -63,14 +63,14 @@ class Session:
         with contextlib.ExitStack() as on_error:
             on_error.callback(self.close)
             try:
-                sock, answers = self._connected or self._connect()
+                sock, replies = self._connected or self._connect()
                 sock.sendall(line)
-                answer = answers.readline(ANSWER_MAX)
+                reply = replies.readline(REPLY_MAX)
             except OSError as error:
                 raise _failure(self, error) from None
-            _check_complete(self, answer)
+            _check_complete(self, reply)
             on_error.pop_all()
-        return answer
+        return reply
 
     def close(self) -> None:
         """Close the connection if it is open."""
@@ -96,7 +96,7 @@ class AsyncSession:
         return str(self._path)
 
     async def ask(self, request: Request, kind: type[A], timeout_s: float = TIMEOUT_S) -> A:
-        """Send a request, and decode its answer as this type. Raises ControlError, also if the daemon refuses it."""
+        """Send a request, and decode its reply as this type. Raises ControlError, also if the daemon rejects it."""
         import asyncio
 
         line = encode(self, request)
@@ -107,16 +107,16 @@ class AsyncSession:
                     reader, writer = self._connected or await self._connect()
                     writer.write(line)
                     await writer.drain()
-                    answer = await reader.readuntil(b"\n")
+                    reply = await reader.readuntil(b"\n")
             except asyncio.IncompleteReadError as error:
-                answer = error.partial
+                reply = error.partial
             except asyncio.LimitOverrunError:
                 raise ControlError(f"{self}: {TOO_LONG}") from None
             except OSError as error:
                 raise _failure(self, error) from None
-            _check_complete(self, answer)
+            _check_complete(self, reply)
             on_error.pop_all()
-        return decode(self, answer, kind)
+        return decode(self, reply, kind)
 
     def close(self) -> None:
         """Close the connection if it is open."""
@@ -127,7 +127,7 @@ class AsyncSession:
     async def _connect(self) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
         import asyncio
 
-        self._connected = await asyncio.open_unix_connection(self._path, limit=ANSWER_MAX)
+        self._connected = await asyncio.open_unix_connection(self._path, limit=REPLY_MAX)
         return self._connected
 
 
@@ -145,7 +145,7 @@ def encode(source: object, request: Request) -> bytes:
 
 
 def decode(source: object, line: bytes | str, kind: type[A]) -> A:
-    """Decode the answer to a request. Raises ControlError if it is invalid, or if the daemon refused the request."""
+    """Decode the reply to a request. Raises ControlError if it is invalid, or if the daemon rejected the request."""
     import msgspec
 
     from vyos_api.agent import control_protocol
@@ -153,34 +153,34 @@ def decode(source: object, line: bytes | str, kind: type[A]) -> A:
     try:
         outcome = msgspec.json.decode(line, type=control_protocol.Failure)
         if not outcome.ok:
-            raise ControlError(f"{source}: {outcome.error or 'the daemon refused the request without a reason'}")
+            raise ControlError(f"{source}: {outcome.error or 'the daemon rejected the request without a reason'}")
         return msgspec.json.decode(line, type=kind)
     except msgspec.ValidationError as error:
         problem = control_protocol.problem(error)
         raise ControlError(f"{source}: the daemon is from another release: {problem}") from None
     except ValueError:
-        raise ControlError(f"{source}: the daemon's answer is not JSON") from None
+        raise ControlError(f"{source}: the daemon's reply is not JSON") from None
 
 
 def request(path: str | Path, op: str, fields: Mapping[str, Any] | None = None) -> dict[str, Any]:
-    """Send a request over a new connection, and return the answer, even if it is a refusal. Raises ControlError."""
+    """Send a request over a new connection, and return the reply, even if it is an error. Raises ControlError."""
     import json
 
     with contextlib.closing(Session(path)) as session:
-        answer = session.exchange(json.dumps({**(fields or {}), "op": op}).encode() + b"\n")
+        reply = session.exchange(json.dumps({**(fields or {}), "op": op}).encode() + b"\n")
     try:
-        return dict(json.loads(answer))
+        return dict(json.loads(reply))
     except (TypeError, ValueError):
-        raise ControlError(f"{path}: the daemon's answer is not a JSON object") from None
+        raise ControlError(f"{path}: the daemon's reply is not a JSON object") from None
 
 
 def _check_complete(source: object, line: bytes) -> None:
     if not line.endswith(b"\n"):
-        raise ControlError(f"{source}: {TOO_LONG if len(line) >= ANSWER_MAX else 'the daemon closed the connection'}")
+        raise ControlError(f"{source}: {TOO_LONG if len(line) >= REPLY_MAX else 'the daemon closed the connection'}")
 
 
 def _failure(source: object, error: OSError) -> ControlError:
-    reason = "the daemon did not answer in time" if isinstance(error, TimeoutError) else error.strerror or error
+    reason = "the daemon did not reply in time" if isinstance(error, TimeoutError) else error.strerror or error
     return ControlError(f"{source}: {reason}")
 
 
@@ -203,13 +203,13 @@ def main(argv: Sequence[str] | None = None) -> int:
         print("the fields of the request must be a JSON object", file=sys.stderr)
         return 2
     try:
-        answer = request(args[0], args[1], fields)
+        reply = request(args[0], args[1], fields)
     except ControlError as error:
         print(error, file=sys.stderr)
         return 1
     with env_settings.readable():
-        print(json.dumps(answer, indent=2))
-    return 0 if answer.get("ok") is True else 1
+        print(json.dumps(reply, indent=2))
+    return 0 if reply.get("ok") is True else 1
 
 
 if __name__ == "__main__":

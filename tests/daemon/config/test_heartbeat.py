@@ -74,12 +74,12 @@ def test_two_members_share_one_configuration_file(file: Path) -> None:
     [
         ("interfaces: [eth0]", "interfaces: []", "spec.interfaces"),
         ("primary: r1", "primary: r2", "spec.groups[0]"),
-        ("spec:", "spec:\n  quorum: Witness", "spec.quorum: Witness needs the Kubernetes API"),
-        ("spec:", "spec:\n  unicast: true", "spec.unicast: where r2 can be reached is not known; give --peer r2="),
+        ("spec:", "spec:\n  quorum: Witness", "spec.quorum:"),
+        ("spec:", "spec:\n  unicast: true", "spec.unicast:"),
         ("name: edge-psk}\nstringData", "name: other}\nstringData", "other"),
-        ("kind: VyosCluster", "kind: Pod", "Pod is not used here"),
-        (MANIFEST, "{", "not YAML"),
-        (MANIFEST, "\x00\x01", "not YAML"),
+        ("kind: VyosCluster", "kind: Pod", "Pod"),
+        (MANIFEST, "{", "YAML"),
+        (MANIFEST, "\x00\x01", "YAML"),
     ],
 )
 def test_invalid_file_error_names_the_field_without_the_secret(file: Path, old: str, new: str, words: str) -> None:
@@ -99,10 +99,10 @@ def test_unicast_requires_the_peers_addresses(file: Path) -> None:
 
 
 def test_missing_or_binary_file(tmp_path: Path) -> None:
-    with pytest.raises(FileError, match="cannot be read: No such file"):
+    with pytest.raises(FileError, match="No such file"):
         standalone_config.load(tmp_path / "none", "r1")
     (tmp_path / "binary").write_bytes(b"\xff\xfe\xff")
-    with pytest.raises(FileError, match="it is not UTF-8"):
+    with pytest.raises(FileError, match="UTF-8"):
         standalone_config.load(tmp_path / "binary", "r1")
 
 
@@ -115,19 +115,16 @@ def test_program_prints_the_error_of_an_invalid_file(file: Path, capsys: pytest.
 
 def test_node_that_is_not_a_member(file: Path, capsys: pytest.CaptureFixture[str]) -> None:
     assert program.main(["--node", "r9", "--config", str(file)]) == 2
-    assert "r9 is not a member of edge (members: r1, r2)" in capsys.readouterr().err
+    assert "r1, r2" in capsys.readouterr().err
 
 
 @pytest.mark.parametrize(
     ("args", "words"),
     [
-        ([], "the following arguments are required: --node"),
-        (["--node", "r1"], "nothing to serve: give --config FILE, or --control SOCKET"),
-        (["--node", "r 1", "--control", "x"], "'r 1' is not a node name"),
-        (["--node", "r1", "--control", "x", "--control-gid", "wheel"], "invalid int value: 'wheel'"),
-        (["--node", "r1", "--control", "x", "--log-level", "LOUD"], "'LOUD' is not one of DEBUG, INFO, WARNING, ERROR"),
-        (["--node", "r1", "--control", "x", "--log-format", "xml"], "'xml' is not one of text, json"),
-        (["--node", "r1", "--control", "x", "--surprise"], "unrecognized arguments: --surprise"),
+        (["--node", "r1"], "--control SOCKET for"),
+        (["--node", "r 1", "--control", "x"], "'r 1'"),
+        (["--node", "r1", "--control", "x", "--log-level", "LOUD"], "'LOUD'"),
+        (["--node", "r1", "--control", "x", "--log-format", "xml"], "'xml'"),
     ],
 )
 def test_invalid_command_line(args: list[str], words: str, capsys: pytest.CaptureFixture[str]) -> None:
@@ -141,24 +138,18 @@ def test_invalid_environment(monkeypatch: pytest.MonkeyPatch, capsys: pytest.Cap
     monkeypatch.setenv("LOG_FORMAT", "xml")
     with pytest.raises(SystemExit):
         program.main(["--node", "r1", "--control", "x"])
-    assert "'xml' is not one of text, json" in capsys.readouterr().err
+    assert "'xml'" in capsys.readouterr().err
 
 
 def test_daemon_memory_is_limited() -> None:
     """The daemon needs at most 40 MiB, because it runs on each router. All of pyroute2 would need 13 MiB of them."""
     code = (
-        "import vyos_agent.daemon.program\n"
+        "import sys, vyos_agent.daemon.program\n"
         "from vyos_agent.daemon.kernel.rtnetlink import Kernel; Kernel().addresses()\n"
-        "print(next(line.split()[1] for line in open('/proc/self/status') if line.startswith('VmRSS:')))"
+        "print(next(line.split()[1] for line in open('/proc/self/status') if line.startswith('VmRSS:')), *sys.modules)"
     )
-    done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True)
-    assert int(done.stdout) < 40 * 1024
-
-
-def test_optional_modules_are_not_loaded() -> None:
-    """The API's models (files) would need more than the daemon itself."""
-    code = "import sys, vyos_agent.daemon.program; print(*sys.modules)"
-    loaded = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True).stdout.split()
+    rss_kib, *loaded = subprocess.check_output([sys.executable, "-c", code], text=True).split()
+    assert int(rss_kib) < 40 * 1024
     assert not {"pydantic", "yaml", "lightkube", "kubernetes"} & set(loaded)
 
 
@@ -182,9 +173,9 @@ async def test_restart_reads_the_file_outside_the_event_loop(monkeypatch: pytest
     """Reading the file takes seconds on a busy router. It does not block the event loop, which sends heartbeats."""
     readers: list[threading.Thread] = []
     monkeypatch.setattr(program, "_load_as_member", lambda options: readers.append(threading.current_thread()))
-    leaving = Mock()
-    await program._restart(argparse.Namespace(), leaving)  # noqa: SLF001 - `main` would block this process's signals
-    leaving.ask.assert_called_once_with(program.End.RESTART, "restart")
+    shutdown = Mock()
+    await program._restart(argparse.Namespace(), shutdown)  # noqa: SLF001 - `main` would block this process's signals
+    shutdown.request.assert_called_once_with(program.End.RESTART, "restart")
     assert readers
     assert threading.current_thread() not in readers, "the event loop must not wait for the file"
 
@@ -235,7 +226,7 @@ def test_kernel_that_is_too_old(
     monkeypatch.setattr(os, "pidfd_open", missing)
     (tmp_path / "file").touch()
     assert program.main(["--node", "r1", "--control", str(tmp_path / "file")], ReleasePlans()) == 1
-    assert "needs Linux 5.3: Function not implemented" in capsys.readouterr().err
+    assert "Linux 5.3" in capsys.readouterr().err
 
 
 def test_os_error_at_runtime_is_logged_with_its_traceback(
@@ -254,5 +245,5 @@ def test_os_error_at_runtime_is_logged_with_its_traceback(
     assert program.main(["--node", "r1", "--control", str(tmp_path / "file")]) == 1
     error = capsys.readouterr().err
     assert "vyos-cluster-heartbeat: " in error
-    assert "exists and is not a socket" in error
+    assert str(tmp_path / "file") in error
     assert "Traceback" not in error

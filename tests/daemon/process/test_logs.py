@@ -63,7 +63,7 @@ def test_stalled_log_reader_does_not_block_the_process() -> None:
     log.finish()
     pipe.close()
     # The notice is not always last: the writing thread may get its first turn late, and then makes room once.
-    dropped = [int(found[1]) for line in pipe.lines if (found := re.search(r"(\d+) log lines were dropped", line))]
+    dropped = [int(match[1]) for line in pipe.lines if (match := re.search(r"(\d+) log lines were dropped", line))]
     assert sum(dropped) + sum("xxx" in line for line in pipe.lines) == 5 * logs.RECORDS_MAX
     assert dropped
     assert "well again" in pipe.lines[-1]

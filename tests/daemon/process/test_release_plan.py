@@ -80,8 +80,8 @@ def test_plan_has_every_address_that_the_kernel_may_have() -> None:
     mine, other = (KernelAddress(2, address.ip, 24) for address in (SHARED, OTHER))
 
     def removed() -> set[bytes]:
-        found = plans.read(0)
-        return set(found[0]) if found is not None else set()
+        stored = plans.read(0)
+        return set(stored[0]) if stored is not None else set()
 
     release.prepare([FRAME], ())
     release.cover({mine})
@@ -99,9 +99,9 @@ def test_link_local_address_is_kept_on_one_interface_only() -> None:
     kept, other = (KernelAddress(index, "fe80::1", 64) for index in (2, 3))
     release.cover({kept, other})
     release.prepare([FRAME], [kept.place])
-    found = plans.read(0)
-    assert found is not None
-    assert set(found[0]) == {rtnetlink.removal(other)}
+    stored = plans.read(0)
+    assert stored is not None
+    assert set(stored[0]) == {rtnetlink.removal(other)}
 
 
 def test_release_is_noticed_at_the_end_of_a_turn() -> None:

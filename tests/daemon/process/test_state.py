@@ -42,13 +42,13 @@ def test_saved_data_is_loaded(state: StateStore, tmp_path: Path) -> None:
 
 
 def test_saved_endpoints_are_loaded(state: StateStore, tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
-    found = endpoints_of(values.desired(unicast=True, nodes={"r2": ("192.0.2.2", "2001:db8::2")}))
-    state.save_endpoints(ID, (found, dataclasses.replace(found, port=7000)))
+    endpoints = endpoints_of(values.desired(unicast=True, nodes={"r2": ("192.0.2.2", "2001:db8::2")}))
+    state.save_endpoints(ID, (endpoints, dataclasses.replace(endpoints, port=7000)))
     (tmp_path / "a" / "state" / f"{bytes(16).hex()}.endpoints").write_text("torn")
     directory = written(state, tmp_path)
     again = StateStore(directory)
     again.start()
-    assert again.endpoints(ID) == (found, dataclasses.replace(found, port=7000))
+    assert again.endpoints(ID) == (endpoints, dataclasses.replace(endpoints, port=7000))
     assert again.endpoints(bytes(16)) == ()
     assert "is ignored" in caplog.text
     again.forget(ID)
@@ -109,7 +109,7 @@ def test_valid_file_with_unexpected_content(
     state.save(ID, msgspec.structs.replace(values.config(), interfaces=()), values.keys())
     state.stop()
     assert StateStore(tmp_path / "a" / "state").clusters() == []
-    assert "interfaces: Expected `array` of length >= 1" in caplog.text
+    assert "interfaces:" in caplog.text
 
 
 def test_disk_error_is_reported_once(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:

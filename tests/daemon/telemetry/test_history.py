@@ -81,8 +81,8 @@ def given() -> Timed:
 
 
 def test_move_as_sent_on_the_control_socket() -> None:
-    found: list[dict[str, Any]] = [msgspec.to_builtins(m) for m in taken().history.report()]
-    assert found == [
+    moves: list[dict[str, Any]] = [msgspec.to_builtins(m) for m in taken().history.report()]
+    assert moves == [
         {
             "group": "cluster",
             "kind": "Taken",
@@ -94,7 +94,7 @@ def test_move_as_sent_on_the_control_socket() -> None:
             "stepsMs": {"lastBeat": -1010, "addresses": 3, "announced": 4},
         }
     ]
-    assert list(found[0]["stepsMs"]) == ["lastBeat", "addresses", "announced"], "steps must be in the documented order"
+    assert list(moves[0]["stepsMs"]) == ["lastBeat", "addresses", "announced"], "steps must be in the documented order"
 
 
 @pytest.mark.parametrize(
@@ -234,8 +234,8 @@ def test_moves_are_sorted_newest_first() -> None:
     tale = Timed().decided(S, OWN, Reason.PEER_DEAD, "r1", group="one", addresses=(V1,), heard_ms_ago=900)
     tale.decided(S, OWN, Reason.PEER_DEAD, "r1", group="two", addresses=(V2,), heard_ms_ago=900).after(4)
     tale.held(V2).announced(V2).after(6).held(V1, V2).announced(V1)
-    found = [msgspec.to_builtins(m) for m in tale.history.report()]
-    assert [(m["group"], m["stepsMs"]["addresses"], m["stepsMs"]["announced"]) for m in found] == [
+    moves = [msgspec.to_builtins(m) for m in tale.history.report()]
+    assert [(m["group"], m["stepsMs"]["addresses"], m["stepsMs"]["announced"]) for m in moves] == [
         ("two", 4, 4),
         ("one", 10, 10),
     ]

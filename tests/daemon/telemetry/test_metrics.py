@@ -38,8 +38,8 @@ async def desk(tmp_path: Path, own_netns: None) -> AsyncIterator[Desk]:
 
 
 async def ask(desk: Desk) -> dict[str, Any]:
-    found: dict[str, Any] = (await desk.ask("metrics"))["metrics"]
-    return found
+    counters: dict[str, Any] = (await desk.ask("metrics"))["metrics"]
+    return counters
 
 
 def test_removed_group_has_no_metrics() -> None:
@@ -59,11 +59,11 @@ async def test_owner_reports_its_state_and_reason(desk: Desk) -> None:
     assert (await ask(desk))["clusters"] == []
     await desk.configure(first())
     await desk.owns("edge")
-    found = await ask(desk)
-    assert found["node"] == "r1"
-    assert found["refused"] == 0
-    assert set(found["process"]) == {"memoryLocked", "realTime", "loopLagMs", "loopLate", "collectMs"}
-    (edge,) = found["clusters"]
+    counters = await ask(desk)
+    assert counters["node"] == "r1"
+    assert counters["refused"] == 0
+    assert set(counters["process"]) == {"memoryLocked", "realTime", "loopLagMs", "loopLate", "collectMs"}
+    (edge,) = counters["clusters"]
     assert edge["cluster"] == "edge"
     (group,) = edge["groups"]
     assert group["epoch"] >= 1
@@ -125,8 +125,8 @@ async def test_send_errors_are_counted_across_endpoint_changes(desk: Desk, monke
 
     async def errors() -> dict[str, int]:
         (edge,) = (await ask(desk))["clusters"]
-        found: dict[str, int] = edge["sendErrors"]["multicast"]
-        return found
+        errors: dict[str, int] = edge["sendErrors"]["multicast"]
+        return errors
 
     assert (await errors())["ENETUNREACH"] == 1
     assert await desk.configure(first(generation=2, mcast_group="239.1.1.1")) == []
@@ -145,9 +145,9 @@ def test_heartbeat_gaps_of_running_daemons(tmp_path: Path) -> None:
         """
         answer = router.ask("metrics")
         assert answer is not None
-        found = answer["metrics"]["clusters"][0]["gaps"]
-        (peer,) = found["peers"].values()
-        above = found["boundsMs"].index(750) + 1
+        histogram = answer["metrics"]["clusters"][0]["gaps"]
+        (peer,) = histogram["peers"].values()
+        above = histogram["boundsMs"].index(750) + 1
         return sum(peer["counts"]), sum(peer["counts"][above:]), peer["sumMs"] / 1000
 
     with lan(tmp_path, "r1", "r2") as both:

@@ -46,8 +46,8 @@ def build(reporter: ClusterReporter, *failed: str, **changes: Any) -> dict[str, 
         dataclasses.replace(REPORT, **changes),
         [Deviation("Address", text, "Failed") for text in failed],
     )
-    found: dict[str, Any] = msgspec.json.decode(msgspec.json.encode(built))
-    return found
+    reported: dict[str, Any] = msgspec.json.decode(msgspec.json.encode(built))
+    return reported
 
 
 def test_no_deviations_in_normal_operation(reporter: ClusterReporter) -> None:
@@ -105,9 +105,11 @@ def test_returning_deviation_has_a_new_time(reporter: ClusterReporter, monkeypat
 def test_health_checks(reporter: ClusterReporter) -> None:
     checks = {"cluster": {"web": False, "dns": True, "bgp": None}}
     failed = [Deviation("Check", "web", "Failed", "cluster", "port 80: Connection refused")]
-    found = reporter.build(values.config(), Keyring(2, {2: b"new"}), dataclasses.replace(REPORT, checks=checks), failed)
-    assert found.checks == Count(1, 3)
-    (deviation,) = found.deviations
+    reported = reporter.build(
+        values.config(), Keyring(2, {2: b"new"}), dataclasses.replace(REPORT, checks=checks), failed
+    )
+    assert reported.checks == Count(1, 3)
+    (deviation,) = reported.deviations
     assert [msgspec.structs.replace(deviation, since_ms=0)] == failed
 
 
@@ -220,23 +222,23 @@ def test_links_that_carry_no_heartbeats(
 
 
 @pytest.mark.parametrize(
-    ("group", "families", "refusal", "state", "text"),
+    ("group", "families", "error", "state", "text"),
     [
         ("239.1.1.1", {4, 6}, None, None, ""),
         ("239.1.1.1", None, None, None, ""),
-        ("239.1.1.1", {6}, None, "NoAddress", "no IPv4 address of its own for mcastGroup 239.1.1.1: give it one, or "),
-        ("ff05::1", {4}, None, "NoAddress", "no IPv6 address of its own for mcastGroup ff05::1: .* an IPv4 group"),
-        ("ff05::1", set(), None, "NoAddress", "no IPv6 address"),
-        ("ff05::1", {6}, "EPERM", "Refused", "the kernel refuses heartbeats .EPERM.: look at the node's firewall"),
+        ("239.1.1.1", {6}, None, "NoAddress", "IPv4"),
+        ("ff05::1", {4}, None, "NoAddress", "IPv6"),
+        ("ff05::1", set(), None, "NoAddress", "IPv6"),
+        ("ff05::1", {6}, "EPERM", "Refused", "EPERM"),
     ],
 )
 def test_reasons_why_a_link_carries_no_heartbeats(
-    group: str, families: set[int] | None, refusal: str | None, state: str | None, text: str
+    group: str, families: set[int] | None, error: str | None, state: str | None, text: str
 ) -> None:
     link = Link(3, "eth0", b"", 1, up=True, promotes=True)
-    found = link_check.trouble("eth0", link, group, families, refusal)
-    assert (found.state if found else None) == state
-    assert found is None or re.search(text, found.text)
-    down = link_check.trouble("eth0", dataclasses.replace(link, up=False), group, families, refusal)
-    gone = link_check.trouble("eth0", None, group, families, refusal)
+    problem = link_check.link_problem("eth0", link, group, families, error)
+    assert (problem.state if problem else None) == state
+    assert problem is None or re.search(text, problem.text)
+    down = link_check.link_problem("eth0", dataclasses.replace(link, up=False), group, families, error)
+    gone = link_check.link_problem("eth0", None, group, families, error)
     assert [t and t.state for t in (down, gone)] == ["Down", "Missing"]

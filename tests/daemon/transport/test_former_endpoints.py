@@ -1,4 +1,4 @@
-"""Former endpoints for heartbeats: which changes need them, and what is sent to members that know only them."""
+"""Old endpoints for heartbeats: which changes need them, and what is sent to members that know only them."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from vyos_agent.core import wire
 from vyos_agent.core.events import Datagram
 from vyos_agent.core.model import UNICAST, Config, Keyring, VirtualLink
 from vyos_agent.daemon.transport.endpoints import Endpoints, endpoints_of
-from vyos_agent.daemon.transport.staged_heartbeats import NO_LINK, Former
+from vyos_agent.daemon.transport.staged_heartbeats import NO_LINK, OldEndpoints
 
 ENDPOINTS = Endpoints(
     "239.251.252.253", 694, 1, ("eth0", "eth1"), {"b": ("192.0.2.2",)}, unicast=True, key_id=1, key=KEY
@@ -63,21 +63,26 @@ def test_key_is_not_in_the_text_of_endpoints() -> None:
 
 
 def test_endpoints_of_a_configuration() -> None:
-    found = endpoints_of(values.desired())
-    assert (found.group, found.port, found.links, found.key) == ("239.251.252.253", 694, ("eth0",), values.SECRET)
+    endpoints = endpoints_of(values.desired())
+    assert (endpoints.group, endpoints.port, endpoints.links, endpoints.key) == (
+        "239.251.252.253",
+        694,
+        ("eth0",),
+        values.SECRET,
+    )
 
 
 @pytest.fixture
-def former() -> Former:
-    return Former(dataclasses.replace(ENDPOINTS, key=OTHER_KEY), 7, heartbeats=None)  # type: ignore[arg-type]
+def former() -> OldEndpoints:
+    return OldEndpoints(dataclasses.replace(ENDPOINTS, key=OTHER_KEY), 7, heartbeats=None)  # type: ignore[arg-type]
 
 
-def staged(former: Former) -> Config:
+def staged(former: OldEndpoints) -> Config:
     labels = tuple(map(former.label, former.endpoints.links))
     return config(interfaces=("eth9", *labels), former=labels)
 
 
-def test_frames_sent_to_former_endpoints(former: Former) -> None:
+def test_frames_sent_to_former_endpoints(former: OldEndpoints) -> None:
     lab = Lab(staged(former))
     _, datagrams = lab.sent[-1]
     assert list(datagrams) == ["eth9", VirtualLink("eth0", 7), VirtualLink("eth1", 7), VirtualLink(None, 7)]
@@ -86,15 +91,15 @@ def test_frames_sent_to_former_endpoints(former: Former) -> None:
     mine = wire.unseal(datagrams["eth9"][0], lab.node.config.cluster_id, RING)
     assert isinstance(mine, wire.Frame)
     for link, parts in enumerate(out.values()):
-        found = [wire.unseal(data, lab.node.config.cluster_id, Keyring(1, {1: OTHER_KEY})) for data in parts]
-        assert found == [structs.replace(mine, link=link)]
+        frames = [wire.unseal(data, lab.node.config.cluster_id, Keyring(1, {1: OTHER_KEY})) for data in parts]
+        assert frames == [structs.replace(mine, link=link)]
     assert former.outgoing({"eth9": datagrams["eth9"]}) == {}, (
         "a frame for the new endpoints only must not be sent to the former ones"
     )
 
 
 @pytest.mark.parametrize(("interface", "link", "number"), [("eth0", 0, 1), ("eth1", 1, 2), ("eth0", 1, NO_LINK)])
-def test_frames_received_on_former_endpoints(former: Former, interface: str, link: int, number: int) -> None:
+def test_frames_received_on_former_endpoints(former: OldEndpoints, interface: str, link: int, number: int) -> None:
     lab = Lab(staged(former))
     peer = lab.scripted_peer("b")
     peer.ring = Keyring(1, {1: OTHER_KEY})
@@ -107,7 +112,7 @@ def test_frames_received_on_former_endpoints(former: Former, interface: str, lin
     assert (beat.link, beat.sender) == (number, peer.id)
 
 
-def test_forged_frame_on_a_former_endpoint_is_dropped(former: Former) -> None:
+def test_forged_frame_on_a_former_endpoint_is_dropped(former: OldEndpoints) -> None:
     lab = Lab(staged(former))
     data = lab.scripted_peer("b").sealed()
     assert former.incoming(Datagram(data, "eth0", 5), lab.node.config) is None, (

@@ -94,9 +94,9 @@ def pair(request: pytest.FixtureRequest, far: str) -> Iterator[Pair]:
 
 def take(m: Multicast, count: int = 1) -> list[Datagram]:
     """Wait for the next frames, and return them."""
-    found: list[Datagram] = []
-    wait(lambda: found.extend(m.drain(now())) or len(found) >= count, f"{count} frames")
-    return found
+    frames: list[Datagram] = []
+    wait(lambda: frames.extend(m.drain(now())) or len(frames) >= count, f"{count} frames")
+    return frames
 
 
 class Links:
@@ -121,8 +121,8 @@ def arrived(pair: Pair) -> None:
 def test_frame_reaches_only_its_own_cluster(pair: Pair) -> None:
     data = frame()
     assert pair.near[A].send({"eth0": [data]})
-    (found,) = take(pair.far[A])
-    assert (found.data, found.interface) == (data, "peer0")
+    (received,) = take(pair.far[A])
+    assert (received.data, received.interface) == (data, "peer0")
     assert pair.far[B].drain(now()) == ()
     assert pair.near[A].drain(now()) == (), "a member must not receive its own frames"
     assert pair.near[B].send({"eth0": [frame(B)]})
@@ -133,8 +133,8 @@ def test_frame_reaches_only_its_own_cluster(pair: Pair) -> None:
 def test_guardian_sends_frames_with_sockets_of_its_own(pair: Pair) -> None:
     data = frame()
     guardian.send(tuple(pair.near[A].prepared({"eth0": [data], "eth9": [data]})))
-    (found,) = take(pair.far[A])
-    assert (found.data, found.interface) == (data, "peer0")
+    (received,) = take(pair.far[A])
+    assert (received.data, received.interface) == (data, "peer0")
     assert pair.near[A].drain(now()) == ()
 
 
@@ -161,11 +161,11 @@ def test_full_receive_buffer_drops_only_the_newest_frames(pair: Pair) -> None:
     data = [frame(size=1400) for _ in range(3000)]
     assert pair.near[A].send({"eth0": data})
     arrived(pair)
-    found: list[bytes] = []
+    payloads: list[bytes] = []
     while batch := pair.far[A].drain(now()):
-        found += [f.data for f in batch]
-    assert 200 < len(found) < 3000, "the number of buffered frames must be bounded"
-    assert found == data[: len(found)]
+        payloads += [f.data for f in batch]
+    assert 200 < len(payloads) < 3000, "the number of buffered frames must be bounded"
+    assert payloads == data[: len(payloads)]
 
 
 class TestDates:
@@ -183,8 +183,8 @@ class TestDates:
         after = now()
         arrived(pair)
         time.sleep(0.1)
-        (found,) = pair.far[A].drain(now())
-        assert before - 2 <= found.at_ms <= after + 2
+        (received,) = pair.far[A].drain(now())
+        assert before - 2 <= received.at_ms <= after + 2
 
     @pytest.mark.rule("SLEEP-2")
     def test_frame_is_not_dated_before_the_previous_read(self, pair: Pair) -> None:
@@ -192,8 +192,8 @@ class TestDates:
         pair.far[A].drain(floor)
         pair.near[A].send({"eth0": [frame()]})
         arrived(pair)
-        (found,) = pair.far[A].drain(floor + 5)
-        assert found.at_ms >= floor
+        (received,) = pair.far[A].drain(floor + 5)
+        assert received.at_ms >= floor
 
     @pytest.mark.rule("SLEEP-2")
     @pytest.mark.parametrize("step_s", [-3600, 3600])
@@ -205,11 +205,11 @@ class TestDates:
         real = time.time_ns
         monkeypatch.setattr(time, "time_ns", lambda: real() + step_s * 1_000_000_000)
         at = now()
-        (found,) = pair.far[A].drain(at)
-        assert found.at_ms == at
+        (received,) = pair.far[A].drain(at)
+        assert received.at_ms == at
         pair.near[A].send({"eth0": [frame()]})
-        (found,) = take(pair.far[A])
-        assert at <= found.at_ms <= now(), "a step of the wall clock must not change the reception time"
+        (received,) = take(pair.far[A])
+        assert at <= received.at_ms <= now(), "a step of the wall clock must not change the reception time"
 
 
 class TestFailures:

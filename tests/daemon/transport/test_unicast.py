@@ -35,8 +35,8 @@ def far(own_netns: None) -> Iterator[str]:
 
 
 def source(link: object, address: str) -> tuple[str, int] | None:
-    found = own_sources().for_member(address)
-    return None if found is None else (found, 0)
+    source = own_sources().for_member(address)
+    return None if source is None else (source, 0)
 
 
 class Side:
@@ -67,21 +67,21 @@ async def sides(far: str) -> AsyncIterator[tuple[Side, Side]]:
 
 
 async def take(unicast_port: UnicastPort, count: int = 1) -> list[Datagram]:
-    found: list[Datagram] = []
-    await until(lambda: found.extend(unicast_port.drain(now())) or len(found) >= count)
-    return found
+    received: list[Datagram] = []
+    await until(lambda: received.extend(unicast_port.drain(now())) or len(received) >= count)
+    return received
 
 
 async def test_frame_reaches_only_its_own_cluster_over_each_address(sides: tuple[Side, Side]) -> None:
     near, far = sides
     data, before_ms = frame(), now()
     assert near[A].send(UNICAST, [data])
-    found = await take(far[A], 2)
-    assert [(f.data, f.interface) for f in found] == [(data, UNICAST)] * 2, (
+    received = await take(far[A], 2)
+    assert [(f.data, f.interface) for f in received] == [(data, UNICAST)] * 2, (
         "the frame must arrive once over IPv4 and once over IPv6"
     )
     assert far[A].heard_ms is not None
-    assert before_ms - 2 <= found[-1].at_ms <= now()
+    assert before_ms - 2 <= received[-1].at_ms <= now()
     assert far[B].drain(now()) == ()
     assert far[B].heard_ms is None
     far[B].send(UNICAST, [frame(B)])
@@ -124,14 +124,14 @@ async def test_multicast_on_the_same_port_is_another_link(sides: tuple[Side, Sid
         by_unicast, by_multicast = frame(), frame()
         near[A].send(UNICAST, [by_unicast])
         here.send({"eth0": [by_multicast]})
-        found: list[Datagram] = []
-        await until(lambda: found.extend(remote.drain(now())) or found)
-        assert [f.data for f in found] == [by_multicast]
+        received: list[Datagram] = []
+        await until(lambda: received.extend(remote.drain(now())) or received)
+        assert [f.data for f in received] == [by_multicast]
         assert {f.data for f in await take(there[A], 2)} == {by_unicast}
         assert there[A].drain(now()) == ()
     finally:
-        for each in (here, remote):
-            sock = each.detach("eth0")
+        for side in (here, remote):
+            sock = side.detach("eth0")
             assert sock is not None
             sock.close()
 

@@ -105,7 +105,7 @@ class Bounds:
 
 def of(world: World) -> Bounds:
     """Return the limits for the hosts' configurations, including those that were replaced a short time ago."""
-    configs = [h.config for h in world.hosts.values()] + [c for until, c in world.former_configs if until > world.now]
+    configs = [h.config for h in world.hosts.values()] + [c for until, c in world.old_configs if until > world.now]
     return Bounds(
         keepalive_ms=max(c.keepalive_ms for c in configs),
         dead_ms=max(c.dead_ms for c in configs),

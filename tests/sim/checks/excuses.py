@@ -39,36 +39,39 @@ def for_holders(world: World, address: Address, x: Host, y: Host, since: int) ->
     limits = bounds.of(world)
     # One of the two may have a configuration in which the address belongs to another group.
     names = {name for name in (world.was_of(address), x.group_of(address), y.group_of(address)) if name is not None}
-    found = [_handover(world, name, x, y, since, limits) for name in names]
-    found += [_relocated(world, address, x, y, since, limits), *(_late_write(world, h, since, limits) for h in (x, y))]
-    found += [_quiet(world, host, other, names, limits) for host, other in ((x, y), (y, x))]
+    excuses = [_handover(world, name, x, y, since, limits) for name in names]
+    excuses += [
+        _relocated(world, address, x, y, since, limits),
+        *(_late_write(world, h, since, limits) for h in (x, y)),
+    ]
+    excuses += [_quiet(world, host, other, names, limits) for host, other in ((x, y), (y, x))]
     if world.voting:
-        found += [_counts_old_votes(host, limits) for host in (x, y)]
-        return _longest(found, since)
+        excuses += [_counts_old_votes(host, limits) for host in (x, y)]
+        return _longest(excuses, since)
     after_ms = limits.contact_ms + bounds.REMOVE_MS
-    found += [_down(world, host, other, names, since, limits) for host, other in ((x, y), (y, x))]
+    excuses += [_down(world, host, other, names, since, limits) for host, other in ((x, y), (y, x))]
     if x.runs and y.runs:
-        found += [_apart(world, x, y, after_ms), *(_back(world, host, since, after_ms) for host in (x, y))]
-        found += [_simultaneous(world, name, x, y, limits) for name in names]
-        found += [_settlement(world, name, host, limits) for name in names for host in (x, y)]
-    return _longest(found, since)
+        excuses += [_apart(world, x, y, after_ms), *(_back(world, host, since, after_ms) for host in (x, y))]
+        excuses += [_simultaneous(world, name, x, y, limits) for name in names]
+        excuses += [_settlement(world, name, host, limits) for name in names for host in (x, y)]
+    return _longest(excuses, since)
 
 
 def for_owners(world: World, group: str, x: Host, y: Host, since: int) -> Excuse:
     """Return until when both hosts, which run, may claim the group."""
     limits = bounds.of(world)
-    found: list[Excuse | None] = [_simultaneous(world, group, x, y, limits)]
-    found += [_back(world, host, since, limits.contact_ms) for host in (x, y)]
+    excuses: list[Excuse | None] = [_simultaneous(world, group, x, y, limits)]
+    excuses += [_back(world, host, since, limits.contact_ms) for host in (x, y)]
     if (apart := _apart(world, x, y, limits.contact_ms)) is not None:
         # Members that have a common neighbor learn of each other's claims from it.
         relayed_ms = max(since, world.quiet.joined_ms + limits.settled_ms + world.replay_delay_ms) + limits.exchange_ms
-        found.append(Excuse(min(apart.until_ms, relayed_ms), apart.cause))
+        excuses.append(Excuse(min(apart.until_ms, relayed_ms), apart.cause))
     if (giving := world.history.handed(group, x.name, y.name, since)) is not None:
         until = since + limits.handover_ms + 2 * bounds.RESEND_MS
         if world.network.lost_ms(x.name, y.name) >= giving.at_ms:
             until += 2 * limits.validity_ms  # the old owner waits until the target must have given up
-        found.append(Excuse(until, "handover"))
-    longest = _longest(found, since)
+        excuses.append(Excuse(until, "handover"))
+    longest = _longest(excuses, since)
     if world.may_vote and longest.until_ms >= since:
         return Excuse(longest.until_ms + VOTES_MS, longest.cause)  # a claim without addresses beats none ([QUORUM-13])
     return longest
@@ -78,24 +81,25 @@ def for_services(world: World, unit: str, x: Host, y: Host, since: int) -> Excus
     """Return until when both hosts may run the unit."""
     limits = bounds.of(world)
     stop_ms = limits.contact_ms + 6 * limits.job_ms
-    found = [_service_lease(world, host, limits) for host in (x, y)]
-    found += [_back(world, host, since, limits.dead_ms + stop_ms) for host in (x, y)]
-    found.append(_unit_edited(world, unit, since, stop_ms))
+    excuses = [_service_lease(world, host, limits) for host in (x, y)]
+    excuses += [_back(world, host, since, limits.dead_ms + stop_ms) for host in (x, y)]
+    excuses.append(_unit_edited(world, unit, since, stop_ms))
     if x.runs and y.runs:
-        found.append(_apart(world, x, y, stop_ms))
+        excuses.append(_apart(world, x, y, stop_ms))
     for host in (x, y):
         # A stuck unit prolongs an overlap. It begins one only if its member may count as dead ([SERVICE-3]).
         systemd, dead = host.systemd, not host.runs or host.up_ms > world.now - limits.dead_ms
         if unit in systemd.jobs and unit in systemd.stuck and (since < world.now or dead):
-            found.append(Excuse(NEVER, "does not stop"))
+            excuses.append(Excuse(NEVER, "does not stop"))
         elif systemd.unstuck_ms > since:
-            found.append(Excuse(systemd.unstuck_ms + stop_ms, "does not stop"))
-    return _longest(found, since)
+            excuses.append(Excuse(systemd.unstuck_ms + stop_ms, "does not stop"))
+    return _longest(excuses, since)
 
 
-def _longest(found: Iterable[Excuse | None], since: int) -> Excuse:
+def _longest(excuses: Iterable[Excuse | None], since: int) -> Excuse:
     return max(
-        (each for each in found if each is not None and each.until_ms >= since), default=Excuse(since - 1, "none")
+        (excuse for excuse in excuses if excuse is not None and excuse.until_ms >= since),
+        default=Excuse(since - 1, "none"),
     )
 
 
@@ -282,7 +286,7 @@ def was_unnamed(world: World, host: Host, address: Address) -> bool:
     return _is_recent(world, host, world.history.unnamed_ms.get((address, host.name)))
 
 
-def never_heard_former_owner(world: World, host: Host, group: str) -> bool:
+def never_heard_old_owner(world: World, host: Host, group: str) -> bool:
     """Return whether the host took over from an owner whose frames it could not read (section 24).
 
     It knew that owner only through other members, or with another configuration.

@@ -47,7 +47,7 @@ def fitness(world: World, host: Host, group: Group) -> Fitness:
 
 def occupies(host: Host, group: Group) -> bool:
     """Return whether the machine has one of the group's addresses configured permanently."""
-    return any(v.ip in host.kernel.occupied for v in group.addresses)
+    return any(address.ip in host.kernel.occupied for address in group.addresses)
 
 
 def reached(host: Host, group: Group) -> tuple[int, int]:

@@ -250,8 +250,8 @@ class History:
 
     def handed(self, group: str, x: str, y: str, at_ms: int) -> Giving | None:
         """Return the handover of the group between these two hosts that was in progress at this time."""
-        found = (g for g in reversed(self.givings[group]) if {g.giver, g.target} == {x, y})
-        return next((giving for giving in found if giving.at_ms <= at_ms <= giving.ended_ms), None)
+        handovers = (g for g in reversed(self.givings[group]) if {g.giver, g.target} == {x, y})
+        return next((giving for giving in handovers if giving.at_ms <= at_ms <= giving.ended_ms), None)
 
     def backs_off(self, host: str, group: str, within_ms: int) -> bool:
         """Return whether the host may back off now, or did within this time."""

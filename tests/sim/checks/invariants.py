@@ -12,7 +12,7 @@ import typing
 from collections.abc import Callable, Iterable, Iterator, Mapping
 
 from sim.checks import bounds, excuses, expected
-from sim.checks.excuses import Excuse, gives_up, missed_move, never_heard_former_owner, was_unnamed
+from sim.checks.excuses import Excuse, gives_up, missed_move, never_heard_old_owner, was_unnamed
 from sim.checks.frame_checks import Broken, FrameChecks
 from sim.checks.history import BACKOFF_MS
 from sim.checks.liveness import Liveness
@@ -89,7 +89,7 @@ class Invariants:
                     self._overlap(before, "services once", unit, x, y, excuses.for_services)
         self.liveness.check()
         self._clients()
-        for address in [v for v, (_, until) in self._to_announce.items() if world.now >= until]:
+        for address in [shared for shared, (_, until) in self._to_announce.items() if world.now >= until]:
             self._is_announced(address, *self._to_announce.pop(address))
         if world.now - world.quiet.whole_ms >= bounds.of(world).settled_ms + world.replay_delay_ms:
             self._settled()
@@ -204,11 +204,11 @@ class Invariants:
             for client in world.clients.all:
                 if client.cache.get(address, owner) != owner:
                     self._fail("clients agree", quote, f"{client.name} has {client.cache[address]} for {address.ip}")
-        for found in group.objects:
-            have = {h.name for h in world.hosts.values() if h.runs and found.key in h.kernel.tables.objects}
+        for item in group.objects:
+            have = {h.name for h in world.hosts.values() if h.runs and item.key in h.kernel.tables.objects}
             served = any(owner in world.holders(address) for address in group.addresses)
             if have - {owner} or (served and not have and not world.hosts[owner].kernel.refuses_objects):
-                self._fail("routes at the owner", quote, f"{owner} owns {name}; {have} have the {found.text}")
+                self._fail("routes at the owner", quote, f"{owner} owns {name}; {have} have the {item.text}")
         if group.units and world.serving(name) != {owner}:
             self._fail(
                 "services at the owner", quote, f"{owner} owns {name}; its services run on {world.serving(name)}"
@@ -327,7 +327,7 @@ class Invariants:
             if yields and (self._is_kept_no_longer(address, name, host) or was_unnamed(world, host, address)):
                 continue
             if address in host.kernel.refuses:
-                continue  # for example, an address that moves to another group: its reason is that of the former group
+                continue  # for example, an address that moves to another group: its reason is that of the old group
             if not quiet and self._is_edited_during_a_move(address, host):
                 continue
             given = reason is Reason.HANDED_OVER and self._taker_runs(name, last)
@@ -343,7 +343,7 @@ class Invariants:
     def _is_edited_during_a_move(self, address: Address, giver: Host) -> bool:
         """Return whether a recently edited address was handed to a member with another configuration (section 24)."""
         world = self._world
-        givings = (g for each in world.history.givings.values() for g in each if g.giver == giver.name)
+        givings = (g for moves in world.history.givings.values() for g in moves if g.giver == giver.name)
         recent = [g for g in givings if world.now - g.at_ms <= bounds.of(world).validity_ms]
         edited = (
             world.now - world.edited_ms.get(address, -NEVER) <= giver.config.init_dead_ms + bounds.of(world).placed_ms
@@ -355,7 +355,7 @@ class Invariants:
         world = self._world
         if any(held for _, held in list(world.history.spans[address])[:-1]):
             return
-        if not all(never_heard_former_owner(world, world.hosts[holder], name) for holder in holders):
+        if not all(never_heard_old_owner(world, world.hosts[holder], name) for holder in holders):
             self._fail(
                 "a stranger keeps its address",
                 "an owner does not add an address that no member has held while another host answers for it",

@@ -39,7 +39,7 @@ class TableBounds:
 
 def sizes(root: object) -> list[tuple[str, int]]:
     """Return the path and size of every container below `root`."""
-    found: list[tuple[str, int]] = []
+    containers: list[tuple[str, int]] = []
     seen: set[int] = set()
     todo: list[tuple[str, object]] = [("node", root)]
     while todo:
@@ -49,14 +49,14 @@ def sizes(root: object) -> list[tuple[str, int]]:
         seen.add(id(thing))
         match thing:
             case dict():
-                found.append((path, len(thing)))
-                todo += [(f"{path}[{k!r}]", v) for k, v in thing.items()]
+                containers.append((path, len(thing)))
+                todo += [(f"{path}[{k!r}]", item) for k, item in thing.items()]
             case list() | tuple() | set() | frozenset() | collections.deque():
-                found.append((path, len(thing)))
-                todo += [(f"{path}[]", v) for v in thing]
+                containers.append((path, len(thing)))
+                todo += [(f"{path}[]", item) for item in thing]
             case _:
                 todo += [(f"{path}.{name}", value) for name, value in _fields(thing)]
-    return found
+    return containers
 
 
 def _fields(thing: object) -> list[tuple[str, typing.Any]]:

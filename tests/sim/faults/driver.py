@@ -18,7 +18,7 @@ from sim.machine.host import Host
 from sim.machine.sockets import PORT
 from sim.world import World
 from vyos_agent.core.model import Config, Keyring
-from vyos_agent.daemon.transport.staged_heartbeats import FORMER_MAX
+from vyos_agent.daemon.transport.staged_heartbeats import OLD_MAX
 from vyos_api.agent.node_config import Group
 from vyos_api.states_and_reasons import Fence, Quorum
 
@@ -184,7 +184,7 @@ class Driver:
 
     def move_frames(self, change: Callable[[Spec], Spec], late: Mapping[str, int]) -> bool:
         """Publish a change of where frames go, or of their secret; whether members can follow one more."""
-        if self.edits == FORMER_MAX:
+        if self.edits == OLD_MAX:
             return False
         self.edits += 1
         self.publish(change, late=late)

@@ -44,8 +44,8 @@ def _on_group(rng: random.Random, shape: Shape) -> Args:
 @kind("maintenance", _on_group)
 def maintenance(driver: Driver, group: str, name: str, for_ms: str) -> bool:
     """Set a member to maintenance in a group."""
-    found = driver.world.groups.get(group)
-    if found is None or name in found.maintenance:
+    edited = driver.world.groups.get(group)
+    if edited is None or name in edited.maintenance:
         return False
 
     def enter(g: Group) -> Group:
@@ -121,8 +121,8 @@ def _without(spec: Spec) -> Spec:
 @kind("remove-member", _on_group, weight=5)
 def remove_member(driver: Driver, group: str, name: str, for_ms: str) -> bool:
     """Remove a member from a group, and add it again as the last secondary."""
-    found = next((g for g in driver.spec.present if g.name == group), None)
-    if found is None or name not in found.members or len(found.members) < 3:
+    edited = next((g for g in driver.spec.present if g.name == group), None)
+    if edited is None or name not in edited.members or len(edited.members) < 3:
         return False
     voters = {m for g in driver.spec.present if g.name not in (group, "extra") for m in g.members}
     if driver.spec.quorum is not Quorum.NONE and name not in voters:
@@ -182,22 +182,22 @@ def edit(driver: Driver, field: str, seed: str, for_ms: str) -> bool:
     if not _is_valid(dataclasses.replace(driver.spec, **changes)):
         return False
     groups: list[str] | None = None if field == "quorum" else []
-    return _for_a_while(driver, key, int(for_ms), groups, *(_with(each) for each in (changes, before)))
+    return _for_a_while(driver, key, int(for_ms), groups, *(_with(fields) for fields in (changes, before)))
 
 
 @kind("edit-group", lambda rng, shape: (rng.choice(shape.groups), *_edit(rng, shape, GROUP_EDITS)), weight=10)
 def edit_group(driver: Driver, group: str, field: str, seed: str, for_ms: str) -> bool:
     """Change a field of one group for a while. This must not affect other groups."""
-    found = next(g for g in driver.spec.groups if g.name == group)
-    changes = GROUP_EDITS[field](found, random.Random(int(seed)))
-    before = {name: getattr(found, name) for name in changes}
-    edits = (driver.with_group(group, functools.partial(structs.replace, **each)) for each in (changes, before))
+    edited = next(g for g in driver.spec.groups if g.name == group)
+    changes = GROUP_EDITS[field](edited, random.Random(int(seed)))
+    before = {name: getattr(edited, name) for name in changes}
+    edits = (driver.with_group(group, functools.partial(structs.replace, **fields)) for fields in (changes, before))
     return _for_a_while(driver, (group, field), int(for_ms), [group], *edits)
 
 
 @kind("rename-group", lambda rng, shape: (rng.choice(shape.groups), str(4 * shape.span(rng))), weight=6)
 def rename_group(driver: Driver, group: str, for_ms: str) -> bool:
-    """Give a group another name, and later its former one. Its addresses and units stay the same."""
+    """Give a group another name, and later its old one. Its addresses and units stay the same."""
 
     def rename(spec: Spec) -> Spec:
         return dataclasses.replace(spec, renamed=spec.renamed ^ {group})
@@ -296,7 +296,7 @@ def add_address(driver: Driver, group: str, for_ms: str, interface: str) -> bool
     _publish(driver, driver.with_group(group, lambda g: structs.replace(g, addresses=(*g.addresses, new))), [group])
 
     def remove(g: Group) -> Group:
-        return structs.replace(g, addresses=tuple(v for v in g.addresses if v != new) or g.addresses)
+        return structs.replace(g, addresses=tuple(kept for kept in g.addresses if kept != new) or g.addresses)
 
     def over() -> None:
         groups = tuple(remove(g) for g in driver.spec.groups)

@@ -17,10 +17,10 @@ def _on_group(rng: random.Random, shape: Shape) -> Args:
 @kind("refuse", _on_group, weight=4)
 def refuse(driver: Driver, name: str, group: str, for_ms: str) -> bool:
     """Let the kernel refuse the group's addresses."""
-    found, machine = driver.world.groups.get(group), driver.host(name)
-    if found is None or machine.kernel.refuses & set(found.addresses):
+    affected, machine = driver.world.groups.get(group), driver.host(name)
+    if affected is None or machine.kernel.refuses & set(affected.addresses):
         return False
-    addresses = set(found.addresses)
+    addresses = set(affected.addresses)
     kernel = machine.kernel
     kernel.refuses |= addresses
     driver.may_move([group])
@@ -36,11 +36,11 @@ def refuse(driver: Driver, name: str, group: str, for_ms: str) -> bool:
 @kind("occupy", _on_group, weight=4)
 def occupy(driver: Driver, name: str, group: str, for_ms: str) -> bool:
     """Configure an address of the group permanently on the machine."""
-    found, machine = driver.world.groups.get(group), driver.host(name)
-    if found is None or machine.kernel.occupied:
+    affected, machine = driver.world.groups.get(group), driver.host(name)
+    if affected is None or machine.kernel.occupied:
         return False
     driver.may_move([group])
-    machine.kernel.occupy(*(v.ip for v in found.addresses))
+    machine.kernel.occupy(*(address.ip for address in affected.addresses))
 
     def over() -> None:
         driver.may_move(None)
@@ -53,12 +53,12 @@ def occupy(driver: Driver, name: str, group: str, for_ms: str) -> bool:
 @kind("steal", lambda rng, shape: _on_group(rng, shape)[:2], weight=4)
 def steal(driver: Driver, name: str, group: str) -> bool:
     """Remove the group's addresses from the interface."""
-    found, machine = driver.world.groups.get(group), driver.host(name)
-    if found is None or machine.clock.paused or driver.world.held[name].isdisjoint(found.addresses):
+    affected, machine = driver.world.groups.get(group), driver.host(name)
+    if affected is None or machine.clock.paused or driver.world.held[name].isdisjoint(affected.addresses):
         return False
     driver.may_move([group])
     machine.robbed_ms = driver.world.now
-    machine.kernel.remove(found.addresses)
+    machine.kernel.remove(affected.addresses)
     return True
 
 
@@ -135,11 +135,11 @@ def unit_absent(driver: Driver, name: str, unit: str, for_ms: str) -> bool:
 @kind("unit-crash", lambda rng, shape: _on_group(rng, shape)[:2], weight=6)
 def unit_crash(driver: Driver, name: str, group: str) -> bool:
     """Let a running service end by itself, on the named member or else on one that runs any."""
-    found = driver.world.groups.get(group)
+    affected = driver.world.groups.get(group)
     machine = next((h for h in (driver.host(name), *driver.world.hosts.values()) if h.systemd.running), None)
     if machine is None:
         return False
-    running = [unit for unit in machine.systemd.running if found is not None and unit in found.units]
+    running = [unit for unit in machine.systemd.running if affected is not None and unit in affected.units]
     if not running or not machine.runs:
         return False
     driver.may_move([group])
@@ -182,12 +182,12 @@ def _set_monitors(driver: Driver, names: list[str], addresses: list[str], *, rea
 @kind("check-fails", _on_group, weight=6)
 def check_fails(driver: Driver, name: str, group: str, for_ms: str) -> bool:
     """Let the health check of a group fail on one member."""
-    found, machine = driver.world.groups.get(group), driver.host(name)
-    if found is None or not found.checks or (group, found.checks[0].name) in machine.failing:
+    affected, machine = driver.world.groups.get(group), driver.host(name)
+    if affected is None or not affected.checks or (group, affected.checks[0].name) in machine.failing:
         return False
-    if found.checks[0].of_forwarding:
+    if affected.checks[0].of_forwarding:
         return False
-    check = found.checks[0].name
+    check = affected.checks[0].name
 
     def set_result(*, passes: bool) -> None:
         driver.may_move([group])

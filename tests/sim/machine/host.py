@@ -94,7 +94,7 @@ class Host:
         self.disk: dict[str, int] = {}
         """The epochs in the state directory."""
         self.endpoints: tuple[Endpoints, ...] = ()
-        """The endpoints in the state directory: the configured ones, and former ones during a change."""
+        """The endpoints in the state directory: the configured ones, and old ones during a change."""
         self.agent: Agent | None = None
         self.node: Node | None = None
         """The core of the daemon, while it serves the cluster."""
@@ -169,7 +169,7 @@ class Host:
 
     @property
     def changing(self) -> bool:
-        """Whether former endpoints are in use."""
+        """Whether old endpoints are in use."""
         return len(self.endpoints) > 1
 
     @property
@@ -307,7 +307,7 @@ class Host:
     # -- input
 
     def listens(self, interface: str, port: int) -> bool:
-        """Return whether the configured or former endpoints include this place, even if no daemon runs."""
+        """Return whether the configured or old endpoints include this place, even if no daemon runs."""
         return not self.endpoints or any(e.port == port and interface in e.interfaces for e in self.endpoints)
 
     def receive(self, data: bytes, interface: str, port: int = PORT) -> bool:

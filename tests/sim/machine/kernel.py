@@ -141,9 +141,9 @@ class Kernel:
 
     def delete(self, entries: Sequence[KernelAddress]) -> list[OSError | None]:
         """Remove addresses for the daemon, which gets no event for its own changes."""
-        found = [self.tables.leases.pop(entry, None) for entry in entries]
+        removed = [self.tables.leases.pop(entry, None) for entry in entries]
         self.update()
-        return [None if lease else OSError(errno.EADDRNOTAVAIL, "no such address") for lease in found]
+        return [None if lease else OSError(errno.EADDRNOTAVAIL, "no such address") for lease in removed]
 
     def request(self, requests: Collection[bytes]) -> None:
         """Carry out encoded removals, as the guardian sends them."""
@@ -233,19 +233,19 @@ class Netlink:
     def objects(self) -> list[KernelObject]:
         return list(self._kernel.tables.objects.values())
 
-    def add_object(self, found: KernelObject, shared: Iterable[KernelAddress], *, replace: bool) -> OSError | None:
+    def add_object(self, item: KernelObject, shared: Iterable[KernelAddress], *, replace: bool) -> OSError | None:
         if self._kernel.refuses_objects:
             return OSError(errno.ENETUNREACH, "Nexthop has invalid gateway")
-        if found.key in self._kernel.tables.objects and not replace:
+        if item.key in self._kernel.tables.objects and not replace:
             return OSError(errno.EEXIST, "File exists")
-        self._kernel.tables.objects[found.key] = found
+        self._kernel.tables.objects[item.key] = item
         return None
 
     def route_state(self, route: Route, shared: Iterable[KernelAddress]) -> RouteState:
         return RouteState.CURRENT if self._kernel.tables.objects[route.key] == route else RouteState.OUTDATED
 
-    def is_taken(self, found: KernelObject) -> bool:
-        return isinstance(found, Route) and found.key in self._kernel.tables.objects
+    def is_taken(self, item: KernelObject) -> bool:
+        return isinstance(item, Route) and item.key in self._kernel.tables.objects
 
     def remove_objects(self, objects: Iterable[KernelObject]) -> list[OSError]:
         missing = [o for o in objects if self._kernel.tables.objects.pop(o.key, None) is None]

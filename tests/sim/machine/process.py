@@ -187,8 +187,8 @@ class EventLoop(_AbstractLoop):  # type: ignore[misc]
         for task in self._tasks:
             work: Any = task.get_coro()
             arguments = list(work.cr_frame.f_locals.values()) if work.cr_frame else []
-            for each in (work, *filter(inspect.iscoroutine, arguments)):  # Python warns of those that never began
-                each.close()
+            for coroutine in (work, *filter(inspect.iscoroutine, arguments)):  # Python warns of those that never began
+                coroutine.close()
 
     def run(self) -> None:
         """Run until the loop would wait for a timer or a datagram."""

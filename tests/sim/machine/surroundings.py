@@ -182,12 +182,12 @@ class SyncProcess:
 
     def _report(self) -> None:
         if (config := self._config) is not None:
-            found = [
+            states = [
                 GroupState((config.id, g.name), g.owner, self._is_copied(g), merged=MergeResult(g.merge))
                 for g in config.groups
                 if g.members
             ]
-            self.states = {state.key: state for state in found}
+            self.states = {state.key: state for state in states}
             self._report_after(max(COPY_MS, self._host.config.keepalive_ms))
             for listener in tuple(self.listeners):
                 listener()

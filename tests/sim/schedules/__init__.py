@@ -1,1 +1,10 @@
 """Tests with fixed schedules of faults."""
+
+from collections.abc import Iterable
+
+import pytest
+
+
+def sampled(values: Iterable[object]) -> list[object]:
+    """Return parameters of which `make test` runs every third. `make e2e-long` runs the others, `make mutants` all."""
+    return [pytest.param(value, marks=pytest.mark.e2e_long) if i % 3 else value for i, value in enumerate(values)]

@@ -9,6 +9,7 @@ import pytest
 
 from sim.build import SHARED, group
 from sim.cluster import D, K, cluster, moves, reconfigure, transcript
+from sim.schedules import sampled
 from sim.world import World
 from vyos_agent.core.events import Forced
 from vyos_api.agent.node_config import Address, Group
@@ -140,7 +141,7 @@ def test_renamed_group_keeps_its_addresses(primary: str) -> None:
 
 @pytest.mark.rule("SKEW-10")
 def test_address_is_kept_if_the_new_owners_claim_arrives_through_a_neighbor_first() -> None:
-    """Seed 1/209/aligned/any: the former owner took the new one for a member that it does not hear."""
+    """Seed 1/209/aligned/any: the old owner took the new one for a member that it does not hear."""
     world = cluster("abc")
     since, renamed = world.now, (group("renamed", members="bca"),)
     for name in "ac":
@@ -249,7 +250,7 @@ def test_killed_former_owner_leaves_a_moved_address_only_for_its_lifetime() -> N
 
 
 def test_former_owner_that_loses_its_link_releases_a_moved_address() -> None:
-    """The former owner stands by for the group that the address belongs to now, and its kernel needs a moment."""
+    """The old owner stands by for the group that the address belongs to now, and its kernel needs a moment."""
     world = started()
     world.hosts["a"].netlink_ms = (20, 20)
     for name in "ab":
@@ -263,9 +264,9 @@ def test_former_owner_that_loses_its_link_releases_a_moved_address() -> None:
     assert "a" not in world.holders(SECOND), transcript(world)
 
 
-@pytest.mark.parametrize("late_ms", range(0, K, 20))
+@pytest.mark.parametrize("late_ms", sampled(range(0, K, 20)))
 def test_former_owner_with_a_slow_kernel_can_be_standby_with_a_moved_address(late_ms: int) -> None:
-    """The former owner kept the address for the owner of its new group, which has added it."""
+    """The old owner kept the address for the owner of its new group, which has added it."""
     world = started()
     world.hosts["a"].netlink_ms = (20, 20)
     world.hosts["a"].netlink_bounds_ms.append(20)
@@ -291,7 +292,7 @@ def test_owner_with_the_old_configuration_announces_a_moved_address() -> None:
     assert world.without_holder_ms(since, SECOND) == 0
 
 
-@pytest.mark.parametrize("late_ms", range(0, 200, 20))
+@pytest.mark.parametrize("late_ms", sampled(range(0, 200, 20)))
 def test_two_groups_exchange_addresses(late_ms: int) -> None:
     """Each owner keeps its former address until the other one holds it (docs/protocol.md [SKEW-10])."""
     world = started()
@@ -361,7 +362,7 @@ def test_configuration_arrives_before_an_effect_of_the_former_one(effect: str) -
 
 
 def test_address_moves_to_another_group_during_a_handover() -> None:
-    """The former owner's kernel is slow, and still has the address when its new group has another owner."""
+    """The old owner's kernel is slow, and still has the address when its new group has another owner."""
     world = started()
     host = world.hosts["a"]
     host.netlink_ms = (20, 20)

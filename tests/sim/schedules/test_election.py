@@ -8,6 +8,7 @@ import pytest
 
 from sim.build import config, group
 from sim.cluster import D, K, cluster, moves, reasons, reconfigure, transcript
+from sim.schedules import sampled
 from sim.world import World
 from vyos_agent.core.events import Hint, Hinted
 from vyos_api.states_and_reasons import Reason, State
@@ -15,7 +16,7 @@ from vyos_api.states_and_reasons import Reason, State
 
 @pytest.mark.parametrize("one_way", [False, True])
 @pytest.mark.parametrize("pair", [("a", "c"), ("a", "b"), ("b", "c")])
-@pytest.mark.parametrize("seed", range(3))
+@pytest.mark.parametrize("seed", sampled(range(3)))
 def test_owner_is_unique_while_two_of_three_members_cannot_hear_each_other(
     pair: tuple[str, str], one_way: bool, seed: int
 ) -> None:
@@ -32,7 +33,7 @@ def test_owner_is_unique_while_two_of_three_members_cannot_hear_each_other(
         assert {p.state for p in host.node.report().peers} == {"Alive"}, "a member that is silent only here is not dead"
 
 
-@pytest.mark.parametrize("seed", range(12))
+@pytest.mark.parametrize("seed", sampled(range(12)))
 def test_members_with_a_common_neighbour_have_one_owner(seed: int) -> None:
     """Reports are relayed once. Members with a common neighbour therefore have one owner: docs/protocol.md [LIFE-4]."""
     import random
@@ -171,7 +172,7 @@ def test_removed_member_that_still_owns_the_group_counts_as_owner() -> None:
     assert world.overlap_ms(since) <= 2 + 5 + 20 + 6 + 5
 
 
-@pytest.mark.parametrize("seed", range(4))
+@pytest.mark.parametrize("seed", sampled(range(4)))
 def test_switch_reboot_moves_no_group(seed: int) -> None:
     """All links fail, and return one after the other: docs/protocol.md [LINK-1] [LINK-2]."""
     world = cluster("abc", seed=seed)
@@ -191,7 +192,7 @@ def test_switch_reboot_moves_no_group(seed: int) -> None:
     assert Reason.LINK_LOST not in reasons(world, "a", since)
 
 
-@pytest.mark.parametrize("seed", range(3))
+@pytest.mark.parametrize("seed", sampled(range(3)))
 def test_simultaneous_candidates_claim_one_after_the_other(seed: int) -> None:
     """All members become candidates at the same time, and one claims the group: docs/protocol.md [ELECT-12]."""
     world = cluster("abc", maintenance="abc", seed=seed)

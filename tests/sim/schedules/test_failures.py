@@ -6,6 +6,7 @@ import pytest
 
 from sim.build import SHARED
 from sim.cluster import UNITS, D, K, cluster, moves, reconfigure, transcript
+from sim.schedules import sampled
 from vyos_api.states_and_reasons import State
 
 
@@ -31,9 +32,9 @@ def test_services_that_fail_on_all_members_do_not_move_the_group_repeatedly() ->
     assert world.serving() == world.holders(), "the services are started again"
 
 
-@pytest.mark.parametrize("back_ms", range(10, 23, 4))
+@pytest.mark.parametrize("back_ms", sampled(range(10, 23, 4)))
 def test_former_owner_does_not_compete_with_a_claiming_member(back_ms: int) -> None:
-    """The former owner's link returns while the others claim the group: docs/protocol.md [ELECT-13]."""
+    """The old owner's link returns while the others claim the group: docs/protocol.md [ELECT-13]."""
     world = cluster("abc", delay_ms=(5, 5), interfaces=("eth0", "eth1"))
     since = world.now
     world.quiet.may_move(None)
@@ -48,7 +49,7 @@ def test_former_owner_does_not_compete_with_a_claiming_member(back_ms: int) -> N
     assert len(claims) == len(set(claims)), transcript(world)
 
 
-@pytest.mark.parametrize("after_ms", range(24, 42, 2))
+@pytest.mark.parametrize("after_ms", sampled(range(24, 42, 2)))
 def test_handover_target_that_loses_its_link_returns_the_group(after_ms: int) -> None:
     """The old owner keeps its addresses until the target has them, and takes the group back if the target releases it:
     docs/protocol.md [HAND-10] [HAND-13].

@@ -11,6 +11,7 @@ from sim import episode
 from sim.build import SHARED, group
 from sim.cluster import UNITS, D, K, cluster, moves, reconfigure, transcript
 from sim.scenario import PINGS, Scenario
+from sim.schedules import sampled
 from sim.world import World
 from vyos_agent.core.events import Listing
 from vyos_agent.core.report import FastTakeoverReport
@@ -288,6 +289,6 @@ def test_fence_closes_within_the_dead_interval_if_the_kernel_falls_silent_too(fe
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("number", range(3))
+@pytest.mark.parametrize("number", sampled(range(3)))
 def test_random_faults_break_no_invariant(number: int) -> None:
     assert episode.play(Scenario.drawn(f"1/{number}{PINGS}fast"), until_ms=300_000).broken is None

@@ -9,6 +9,7 @@ import pytest
 
 from sim.build import SHARED, group
 from sim.cluster import D, K, cluster, hand_over, moves, reasons, transcript
+from sim.schedules import sampled
 from sim.world import World
 from vyos_agent.core.events import Forced
 from vyos_api.agent.node_config import Address
@@ -18,7 +19,7 @@ INIT = 6_000
 OTHER = Address("192.168.0.124", 24, "eth0")
 
 
-@pytest.mark.parametrize("seed", range(3))
+@pytest.mark.parametrize("seed", sampled(range(3)))
 def test_no_first_claim_without_a_working_heartbeat_link(seed: int) -> None:
     """The name of the heartbeat interface is wrong on all members: docs/protocol.md [ELECT-14]."""
     world = cluster("abc", interfaces=("eth1",), settle=False, seed=seed)

@@ -10,6 +10,7 @@ from sim import episode
 from sim.build import check
 from sim.cluster import D, K, cluster, hand_over, moves, transcript
 from sim.scenario import GATEWAY, Scenario
+from sim.schedules import sampled
 from sim.world import World
 from vyos_api.agent.node_config import Route
 from vyos_api.states_and_reasons import Reason, State
@@ -103,7 +104,7 @@ def test_route_that_all_members_refuse_moves_the_group_through_all_with_a_back_o
     assert world.without_holder_ms(since) == 0
 
 
-@pytest.mark.parametrize("seed", [f"check/{number}{GATEWAY}any" for number in range(3)])
+@pytest.mark.parametrize("seed", sampled([f"check/{number}{GATEWAY}any" for number in range(3)]))
 def test_invariants_hold_for_gateways_with_random_faults(seed: str) -> None:
     outcome = episode.play(Scenario.drawn(seed), until_ms=600_000)
     if outcome.broken is not None:

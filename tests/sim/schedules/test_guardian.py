@@ -7,6 +7,7 @@ import pytest
 from sim.build import SHARED, group
 from sim.cluster import D, K, cluster, moves, reasons, transcript
 from sim.machine.kernel import LATE_MS
+from sim.schedules import sampled
 from vyos_agent.core.events import Forced, LinkChanged
 from vyos_api.agent.node_config import Address
 from vyos_api.states_and_reasons import Force, Quorum, Reason, State
@@ -18,7 +19,7 @@ INTERVALS = [(1_000, 3_000), (100, 300), (10, 30), (500, 3_000), (5_000, 20_000)
 
 @pytest.mark.rule("GUARD-1")
 @pytest.mark.parametrize(("keepalive_ms", "dead_ms"), INTERVALS)
-@pytest.mark.parametrize("seed", range(2))
+@pytest.mark.parametrize("seed", sampled(range(2)))
 def test_takeover_from_a_killed_daemon_takes_milliseconds(keepalive_ms: int, dead_ms: int, seed: int) -> None:
     world = cluster("abc", guarded=True, seed=seed, keepalive_ms=keepalive_ms, dead_ms=dead_ms, init_dead_ms=dead_ms)
     world.run(seed * keepalive_ms // 5)
@@ -40,7 +41,7 @@ def test_takeover_from_a_killed_daemon_takes_milliseconds(keepalive_ms: int, dea
 @pytest.mark.rule("GUARD-5")
 @pytest.mark.rule("GUARD-6")
 @pytest.mark.parametrize(("keepalive_ms", "dead_ms"), INTERVALS)
-@pytest.mark.parametrize("seed", range(2))
+@pytest.mark.parametrize("seed", sampled(range(2)))
 def test_group_of_a_frozen_daemon_moves_before_the_dead_interval(keepalive_ms: int, dead_ms: int, seed: int) -> None:
     world = cluster("abc", guarded=True, seed=seed, keepalive_ms=keepalive_ms, dead_ms=dead_ms, init_dead_ms=dead_ms)
     world.netlink_ms = (0, 1)
@@ -81,7 +82,7 @@ def test_guardian_never_acts_while_the_daemon_runs(keepalive_ms: int, dead_ms: i
 @pytest.mark.rule("GUARD-1")
 @pytest.mark.parametrize("steps", range(6))
 @pytest.mark.parametrize("frozen", [False, True])
-@pytest.mark.parametrize("seed", range(2))
+@pytest.mark.parametrize("seed", sampled(range(2)))
 def test_no_second_holder_if_the_guardian_dies_at_any_step(steps: int, frozen: bool, seed: int) -> None:
     world = cluster("abc", guarded=True, seed=seed, keepalive_ms=K, dead_ms=D, units=("ssh.service",))
     host = world.hosts["a"]
@@ -99,7 +100,7 @@ def test_no_second_holder_if_the_guardian_dies_at_any_step(steps: int, frozen: b
 
 @pytest.mark.rule("GUARD-6")
 @pytest.mark.parametrize("after_ms", [*range(8), 25, 45])
-@pytest.mark.parametrize("seed", range(2))
+@pytest.mark.parametrize("seed", sampled(range(2)))
 def test_daemon_that_continues_while_its_guardian_releases(after_ms: int, seed: int) -> None:
     """The daemon's next frames are older than the leave frame, and its pending additions are undone."""
     world = cluster("abc", guarded=True, seed=seed, keepalive_ms=10, dead_ms=30, init_dead_ms=100, delay_ms=(0, 1))

@@ -9,6 +9,7 @@ from sim.build import SHARED, group
 from sim.cluster import MOTIVES, UNITS, D, K, cluster, hand_over, moves, reasons, reconfigure, transcript
 from sim.golden import SECOND
 from sim.machine.kernel import LATE_MS
+from sim.schedules import sampled
 from vyos_agent.core.events import Forced
 from vyos_api.states_and_reasons import Force, Reason, State
 
@@ -17,7 +18,7 @@ VALIDITY_MS = max(4 * K, 500)
 
 @pytest.mark.rule("HAND-13")
 @pytest.mark.parametrize("reason", MOTIVES)
-@pytest.mark.parametrize("seed", range(4))
+@pytest.mark.parametrize("seed", sampled(range(4)))
 def test_every_planned_move_is_a_handover_with_one_claim(reason: str, seed: int) -> None:
     """Every planned move is a handover with one claim: docs/protocol.md [HAND-1] [HAND-13]."""
     world = cluster("abc", units=UNITS, monitors=("192.0.2.1",), seed=seed)
@@ -99,7 +100,7 @@ def test_outdated_go_is_ignored() -> None:
     assert world.holders() == {"a"}
 
 
-@pytest.mark.parametrize("after_ms", [0, 2, 5, 12, 22, 24, 26, 28, 32, 45])
+@pytest.mark.parametrize("after_ms", sampled([0, 2, 5, 12, 22, 24, 26, 28, 32, 45]))
 def test_killed_old_owner_leaves_its_address_for_at_most_2100_ms(after_ms: int) -> None:
     """Two members can hold the address for 1 s plus the kernel's lateness: docs/protocol.md [HAND-5] [LEASE-8]."""
     world = cluster("ab", keepalive_ms=1_000, dead_ms=10_000)
@@ -264,7 +265,7 @@ def test_force_active_during_a_failback_starts_after_it() -> None:
     assert asked_ms >= let_go, transcript(world)
 
 
-@pytest.mark.parametrize("after_ms", range(6, 34, 3))
+@pytest.mark.parametrize("after_ms", sampled(range(6, 34, 3)))
 def test_handover_to_a_removed_member_is_cancelled(after_ms: int) -> None:
     """Seed 14001/1444/fast: before GO, an owner cancels a move to a member that its newer configuration has removed
     from the group. That member would return the group when it receives the same configuration.

@@ -8,13 +8,14 @@ import pytest
 from sim.build import group
 from sim.cluster import D, K, cluster, moves, reasons, reconfigure, transcript
 from sim.machine.kernel import LATE_MS
+from sim.schedules import sampled
 from vyos_api.states_and_reasons import Reason
 
 
 @pytest.mark.parametrize(
     ("dead_ms", "keepalive_ms", "n"), [(20_000, 5_000, 2), (5_000, 1_000, 2), (3_000, 500, 1), (3_000, 1_000, 0)]
 )
-@pytest.mark.parametrize("seed", range(4))
+@pytest.mark.parametrize("seed", sampled(range(4)))
 def test_no_second_holder_after_a_kill_with_tolerated_lost_frames(
     dead_ms: int, keepalive_ms: int, n: int, seed: int
 ) -> None:
@@ -54,7 +55,7 @@ def test_overlap_after_too_many_lost_frames_ends_with_the_lifetime() -> None:
 
 @pytest.mark.parametrize("keepalive_ms", [K, 1_000, 1_400])
 @pytest.mark.parametrize("standbys", ["b", "bc"])
-@pytest.mark.parametrize("seed", range(2))
+@pytest.mark.parametrize("seed", sampled(range(2)))
 def test_healthy_owner_keeps_its_address_despite_dead_standbys_and_lost_frames(
     standbys: str, seed: int, keepalive_ms: int
 ) -> None:
@@ -98,7 +99,7 @@ RESTARTS = [0, 30, 120, 400, 700, 990, 1_000, 1_400, 1_900, 2_060, 2_500, 2_950,
 
 
 @pytest.mark.parametrize("lost", [0, 1, 2])
-@pytest.mark.parametrize("after_ms", RESTARTS)
+@pytest.mark.parametrize("after_ms", sampled(RESTARTS))
 def test_no_second_holder_after_a_restart_at_any_time(after_ms: int, lost: int) -> None:
     """A restart with up to two lost frames causes no second holder: docs/protocol.md [ADOPT-3]."""
     world = cluster(keepalive_ms=1_000, dead_ms=5_000, seed=after_ms)

@@ -320,7 +320,7 @@ def test_added_member_does_not_create_a_second_quorum(fresh: bool) -> None:
 @pytest.mark.rule("QUORUM-12")
 @pytest.mark.parametrize("members", ["abcde", "acde"])
 def test_member_that_returns_with_the_former_list_does_not_create_a_second_quorum(members: str) -> None:
-    """The list changes while b is stopped. It returns on the side of c, which has the former list, too."""
+    """The list changes while b is stopped. It returns on the side of c, which has the old list, too."""
     world = voting("abcde", Quorum.MAJORITY, groups=[group(members="abc")])
     world.hosts["b"].terminate()
     world.run(K)

@@ -13,13 +13,13 @@ LATE_MS = D - 2 * K
 """When the last member receives the new configuration: after two keepalives, but within the dead interval."""
 
 
-@pytest.mark.parametrize(("members", "heir"), [("bc", "b"), ("cb", "c")])
+@pytest.mark.parametrize(("members", "target"), [("bc", "b"), ("cb", "c")])
 @pytest.mark.parametrize("first", ["a", "c"])
-def test_removed_owner_waits_for_the_heir_of_the_new_configuration(members: str, heir: str, first: str) -> None:
-    """The heir receives its configuration last. The other member already has it, but is not the heir."""
+def test_removed_owner_waits_for_the_heir_of_the_new_configuration(members: str, target: str, first: str) -> None:
+    """The target receives its configuration last. The other member already has it, but is not the target."""
     world = cluster("abc")
     since = world.now
-    late = heir
+    late = target
     for name in sorted(set("abc") - {late}, key=lambda n: n != first):
         reconfigure(world, name, groups=(group(members=members),))
         world.run(K // 2)
@@ -27,7 +27,7 @@ def test_removed_owner_waits_for_the_heir_of_the_new_configuration(members: str,
     assert world.holders() == {"a"}, transcript(world)
     reconfigure(world, late, groups=(group(members=members),))
     world.run(2 * K)
-    assert [who for _, who, _ in moves(world, since)] == [heir], transcript(world)
+    assert [who for _, who, _ in moves(world, since)] == [target], transcript(world)
     assert world.without_holder_ms(since) == 0
     assert Reason.REMOVED in reasons(world, "a", since)
 
@@ -43,7 +43,7 @@ def test_removed_owner_waits_only_for_the_heir() -> None:
 
 
 def test_removed_owner_waits_at_most_a_dead_interval() -> None:
-    """The heir cannot reach the API server. The group goes to the member that has the new configuration."""
+    """The target cannot reach the API server. The group goes to the member that has the new configuration."""
     world = cluster("abc")
     since = world.now
     for name in "ac":
@@ -121,7 +121,7 @@ def test_owners_do_not_raise_their_epochs_alternately_during_a_partition() -> No
 
 
 def test_epoch_is_raised_above_the_claim_of_a_dead_member_after_a_dead_interval() -> None:
-    """The status still names a former owner, which this owner has never heard."""
+    """The status still names an old owner, which this owner has never heard."""
     world = cluster("ab")
     world.hosts["b"].power_off()
     world.hosts["a"].power_off()

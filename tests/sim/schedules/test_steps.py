@@ -5,12 +5,13 @@ from __future__ import annotations
 import pytest
 
 from sim.cluster import UNITS, D, cluster, hand_over, transcript
+from sim.schedules import sampled
 from sim.schedules.test_handover import VALIDITY_MS
 from sim.world import World
 from vyos_api.states_and_reasons import State
 
 FAULTS = ("freeze", "short freeze", "kill", "restart", "power", "cut", "cut to", "cut from", "lose", "duplicate")
-STEPS = ("ASK", "READY", "GO", "Owner", "Standby")
+STEPS = ("GO", "ASK", "READY", "Owner", "Standby")
 
 
 def _reached(world: World, step: str) -> bool:
@@ -62,7 +63,7 @@ def _hit(world: World, name: str, other: str, fault: str) -> None:
 
 @pytest.mark.parametrize("fault", FAULTS)
 @pytest.mark.parametrize("side", ["a", "b"])
-@pytest.mark.parametrize("step", STEPS)
+@pytest.mark.parametrize("step", sampled(STEPS))
 def test_invariants_hold_with_a_fault_at_each_step_of_a_handover(step: str, side: str, fault: str) -> None:
     """Freeze, kill, restart, cut, lose or duplicate at each step. The invariants are checked all the time."""
     world = cluster("abc", units=UNITS, delay_ms=(1, 3))

@@ -6,6 +6,7 @@ import pytest
 
 from sim.build import SHARED, group
 from sim.cluster import D, K, cluster, hand_over, moves, reasons, transcript
+from sim.schedules import sampled
 from vyos_api.states_and_reasons import Reason, State
 
 
@@ -54,7 +55,7 @@ def test_wall_clock_step_marks_no_member_as_dead(by_ms: int, frozen_ms: int) -> 
     assert world.without_holder_ms(since) == 0
 
 
-@pytest.mark.parametrize("seed", range(8))
+@pytest.mark.parametrize("seed", sampled(range(8)))
 def test_expired_address_does_not_stay_when_a_frozen_daemon_continues(seed: int) -> None:
     """A process may freeze between the decision to renew an address and the netlink call, which would add the expired
     address again: docs/protocol.md [LEASE-5] [LEASE-6].
@@ -138,7 +139,7 @@ def test_late_owner_resumes_when_acknowledged_or_alone(alone: bool) -> None:
 
 
 @pytest.mark.parametrize("cut_clients", [False, True])
-@pytest.mark.parametrize("seed", range(4))
+@pytest.mark.parametrize("seed", sampled(range(4)))
 def test_arp_caches_have_the_remaining_owner_after_a_partition(seed: int, cut_clients: bool) -> None:
     """After a partition, the last gratuitous ARP that clients receive must be the remaining owner's: docs/protocol.md
     [SETTLE-5].

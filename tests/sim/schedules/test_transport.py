@@ -9,6 +9,7 @@ import pytest
 from sim.build import KEY, group
 from sim.cluster import D, K, cluster, moves, reconfigure, transcript
 from sim.machine.sockets import PORT
+from sim.schedules import sampled
 from vyos_agent.core.model import Keyring
 
 BOTH = ("eth0", "eth1")
@@ -47,8 +48,8 @@ def test_late_change_of_endpoints_on_one_member_moves_no_group(
     assert not any(host.changing for host in world.hosts.values())
 
 
-@pytest.mark.parametrize("news_ms", range(50, K, 100))
-@pytest.mark.parametrize("late_ms", range(50, K, 100))
+@pytest.mark.parametrize("news_ms", sampled(range(50, K, 100)))
+@pytest.mark.parametrize("late_ms", sampled(range(50, K, 100)))
 def test_members_with_synchronized_frames_can_prove_new_endpoints(news_ms: int, late_ms: int) -> None:
     """A frame acknowledges only the newest one that was received, and two members can keep step for hours.
 

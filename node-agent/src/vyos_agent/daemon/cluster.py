@@ -76,15 +76,15 @@ from vyos_api.states_and_reasons import Force
 
 logger = logging.getLogger(__name__)
 
-COMPLAIN_MS = 60_000
-"""Shortest interval between two log lines about components that fail to observe."""
+ERROR_LOG_MS = 60_000
+"""Shortest interval between two log lines about exceptions in `Component.observe`."""
 STOP_S = (STOP_LIMIT_MS + RELEASE_LIMIT_MS) / 1000 + 1
-"""Limit for leaving a cluster. The core's own limits are shorter (core/lifecycle.py)."""
+"""Timeout for leaving a cluster. The core's own timeouts are shorter (core/lifecycle.py)."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class SharedResources:
-    """The daemon's shared resources; there is one of each."""
+    """The resources that all clusters of a daemon share."""
 
     system: System
     plans: ReleasePlans
@@ -139,7 +139,7 @@ class Cluster:
         self._journal = Journal(self)
         self._fast_takeover = FastTakeoverComponent(self, shared.links, shared.system.ping_thread)
         self._components: list[Component] = [
-            # The fence is first, so that a new address answers at once.
+            # The fence is first, so that a new address is reachable at once.
             FenceComponent(self, shared.executor, shared.ruleset, shared.links.get, shared.system.fence_socket),
             AddressComponent(self, shared.worker, shared.addresses, self._release),
             RoutingComponent(self, shared.links, shared.addresses, shared.worker.check_objects),
@@ -155,8 +155,8 @@ class Cluster:
         self._runner: Runner | None = None
         self._reporter = ClusterReporter(lambda name: shared.links.get(name) is not None, now, uplinks.texts)
         self._report: control_protocol.ClusterReport | None = None
-        self._revision = self._complain_ms = 0
-        self._gone = asyncio.Event()
+        self._revision = self._next_error_log_ms = 0
+        self._stopped = asyncio.Event()
 
     # -- lifecycle
 
@@ -180,7 +180,7 @@ class Cluster:
         if dataclasses.replace(desired, claims=self.desired.claims) == self.desired:
             return
         await self._shared.addresses.read()
-        # Open the new endpoints before the core uses them; the former ones are closed later.
+        # Open the new endpoints before the core uses them; the previous ones are closed later.
         await self._heartbeats.apply(desired)
         self.desired = desired  # not before, so that a failed update can be repeated
         self.turn(*self._configure(), Configured(self._heartbeats.core))
@@ -194,9 +194,9 @@ class Cluster:
         if self._runner is not None and not self._runner.over:
             try:
                 async with asyncio.timeout(STOP_S):
-                    await self._gone.wait()
+                    await self._stopped.wait()
             except TimeoutError:
-                self._log.error("did not leave in %g s; ending it", STOP_S)
+                self._log.error("leaving the cluster timed out after %g s; releasing its addresses now", STOP_S)
         await self.close()
 
     async def close(self, *, keep: bool = False) -> None:
@@ -219,7 +219,7 @@ class Cluster:
                     raise error
 
     def _configure(self) -> list[Event]:
-        """Apply the configuration outside the core. Returns what the core must know with it."""
+        """Apply the configuration to the components. Returns the events that the core needs before it applies it."""
         for edit in self.desired.deferred:
             self._log.warning("deferred an edit of group %s", edit.text)
         self._save_endpoints()
@@ -248,7 +248,7 @@ class Cluster:
         if self._runner is None:
             return None
         if self._report is None:
-            deviations = [*self._link_states.deviations(), *(d for f in self._components for d in f.deviations())]
+            deviations = [*self._link_states.deviations(), *(d for part in self._components for d in part.deviations())]
             deviations += self.desired.deferred
             config, keyring = self.desired.config, self.desired.core.keyring
             built = self._reporter.build(config, keyring, self.node.report(), deviations)
@@ -257,11 +257,11 @@ class Cluster:
 
     @property
     def drops(self) -> dict[str, int]:
-        """The number of refused frames by reason."""
+        """The number of dropped frames by reason."""
         return {} if self._runner is None else {drop.value: n for drop, n in sorted(self.node.drops.items())}
 
     def status(self) -> control_protocol.ClusterStatus | None:
-        """Return the report and what explains it, or None if the cluster is not running."""
+        """Return this cluster's part of the `status` reply, or None if the cluster is not running."""
         reported = self.report()
         if reported is None:
             return None
@@ -291,8 +291,8 @@ class Cluster:
 
     def lacking_copies(self, command: Force, group: str | None) -> list[str]:
         """Return a sentence for each group whose connections this command would lose."""
-        found = self.status()
-        return [] if found is None else list(status.lacking_copies(found, self.desired.core.me, command, group))
+        snapshot = self.status()
+        return [] if snapshot is None else list(status.lacking_copies(snapshot, self.desired.core.me, command, group))
 
     def link_changed(self, name: str, link: Link | None) -> None:
         """Handle an interface that appeared, disappeared or changed."""
@@ -322,10 +322,10 @@ class Cluster:
     def peer_addresses(self) -> list[PeerAddress]:
         sources = {} if self._runner is None else self._runner.node.sources()
         return [
-            PeerAddress(member, link, found[link], self._heartbeats.current.source_for(link, found[link]))
+            PeerAddress(member, link, by_link[link], self._heartbeats.current.source_for(link, by_link[link]))
             for link in (*self.desired.config.interfaces, *[None] * self.desired.config.unicast)
-            for member, found in sources.items()
-            if link in found
+            for member, by_link in sources.items()
+            if link in by_link
         ]
 
     def turn(self, *events: Event) -> None:
@@ -337,8 +337,8 @@ class Cluster:
             try:
                 component.observe(notice)
             except Exception:
-                if now() >= self._complain_ms:
-                    self._complain_ms = now() + COMPLAIN_MS
+                if now() >= self._next_error_log_ms:
+                    self._next_error_log_ms = now() + ERROR_LOG_MS
                     self._log.exception("internal error in reporting; the addresses are not affected")
 
     def deviations_changed(self) -> None:
@@ -383,7 +383,7 @@ class Cluster:
                 self._shared.witness.ask(question, lambda answer: self.turn(WitnessAnswered(request, answer)))
             case Stopped(ending):
                 self._release.cancel()
-                self._gone.set()
+                self._stopped.set()
                 if ending is not Ending.LEFT:
                     self._on_end(self, ending)
             case _:
@@ -403,13 +403,15 @@ class Cluster:
             self.notify(Change.REPORT)
 
     def _prepare_guardian(self, frame: Send) -> None:
-        """Replace what the guardian does if this process dies."""
+        """Update the release plan that the guardian carries out if this process dies."""
         leave = self.node.leave(frame)
         if leave is None:
             self._release.cancel()
             return
         kept = [
-            rtnetlink.place(v, self._shared.links.get(name)) for v in leave.kept for name in {v.interface, v.device}
+            rtnetlink.place(address, self._shared.links.get(name))
+            for address in leave.kept
+            for name in {address.interface, address.device}
         ]
         kept_groups = (g for g in self.desired.core.groups if g.uplinks and any(a in leave.kept for a in g.addresses))
         uplinks = (self._shared.links.get(name) for g in kept_groups for uplink in g.uplinks for name in uplink.names)

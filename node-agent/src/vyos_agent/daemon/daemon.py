@@ -1,7 +1,7 @@
 """Serve a set of clusters, and report on all of them.
 
 `configure` takes the complete set: clusters that are missing from it are stopped, new ones are started, and unchanged
-ones are not interrupted. A cluster whose new configuration is refused keeps the former one. Each cluster has a
+ones are not interrupted. A cluster whose new configuration is rejected keeps the old one. Each cluster has a
 `Supervisor`, and the daemon calls a cluster only through it, so that an error in one does not affect the others.
 """
 
@@ -30,7 +30,7 @@ from vyos_agent.daemon.kernel.rtnetlink import Link
 from vyos_agent.daemon.process import clock
 from vyos_agent.daemon.process.object_locks import ObjectLocks
 from vyos_agent.daemon.process.realtime import ProcessTuning
-from vyos_agent.daemon.self_check import Weaknesses
+from vyos_agent.daemon.self_check import SelfCheck
 from vyos_agent.daemon.state_store import StateStore
 from vyos_agent.daemon.supervisor import DaemonPorts, Supervisor
 from vyos_agent.daemon.system import LINUX, System
@@ -48,11 +48,11 @@ from vyos_api.states_and_reasons import Force
 logger = logging.getLogger(__name__)
 
 CLUSTERS_MAX = PLANS_MAX
-"""The guardian has a plan for each cluster."""
+"""Maximum number of clusters on a node. Each needs one of the guardian's release plans."""
 CONFIRM_S = 30.0
 """How long the daemon in a new pod waits for kube-sync before it serves the clusters in its state directory."""
 COPIES_POLL_S = 0.05
-"""How often a command that waits for copies of the connections looks for them."""
+"""How often a `force` command checks whether its target has synced the conntrack entries."""
 
 T = TypeVar("T")
 
@@ -84,7 +84,7 @@ class Daemon:
         self.tuning = ProcessTuning()
         self.witness = WitnessQueue()
         self._state = state
-        self._weaknesses = Weaknesses(state, self.tuning)
+        self._self_check = SelfCheck(state, self.tuning)
         self._saved: tuple[DesiredCluster, ...] = ()
         """The clusters in the state directory, until kube-sync confirms them."""
         self._keep_configs = keep_configs
@@ -92,14 +92,14 @@ class Daemon:
         """Identifies this run of the daemon."""
         self._supervisors: dict[bytes, Supervisor] = {}
         self._leaving: dict[bytes, asyncio.Task[None]] = {}
-        """Those of `_supervisors` that are stopping, which takes seconds if a host service stops slowly."""
-        self._refused: tuple[RejectedCluster, ...] = ()
-        """Entries of the latest request that reached no supervisor."""
+        """The task of each cluster that is stopping. That takes seconds if a host service stops slowly."""
+        self._rejected: tuple[RejectedCluster, ...] = ()
+        """The clusters of the latest `configure` request that failed validation."""
         self._lock = asyncio.Lock()
         self._tasks: set[asyncio.Task[None]] = set()
         self._swept = False
         self._object_locks = ObjectLocks(system.lock)
-        self._worker = system.address_worker(asyncio.get_running_loop(), on_crash=self._break)
+        self._worker = system.address_worker(asyncio.get_running_loop(), on_crash=self._fail)
         self._links = system.links(
             on_link=self._link_changed,
             on_address=self._address_moved,
@@ -133,10 +133,10 @@ class Daemon:
         )
         self._finder = InterfaceFinder()
         self._shared.addresses.listeners.add(self._addresses_changed)
-        self._report_revision = ReportRevision(self._shown)
+        self._report_revision = ReportRevision(self._revised_fields)
         self._ports = DaemonPorts(
             spawn=self._spawn,
-            no_room=self._no_room,
+            capacity_error=self._capacity_error,
             applied=self._save,
             changed=self._report_revision.compare_soon,
         )
@@ -151,10 +151,12 @@ class Daemon:
         self._worker.start()
         self._shared.hooks.start()
 
-    def watch_weaknesses(self) -> None:
-        """Begin to report the weaknesses of this process."""
+    def start_self_check(self) -> None:
+        """Start the periodic check of this process's disk, CPU limit and scheduling."""
         changed = self._report_revision.compare_soon
-        self._spawn(self._weaknesses.watch(lambda: [each.desired.config for each in self._running()], changed))
+        self._spawn(
+            self._self_check.watch(lambda: [supervisor.desired.config for supervisor in self._running()], changed)
+        )
 
     async def resume(self, pod: str | None = None) -> None:
         """Serve the clusters in the state directory until they are configured again.
@@ -167,7 +169,7 @@ class Daemon:
             try:
                 wanted.append(configure_request.validate(saved.config, saved.keys, {}, self.node))
             except ConfigError as error:
-                ClusterLogger(logger, saved.config.cluster).error("its saved state is ignored: %s", error)
+                ClusterLogger(logger, saved.config.cluster).error("the saved state is ignored: %s", error)
         if pod is not None and self._state.is_new_pod(pod):
             self._saved = tuple(wanted)
             self._spawn(self._resume_unconfirmed())
@@ -183,11 +185,11 @@ class Daemon:
     def _with_saved(self, request: DesiredClusters) -> DesiredClusters:
         """Add the saved clusters that the first request confirms but does not configure, and forget the others."""
         saved, self._saved = self._saved, ()
-        known = {each.uid for each in request.unchanged} | {each.uid for each in request.refused}
-        listed = {each.uid for each in request.clusters}
-        for desired in (each for each in saved if each.uid not in known | listed):
+        known = {entry.uid for entry in request.unchanged} | {entry.uid for entry in request.rejected}
+        listed = {entry.uid for entry in request.clusters}
+        for desired in (entry for entry in saved if entry.uid not in known | listed):
             self._state.forget(desired.core.cluster_id)
-        confirmed = (each for each in saved if each.uid in known - listed)
+        confirmed = (entry for entry in saved if entry.uid in known - listed)
         return dataclasses.replace(request, clusters=(*request.clusters, *confirmed))
 
     def takes_file(self, desired: DesiredCluster) -> bool:
@@ -200,7 +202,9 @@ class Daemon:
     async def stop(self) -> None:
         """Leave all clusters and end every thread, within a bounded time."""
         async with self._lock:
-            await asyncio.gather(*self._leaving.values(), *(each.stop() for each in self._staying().values()))
+            await asyncio.gather(
+                *self._leaving.values(), *(supervisor.stop() for supervisor in self._staying().values())
+            )
             self._supervisors.clear()
         for task in self._tasks:
             task.cancel()
@@ -225,23 +229,23 @@ class Daemon:
     # -- the set of clusters
 
     async def configure(self, request: DesiredClusters) -> tuple[RejectedCluster, ...]:
-        """Serve exactly these clusters. Returns those that were refused, or that do not run as requested."""
+        """Serve exactly these clusters. Returns those that were rejected, or that do not run as requested."""
         async with self._lock:
             request = self._with_saved(request)
-            former = {i: each.desired for i, each in self._supervisors.items()}
-            self._finder.keep({desired.config.cluster for desired in (*request.clusters, *former.values())})
-            unchanged = {i: former[i] for i in self._staying() if request.keeps(former[i])}
+            previous = {i: supervisor.desired for i, supervisor in self._supervisors.items()}
+            self._finder.keep({desired.config.cluster for desired in (*request.clusters, *previous.values())})
+            unchanged = {i: previous[i] for i in self._staying() if request.keeps(previous[i])}
             wanted = unchanged | {desired.core.cluster_id: desired for desired in await self._located(request.clusters)}
-            previous_targets = configure_request.node_targets(former.values())
-            shared = configure_request.shared_ips((*wanted.values(), *former.values())) - previous_targets.keys()
-            wanted = {i: configure_request.without_targets(new, shared, former.get(i)) for i, new in wanted.items()}
+            previous_targets = configure_request.node_targets(previous.values())
+            shared = configure_request.shared_ips((*wanted.values(), *previous.values())) - previous_targets.keys()
+            wanted = {i: configure_request.without_targets(new, shared, previous.get(i)) for i, new in wanted.items()}
             targets = configure_request.node_targets(wanted.values())
             gone = self._staying().keys() - wanted.keys()
-            spared = {i: former[i] for i in gone if _may_concern(request.refused, former[i])}
+            spared = {i: previous[i] for i in gone if _may_concern(request.rejected, previous[i])}
             self._leaving |= {i: self._spawn(self._leave(i)) for i in gone - spared.keys()}
-            await self._make_room(wanted.values())
+            await self._await_conflicting(wanted.values())
             await self._track(wanted.values())
-            refused, kept = list(request.refused), spared | unchanged
+            rejected, kept = list(request.rejected), spared | unchanged
             for cluster_id, desired in wanted.items():
                 try:
                     self._object_locks.check(desired.core)
@@ -249,23 +253,22 @@ class Daemon:
                     for other in (other for i, other in kept.items() if i != cluster_id):
                         configure_request.apart(desired, other)
                 except ConfigError as error:
-                    refused.append(configure_request.refusal(desired, str(error)))
+                    rejected.append(configure_request.reject(desired, str(error)))
                     continue
                 if cluster_id not in self._supervisors:
                     self._supervisors[cluster_id] = Supervisor(desired, self._shared, self._ports)
-                elif former[cluster_id].from_file and not desired.from_file:
-                    ClusterLogger(logger, desired.config.cluster).info(
-                        "Kubernetes has taken over: the file no longer applies"
-                    )
+                elif previous[cluster_id].from_file and not desired.from_file:
+                    log = ClusterLogger(logger, desired.config.cluster)
+                    log.info("Kubernetes has taken over: the file no longer applies")
                     self._state.retire_manifest(cluster_id)
                 await self._supervisors[cluster_id].configure(desired)
             await self._track()
             await self._sweep()
-            self._refused = tuple(refused)
-            for refusal in self._refusals():
-                ClusterLogger(logger, refusal.cluster or "?").error("refused: %s", refusal.message)
+            self._rejected = tuple(rejected)
+            for rejection in self._rejections():
+                ClusterLogger(logger, rejection.cluster or "?").error("configuration rejected: %s", rejection.message)
             self._report_revision.compare_soon()
-            return self._refusals()
+            return self._rejections()
 
     async def _sweep(self) -> None:
         """After the first configuration, remove the kernel objects that no cluster names. They have no lifetime."""
@@ -279,12 +282,12 @@ class Daemon:
         return frozenset(supervisor.desired.config.cluster for supervisor in self._staying().values())
 
     def _staying(self) -> dict[bytes, Supervisor]:
-        return {i: each for i, each in self._supervisors.items() if i not in self._leaving}
+        return {i: supervisor for i, supervisor in self._supervisors.items() if i not in self._leaving}
 
     def _running(self) -> list[Supervisor]:
-        return [each for each in self._supervisors.values() if each.cluster is not None]
+        return [supervisor for supervisor in self._supervisors.values() if supervisor.cluster is not None]
 
-    def _no_room(self) -> str:
+    def _capacity_error(self) -> str:
         if len(self._running()) < CLUSTERS_MAX:
             return ""
         return f"this node already serves {CLUSTERS_MAX} clusters, which is the maximum: use another node"
@@ -302,27 +305,30 @@ class Daemon:
         self._spawn(self._track_remaining())
         self._report_revision.compare_soon()
 
-    async def _make_room(self, wanted: Collection[DesiredCluster]) -> None:
+    async def _await_conflicting(self, wanted: Collection[DesiredCluster]) -> None:
         """Wait until this node has left the clusters that conflict with these (`configure_request.shares`)."""
-        in_the_way = [
+        conflicting = [
             task
             for i, task in self._leaving.items()
             if any(configure_request.shares(new, old) for old in self._supervisors[i].configurations for new in wanted)
         ]
-        if in_the_way:
-            await asyncio.wait(in_the_way)  # if this is cancelled, the tasks continue, unlike with `gather`
+        if conflicting:
+            await asyncio.wait(conflicting)  # if this is cancelled, the tasks continue, unlike with `gather`
 
     async def _track(self, coming: Iterable[DesiredCluster] = ()) -> None:
-        """Prepare the interfaces, ports and locks of all clusters, also stopping ones, and of these configurations."""
-        found = [*coming, *(desired for each in self._supervisors.values() for desired in each.configurations)]
-        self._object_locks.hold(desired.core for desired in found)
-        saved = [each for desired in found for each in self._state.endpoints(desired.core.cluster_id)]
-        names = {name for desired in found for name in watched(desired)}
-        for desired in found:  # a cluster that starts may have to keep the interfaces of its previous run
+        """Monitor the interfaces, untrack the ports and hold the locks of all current and `coming` clusters."""
+        configs = [
+            *coming,
+            *(desired for supervisor in self._supervisors.values() for desired in supervisor.configurations),
+        ]
+        self._object_locks.hold(desired.core for desired in configs)
+        saved = [old for desired in configs for old in self._state.endpoints(desired.core.cluster_id)]
+        names = {name for desired in configs for name in watched(desired)}
+        for desired in configs:  # a cluster that starts may have to keep the interfaces of its previous run
             previous = dataclasses.replace(desired.core, groups=self._state.groups(desired.core.cluster_id).in_use)
             names |= watched(dataclasses.replace(desired, core=previous))
-        await self._links.want(names.union(*(each.interfaces for each in saved)))
-        await self._shared.ruleset.untrack({desired.config.port for desired in found} | {each.port for each in saved})
+        await self._links.want(names.union(*(old.interfaces for old in saved)))
+        await self._shared.ruleset.untrack({desired.config.port for desired in configs} | {old.port for old in saved})
 
     async def _track_remaining(self) -> None:
         async with self._lock:
@@ -331,7 +337,7 @@ class Daemon:
     # -- addresses without an interface
 
     async def _located(self, wanted: Sequence[DesiredCluster]) -> list[DesiredCluster]:
-        if not any(desired.sought for desired in wanted):
+        if not any(desired.unlocated for desired in wanted):
             return list(wanted)
         await self._shared.addresses.read()
         subnets = self._shared.addresses.subnets()
@@ -341,22 +347,22 @@ class Daemon:
         """Find the interfaces of shared addresses again after the node's own addresses changed."""
         async with self._lock:
             supervisors = self._staying().values()
-            located = await self._located([each.desired for each in supervisors])
+            located = await self._located([supervisor.desired for supervisor in supervisors])
             await self._track(located)
-            for each, desired in zip(supervisors, located, strict=True):
-                if desired.core != each.desired.core:
-                    await each.configure(desired)
+            for supervisor, desired in zip(supervisors, located, strict=True):
+                if desired.core != supervisor.desired.core:
+                    await supervisor.configure(desired)
 
     # -- events of the kernel
 
     def _link_changed(self, name: str, link: Link | None) -> None:
-        for each in self._supervisors.values():
-            each.call(Cluster.link_changed, name, link)
+        for supervisor in self._supervisors.values():
+            supervisor.call(Cluster.link_changed, name, link)
 
     def _addresses_changed(self) -> None:
-        for each in self._supervisors.values():
-            each.call(Cluster.addresses_changed)
-        if any(each.desired.sought for each in self._supervisors.values()):
+        for supervisor in self._supervisors.values():
+            supervisor.call(Cluster.addresses_changed)
+        if any(supervisor.desired.unlocated for supervisor in self._supervisors.values()):
             self._spawn(self._locate_again())
 
     def _address_moved(self, index: int | None, port: int) -> None:
@@ -366,7 +372,7 @@ class Daemon:
         self._shared.addresses.moved()
         self._worker.check(index)
 
-    def _break(self, error: Exception) -> None:
+    def _fail(self, error: Exception) -> None:
         if not self.broken.done():
             self.broken.set_exception(error)
 
@@ -380,7 +386,7 @@ class Daemon:
         self._tasks.discard(task)
         error = None if task.cancelled() else task.exception()
         if isinstance(error, Exception):
-            self._break(error)
+            self._fail(error)
 
     # -- reports
 
@@ -393,24 +399,24 @@ class Daemon:
             agent_version=__version__,
             instance=self.instance,
             clusters=self._query("report", _report_with_drops),
-            refused=tuple(refusal.report for refusal in self._refusals()),
+            refused=tuple(rejection.report for rejection in self._rejections()),
             process=self.tuning.report(),
-            weaknesses=self._weaknesses.found,
+            weaknesses=self._self_check.problems,
         )
 
-    def _shown(self) -> object:
+    def _revised_fields(self) -> object:
         """Return the part of the report whose changes create a new revision: everything except the counters."""
-        return self._query("revision", Cluster.report), self._refusals(), self._weaknesses.found
+        return self._query("revision", Cluster.report), self._rejections(), self._self_check.problems
 
     async def status(self, after: int | None, timeout_s: float) -> protocol.StatusAnswer:
-        """Return the state of all clusters and what explains it. Waits like `report`."""
+        """Return the detailed state of all clusters once the revision differs from `after`, or after the timeout."""
         await self._report_revision.wait(after, timeout_s)
         return protocol.StatusAnswer(
             node=self.node,
             revision=self._report_revision.revision,
             clusters=self._query("status", Cluster.status),
-            refused=tuple(refusal.report for refusal in self._refusals()),
-            weaknesses=self._weaknesses.found,
+            refused=tuple(rejection.report for rejection in self._rejections()),
+            weaknesses=self._self_check.problems,
         )
 
     def history(self, cluster: str | None) -> tuple[protocol.ClusterHistory, ...]:
@@ -422,37 +428,43 @@ class Daemon:
         return protocol.Metrics(
             node=self.node,
             agent_version=__version__,
-            refused=len(self._refusals()),
+            refused=len(self._rejections()),
             process=self.tuning.report(),
             clusters=self._query("metrics", Cluster.metrics),
             sync_errors=self._shared.sync.errors,
-            weaknesses=self._weaknesses.found,
+            weaknesses=self._self_check.problems,
         )
 
     async def await_copies(self, command: Force, cluster: str | None, group: str | None) -> list[str]:
-        """Wait until the targets of a command are in sync, as long as a planned move may. Returns why some are not."""
+        """Wait until a command's targets have synced the conntrack entries. After a timeout, return the reasons."""
         end_ms = clock.now() + PREPARE_LIMIT_MS
         while True:
-            found = (each.call(Cluster.lacking_copies, command, group) or () for each in self._named(cluster))
-            reasons = [reason for each in found for reason in each]
+            results = (
+                supervisor.call(Cluster.lacking_copies, command, group) or () for supervisor in self._named(cluster)
+            )
+            reasons = [reason for result in results for reason in result]
             if not reasons or clock.now() >= end_ms:
                 return reasons
             await asyncio.sleep(COPIES_POLL_S)
 
     def force(self, command: Force, cluster: str | None, group: str | None) -> list[str]:
         """Apply an administrator's command. Returns the clusters it applies to; the report shows the outcome."""
-        forced = (each for each in self._named(cluster) if each.call(Cluster.force, command, group))
-        return [each.desired.config.cluster for each in forced]
+        forced = (supervisor for supervisor in self._named(cluster) if supervisor.call(Cluster.force, command, group))
+        return [supervisor.desired.config.cluster for supervisor in forced]
 
-    def _refusals(self) -> tuple[RejectedCluster, ...]:
-        return (*self._refused, *filter(None, (each.refusal for each in self._staying().values())))
+    def _rejections(self) -> tuple[RejectedCluster, ...]:
+        return (*self._rejected, *filter(None, (supervisor.rejection for supervisor in self._staying().values())))
 
     def _query(self, name: str, read: Callable[[Cluster], T | None], cluster: str | None = None) -> tuple[T, ...]:
-        return tuple(found for each in self._named(cluster) if (found := each.query(name, read)) is not None)
+        return tuple(
+            result for supervisor in self._named(cluster) if (result := supervisor.query(name, read)) is not None
+        )
 
     def _named(self, name: str | None) -> list[Supervisor]:
-        found = [each for each in self._supervisors.values() if name in (None, each.desired.config.cluster)]
-        return sorted(found, key=lambda each: each.desired.config.cluster)
+        matching = [
+            supervisor for supervisor in self._supervisors.values() if name in (None, supervisor.desired.config.cluster)
+        ]
+        return sorted(matching, key=lambda supervisor: supervisor.desired.config.cluster)
 
 
 def _report_with_drops(cluster: Cluster) -> protocol.ClusterReport | None:
@@ -460,7 +472,7 @@ def _report_with_drops(cluster: Cluster) -> protocol.ClusterReport | None:
     return None if report is None else msgspec.structs.replace(report, drops=cluster.drops)
 
 
-def _may_concern(refused: Iterable[RejectedCluster], desired: DesiredCluster) -> bool:
-    """Return whether a refused entry belongs, or may belong, to this cluster, which then stays as it is."""
+def _may_concern(rejected: Iterable[RejectedCluster], desired: DesiredCluster) -> bool:
+    """Return whether a rejected entry may belong to this cluster. If so, the cluster keeps its configuration."""
     config = desired.config
-    return any(r.uid == config.uid or r.cluster == config.cluster or not (r.uid or r.cluster) for r in refused)
+    return any(r.uid == config.uid or r.cluster == config.cluster or not (r.uid or r.cluster) for r in rejected)

@@ -15,7 +15,7 @@ import os
 import signal
 import socket
 import sys
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Iterator, Sequence
 
 from vyos_agent.daemon.config import command_line, manifest_reader
 from vyos_agent.daemon.config.configure_request import DesiredCluster, DesiredClusters
@@ -46,7 +46,7 @@ class End(enum.Enum):
     BROKEN = enum.auto()
 
 
-class NoStartError(Exception):
+class StartupError(Exception):
     """Something that the daemon needs at start-up is missing; the message says what."""
 
 
@@ -69,7 +69,7 @@ def _serve(options: argparse.Namespace, plans: ReleasePlans | None) -> int:
     sys.setswitchinterval(SWITCH_INTERVAL_S)
     try:
         end = asyncio.run(_run(options, desired, plans), debug=False)
-    except NoStartError as error:
+    except StartupError as error:
         print(f"vyos-cluster-heartbeat: {error}", file=sys.stderr)
         return 1
     return guardian.RESTART if end is End.RESTART else int(end is End.BROKEN)
@@ -78,43 +78,47 @@ def _serve(options: argparse.Namespace, plans: ReleasePlans | None) -> int:
 async def _run(options: argparse.Namespace, desired: DesiredCluster | None, plans: ReleasePlans | None) -> End:
     loop = asyncio.get_running_loop()
     realtime.prepare_loop()
-    leaving = _Leaving()
+    shutdown = _Shutdown()
     for number in (signal.SIGTERM, signal.SIGINT):
-        loop.add_signal_handler(number, leaving.ask, End.STOPPED, signal.Signals(number).name)
-    reload_asked = asyncio.Event()
-    loop.add_signal_handler(signal.SIGHUP, reload_asked.set)
+        loop.add_signal_handler(number, shutdown.request, End.STOPPED, signal.Signals(number).name)
+    reload_requested = asyncio.Event()
+    loop.add_signal_handler(signal.SIGHUP, reload_requested.set)
     signal.pthread_sigmask(signal.SIG_UNBLOCK, SIGNALS)  # a restart blocks them until these handlers exist
     if plans is not None:
-        _follow(plans.guardian, leaving)
+        _watch_guardian(plans.guardian, shutdown)
     services = HostServices(allowed=HostUnits(options.host_services))
     state = StateStore(options.state)
     daemon = Daemon(
         options.node, state, keep_configs=desired is None, services=services, hooks=options.hooks, plans=plans
     )
-    control = _control(options, daemon, lambda: _restart(options, leaving))
-    _start(daemon)
+    file = None if options.config is None else str(options.config)
+    routes = handlers.handlers(daemon, file=file, restart=lambda: _restart(options, shutdown))
+    control = None if options.control is None else ControlServer(options.control, routes, options.control_gid)
+    with _startup_errors():
+        daemon.start()
     reloading: asyncio.Task[None] | None = None
     try:
         daemon.tuning.begin()
         if control is not None:
-            await _listen(control)
+            with _startup_errors():
+                await control.start()
         if desired is None:
             await daemon.resume(options.pod)
             if options.initial_config is not None:
                 await _apply_file(options, daemon)
         else:
             await daemon.configure(DesiredClusters((desired,), (), from_file=True))
-        reloading = loop.create_task(_reload(options, daemon, reload_asked))
+        reloading = loop.create_task(_reload(options, daemon, reload_requested))
         daemon.tuning.started()
-        daemon.watch_weaknesses()
+        daemon.start_self_check()
         _notify_systemd(b"READY=1")
-        await asyncio.wait([leaving.asked, daemon.broken], return_when=asyncio.FIRST_COMPLETED)
+        await asyncio.wait([shutdown.requested, daemon.broken], return_when=asyncio.FIRST_COMPLETED)
         if daemon.broken.done():
             logger.critical(
                 "cannot continue; the kernel removes this node's addresses when their lifetimes end",
                 exc_info=daemon.broken.exception(),
             )
-            leaving.end = End.BROKEN
+            shutdown.end = End.BROKEN
     finally:
         daemon.tuning.end()
         if control is not None:
@@ -123,70 +127,64 @@ async def _run(options: argparse.Namespace, desired: DesiredCluster | None, plan
             reloading.cancel()
             await asyncio.gather(reloading, return_exceptions=True)
         await daemon.stop()
-    if leaving.end is End.RESTART:
+    if shutdown.end is End.RESTART:
         # A signal must not end this process now, because the guardian needs its exit code.
         signal.pthread_sigmask(signal.SIG_BLOCK, SIGNALS)
-    return leaving.end
+    return shutdown.end
 
 
-def _follow(parent: int, leaving: _Leaving) -> None:
-    """Leave all clusters when the guardian has ended, as its supervisor starts another daemon. Raises NoStartError."""
+def _watch_guardian(parent: int, shutdown: _Shutdown) -> None:
+    """Shut down when the guardian ends, because systemd or the kubelet then starts a new one. Raises StartupError."""
     loop = asyncio.get_running_loop()
 
     def ended() -> None:
         loop.remove_reader(pidfd)
-        leaving.ask(End.STOPPED, "the guardian has ended")
+        shutdown.request(End.STOPPED, "the guardian has ended")
 
     try:
         pidfd = os.pidfd_open(parent)
     except OSError as error:
-        raise NoStartError(f"cannot watch the guardian, which needs Linux 5.3: {error.strerror}") from error
+        raise StartupError(f"cannot watch the guardian, which needs Linux 5.3: {error.strerror}") from error
     loop.add_reader(pidfd, ended)
 
 
-def _start(daemon: Daemon) -> None:
+@contextlib.contextmanager
+def _startup_errors() -> Iterator[None]:
     try:
-        daemon.start()
-    except OSError as error:
-        raise NoStartError(error) from error
-
-
-async def _listen(control: ControlServer) -> None:
-    try:
-        await control.start()
+        yield
     except (OSError, InUse) as error:
-        raise NoStartError(error) from error
+        raise StartupError(error) from error
 
 
-class _Leaving:
-    """The first request to leave all clusters, and how the process ends. A request to stop overrides one to restart."""
+class _Shutdown:
+    """The pending request to stop or restart the daemon. A request to stop overrides one to restart."""
 
     def __init__(self) -> None:
-        self.asked: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+        self.requested: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         self.end = End.STOPPED
 
-    def ask(self, end: End, why: str) -> None:
+    def request(self, end: End, why: str) -> None:
         """Leave all clusters and end as requested."""
         if self.end is End.BROKEN:
             return
-        if not self.asked.done():
+        if not self.requested.done():
             logger.info("%s: leaving", why)
-            self.asked.set_result(None)
+            self.requested.set_result(None)
             self.end = end
         elif self.end is End.RESTART:
             self.end = end
 
 
-async def _reload(options: argparse.Namespace, daemon: Daemon, asked: asyncio.Event) -> None:
-    """Read the manifest again whenever `asked` is set."""
-    while await asked.wait():
-        asked.clear()
+async def _reload(options: argparse.Namespace, daemon: Daemon, requested: asyncio.Event) -> None:
+    """Read the manifest again whenever `requested` is set."""
+    while await requested.wait():
+        requested.clear()
         if not await _apply_file(options, daemon):
             logger.info("SIGHUP: there is no file to read again")
 
 
 async def _apply_file(options: argparse.Namespace, daemon: Daemon) -> bool:
-    """Serve the cluster in the manifest. An invalid one changes nothing. Returns whether there is one."""
+    """Serve the cluster in the manifest. Returns whether a manifest exists. An invalid one is only logged."""
     path = options.config or options.initial_config
     try:
         if (desired := await asyncio.to_thread(_load, options)) is None:
@@ -211,7 +209,7 @@ def _notify_systemd(message: bytes) -> None:
             sock.sendto(message, socket.MSG_DONTWAIT, f"\0{path[1:]}" if path.startswith("@") else path)
 
 
-async def _restart(options: argparse.Namespace, leaving: _Leaving) -> None:
+async def _restart(options: argparse.Namespace, shutdown: _Shutdown) -> None:
     """Restart the daemon. Raises RequestError if its manifest is invalid.
 
     A separate process reads the manifest, which takes seconds on a busy router; heartbeats continue in the meantime.
@@ -219,8 +217,8 @@ async def _restart(options: argparse.Namespace, leaving: _Leaving) -> None:
     try:
         await asyncio.to_thread(_load_as_member, options)
     except ValueError as error:
-        raise RequestError(f"it could not start again: {error}") from None
-    leaving.ask(End.RESTART, "restart")
+        raise RequestError(f"the daemon could not start again: {error}") from None
+    shutdown.request(End.RESTART, "restart")
 
 
 def _load_as_member(options: argparse.Namespace) -> DesiredCluster | None:
@@ -246,12 +244,3 @@ def _load(options: argparse.Namespace) -> DesiredCluster | None:
     for name, address in options.peer:
         peers.setdefault(name, []).append(address)
     return manifest_reader.load(path, options.node, peers)
-
-
-def _control(
-    options: argparse.Namespace, daemon: Daemon, restart: Callable[[], Awaitable[None]]
-) -> ControlServer | None:
-    if options.control is None:
-        return None
-    file = None if options.config is None else str(options.config)
-    return ControlServer(options.control, handlers.handlers(daemon, file=file, restart=restart), options.control_gid)

@@ -30,10 +30,10 @@ class Ports(Protocol):
         """Send a frame. Returns whether the kernel accepted it on any link."""
 
     def perform(self, effect: Effect, at_ms: int) -> None:
-        """Begin to carry out any other effect. Its result follows as an event."""
+        """Begin to carry out an effect other than `Send`. Its result follows as an event."""
 
     def end_turn(self, at_ms: int) -> None:
-        """React to the state in which the turn has left the node."""
+        """Update the guardian and the reports after the node has processed a turn's events."""
 
     def crashed(self, error: Exception) -> None:
         """Handle an internal error that ended the node."""
@@ -77,12 +77,12 @@ class Runner:
             self._ports.crashed(error)
 
     def end(self) -> None:
-        """Take no further turns."""
+        """Cancel the timer, and ignore all further events."""
         self.over = True
         self._disarm()
 
     def _wake(self, at_ms: int) -> Woke:
-        # Peers believe a frame that acknowledges theirs. The first such frame must reflect the events of the first
+        # Peers trust a frame that acknowledges theirs. The first such frame must reflect the events of the first
         # turn, such as addresses that this node has permanently ([ELECT-15]), so that turn reads no frames.
         datagrams = self._ports.drain(at_ms) if self._begun else ()
         self._begun = True

@@ -1,4 +1,4 @@
-"""Find what weakens this member as a whole, although its groups work: the disk, a CPU limit, or its scheduling."""
+"""Detect problems of the daemon itself: an unwritable disk, CPU throttling, or a lack of real-time scheduling."""
 
 from __future__ import annotations
 
@@ -17,39 +17,39 @@ from vyos_api.states_and_reasons import DegradedReason, DeviationKind
 
 logger = logging.getLogger(__name__)
 
-LOOK_S = 5.0
+INTERVAL_S = 5.0
 THROTTLED_MS = 600_000
 """How long throttling is reported after it was last seen. It comes in bursts."""
 SHORT_DEAD_MS = 1_000
-"""Below this dead interval, an ordinary process on a busy node may wait for half of it."""
+"""Shorter dead intervals need real-time scheduling: on a busy node, a process may wait 500 ms for a CPU."""
 
 
-class Weaknesses:
-    """The weaknesses of this daemon. `watch` keeps them up to date."""
+class SelfCheck:
+    """The problems of this daemon's process. `watch` keeps them up to date."""
 
     def __init__(self, state: StateStore, tuning: ProcessTuning) -> None:
-        self.found: tuple[Deviation, ...] = ()
-        """`name` is the affected cluster, or "" for all."""
+        self.problems: tuple[Deviation, ...] = ()
+        """The current problems. The `name` of each is the affected cluster, or "" for all clusters."""
         self._state = state
         self._tuning = tuning
         self._throttled_until_ms = 0
 
     async def watch(self, configs: Callable[[], Iterable[NodeConfig]], on_change: Callable[[], None]) -> None:
-        """Update `found` every LOOK_S, until cancelled. `configs()`: the clusters that are served."""
+        """Update `problems` every INTERVAL_S, until cancelled. `configs()`: the clusters that are served."""
         periods = await asyncio.to_thread(_throttled_periods)
         while True:
-            await asyncio.sleep(LOOK_S)
+            await asyncio.sleep(INTERVAL_S)
             before, periods = periods, await asyncio.to_thread(_throttled_periods)
             if periods > before:
                 self._throttled_until_ms = now() + THROTTLED_MS
-            found = tuple(
+            problems = tuple(
                 Deviation(DeviationKind.AGENT, name, reason, message=text)
                 for name, reason, text in self._find(configs())
             )
-            if found != self.found:
-                for each in (each for each in found if each not in self.found):
-                    logger.warning("%s", each.text)
-                self.found = found
+            if problems != self.problems:
+                for problem in (problem for problem in problems if problem not in self.problems):
+                    logger.warning("%s", problem.text)
+                self.problems = problems
                 on_change()
 
     def _find(self, configs: Iterable[NodeConfig]) -> Iterator[tuple[str, DegradedReason, str]]:

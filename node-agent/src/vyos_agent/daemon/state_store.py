@@ -29,10 +29,10 @@ TITLE = "vyos-cluster"
 VERSION = 1
 CONFIG, EPOCHS, ENDPOINTS, GROUPS = ".config", ".epochs", ".endpoints", ".groups"
 RETIRED = ".adopted"
-"""A marker: Kubernetes has taken this cluster over from a manifest. It outlives the cluster."""
+"""Suffix of the file that says that Kubernetes has taken a cluster over from a manifest. It is never deleted."""
 POD = "pod"
 FILE_MAX = 4 << 20
-"""More than the largest configuration needs."""
+"""Maximum size of a state file in bytes. The largest configuration is smaller."""
 RETRY_S = 30.0
 """Delay before files that could not be written are written again, for example because the disk was full."""
 STOP_S = 3.0
@@ -67,7 +67,7 @@ Body = TypeVar("Body", bound=msgspec.Struct)
 
 
 class StateStore:
-    """The state directory. Without one, nothing is stored or found."""
+    """The state directory. If no directory is configured, nothing is written to disk."""
 
     def __init__(self, directory: Path | None) -> None:
         self._directory = directory
@@ -100,7 +100,7 @@ class StateStore:
 
     @property
     def problem(self) -> str:
-        """Why a file cannot be written; "" if all can."""
+        """The error from writing a state file, or "" if there is none."""
         return next((f"cannot write to {path.parent}: {why}" for path, why in self._failing.copy().items()), "")
 
     # -- reading at start-up
@@ -120,7 +120,7 @@ class StateStore:
         return cluster_id in self._retired
 
     def clusters(self) -> list[Saved]:
-        """Return all valid configurations, and report the others."""
+        """Return all valid configurations, and log the invalid ones."""
         self._configs = self._read_all(CONFIG, Saved)
         return list(self._configs.values())
 
@@ -144,14 +144,14 @@ class StateStore:
         return self._groups.get(cluster_id, AppliedGroups())
 
     def _read_all(self, kind: str, shape: type[Body]) -> dict[bytes, Body]:
-        """Return the valid files of one kind by cluster ID, and report the others."""
-        found = {}
+        """Return the valid files of one kind by cluster ID, and log the invalid ones."""
+        contents = {}
         for path in self._files(kind):
             try:
-                found[bytes.fromhex(path.stem)] = _read(path, shape)
+                contents[bytes.fromhex(path.stem)] = _read(path, shape)
             except (OSError, ValueError) as error:
                 logger.error("state: %s is ignored: %s", path, error)
-        return found
+        return contents
 
     # -- writing in the background
 
@@ -256,8 +256,7 @@ def _read(path: Path, shape: type[Body]) -> Body:
 
 
 def _replace(path: Path, text: bytes) -> None:
-    """Replace a file atomically, even if the power fails: write and sync a new one, rename it, and sync the
-    directory."""
+    """Replace a file atomically, even if the power fails."""
     new = path.with_suffix(path.suffix + ".new")
     fd = os.open(new, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC, 0o600)
     with open(fd, "wb") as file:

@@ -3,8 +3,8 @@
 * A failed start or update is repeated after a delay, or at the next `configure`.
 * An edit with deferred parts is repeated until it is complete.
 * After an internal error, the cluster releases everything, and restarts after a delay that `configure` cannot shorten.
-* After RolledBack, it restarts at once, and adopts its addresses and host services.
-* After Twin, it releases everything, and is not started again.
+* If the node was restored from a snapshot, the cluster restarts at once, and adopts its addresses and host services.
+* If another node has the same name, the cluster releases everything, and is not started again.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ logger = logging.getLogger(__name__)
 P = ParamSpec("P")
 T = TypeVar("T")
 RETRY_MS, RETRY_MAX_MS = 1_000, 60_000
-"""First and longest delay before another attempt. Delays after crashes grow until a cluster has run for the longest."""
+"""Minimum and maximum delay before a retry. The delay after a crash is reset once a cluster has run for a minute."""
 DEFERRED_S = 1.0
 """How often deferred edits are tried. The daemon gets no events for the routes of other programs."""
 
@@ -40,24 +40,24 @@ class DaemonPorts:
     """What a supervisor needs from the daemon."""
 
     spawn: Callable[[Coroutine[Any, Any, None]], asyncio.Task[None]]
-    no_room: Callable[[], str]
+    capacity_error: Callable[[], str]
     """Returns why no further cluster may start, or ""."""
     applied: Callable[[DesiredCluster], None]
     changed: Callable[[], None]
-    """Called when the report or the refusal may have changed."""
+    """Called when the report or the rejection may have changed."""
 
 
 class Supervisor:
     """One cluster that this node should serve, whether it runs or not.
 
-    No method raises an error of the cluster; `refusal` reports it. Each supervisor has its own lock, so a cluster that
+    No method raises a cluster's error; `rejection` reports it. Each supervisor has its own lock, so a cluster that
     starts or stops slowly does not delay the restart of another.
     """
 
     def __init__(self, desired: DesiredCluster, shared: SharedResources, daemon: DaemonPorts) -> None:
         self.desired = desired
         self.cluster: Cluster | None = None
-        """Set from the end of its start until it fails or has stopped."""
+        """The running cluster; None before it has started, and after it has failed or stopped."""
         self._shared = shared
         self._daemon = daemon
         self._lock = asyncio.Lock()
@@ -68,23 +68,23 @@ class Supervisor:
         self._crashes = Backoff(RETRY_MS, RETRY_MAX_MS)
         self._timer: asyncio.TimerHandle | None = None
         self._may_start = True
-        """False during the delay after a crash, and for good after Twin."""
+        """False during the delay after a crash, and permanently if another node has this node's name."""
         self._stopping = False
 
     @property
     def configurations(self) -> tuple[DesiredCluster, ...]:
-        """The desired configuration, and the one in use if that is another."""
+        """The desired configuration, and the running one if it differs."""
         if self.cluster is None or self.cluster.desired is self.desired:
             return (self.desired,)
         return self.desired, self.cluster.desired
 
     @property
-    def refusal(self) -> RejectedCluster | None:
+    def rejection(self) -> RejectedCluster | None:
         """What is wrong with this cluster, for the daemon's report."""
         if self._problem:
-            return configure_request.refusal(self.desired, self._problem)
+            return configure_request.reject(self.desired, self._problem)
         if self._failing_queries:
-            return configure_request.refusal(self.desired, "the agent fails to report on it; see the agent's log")
+            return configure_request.reject(self.desired, "the agent fails to report on it; see the agent's log")
         return None
 
     async def configure(self, desired: DesiredCluster) -> None:
@@ -102,12 +102,12 @@ class Supervisor:
                 try:
                     await self.cluster.stop()
                 except Exception:
-                    self._log.exception("cannot stop cleanly; ending it")
+                    self._log.exception("the cluster cannot stop cleanly; releasing its addresses now")
                     await self._close(self.cluster)
             self.cluster = None
 
     def call(self, step: Callable[Concatenate[Cluster, P], T], *arguments: P.args, **keywords: P.kwargs) -> T | None:
-        """Return `step(cluster, *arguments)` if the cluster runs. After an error its state is unknown: it restarts."""
+        """Return `step(cluster, *arguments)` if the cluster runs. An exception restarts the cluster."""
         if self.cluster is None:
             return None
         try:
@@ -117,19 +117,19 @@ class Supervisor:
             return None
 
     def query(self, name: str, read: Callable[[Cluster], T | None]) -> T | None:
-        """Return `read(cluster)` if the cluster runs. An error in reporting is no reason to move its addresses."""
+        """Return `read(cluster)` if the cluster runs. An exception is logged, and the cluster keeps running."""
         before = set(self._failing_queries)
         self._failing_queries.discard(name)
-        found = None
+        result = None
         try:
-            found = None if self.cluster is None else read(self.cluster)
+            result = None if self.cluster is None else read(self.cluster)
         except Exception:
             self._failing_queries.add(name)
             if name not in before:
-                self._log.exception("internal error in its %s; the addresses are not affected", name)
+                self._log.exception("internal error in the cluster's %s; the addresses are not affected", name)
         if self._failing_queries != before:
             self._daemon.changed()
-        return found
+        return result
 
     # -- starting and updating
 
@@ -167,8 +167,8 @@ class Supervisor:
         return await self._shared.links.run(lambda: deferred_edits.defer(self._shared.system.kernel, desired, previous))
 
     async def _start(self, desired: DesiredCluster) -> str:
-        """Return why the cluster cannot be started, or "" if it runs now."""
-        if problem := self._daemon.no_room():
+        """Start the cluster. Returns an error message, or "" for success."""
+        if problem := self._daemon.capacity_error():
             return problem
         cluster = None
         try:
@@ -183,14 +183,14 @@ class Supervisor:
                 await self._close(cluster)
             if isinstance(error, OSError):  # such as no free file descriptor
                 return f"cannot be started: {error.strerror}"
-            self._log.exception("cannot be started")
+            self._log.exception("cannot start the cluster")
             return "the agent failed to start it and tries again; see the agent's log"
         self.cluster = cluster
         self._log.info("serving generation %d as %s", desired.config.generation, desired.config.node)
         return ""
 
     async def _update(self, cluster: Cluster, desired: DesiredCluster) -> str:
-        """Return why the configuration cannot be applied, or "" if it is in use now."""
+        """Apply a configuration to the running cluster. Returns an error message, or "" for success."""
         try:
             await cluster.update(desired)
         except Exception as error:
@@ -215,14 +215,14 @@ class Supervisor:
     # -- the end of a cluster that was not asked to stop
 
     def _crashed(self, cluster: Cluster, error: Exception) -> None:
-        self._log.critical("ended by an internal error", exc_info=error)
+        self._log.critical("the cluster was ended by an internal error", exc_info=error)
         self._ended(cluster, None)
 
     def _ended(self, cluster: Cluster, ending: Ending | None) -> None:
         self._daemon.spawn(self._replace(cluster, ending))
 
     async def _replace(self, cluster: Cluster, ending: Ending | None) -> None:
-        """Close a cluster that has ended or crashed (None), and arrange for its successor."""
+        """Close a cluster that has ended or crashed (None), and restart it if that is safe."""
         async with self._lock:
             if self.cluster is not cluster or self._stopping:
                 return
@@ -252,7 +252,7 @@ class Supervisor:
         try:
             await cluster.close(keep=keep)
         except Exception:
-            self._log.exception("cannot end it; the kernel removes its addresses when their lifetimes end")
+            self._log.exception("cannot close the cluster; the kernel removes its addresses when their lifetimes end")
 
     @property
     def _log(self) -> ClusterLogger:

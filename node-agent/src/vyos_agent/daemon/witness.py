@@ -1,6 +1,6 @@
-"""Keep the clusters' questions about the vote of the Kubernetes API until kube-sync answers them.
+"""Queue the clusters' requests for the witness's vote until kube-sync has got the result from the Kubernetes API.
 
-This process has no API credentials. kube-sync gets the questions through the control socket.
+This process has no API credentials. kube-sync gets the requests through the control socket.
 """
 
 from __future__ import annotations
@@ -14,48 +14,48 @@ from vyos_api.agent.control_protocol import WitnessQuestion
 from vyos_api.states_and_reasons import WitnessAnswer
 
 LIMIT_S = 3.0
-"""After this time without an answer, the answer is Unknown. The core repeats the question after 3.3 s or more."""
+"""Timeout of a vote request, after which its result is Unknown. The core repeats a request after 3.3 s or more."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
-class _Open:
+class _Pending:
     question: WitnessQuestion
-    on_answer: Callable[[WitnessAnswer], None]
+    on_result: Callable[[WitnessAnswer], None]
     timer: asyncio.TimerHandle
 
 
 class WitnessQueue:
-    """The open questions, at most one for each cluster. Use it in the event loop's thread."""
+    """The pending requests for the witness's vote, at most one for each cluster. Use it in the event loop's thread."""
 
     def __init__(self) -> None:
-        self._open: dict[str, _Open] = {}
+        self._pending: dict[str, _Pending] = {}
         self._asked = asyncio.Event()
 
-    def ask(self, question: WitnessQuestion, on_answer: Callable[[WitnessAnswer], None]) -> None:
-        """Replace the cluster's open question. `on_answer` is never called before this method returns."""
+    def ask(self, question: WitnessQuestion, on_result: Callable[[WitnessAnswer], None]) -> None:
+        """Replace the cluster's pending vote request. `on_result` is never called before this method returns."""
         self.forget(question.uid)
         timer = asyncio.get_running_loop().call_later(LIMIT_S, self.answer, question.request, WitnessAnswer.UNKNOWN)
-        self._open[question.uid] = _Open(question, on_answer, timer)
+        self._pending[question.uid] = _Pending(question, on_result, timer)
         self._asked.set()
 
     def answer(self, request: str, answer: WitnessAnswer) -> None:
-        """Deliver an answer, unless it is too late."""
-        found = next((each for each in self._open.values() if each.question.request == request), None)
-        if found is not None:
-            self.forget(found.question.uid)
-            found.on_answer(answer)
+        """Deliver the result of a vote request, unless the request has timed out or was replaced."""
+        pending = next((entry for entry in self._pending.values() if entry.question.request == request), None)
+        if pending is not None:
+            self.forget(pending.question.uid)
+            pending.on_result(answer)
 
     def forget(self, uid: str) -> None:
-        """Drop the question of a cluster."""
-        found = self._open.pop(uid, None)
-        if found is not None:
-            found.timer.cancel()
-        if not self._open:
+        """Drop the pending vote request of a cluster."""
+        pending = self._pending.pop(uid, None)
+        if pending is not None:
+            pending.timer.cancel()
+        if not self._pending:
             self._asked.clear()
 
     async def questions(self, timeout_s: float) -> tuple[WitnessQuestion, ...]:
-        """Return the open questions as soon as there is one, or none after the timeout."""
+        """Return the pending vote requests as soon as there is one, or none after the timeout."""
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(timeout_s):
                 await self._asked.wait()
-        return tuple(each.question for each in self._open.values())
+        return tuple(entry.question for entry in self._pending.values())

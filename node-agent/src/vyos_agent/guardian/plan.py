@@ -17,9 +17,9 @@ import zlib
 from vyos_agent.guardian.alarms import Alarms
 
 PLANS_MAX = 256
-"""Clusters beyond this number have no plan."""
+"""Maximum number of release plans. Each cluster needs one."""
 COPY_BYTES = 1 << 18
-"""Space for one copy: the addresses, routes and rules of the largest cluster, and its frame on two links. Unused
+"""Size of a plan's copy: the addresses, routes and rules of the largest cluster, and its frame on two links. Unused
 pages take no memory."""
 HEADER = struct.Struct("=QII")
 """The number of the copy, the length of its plan, and the CRC-32 of the number and the plan."""
@@ -70,7 +70,7 @@ class ReleasePlans:
                 self._alarms.set(number, run_by_ms)
 
     def write(self, number: int, plan: Plan) -> bool:
-        """Replace a plan. Returns False if it is too large; the former one then remains."""
+        """Replace a plan. Returns False if it is too large; the previous one then remains."""
         data = marshal.dumps(plan)
         if HEADER.size + len(data) > COPY_BYTES:
             return False

@@ -24,26 +24,26 @@ import time
 from vyos_agent.guardian.alarms import Alarms
 from vyos_agent.guardian.plan import PLANS_MAX, Calls, PreparedDatagram, ReleasePlans
 
-PASSED_ON = frozenset({signal.SIGTERM, signal.SIGINT, signal.SIGHUP})
-OWN = frozenset({signal.SIGCHLD, signal.SIGIO})
+FORWARDED = frozenset({signal.SIGTERM, signal.SIGINT, signal.SIGHUP})
+DAEMON_ENDED = frozenset({signal.SIGCHLD, signal.SIGIO})
 """Signals that report the end of the daemon."""
-AWAITED = PASSED_ON | OWN
+AWAITED = FORWARDED | DAEMON_ENDED
 FILES_MAX = 16_384
-"""Enough open files for 256 clusters with 8 interfaces each, and for their former endpoints after a change. systemd's
+"""Enough open files for 256 clusters with 8 interfaces each, and for their old endpoints after a change. systemd's
 default limit is 1024."""
 RESTART = 113
 """The exit code with which the daemon requests a restart."""
 PRIORITY = 3
 """Real-time priority above the daemon's own (daemon/process/realtime.py), so that a busy daemon cannot block it."""
-DOUBT_S = 0.002
+RECHECK_S = 0.002
 """Delay before a daemon that seems to hang is checked again. Both processes may have waited for a CPU."""
 REPEAT_S = 0.02
 REPEATS = 3
 """Each frame is sent three times, at intervals of REPEAT_S, because frames can be lost ([SEND-5])."""
 CALL_S = 1.0
-"""Time limit for each answer from systemd. A restart of the daemon waits for it."""
+"""Timeout for each reply from systemd. A restart of the daemon waits for it."""
 BATCH_MAX = 64
-"""Maximum number of netlink requests in one datagram. Their refusals must fit into the default receive buffer."""
+"""Maximum number of netlink requests in one datagram. Their errors must fit into the default receive buffer."""
 NETLINK_HEADER = struct.Struct("=IHHII")
 GONE = frozenset({errno.EADDRNOTAVAIL, errno.ENODEV, errno.ESRCH, errno.ENOENT, errno.EAFNOSUPPORT})
 """Errors that mean that what was to be removed does not exist: an address, its interface, a route, a rule, or the
@@ -65,7 +65,7 @@ def start() -> ReleasePlans:
     reader, writer = os.pipe()
     daemon = os.fork()
     if daemon == 0:
-        signal.pthread_sigmask(signal.SIG_SETMASK, blocked - OWN)
+        signal.pthread_sigmask(signal.SIG_SETMASK, blocked - DAEMON_ENDED)
         # The pipe reveals the daemon's death. A dying process closes its highest descriptors first, and closing its
         # heartbeat sockets takes up to 60 ms, because that needs the kernel's RTNL lock.
         fcntl.fcntl(writer, fcntl.F_DUPFD_CLOEXEC, files - 1)
@@ -104,9 +104,9 @@ class Guardian:
                 os.kill(self._daemon, number)
             elif (status := self._reap()) is not None:
                 self.release_all()
-                return self._follow(os.waitstatus_to_exitcode(status))
+                return self._restart_or_exit(os.waitstatus_to_exitcode(status))
 
-    def _follow(self, code: int) -> int:
+    def _restart_or_exit(self, code: int) -> int:
         """Restart the daemon if it requested that. Otherwise, return its exit code as a shell does."""
         if code == RESTART and not self._stopping:
             # Replace this program, so that its supervisor sees no exit and adds no delay. Signals stay pending.
@@ -129,7 +129,7 @@ class Guardian:
     def release_overdue(self) -> None:
         """Carry out the plans of the clusters for which the daemon has not run in time."""
         if self._due(self._system.monotonic_ns() // 1_000_000):
-            self._system.sleep(DOUBT_S)
+            self._system.sleep(RECHECK_S)
             self.release(self._due(self._system.monotonic_ns() // 1_000_000))
 
     def _due(self, at_ms: int) -> list[int]:
@@ -137,7 +137,7 @@ class Guardian:
         return [n for n, by_ms in enumerate(self._plans.run_by_ms) if 0 < by_ms <= at_ms and self._done.get(n) != by_ms]
 
     def release(self, numbers: list[int]) -> None:
-        """Carry out these plans."""
+        """Carry out these plans: remove the addresses, send the leave frames, and stop the host services."""
         datagrams: list[PreparedDatagram] = []
         calls: list[Calls] = []
         for number in numbers:
@@ -159,29 +159,29 @@ class Guardian:
 
 def remove(requests: tuple[bytes, ...]) -> bool:
     """Remove addresses, routes and rules. Returns whether it is certain that the kernel no longer has any of them."""
-    refusals: set[int] = set()
+    errors: set[int] = set()
     try:
         with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW | socket.SOCK_NONBLOCK, socket.NETLINK_ROUTE) as sock:
             for begin in range(0, len(requests), BATCH_MAX):
                 sock.send(b"".join(requests[begin : begin + BATCH_MAX]))  # returns when the kernel has processed them
-                refusals |= _refusals(sock)
+                errors |= _errors(sock)
     except OSError:
         return False
-    return refusals <= GONE
+    return errors <= GONE
 
 
-def _refusals(sock: socket.socket) -> set[int]:
-    """Return the error numbers in the kernel's answers. It answers only refused requests."""
-    found: set[int] = set()
+def _errors(sock: socket.socket) -> set[int]:
+    """Return the error numbers in the kernel's replies. It replies only to failed requests."""
+    errors: set[int] = set()
     while True:
         try:
-            answers = sock.recv(1 << 16)
+            replies = sock.recv(1 << 16)
         except BlockingIOError:
-            return found
+            return errors
         at = 0
-        while at + NETLINK_HEADER.size < len(answers):
-            length, *_ = NETLINK_HEADER.unpack_from(answers, at)
-            found.add(-struct.unpack_from("=i", answers, at + NETLINK_HEADER.size)[0])
+        while at + NETLINK_HEADER.size < len(replies):
+            length, *_ = NETLINK_HEADER.unpack_from(replies, at)
+            errors.add(-struct.unpack_from("=i", replies, at + NETLINK_HEADER.size)[0])
             at += (length + 3) & ~3
 
 
@@ -231,7 +231,7 @@ def _open(family: int, port: int) -> socket.socket:
 
 
 def call(path: str, messages: tuple[bytes, ...]) -> None:
-    """Send messages to a D-Bus socket, and wait for the answers: systemd ignores disconnected callers.
+    """Send messages to a D-Bus socket, and wait for the replies: systemd ignores disconnected callers.
 
     Raises OSError.
     """
@@ -241,19 +241,19 @@ def call(path: str, messages: tuple[bytes, ...]) -> None:
         sock.sendall(b"\0AUTH EXTERNAL %s\r\n" % str(os.getuid()).encode().hex().encode())
         sock.recv(512)  # OK and the bus's ID
         sock.sendall(b"BEGIN\r\n" + b"".join(messages))
-        answers = b""
-        while _count(answers) < len(messages) and (more := sock.recv(1 << 16)):
-            answers += more
+        replies = b""
+        while _count(replies) < len(messages) and (more := sock.recv(1 << 16)):
+            replies += more
 
 
-def _count(answers: bytes) -> int:
+def _count(replies: bytes) -> int:
     """Return the number of complete replies, including errors (D-Bus specification, message format)."""
     count = at = 0
-    while at + 16 <= len(answers):
-        body, fields = struct.unpack_from("=4xI4xI", answers, at)
-        count += answers[at + 1] in (2, 3)
+    while at + 16 <= len(replies):
+        body, fields = struct.unpack_from("=4xI4xI", replies, at)
+        count += replies[at + 1] in (2, 3)
         at += 16 + (fields + 7 & ~7) + body
-    return count if at <= len(answers) else count - 1
+    return count if at <= len(replies) else count - 1
 
 
 def _set_priority() -> None:

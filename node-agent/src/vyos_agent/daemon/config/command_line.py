@@ -36,9 +36,9 @@ def _parser() -> argparse.ArgumentParser:
     add = parser.add_argument
     add("--version", action="version", version=f"%(prog)s {__version__}")
     add("--node", required=True, type=_node, metavar="NAME", help="this router's name in the clusters' groups")
-    add("--control", type=Path, metavar="SOCKET", help="answer requests there (docs/control-socket.md)")
+    add("--control", type=Path, metavar="SOCKET", help="serve requests on this socket (docs/control-socket.md)")
     add("--control-gid", type=int, metavar="GID", help="let this group use the control socket; default: only root")
-    add("--state", type=Path, metavar="DIR", help="remember configurations and epochs there")
+    add("--state", type=Path, metavar="DIR", help="save configurations and epochs in this directory")
     add("--pod", metavar="UID", help="if another pod has saved the state, wait up to 30 s for kube-sync to confirm it")
     add_file = parser.add_mutually_exclusive_group().add_argument
     add_file("--config", type=Path, metavar="FILE", help="serve the VyosCluster in this manifest, without Kubernetes")
@@ -46,7 +46,7 @@ def _parser() -> argparse.ArgumentParser:
     add_file("--initial-config", type=Path, metavar="FILE", help=text)
     text = "with a manifest and unicast: an address of another member; once for each"
     add("--peer", type=_peer, action="append", default=[], metavar="NAME=ADDRESS", help=text)
-    add("--hooks", type=Path, metavar="DIR", help="run the executables there when groups move (docs/hooks.md)")
+    add("--hooks", type=Path, metavar="DIR", help="run hooks from this directory when groups move (docs/hooks.md)")
     text = "host units that a group may name, as globs (ssh,openvpn@*); default: all that a node does not need"
     add("--host-services", type=_globs, default=host_units.ALL, metavar="GLOB[,GLOB]", help=text)
     level, log_format = os.environ.get("LOG_LEVEL", "INFO"), os.environ.get("LOG_FORMAT", "text")

@@ -30,7 +30,7 @@ class InvalidClusters(ValueError):
 
 
 class Identity(msgspec.Struct, frozen=True):
-    """The fields that are read in a configuration that is invalid, or that has no keys."""
+    """The fields that identify a cluster, even if the rest of its configuration is invalid or missing."""
 
     uid: str
     cluster: str = ""
@@ -61,10 +61,10 @@ class DesiredCluster:
     core: Config
     claims: Mapping[str, Hint]
     """The epoch and owner of each group, from the cluster's status."""
-    sought: frozenset[str] = frozenset()
+    unlocated: frozenset[str] = frozenset()
     """Addresses without a configured interface; `core` has the interface that was found."""
     deferred: tuple[control_protocol.Deviation, ...] = ()
-    """Where `config` and `core` differ from the written configuration (`kernel/deferred_edits.py`)."""
+    """The edits that cannot be applied yet, and that `config` and `core` lack (`kernel/deferred_edits.py`)."""
 
     @property
     def uid(self) -> str:
@@ -95,12 +95,12 @@ class RejectedCluster:
 
     @property
     def report(self) -> control_protocol.Refusal:
-        """The refusal as the daemon reports it."""
+        """The rejection as the daemon reports it."""
         return control_protocol.Refusal(self.cluster, self.generation, self.message)
 
 
-def refusal(desired: DesiredCluster, message: str) -> RejectedCluster:
-    """Refuse a cluster that was read successfully."""
+def reject(desired: DesiredCluster, message: str) -> RejectedCluster:
+    """Return the rejection of a cluster whose configuration could be parsed."""
     return RejectedCluster(desired.config.cluster, desired.uid, desired.config.generation, message)
 
 
@@ -109,15 +109,15 @@ class DesiredClusters:
     """The complete set of clusters to serve."""
 
     clusters: tuple[DesiredCluster, ...]
-    refused: tuple[RejectedCluster, ...]
+    rejected: tuple[RejectedCluster, ...]
     unchanged: frozenset[Identity] = frozenset()
     """The clusters that stay as they are, because there is no complete configuration for them yet."""
     from_file: bool = False
-    """Whether these are from a file, and not from Kubernetes. Neither source removes the clusters of the other."""
+    """Whether the clusters are from a file, not from Kubernetes. Neither source removes the clusters of the other."""
 
     def keeps(self, running: DesiredCluster) -> bool:
         """Return whether a running cluster stays as it is, unless `clusters` has one of its name."""
-        named = any(each.cluster == running.config.cluster for each in self.unchanged)
+        named = any(identity.cluster == running.config.cluster for identity in self.unchanged)
         return named or running.from_file != self.from_file
 
 
@@ -129,7 +129,7 @@ def read(raw: object, node: str, running: Collection[str] = ()) -> DesiredCluste
     if not isinstance(raw, list) or not all(isinstance(entry, Mapping) for entry in raw):
         raise InvalidClusters("clusters: must be a list of objects")
     clusters: list[DesiredCluster] = []
-    refused: list[RejectedCluster] = []
+    rejected: list[RejectedCluster] = []
     unchanged: set[Identity] = set()
     for fields in sorted(raw, key=lambda fields: _identity(fields.get("config")).cluster not in running):
         try:
@@ -143,8 +143,8 @@ def read(raw: object, node: str, running: Collection[str] = ()) -> DesiredCluste
                 apart(desired, other)
             clusters.append(desired)
         except ConfigError as error:
-            refused.append(_refusal(fields.get("config"), str(error)))
-    return DesiredClusters(tuple(clusters), tuple(refused), frozenset(unchanged))
+            rejected.append(_reject_invalid(fields.get("config"), str(error)))
+    return DesiredClusters(tuple(clusters), tuple(rejected), frozenset(unchanged))
 
 
 def validate(config: NodeConfig, keys: KeySet, claims: Mapping[str, Hint], node: str) -> DesiredCluster:
@@ -152,7 +152,7 @@ def validate(config: NodeConfig, keys: KeySet, claims: Mapping[str, Hint], node:
     if config.node != node:
         raise ConfigError(f"node: this is for {config.node!r}, and this node is {node!r}")
     core = configs.resolve(config, keys)
-    return DesiredCluster(config, keys, core, claims, configs.sought(config))
+    return DesiredCluster(config, keys, core, claims, configs.unlocated(config))
 
 
 def apart(new: DesiredCluster, other: DesiredCluster) -> None:
@@ -176,14 +176,14 @@ def node_targets(running: Iterable[DesiredCluster]) -> dict[str, str]:
 
 
 def check_shares_no_target(new: DesiredCluster, targets: Mapping[str, str]) -> None:
-    """Raise ConfigError if a cluster shares one of the `node_targets` of another one."""
+    """Raise ConfigError if another cluster sends heartbeats to a shared address of this one."""
     for ip in sorted(shared_ips([new]) & targets.keys()):
         if targets[ip] != new.config.cluster:
             raise ConfigError(f"groups: cluster {targets[ip]} sends heartbeats to {ip}; share another address")
 
 
 def without_targets(desired: DesiredCluster, shared: set[str], previous: DesiredCluster | None) -> DesiredCluster:
-    """Return a cluster without shared node addresses. A member that has one, or has none, keeps its previous ones.
+    """Remove shared addresses from the unicast targets. Affected members fall back to their previous node addresses.
 
     The operator does the same, but it does not know clusters from files, and may be of an earlier release.
     """
@@ -199,7 +199,7 @@ def without_targets(desired: DesiredCluster, shared: set[str], previous: Desired
 
 
 def shares(new: DesiredCluster, other: DesiredCluster) -> bool:
-    """Return whether two clusters are the same, or share a part of a group."""
+    """Return whether two clusters are the same, or use the same address, unit, macvlan, uplink, route or rule."""
 
     def used(desired: DesiredCluster) -> set[object]:
         return {
@@ -225,10 +225,10 @@ def _convert(raw: object, shape: type[T]) -> T:
 
 
 def _file(kind: type[File], raw: object) -> File:
-    found = node_config.from_dict(kind, raw)
-    for field in node_config.unknown_fields(raw, node_config.to_dict(found)):
+    parsed = node_config.from_dict(kind, raw)
+    for field in node_config.unknown_fields(raw, node_config.to_dict(parsed)):
         _log_unknown(field[:FIELD_TEXT])
-    return found
+    return parsed
 
 
 @functools.lru_cache(maxsize=64)
@@ -244,6 +244,6 @@ def _identity(config: object) -> Identity:
         return Identity(uid="")
 
 
-def _refusal(config: object, message: str) -> RejectedCluster:
+def _reject_invalid(config: object, message: str) -> RejectedCluster:
     identity = _identity(config)
     return RejectedCluster(identity.cluster, identity.uid, identity.generation, message)

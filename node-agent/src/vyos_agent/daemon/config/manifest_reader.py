@@ -1,7 +1,7 @@
 """Read the manifest of a router without Kubernetes, in a separate process.
 
 The API's models (pydantic and YAML) need more memory than the whole daemon, but only briefly. The process runs
-daemon/config/standalone_config.py; this module passes its answer on.
+daemon/config/standalone_config.py; this module parses its output.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from vyos_agent.daemon.config.configure_request import DesiredCluster
 logger = logging.getLogger(__name__)
 
 READ_S = 60.0
-"""Limit for reading; Python starts in 0.5 s on an idle router, and much more slowly on a busy one."""
+"""Timeout for reading a manifest. Python starts in 0.5 s on an idle router, and much more slowly on a busy one."""
 
 
 class FileError(ValueError):
@@ -31,23 +31,23 @@ def load(path: Path, node: str, peers: Mapping[str, Sequence[str]]) -> DesiredCl
 
     `peers` contains the other members' node addresses, which unicast needs and a manifest does not contain.
     """
-    question = {"path": str(path), "node": node, "peers": {name: list(found) for name, found in peers.items()}}
+    request = {"path": str(path), "node": node, "peers": {name: list(ips) for name, ips in peers.items()}}
     command = [sys.executable, "-m", "vyos_agent.daemon.config.standalone_config"]
     try:
         done = subprocess.run(
-            command, input=json.dumps(question).encode(), stdout=subprocess.PIPE, timeout=READ_S, check=False
+            command, input=json.dumps(request).encode(), stdout=subprocess.PIPE, timeout=READ_S, check=False
         )
     except (OSError, subprocess.TimeoutExpired) as error:
         raise FileError(f"{path}: cannot be read: {type(error).__name__} of the process that reads it") from None
     try:
-        answer = json.loads(done.stdout)
+        reply = json.loads(done.stdout)
     except ValueError:
         raise FileError(f"{path}: cannot be read: the process that reads it ended with {done.returncode}") from None
-    if "error" in answer:
-        raise FileError(str(answer["error"]))
-    for warning in answer.get("warnings", ()):
+    if "error" in reply:
+        raise FileError(str(reply["error"]))
+    for warning in reply.get("warnings", ()):
         logger.warning("%s: %s", path, warning)
-    found = configure_request.read([answer], node)
-    if found.refused:
-        raise FileError(f"{path}: {found.refused[0].message}")
-    return found.clusters[0]
+    desired = configure_request.read([reply], node)
+    if desired.rejected:
+        raise FileError(f"{path}: {desired.rejected[0].message}")
+    return desired.clusters[0]

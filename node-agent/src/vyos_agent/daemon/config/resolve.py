@@ -59,14 +59,14 @@ def resolve(config: NodeConfig, keys: KeySet) -> Config:
     )
 
 
-def sought(config: NodeConfig) -> frozenset[str]:
+def unlocated(config: NodeConfig) -> frozenset[str]:
     """Return the addresses without a configured interface."""
     unnamed = [a.ip for g in config.groups for a in g.addresses if a.interface is None]
     return frozenset(str(ipaddress.ip_address(text)) for text in unnamed)
 
 
 def cluster_id(name: str) -> bytes:
-    """Return the 16 bytes that identify a cluster in frames. A file and a restored backup have the same name."""
+    """Return the 16 bytes that identify a cluster in frames. They depend only on its name, not on its UID."""
     return hashlib.sha256(name.encode()).digest()[:16]
 
 

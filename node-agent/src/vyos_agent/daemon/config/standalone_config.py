@@ -31,8 +31,8 @@ def load(
 ) -> DesiredCluster:
     """Return the manifest's cluster as configured for this node. Raises FileError.
 
-    A node that the manifest does not name also gets a configuration, because a former member needs one to hand over its
-    groups.
+    A node that the manifest does not name also gets a configuration, because a removed member needs one to hand over
+    its groups.
 
     `peers` contains the other members' node addresses, which unicast needs and a manifest does not contain.
     """
@@ -41,10 +41,10 @@ def load(
     except (OSError, UnicodeDecodeError) as error:
         raise FileError(f"{path}: cannot be read: {getattr(error, 'strerror', None) or 'it is not UTF-8'}") from None
     try:
-        found = manifest_file.read(text)
-        for warning in found.warnings:
+        manifest = manifest_file.read(text)
+        for warning in manifest.warnings:
             warn(warning)
-        config = node_config_render.render(found.cluster, node, peers, departing=(node,))
+        config = node_config_render.render(manifest.cluster, node, peers, departing=(node,))
         unknown = [m for m in config.members if m != node and m not in config.nodes] if config.unicast else []
         if unknown:
             text = f"where {', '.join(unknown)} can be reached is not known; give --peer {unknown[0]}=ADDRESS"
@@ -54,7 +54,9 @@ def load(
         if config.quorum == "Witness":
             text = "Witness needs the Kubernetes API, which a file cannot name; use Majority or None"
             raise FileError(_lines(path, [f"spec.quorum: {text}"]))
-        key_set = KeySet(config.uid, (Key(KEY_ID, "send", heartbeat_key.heartbeat_key(found.secret, config.cluster)),))
+        key_set = KeySet(
+            config.uid, (Key(KEY_ID, "send", heartbeat_key.heartbeat_key(manifest.secret, config.cluster)),)
+        )
         return configure_request.validate(config, key_set, {}, node)
     except FileError:
         raise
@@ -71,14 +73,14 @@ def main() -> None:
 
     Keys never appear on the command line.
     """
-    question = json.load(sys.stdin)
+    request = json.load(sys.stdin)
     warnings: list[str] = []
     try:
-        found = load(Path(question["path"]), question["node"], question["peers"], warnings.append)
+        desired = load(Path(request["path"]), request["node"], request["peers"], warnings.append)
     except FileError as error:
         json.dump({"error": str(error)}, sys.stdout)
         return
-    config, key_set = node_config.to_dict(found.config), node_config.to_dict(found.keys)
+    config, key_set = node_config.to_dict(desired.config), node_config.to_dict(desired.keys)
     json.dump({"config": config, "keys": key_set, "warnings": warnings}, sys.stdout)
 
 

@@ -1,4 +1,4 @@
-"""Answer the requests on the control socket by calling the daemon."""
+"""Handle the requests on the control socket by calling the daemon."""
 
 from __future__ import annotations
 
@@ -15,8 +15,7 @@ from vyos_api.states_and_reasons import Force
 
 
 def handlers(daemon: Daemon, *, file: str | None, restart: Callable[[], Awaitable[None]]) -> Handlers:
-    """Return the handlers. `file` is the manifest, if the configuration comes from one; `restart` restarts the
-    daemon."""
+    """Return the handler for each type of request. `file` is the manifest, if the configuration comes from one."""
     in_order = asyncio.Lock()
 
     async def configure(request: protocol.ConfigureRequest) -> protocol.ConfigureAnswer:
@@ -29,7 +28,7 @@ def handlers(daemon: Daemon, *, file: str | None, restart: Callable[[], Awaitabl
                 )
         except configure_request.InvalidClusters as error:
             raise RequestError(str(error)) from None
-        return protocol.ConfigureAnswer(tuple(refusal.report for refusal in await daemon.configure(desired)))
+        return protocol.ConfigureAnswer(tuple(rejected.report for rejected in await daemon.configure(desired)))
 
     async def report(request: protocol.ReportRequest) -> protocol.ReportAnswer:
         return protocol.ReportAnswer(await daemon.report(request.after, request.timeout_ms / 1000))
@@ -39,10 +38,10 @@ def handlers(daemon: Daemon, *, file: str | None, restart: Callable[[], Awaitabl
 
     async def history(request: protocol.HistoryRequest) -> protocol.HistoryAnswer:
         cluster, group = request.cluster, request.group
-        found = tuple(_of_group(c, group) for c in daemon.history(cluster) if group in (None, *c.groups))
-        if not found and (cluster, group) != (None, None):
-            raise RequestError(_nowhere(daemon, cluster, group))
-        return protocol.HistoryAnswer(daemon.node, found)
+        histories = tuple(_of_group(c, group) for c in daemon.history(cluster) if group in (None, *c.groups))
+        if not histories and (cluster, group) != (None, None):
+            raise RequestError(_not_a_member(daemon, cluster, group))
+        return protocol.HistoryAnswer(daemon.node, histories)
 
     async def metrics(request: protocol.MetricsRequest) -> protocol.MetricsAnswer:
         return protocol.MetricsAnswer(daemon.metrics())
@@ -55,7 +54,7 @@ def handlers(daemon: Daemon, *, file: str | None, restart: Callable[[], Awaitabl
             raise RequestError(f"{'; '.join(why)}. Nothing has moved: try again later, or lose them with --insist")
         concerned = daemon.force(Force(request.to), request.cluster, request.group)
         if not concerned:
-            raise RequestError(_nowhere(daemon, request.cluster, request.group))
+            raise RequestError(_not_a_member(daemon, request.cluster, request.group))
         return protocol.ForceAnswer(tuple(concerned))
 
     async def witness(request: protocol.WitnessRequest) -> protocol.WitnessQuestions:
@@ -86,7 +85,7 @@ def _of_group(cluster: protocol.ClusterHistory, group: str | None) -> protocol.C
     return msgspec.structs.replace(cluster, groups=(group,), moves=moves)
 
 
-def _nowhere(daemon: Daemon, cluster: str | None, group: str | None) -> str:
+def _not_a_member(daemon: Daemon, cluster: str | None, group: str | None) -> str:
     known = ", ".join(f"{c.cluster}/{g}" for c in daemon.history(None) for g in c.groups)
     what = "/".join(filter(None, (cluster, group))) or "any group"
     return f"{daemon.node} is not a member of {what}{f'; its groups are {known}' if known else ''}"

@@ -23,11 +23,11 @@ from vyos_api.agent import control_protocol as protocol
 logger = logging.getLogger(__name__)
 
 CONNECTIONS_MAX = 16
-"""Documented in docs/control-socket.md."""
+"""Maximum number of concurrent clients (docs/control-socket.md)."""
 PRIVATE, GROUP = 0o600, 0o660
 
 Handlers = Mapping[type[protocol.Request], Callable[[Any], Awaitable[protocol.Answer]]]
-"""Handler functions by the type of request that they answer."""
+"""The handler function for each type of request."""
 
 
 class RequestError(Exception):
@@ -98,7 +98,7 @@ class ControlServer:
 
 
 async def answer(handlers: Handlers, line: bytes) -> protocol.Answer | protocol.Failure:
-    """Answer a request, even if it is invalid."""
+    """Return the reply to a request. An invalid request gets a `Failure`."""
     try:
         request = msgspec.json.decode(line)
     except (ValueError, RecursionError):

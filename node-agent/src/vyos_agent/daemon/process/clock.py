@@ -10,8 +10,8 @@ from vyos_agent.core.model import Millis
 
 NS_PER_MS = 1_000_000
 SUSPEND_MIN_MS = 100
-"""Shorter suspensions are added up. A difference of this size can also come from a delay between reading two clocks,
-and the votes of a quorum have a margin of 150 ms for it ([QUORUM-2])."""
+"""The shortest suspension of the machine that is reported; shorter ones add up. A delay between reading two clocks can
+cause a smaller difference, and the votes of a quorum have a margin of 150 ms for it ([QUORUM-2])."""
 
 
 class Clock(Protocol):
@@ -73,13 +73,11 @@ class Calendar:
         self._known: dict[object, int] = {}
 
     def wall_ms(self, key: object, at_ms: int) -> int:
-        """Return the wall-clock time of `at_ms` for the event `key`. If an event can recur, `key` must include
-        `at_ms`."""
-        found = self._known.get(key)
-        if found is None:
-            found = self._known[key] = wall_ms() - (now() - at_ms)
-        return found
+        """Return the wall-clock time of `at_ms`, cached by `key`. The key of a recurring event must include `at_ms`."""
+        if key not in self._known:
+            self._known[key] = wall_ms() - (now() - at_ms)
+        return self._known[key]
 
     def keep(self, keys: set[object]) -> None:
-        """Forget all other events."""
+        """Drop all cached times except those with these keys."""
         self._known = {key: at for key, at in self._known.items() if key in keys}

@@ -17,7 +17,7 @@ from vyos_api.agent.node_config import ConfigError, KernelObject
 
 
 class ObjectLocks:
-    """The locks of one daemon. They end with its process."""
+    """One daemon's locks on routes, rules and macvlans. The kernel releases them when the process ends."""
 
     def __init__(self, lock: Callable[[str], socket.socket]) -> None:
         self._lock = lock

@@ -31,13 +31,13 @@ LOOP_PRIORITY, WORKER_PRIORITY = 2, 1
 FILE_WORKERS = 4
 """Threads for `asyncio.to_thread`."""
 LATE_MS = 20
-"""Delays of the event loop are counted from this length: most of a keepalive interval of 30 ms, but harmless at 1 s."""
+"""The event loop counts as late from this lag on. It is most of a keepalive interval of 30 ms, but harmless at 1 s."""
 WINDOW = 12
-"""Periods of YOUNG_S over which the report gives the maximum: one minute."""
+"""The report has the maximum lag of the event loop over this many periods of YOUNG_S: one minute."""
 YOUNG_S, OLD_EVERY = 5.0, 60
 """The young generations are collected every 5 s, all generations every 5 minutes if the heap has grown."""
 GROWTH = 1.02
-"""By which factor it must have grown. A full collection stops the event loop for 0.2 ms per cluster."""
+"""Growth of the heap that triggers a full garbage collection, which stops the event loop for 0.2 ms per cluster."""
 THRESHOLDS = 1_000, 0, 2**31 - 1
 """For `gc.set_threshold`. The interpreter also collects the young generations after 1,000 additional objects, which
 takes about 1 ms; those of 200 new clusters at once would take 15 ms. It never starts a full collection."""
@@ -60,7 +60,7 @@ class ProcessTuning:
         self._thresholds = gc.get_threshold()
 
     def begin(self) -> None:
-        """Apply what the limits allow, start measuring, and exempt all existing objects from garbage collection.
+        """Lock memory and request real-time scheduling, and exempt all existing objects from garbage collection.
 
         This takes 10 to 20 ms, so no cluster may be running yet.
         """

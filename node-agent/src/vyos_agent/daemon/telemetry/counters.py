@@ -1,6 +1,6 @@
-"""Count changes of state, and build the answer to the `metrics` request.
+"""Count changes of state, and build the reply to the `metrics` request.
 
-The answer has plain numbers (docs/control-socket.md). kube-sync renders them for Prometheus, so this process needs no
+The reply has plain numbers (docs/control-socket.md). kube-sync renders them for Prometheus, so this process needs no
 library for it and opens no port. All names come from the configuration or the core, so packets from other hosts cannot
 create a time series.
 """
@@ -25,7 +25,7 @@ class TransitionCounter:
         self._moves: collections.Counter[tuple[str, str, str]] = collections.Counter()
 
     def decided(self, decision: Decided) -> None:
-        """Count one change."""
+        """Count one state change of a group."""
         self._moves[decision.group, decision.after, decision.reason.value] += 1
 
     def moves(self, groups: frozenset[str]) -> tuple[protocol.Transitions, ...]:
@@ -45,7 +45,7 @@ def cluster(
 ) -> protocol.ClusterMetrics:
     """Add the counters to the status of a cluster.
 
-    `drops` counts refused frames by reason. `errors` counts datagrams that could not be sent, by path and error.
+    `drops` counts dropped frames by reason. `errors` counts datagrams that could not be sent, by path and error.
     """
     groups = tuple(
         msgspec.structs.replace(g, members=(), resources=(), objects=(), candidates=()) for g in status.groups
@@ -55,7 +55,7 @@ def cluster(
         transitions=transitions.moves(frozenset(group.name for group in groups)),
         # Include zeros, so that the first dropped frame of each kind is visible as an increase.
         drops={drop.value: drops.get(drop.value, 0) for drop in Drop},
-        send_errors={path: dict(found) for path, found in errors.items()},
+        send_errors={path: dict(counts) for path, counts in errors.items()},
         silences=silences,
         gaps=protocol.Gaps(
             BOUNDS_MS, {name: protocol.PeerGaps(tuple(g.counts), g.sum_ms) for name, g in sorted(gaps.items())}

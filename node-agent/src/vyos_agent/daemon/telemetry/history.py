@@ -17,7 +17,7 @@ from vyos_api.agent.node_config import Address
 from vyos_api.states_and_reasons import OWNING, Reason, State
 
 MOVES_MAX = 64
-"""Two moves for each of a cluster's 32 groups (vyos_api.limits): enough for a router that fails and returns."""
+"""Size of a cluster's history: two moves for each of 32 groups, enough for a router that fails and returns."""
 
 
 class MoveKind(enum.StrEnum):
@@ -25,20 +25,20 @@ class MoveKind(enum.StrEnum):
 
     TAKEN = "Taken"
     ADOPTED = "Adopted"
-    """This member owned it before its restart."""
+    """This member owned the group before its restart."""
     GIVEN = "Given"
-    """Handed over, or being handed over."""
+    """This member has handed the group over, or is doing so."""
     KEPT = "Kept"
     """The handover failed, and this member kept the group."""
     RELEASED = "Released"
-    """Released without a handover."""
+    """This member released the group without a handover."""
 
 
 class Step(enum.StrEnum):
     """A point in time of a move, in the order of the output."""
 
     LAST_BEAT = "lastBeat"
-    """The former owner's last frame before the decision."""
+    """The previous owner's last frame before the decision."""
     ADDRESSES = "addresses"
     """The kernel holds all addresses of the group."""
     ANNOUNCED = "announced"
@@ -52,7 +52,7 @@ class Step(enum.StrEnum):
     REMOVED = "removed"
     """The kernel no longer holds any of the addresses."""
     VERIFIED = "verified"
-    """The target's MAC answers for all addresses (unauthenticated, seconds after the move)."""
+    """The target's MAC replies for all addresses (unauthenticated, seconds after the move)."""
 
 
 _ORDER = {step: place for place, step in enumerate(Step)}
@@ -147,7 +147,7 @@ class History:
             self._complete(move)
 
     def verified(self, address: Address, owner: str, at_ms: int) -> None:
-        """Record that the new owner answers for an address, as a standby found by ARP or NDP.
+        """Record that the new owner replies for an address, as a standby found by ARP or NDP.
 
         Only the previous owner records this.
         """
@@ -204,11 +204,10 @@ class History:
         move.record(Step.LET_GO, context.at_ms)
 
     def _begin(self, kind: MoveKind, decision: Decided, context: MoveContext) -> MoveRecord:
-        d = decision
-        move = MoveRecord(
-            d.group, kind, d.reason, d.peer, d.epoch, context.at_ms, context.wall_ms, frozenset(context.addresses)
-        )
-        self._open[d.group] = move
+        group, when = decision.group, (context.at_ms, context.wall_ms)
+        addresses = frozenset(context.addresses)
+        move = MoveRecord(group, kind, decision.reason, decision.peer, decision.epoch, *when, addresses)
+        self._open[group] = move
         return move
 
     def _close(self, group: str, step: Step, at_ms: int) -> None:

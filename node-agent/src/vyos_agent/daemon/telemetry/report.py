@@ -1,6 +1,6 @@
 """Build the daemon's report of one cluster.
 
-It names deviations but only counts what is in order, so that the status of a healthy cluster does not change.
+The report lists problems, but only counts healthy items, so that the status of a healthy cluster does not change.
 """
 
 from __future__ import annotations
@@ -26,13 +26,13 @@ class ClusterReporter:
 
     def __init__(
         self,
-        here: Callable[[str], bool],
+        exists: Callable[[str], bool],
         clock: Callable[[], int],
         uplinks: Callable[[Group], tuple[str, ...]] = lambda _: (),
     ) -> None:
-        """`here(name)` returns whether an interface exists, and `uplinks(group)` the addresses on its uplinks."""
+        """`exists(name)` returns whether an interface exists, and `uplinks(group)` the addresses on its uplinks."""
         self._uplinks = uplinks
-        self._here = here
+        self._exists = exists
         self._clock = clock
         self._calendar = Calendar()
         self._used: set[object] = set()
@@ -47,8 +47,8 @@ class ClusterReporter:
         Interface say why a link cannot carry heartbeats.
         """
         self._used = set()
-        refused = {(d.group, d.name) for d in deviations if d.state == host_units.NOT_ALLOWED}
-        units = {g.name: tuple(u for u in g.units if (g.name, u) not in refused) for g in config.groups}
+        forbidden = {(d.group, d.name) for d in deviations if d.state == host_units.NOT_ALLOWED}
+        units = {g.name: tuple(u for u in g.units if (g.name, u) not in forbidden) for g in config.groups}
         uplinks = {group.name: self._uplinks(group) for group in config.groups if group.uplinks}
         links = interfaces(report)
         alive = sum(p.state is Liveness.ALIVE for p in report.peers)
@@ -59,7 +59,7 @@ class ClusterReporter:
             keys=protocol.KeyNumbers(keyring.send_id, tuple(keyring.keys)),
             groups=tuple(self._group(g, units.get(g.name, ()), uplinks.get(g.name)) for g in report.groups),
             peers=protocol.Count(alive, len(report.peers)),
-            monitors=protocol.Count(sum(v is True for v in report.monitors.values()), len(report.monitors)),
+            monitors=protocol.Count(sum(reached is True for reached in report.monitors.values()), len(report.monitors)),
             interfaces=protocol.Count(sum(links.values()), len(links)),
             checks=_checks(report),
             votes=self._votes(report),
@@ -75,7 +75,7 @@ class ClusterReporter:
         return protocol.FastTakeover(report.state, last.count, self._wall_ms(last, last.at_ms), last.silence_ms)
 
     def _votes(self, report: NodeReport) -> protocol.Votes | None:
-        """Keep the last answer while the witness is asked again. Otherwise each attempt would change the status."""
+        """Return the votes. The witness's last result stays during a retry, so that the status does not flap."""
         quorum = report.quorum
         if quorum is None:
             self._witness = None
@@ -103,12 +103,12 @@ class ClusterReporter:
             uplinks=() if uplinks and group.state not in OWNING else uplinks,
         )
 
-    def _deviations(self, report: NodeReport, of_edge: Sequence[Deviation]) -> tuple[Deviation, ...]:
+    def _deviations(self, report: NodeReport, of_daemon: Sequence[Deviation]) -> tuple[Deviation, ...]:
         listening = any(g.state is State.LISTENING for g in report.groups)
-        found = [self._peer(p) for p in report.peers if _deviates(p, listening=listening)]
-        for each in (*self._of_core(report, listening=listening), *_relevant(report, of_edge)):
-            found.append(msgspec.structs.replace(each, since_ms=self._wall_ms(each, None)))
-        return tuple(sorted(found, key=lambda d: (KINDS.index(d.kind), d.group, d.name, d.state)))
+        deviations = [self._peer(p) for p in report.peers if _deviates(p, listening=listening)]
+        for deviation in (*self._of_core(report, listening=listening), *_relevant(report, of_daemon)):
+            deviations.append(msgspec.structs.replace(deviation, since_ms=self._wall_ms(deviation, None)))
+        return tuple(sorted(deviations, key=lambda d: (KINDS.index(d.kind), d.group, d.name, d.state)))
 
     def _of_core(self, report: NodeReport, *, listening: bool) -> Iterator[Deviation]:
         for peer in report.peers:
@@ -116,7 +116,7 @@ class ClusterReporter:
                 yield Deviation(DeviationKind.MULTICAST, peer.name, "Lost")
         for name, up in interfaces(report).items():
             if not up:
-                yield Deviation(DeviationKind.INTERFACE, name, "Down" if self._here(name) else "Missing")
+                yield Deviation(DeviationKind.INTERFACE, name, "Down" if self._exists(name) else "Missing")
         quorum = report.quorum
         if quorum is not None and not quorum.reached and not listening:  # no member votes for one that listens
             yield Deviation(DeviationKind.QUORUM, "", "Missing", message=f"{quorum.votes} of {quorum.needed} votes")
@@ -138,8 +138,8 @@ class ClusterReporter:
 
 def _checks(report: NodeReport) -> protocol.Count | None:
     """Return how many checks pass, or None if there are none, which keeps them out of the status."""
-    found = [passes for checks in report.checks.values() for passes in checks.values()]
-    return protocol.Count(sum(passes is True for passes in found), len(found)) if found else None
+    results = [passes for checks in report.checks.values() for passes in checks.values()]
+    return protocol.Count(sum(passes is True for passes in results), len(results)) if results else None
 
 
 def interfaces(report: NodeReport) -> dict[str, bool]:
@@ -147,24 +147,24 @@ def interfaces(report: NodeReport) -> dict[str, bool]:
     return {name: up for name, up in report.links.items() if isinstance(name, str)}
 
 
-def _relevant(report: NodeReport, of_edge: Sequence[Deviation]) -> Iterator[Deviation]:
-    """Yield the deviations of the edge that matter in the core's current state."""
+def _relevant(report: NodeReport, of_daemon: Sequence[Deviation]) -> Iterator[Deviation]:
+    """Yield the deviations that were detected outside the core, if they matter in its current state."""
     withheld = {address.text for group in report.groups for address in group.withheld}
-    for each in of_edge:
-        if each.kind == DeviationKind.INTERFACE:
+    for deviation in of_daemon:
+        if deviation.kind == DeviationKind.INTERFACE:
             if report.mute:
-                yield msgspec.structs.replace(each, kind=DeviationKind.HEARTBEAT)
-            elif each.state not in ("Missing", "Down"):  # the core reports these two, for all interfaces
-                yield each
-        elif each.state != "InUse" or each.name in withheld:  # only the owner keeps asking the LAN
-            yield each
-    if report.mute and not any(each.kind == DeviationKind.INTERFACE for each in of_edge):
+                yield msgspec.structs.replace(deviation, kind=DeviationKind.HEARTBEAT)
+            elif deviation.state not in ("Missing", "Down"):  # the core reports these two, for all interfaces
+                yield deviation
+        elif deviation.state != "InUse" or deviation.name in withheld:  # only the owner keeps probing the LAN
+            yield deviation
+    if report.mute and not any(deviation.kind == DeviationKind.INTERFACE for deviation in of_daemon):
         message = "no heartbeat is accepted for sending: look at the node's firewall and log"
         yield Deviation(DeviationKind.HEARTBEAT, "", "Refused", message=message)
 
 
 def _deviates(peer: PeerReport, *, listening: bool) -> bool:
-    """Return whether a peer deviates. One that was never heard does so when this member has finished listening."""
+    """Return whether a peer is reported as a problem. An unheard peer is none while this member is still listening."""
     if peer.state in (Liveness.ALIVE, Liveness.LISTENING):
         return False
     return peer.state is not Liveness.UNHEARD or not listening

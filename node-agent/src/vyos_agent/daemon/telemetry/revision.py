@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 from collections.abc import Callable
 
 
@@ -10,15 +11,15 @@ class ReportRevision:
     """The report's revision. Use it in the event loop's thread."""
 
     def __init__(self, shown: Callable[[], object]) -> None:
-        """`shown()` returns what is compared; it contains no counters."""
+        """The revision increases whenever the result of `shown()` changes."""
         self.revision = 0
         self._read = shown
         self._shown: object = None
-        self._moved = asyncio.Event()
+        self._changed = asyncio.Event()
         self._pending = False
 
     def compare_soon(self) -> None:
-        """Compare after this turn of the event loop, once for all its changes."""
+        """Check whether the report has changed, once, after this iteration of the event loop."""
         if not self._pending:
             self._pending = True
             asyncio.get_running_loop().call_soon(self._compare)
@@ -27,11 +28,9 @@ class ReportRevision:
         """Wait until the revision differs from `after`, or until the timeout."""
         self._compare()
         if after == self.revision:
-            try:
+            with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(timeout_s):
-                    await self._moved.wait()
-            except TimeoutError:
-                pass
+                    await self._changed.wait()
         if self._pending:  # the caller reads the state now, so the revision must include the latest change
             self._compare()
 
@@ -41,5 +40,5 @@ class ReportRevision:
         if shown != self._shown:
             self._shown = shown
             self.revision += 1
-            self._moved.set()
-            self._moved = asyncio.Event()
+            self._changed.set()
+            self._changed = asyncio.Event()

@@ -55,9 +55,9 @@ def _group(
     connections: GroupState | None,
 ) -> protocol.GroupStatus:
     problems = {d.name: d.message for d in deviations if (d.kind, d.group) == (DeviationKind.CHECK, group.name)}
-    refused = (d for d in deviations if (d.kind, d.group) == (DeviationKind.ROUTING, group.name))
-    problems[OBJECTS_CHECK] = "; ".join(f"{d.name}: {d.message}" for d in refused)
-    of_owner = (check for check in written.checks if check.periodic and check.when == "Owner")
+    rejected = (d for d in deviations if (d.kind, d.group) == (DeviationKind.ROUTING, group.name))
+    problems[OBJECTS_CHECK] = "; ".join(f"{d.name}: {d.message}" for d in rejected)
+    owner_checks = (check for check in written.checks if check.periodic and check.when == "Owner")
     return protocol.GroupStatus(
         **msgspec.structs.asdict(reported),
         members=written.members,
@@ -76,14 +76,14 @@ def _group(
         objects=object_texts(written.addresses, written.objects),
         connections=connections.counts if connections else None,
         owner_forwarding={check.name: group.owner_forwarding.get(check.name) for check in written.forwarding_checks},
-        settle_ms=max((c.fall * max(c.interval_ms, c.timeout_ms) + c.timeout_ms for c in of_owner), default=0),
+        settle_ms=max((c.fall * max(c.interval_ms, c.timeout_ms) + c.timeout_ms for c in owner_checks), default=0),
         peer_problems={name: text for name, text in connections.peer_problems.items() if text} if connections else {},
     )
 
 
-def lacking_copies(found: protocol.ClusterStatus, me: str, command: Force, name: str | None) -> Iterator[str]:
-    """Yield a sentence for each group, or the named one, that this command would move to a member without a copy."""
-    for group in (g for g in found.groups if name in (None, g.name) and g.owner is not None):
+def lacking_copies(status: protocol.ClusterStatus, me: str, command: Force, name: str | None) -> Iterator[str]:
+    """Yield a message for each group that this command would move to a member that lacks its conntrack entries."""
+    for group in (g for g in status.groups if name in (None, g.name) and g.owner is not None):
         if (group.owner == me) == (command is Force.ACTIVE):
             continue
         targets = (
@@ -91,7 +91,7 @@ def lacking_copies(found: protocol.ClusterStatus, me: str, command: Force, name:
         )
         target = next(targets, None)
         if target is not None and target.in_sync is False:
-            mine = (d for d in found.deviations if d.kind == DeviationKind.CONNECTIONS and d.group in ("", group.name))
+            mine = (d for d in status.deviations if d.kind == DeviationKind.CONNECTIONS and d.group in ("", group.name))
             theirs = group.peer_problems.get(target.name, "its status gives the reason")
             why = next((d.message for d in mine if target.name == me), theirs)
             yield f"{target.name} could not carry the connections of group {group.name} ({why})"
@@ -101,14 +101,14 @@ def _waits(group: CoreGroupReport, report: NodeReport, deviations: Sequence[prot
     """Return why this member does not claim a group without an owner."""
     if group.owner is not None:
         return []
-    found = [f"{name} has one of its addresses permanently, not set by VyosCluster" for name in group.occupied]
+    reasons = [f"{name} has one of its addresses permanently, not set by VyosCluster" for name in group.occupied]
     if report.quorum is not None and not report.quorum.reached:
         witness = f"; the vote of the Kubernetes API is {report.quorum.witness}" if report.quorum.witness else ""
-        found.append(f"it has {report.quorum.votes} of {report.quorum.needed} votes{witness}")
+        reasons.append(f"it has {report.quorum.votes} of {report.quorum.needed} votes{witness}")
     if report.mute:
-        found.append("no heartbeat link carries a frame here")
-        found += [d.text for d in deviations if d.kind == DeviationKind.HEARTBEAT and d.name]
-    return found
+        reasons.append("no heartbeat link carries a frame here")
+        reasons += [d.text for d in deviations if d.kind == DeviationKind.HEARTBEAT and d.name]
+    return reasons
 
 
 def _link(link: LinkName) -> str:

@@ -21,7 +21,7 @@ from vyos_agent.guardian.process import prepare_sending
 from vyos_agent.netlink import socket_filter
 
 FRAMES_MAX = 256
-"""Limit of frames per turn; the others wake the event loop again."""
+"""Maximum number of frames that are read at once. Any further ones wake the event loop again."""
 RECEIVE_BUFFER = 512 * 1024
 """Space for about 500 small frames of a cluster with 64 members. Any host on the LAN can fill it, so it is limited."""
 STEP_NS = 5 * NS_PER_MS
@@ -41,7 +41,7 @@ _ARRIVAL = operator.attrgetter("at_ms")
 
 
 class DatagramReader:
-    """Reads several sockets together, and dates their frames."""
+    """Reads several sockets together, and timestamps their frames."""
 
     def __init__(self, poll: Callable[[], select.poll] = select.poll) -> None:
         self._sockets: dict[int, tuple[LinkName, socket.socket]] = {}
@@ -51,7 +51,7 @@ class DatagramReader:
         self._offset_ns = self._clock.time_ns() - self._clock.monotonic_ns()
 
     def add(self, link: LinkName, sock: socket.socket) -> None:
-        """Read this non-blocking socket, too."""
+        """Add a non-blocking socket to those that are read."""
         self._sockets[sock.fileno()] = link, sock
         self._poll.register(sock, select.POLLIN)
 

@@ -29,17 +29,17 @@ class Endpoints:
 
     @property
     def multicast_interfaces(self) -> tuple[str, ...]:
-        """The other interfaces."""
+        """The interfaces that carry frames by multicast."""
         return tuple(name for name in self.interfaces if name not in self.addresses)
 
     def targets(self, me: str) -> dict[LinkName, tuple[str, ...]]:
         """Return the other members' addresses on each link that uses unicast."""
-        found: dict[LinkName, tuple[str, ...]] = {
+        by_link: dict[LinkName, tuple[str, ...]] = {
             name: tuple(address for node, address in nodes.items() if node != me)
             for name, nodes in self.addresses.items()
         }
         others = tuple(address for node, addresses in self.nodes.items() if node != me for address in addresses)
-        return found | ({UNICAST: others} if self.unicast else {})
+        return by_link | ({UNICAST: others} if self.unicast else {})
 
     @property
     def version(self) -> int:
@@ -66,7 +66,7 @@ class Endpoints:
         )
 
     def _readdresses(self, other: Endpoints, link: LinkName) -> bool:
-        mine, theirs = (each.addresses.get(link, {}) if isinstance(link, str) else {} for each in (self, other))
+        mine, theirs = (side.addresses.get(link, {}) if isinstance(link, str) else {} for side in (self, other))
         return bool(mine) != bool(theirs) or not theirs.items() <= mine.items()
 
 

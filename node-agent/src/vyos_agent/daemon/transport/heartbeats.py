@@ -106,12 +106,12 @@ class Heartbeats:
 
     def drain(self, at_ms: int) -> tuple[Datagram, ...]:
         """Return the frames that have arrived, oldest first."""
-        found = self._multicast.drain(at_ms)
-        for frame in found:
+        multicast = self._multicast.drain(at_ms)
+        for frame in multicast:
             self._silences.pop(frame.interface, None)
         self._rejoin_if_silent(at_ms)
         unicast = self._unicast.drain(at_ms)
-        return tuple(sorted(found + unicast, key=lambda f: f.at_ms)) if unicast else found
+        return tuple(sorted(multicast + unicast, key=lambda f: f.at_ms)) if unicast else multicast
 
     def send(self, datagrams: Mapping[LinkName, tuple[bytes, ...]]) -> bool:
         """Send a frame. Returns whether at least one interface or member address accepted all its parts."""
@@ -130,9 +130,13 @@ class Heartbeats:
         """Whether all links are multicast sockets that accepted the latest frame."""
         return not (self._unicast.targets or self._unopened or self._multicast.failing)
 
-    def refusal(self, interface: str) -> str | None:
-        """Return why the kernel refuses frames on an interface, or None if no refusal is known."""
-        return self._unopened.get(interface) or self._multicast.refusal(interface) or self._unicast.refusal(interface)
+    def send_error(self, interface: str) -> str | None:
+        """Return why frames cannot be sent on an interface, or None if no error is known."""
+        return (
+            self._unopened.get(interface)
+            or self._multicast.send_error(interface)
+            or self._unicast.send_error(interface)
+        )
 
     def source_for(self, interface: str | None, address: str) -> str | None:
         """Return the source of the frames for a member with this address, on an interface or (None) by unicast."""
@@ -154,7 +158,7 @@ class Heartbeats:
 
     @property
     def errors(self) -> dict[str, Mapping[str, int]]:
-        """Datagrams that the kernel refused, by path and the error's name."""
+        """The number of send errors, by transport and errno name."""
         return {"multicast": self._multicast.errors, "unicast": self._unicast.errors}
 
     # -- sockets
@@ -167,7 +171,7 @@ class Heartbeats:
             self._open_later()
 
     def addresses_changed(self) -> None:
-        """Handle a change of the node's own addresses. An interface that loses its memberships loses these, too."""
+        """Handle a change of the node's own addresses. It may come with a loss of multicast memberships."""
         self._choose_sources()
         self._silences = {name: (since_ms, 0) for name, (since_ms, _) in self._silences.items()}
 
@@ -190,11 +194,11 @@ class Heartbeats:
         return (source, link.index) if link and source else None
 
     def _rejoin_if_silent(self, at_ms: int) -> None:
-        """Join the group again where two frames in a row are missing, and then less and less often."""
-        patience_ms = 2 * self._desired.core.keepalive_ms + LATE_MS
+        """Rejoin the multicast group on interfaces where two frames in a row are missing, with exponential backoff."""
+        timeout_ms = 2 * self._desired.core.keepalive_ms + LATE_MS
         for name in self._multicast.interfaces:
             since_ms, due_ms = self._silences.setdefault(name, (at_ms, 0))
-            if at_ms >= max(due_ms, since_ms + patience_ms):
+            if at_ms >= max(due_ms, since_ms + timeout_ms):
                 self._silences[name] = since_ms, at_ms + min(at_ms - since_ms, REJOIN_MAX_MS)
                 self._links.soon(self._multicast.rejoining(name))
 
@@ -261,6 +265,5 @@ class Heartbeats:
             text += f" (a port below 1024, such as {self.endpoints.port}, needs NET_BIND_SERVICE)"
         if self._unopened.get(name) != text:
             self._unopened[name] = text
-            ClusterLogger(logger, self._desired.config.cluster).warning(
-                "no heartbeats on %s: %s; trying again", name, text
-            )
+            log = ClusterLogger(logger, self._desired.config.cluster)
+            log.warning("no heartbeats on %s: %s; trying again", name, text)

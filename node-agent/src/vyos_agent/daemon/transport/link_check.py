@@ -1,4 +1,4 @@
-"""Judge whether a heartbeat link can carry frames and, if not, why and what to do."""
+"""Check whether a heartbeat link can carry frames and, if not, why and what to do."""
 
 from __future__ import annotations
 
@@ -9,15 +9,10 @@ from vyos_api.agent.control_protocol import Deviation
 from vyos_api.states_and_reasons import DeviationKind
 
 
-def trouble(
-    name: str,
-    link: Link | None,
-    group: str,
-    families: Collection[int] | None,
-    refusal: str | None,
+def link_problem(
+    name: str, link: Link | None, group: str, families: Collection[int] | None, error: str | None
 ) -> Deviation | None:
-    """Judge one interface. `families` are the IP versions of its own addresses, or None if unknown; `refusal` is the
-    kernel's error."""
+    """Return why an interface cannot carry heartbeats. `families`: its IP versions. `error`: the last send error."""
     kind = DeviationKind.INTERFACE
     if link is None:
         message = f"there is no such interface: correct spec.interfaces, or create {name}"
@@ -31,9 +26,9 @@ def trouble(
         hint = f"give it one, or set spec.mcastGroup to an {has} group"
         message = f"it has no {lacks} address of its own for mcastGroup {group}: {hint}"
         return Deviation(kind, name, "NoAddress", message=message)
-    if refusal is not None:
-        message = f"the kernel refuses heartbeats ({refusal}): look at the node's firewall and log"
-        return Deviation(kind, name, "Refused", message=message, cause=refusal)
+    if error is not None:
+        message = f"the kernel rejects heartbeats ({error}): look at the node's firewall and log"
+        return Deviation(kind, name, "Refused", message=message, cause=error)
     return None
 
 

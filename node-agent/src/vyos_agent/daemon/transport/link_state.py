@@ -11,15 +11,14 @@ from vyos_agent.daemon.config.configure_request import DesiredCluster
 from vyos_agent.daemon.kernel.addresses.node_addresses import NodeAddresses
 from vyos_agent.daemon.kernel.links.link_monitor import Links
 from vyos_agent.daemon.process.clock import now
-from vyos_agent.daemon.transport.link_check import missing_unicast_address, trouble
+from vyos_agent.daemon.transport.link_check import link_problem, missing_unicast_address
 from vyos_agent.daemon.transport.staged_heartbeats import StagedHeartbeats
 from vyos_api.agent.control_protocol import Deviation
 from vyos_api.agent.node_config import LinkProbe
 
 
 class LinkStates:
-    """The link states of one cluster. Call `events` when its configuration changes, and `update` when an interface
-    does."""
+    """The link states of one cluster. Call `events` after a new configuration, and `update` after a link event."""
 
     def __init__(
         self,
@@ -78,25 +77,25 @@ class LinkStates:
 
     def _state(self, name: LinkName, desired: DesiredCluster) -> tuple[LinkChanged, Deviation | None]:
         """Return the state for the core, and why the link cannot carry heartbeats."""
-        here = interface_of(name)
-        if here is None:
+        interface = interface_of(name)
+        if interface is None:
             return LinkChanged(name, self._unicast_is_up(desired), self._heartbeats.over(name).unicast_accepted), None
-        mac = link.mac if (link := self._links.get(here)) is not None else b""
+        mac = link.mac if (link := self._links.get(interface)) is not None else b""
         if name not in (*self._heartbeats.core.interfaces, *desired.config.interfaces):
-            return LinkChanged(name, self._is_up(here), mac=mac), None
-        why = self._trouble(name, here)
-        return LinkChanged(name, self._is_up(here), why is None, mac), why
+            return LinkChanged(name, self._is_up(interface), mac=mac), None
+        why = self._problem(name, interface)
+        return LinkChanged(name, self._is_up(interface), why is None, mac), why
 
-    def _trouble(self, name: LinkName, here: str) -> Deviation | None:
-        link = self._links.get(here)
+    def _problem(self, name: LinkName, interface: str) -> Deviation | None:
+        link = self._links.get(interface)
         heartbeats = self._heartbeats.over(name)
-        group, refusal = heartbeats.endpoints.group, heartbeats.refusal(here)
-        if link is None or here not in heartbeats.endpoints.addresses:
-            return trouble(here, link, group, self._addresses.families(link.index) if link else None, refusal)
-        own = heartbeats.unicast_address(here)
+        group, error = heartbeats.endpoints.group, heartbeats.send_error(interface)
+        if link is None or interface not in heartbeats.endpoints.addresses:
+            return link_problem(interface, link, group, self._addresses.families(link.index) if link else None, error)
+        own = heartbeats.unicast_address(interface)
         if link.up and own is not None and not self._addresses.has(own):
-            return missing_unicast_address(here, own)
-        return trouble(here, link, group, None, refusal)
+            return missing_unicast_address(interface, own)
+        return link_problem(interface, link, group, None, error)
 
     def scope(self) -> int:
         """Return the interface for link-local monitors: the first one that carries heartbeats."""
@@ -104,7 +103,7 @@ class LinkStates:
         return link.index if link is not None else 0
 
     def close(self) -> None:
-        """Stop reporting."""
+        """Stop reporting link changes."""
         self._desired = None
 
     def _is_up(self, name: str) -> bool:
@@ -124,10 +123,10 @@ def watched(desired: DesiredCluster) -> set[str]:
     checked = (c.probe.interface for g in groups for c in g.checks if isinstance(c.probe, LinkProbe))
     routed = (o.interface for g in groups for o in g.objects if o.interface)
     uplinks = (name for g in desired.core.groups for uplink in g.uplinks for name in uplink.names)
-    return {*interfaces(desired), *checked, *routed, *uplinks, *(each.name for each in desired.core.macvlans)}
+    return {*interfaces(desired), *checked, *routed, *uplinks, *(macvlan.name for macvlan in desired.core.macvlans)}
 
 
 def interfaces(desired: DesiredCluster) -> tuple[str, ...]:
     """Return every interface that a member uses: those with heartbeats, then those of its groups' addresses."""
-    found = (v.interface for v in desired.core.addresses if v.interface is not None)
-    return tuple(dict.fromkeys([*desired.config.interfaces, *found]))
+    with_addresses = (address.interface for address in desired.core.addresses if address.interface is not None)
+    return tuple(dict.fromkeys([*desired.config.interfaces, *with_addresses]))

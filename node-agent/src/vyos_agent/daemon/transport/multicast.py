@@ -30,8 +30,7 @@ OpenSocket = Callable[[Endpoints, bytes, int], socket.socket]
 
 
 def open_socket(endpoints: Endpoints, cluster_id: bytes, index: int) -> socket.socket:
-    """Open a socket and join the group on one interface. Blocks, because joining takes the kernel's RTNL lock. Raises
-    OSError."""
+    """Open a socket and join the multicast group on one interface. Blocks on the RTNL lock. Raises OSError."""
     v4 = endpoints.version == 4
     sock = socket.socket(socket.AF_INET if v4 else socket.AF_INET6, socket.SOCK_DGRAM | socket.SOCK_NONBLOCK)
     try:
@@ -64,12 +63,12 @@ class Multicast:
     def __init__(self, endpoints: Endpoints, poll: Callable[[], select.poll] = select.poll) -> None:
         self.endpoints = endpoints
         self.errors: collections.Counter[str] = collections.Counter()
-        """Datagrams that the kernel refused, by the error's name."""
+        """The number of send errors, by errno name."""
         self._sockets: dict[str, tuple[int, socket.socket]] = {}
         self._ancillary: dict[str, Ancillary] = {}
         """The interface, source address and TTL of the frames, for each socket that has a source."""
         self.failing: dict[str, str] = {}
-        """The error's name, for each interface that refused the latest frame."""
+        """The errno name for each interface on which the latest send failed."""
         self._reader = datagrams.DatagramReader(poll)
 
     def address(self, source_for: Callable[[str, int], str | None], ttl: int) -> None:
@@ -89,8 +88,7 @@ class Multicast:
         self._reader.add(interface, sock)
 
     def detach(self, interface: str) -> socket.socket | None:
-        """Stop using an interface's socket and return it. The caller closes it, as leaving a group takes the RTNL
-        lock."""
+        """Remove an interface's socket and return it. The caller closes it, because that blocks on the RTNL lock."""
         _, sock = self._sockets.pop(interface, (0, None))
         self._ancillary.pop(interface, None)
         if sock is not None:
@@ -110,8 +108,8 @@ class Multicast:
         """Return the socket's descriptor, or -1 if the interface has none."""
         return self._sockets[interface][1].fileno() if interface in self._sockets else -1
 
-    def refusal(self, interface: str) -> str | None:
-        """Return why the kernel refused the latest frame on an interface, or None if it did not."""
+    def send_error(self, interface: str) -> str | None:
+        """Return the errno name if the latest send on an interface failed."""
         return self.failing.get(interface)
 
     @property

@@ -31,12 +31,12 @@ class Sources:
         """Set the node's addresses. `indexes`: the heartbeat interfaces. `named`: its node addresses, if known.
 
         A heartbeat interface that has lost its last address, as during a renewal by DHCP, keeps that one as a source.
-        Reverse-path filters of other members would refuse any other.
+        Reverse-path filters of other members would drop any other.
         """
         present = [e for e in entries if not e.ip.is_loopback]
         numbered = {(e.index, e.ip.version) for e in present}
-        former = [e for e in self._entries if e.index in indexes and (e.index, e.ip.version) not in numbered]
-        self._entries = [e for e in (*present, *former) if e.address not in shared]
+        lost = [e for e in self._entries if e.index in indexes and (e.index, e.ip.version) not in numbered]
+        self._entries = [e for e in (*present, *lost) if e.address not in shared]
         self._indexes, self._named = indexes, named
 
     def for_group(self, group: str, index: int) -> str | None:
@@ -54,9 +54,9 @@ class Sources:
 
     @staticmethod
     def _best(
-        to: IpAddress, usable: Iterable[KernelAddress], merits: Callable[[KernelAddress], tuple[bool, ...]]
+        to: IpAddress, usable: Iterable[KernelAddress], rank: Callable[[KernelAddress], tuple[bool, ...]]
     ) -> str | None:
-        """Return the first address with the most merits. One without a subnet may be shared by another program."""
-        found = [e for e in usable if e.ip.version == to.version]
-        best = max(found, key=lambda e: (*merits(e), e.prefix < e.ip.max_prefixlen), default=None)
+        """Return the best source address by `rank`. A /32 or /128 loses a tie, because another program may share it."""
+        candidates = [e for e in usable if e.ip.version == to.version]
+        best = max(candidates, key=lambda e: (*rank(e), e.prefix < e.ip.max_prefixlen), default=None)
         return None if best is None else best.address

@@ -1,9 +1,9 @@
-"""Keep a cluster's former endpoints and key in use until every member has the new ones.
+"""Keep a cluster's old endpoints and key in use until every member has the new ones.
 
-A member that has not received a change yet still uses the former endpoints (group, port, interfaces, addresses) and
+A member that has not received a change yet still uses the old endpoints (group, port, interfaces, addresses) and
 key. Frames are therefore sent and received with both, until the core (core/membership/path_change.py) reports that
-every member uses the new ones. The core sees each former link as an additional link of this member. Its frames are
-sealed here with the former key and link number.
+every member uses the new ones. The core sees each old link as an additional link of this member. Its frames are
+sealed here with the old key and link number.
 """
 
 from __future__ import annotations
@@ -26,8 +26,8 @@ from vyos_api.runtime.log_format import ClusterLogger
 
 logger = logging.getLogger(__name__)
 
-FORMER_MAX = 3
-"""Limit of former endpoints; each needs sockets and one more frame per keepalive."""
+OLD_MAX = 3
+"""Maximum number of old endpoints that stay open. Each needs sockets and one more frame per keepalive."""
 NO_LINK = 255
 """A number that no link has."""
 LINK = 7
@@ -35,15 +35,15 @@ LINK = 7
 
 
 @dataclasses.dataclass(slots=True)
-class Former:
-    """Former endpoints with their sockets."""
+class OldEndpoints:
+    """Old endpoints with their sockets."""
 
     endpoints: Endpoints
     number: int
     heartbeats: Heartbeats
 
     def label(self, link: LinkName) -> LinkName:
-        """Return the former link for the core."""
+        """Return the name by which the core knows a link of these old endpoints."""
         return VirtualLink(interface_of(link), self.number)
 
     def outgoing(self, datagrams: Mapping[LinkName, tuple[bytes, ...]]) -> dict[LinkName, tuple[bytes, ...]]:
@@ -72,7 +72,7 @@ class Former:
         return Datagram(data, label, frame.at_ms, frame.source)
 
     def sealed(self, data: bytes) -> bool:
-        """Return whether a frame is sealed with this key."""
+        """Return whether a frame is sealed with the key of these old endpoints."""
         return len(data) >= wire.FRAME_MIN and wire.opens(data, self.endpoints.key_id, self.endpoints.key)
 
     def _rotated(self, data: bytes, ring: Keyring) -> bool:
@@ -82,7 +82,7 @@ class Former:
 
 
 class StagedHeartbeats:
-    """The current and the former endpoints of one cluster, with the methods of `Heartbeats`."""
+    """The current and the old endpoints of one cluster, with the methods of `Heartbeats`."""
 
     def __init__(
         self, desired: DesiredCluster, new_heartbeats: Callable[[DesiredCluster, Endpoints], Heartbeats]
@@ -92,7 +92,7 @@ class StagedHeartbeats:
         self._loop = asyncio.get_running_loop()
         self._endpoints = endpoints_of(desired)
         self.current = self._new_heartbeats(desired, self._endpoints)
-        self._former: list[Former] = []
+        self._old: list[OldEndpoints] = []
         self._count = 0
         self._errors: dict[str, Mapping[str, int]] = {}
         """Send errors of endpoints that are closed."""
@@ -105,49 +105,48 @@ class StagedHeartbeats:
 
     async def begin(self, desired: DesiredCluster, saved: Sequence[Endpoints]) -> None:
         """Open the sockets. `saved` has the endpoints in use before a restart, newest first."""
-        found = [w for w in saved if not self._endpoints.reaches(w, desired.core.keyring)]
-        former = [self._new_former(w, self._new_heartbeats(desired, w)) for w in found]
-        await self._open(desired, self._endpoints, self.current, former[:FORMER_MAX])
+        outdated = [ends for ends in saved if not self._endpoints.reaches(ends, desired.core.keyring)]
+        old = [self._new_old(ends, self._new_heartbeats(desired, ends)) for ends in outdated]
+        await self._open(desired, self._endpoints, self.current, old[:OLD_MAX])
 
     async def apply(self, desired: DesiredCluster) -> None:
-        """Use the endpoints of this configuration, and keep the former ones if necessary.
+        """Use the endpoints of this configuration, and keep the old ones if necessary.
 
         The caller must then pass `core` to the core immediately, because frames already use it.
         """
         new = endpoints_of(desired)
         if new.reaches(self._endpoints, desired.core.keyring):
-            current, former = self.current, list(self._former)
+            current, old = self.current, list(self._old)
         else:
             current = self._new_heartbeats(desired, new)
-            former = [self._new_former(self._endpoints, self.current), *self._former]
-            text = "heartbeats also use the former endpoints until every member has the new configuration"
+            old = [self._new_old(self._endpoints, self.current), *self._old]
+            text = "heartbeats also use the old endpoints until every member has the new configuration"
             ClusterLogger(logger, desired.config.cluster).info(text)
-        kept = [f for f in former if not new.reaches(f.endpoints, desired.core.keyring)][:FORMER_MAX]
+        kept = [f for f in old if not new.reaches(f.endpoints, desired.core.keyring)][:OLD_MAX]
         await self._open(desired, new, current, kept)
-        self._end([f for f in former if f not in kept and f.heartbeats is not current])
+        self._end([f for f in old if f not in kept and f.heartbeats is not current])
 
     async def _open(
-        self, desired: DesiredCluster, endpoints: Endpoints, current: Heartbeats, former: list[Former]
+        self, desired: DesiredCluster, endpoints: Endpoints, current: Heartbeats, old: list[OldEndpoints]
     ) -> None:
         self._opening = True
         try:
             await current.apply(desired, endpoints)
-            for each in former:
-                await each.heartbeats.apply(desired, each.endpoints)
+            for stage in old:
+                await stage.heartbeats.apply(desired, stage.endpoints)
         finally:
             self._opening = False
-        self._desired, self._endpoints, self.current, self._former = desired, endpoints, current, former
+        self._desired, self._endpoints, self.current, self._old = desired, endpoints, current, old
         if self._listening:
             self.listen()
         self._update_core()
 
     def forget(self) -> None:
-        """Close the former endpoints and remove their links from `core`."""
-        ClusterLogger(logger, self._desired.config.cluster).info(
-            "every member has the new configuration: former endpoints closed"
-        )
-        self._end(self._former)
-        self._former = []
+        """Close the old endpoints and remove their links from `core`."""
+        log = ClusterLogger(logger, self._desired.config.cluster)
+        log.info("every member has the new configuration: old endpoints closed")
+        self._end(self._old)
+        self._old = []
         self._update_core()
 
     def listen(self) -> None:
@@ -157,7 +156,7 @@ class StagedHeartbeats:
             heartbeats.listen()
 
     async def close(self) -> None:
-        """Close the current and the former endpoints, and wait for those that are already closing."""
+        """Close the current and the old endpoints, and wait for those that are already closing."""
         await asyncio.gather(*(heartbeats.close() for heartbeats in self._all), *self._closing)
 
     # -- frames
@@ -165,67 +164,67 @@ class StagedHeartbeats:
     def drain(self, at_ms: int) -> tuple[Datagram, ...]:
         """Return the frames that have arrived, oldest first."""
         frames = self.current.drain(at_ms)
-        if not self._former:
+        if not self._old:
             return frames
-        found = [f for f in frames if not self._is_former(f.data)]
-        for each in self._former:
+        received = [f for f in frames if not self._is_old(f.data)]
+        for stage in self._old:
             taken = (
-                each.incoming(frame, self.core)
-                for frame in each.heartbeats.drain(at_ms)
-                if not self._is_current(frame, each)
+                stage.incoming(frame, self.core)
+                for frame in stage.heartbeats.drain(at_ms)
+                if not self._is_current(frame, stage)
             )
-            found += [frame for frame in taken if frame is not None]
-        return tuple(sorted(found, key=lambda f: f.at_ms))
+            received += [frame for frame in taken if frame is not None]
+        return tuple(sorted(received, key=lambda f: f.at_ms))
 
     def send(self, datagrams: Mapping[LinkName, tuple[bytes, ...]]) -> bool:
         """Send a frame. Returns whether at least one interface or member address accepted all its parts."""
-        if not self._former:
+        if not self._old:
             return self.current.send(datagrams)
         return any([heartbeats.send(out) for heartbeats, out in self._shares(datagrams)])
 
     def prepared(self, datagrams: Mapping[LinkName, tuple[bytes, ...]]) -> list[PreparedDatagram]:
         """Return the datagrams with which the guardian can send this frame."""
-        if not self._former:
+        if not self._old:
             return self.current.prepared(datagrams)
-        return [each for heartbeats, out in self._shares(datagrams) for each in heartbeats.prepared(out)]
+        return [datagram for heartbeats, out in self._shares(datagrams) for datagram in heartbeats.prepared(out)]
 
     @property
     def only_multicast_accepted(self) -> bool:
         """Whether all links are current multicast sockets that accepted the latest frame."""
-        return not self._former and self.current.only_multicast_accepted
+        return not self._old and self.current.only_multicast_accepted
 
     def _shares(
         self, datagrams: Mapping[LinkName, tuple[bytes, ...]]
     ) -> Iterator[tuple[Heartbeats, Mapping[LinkName, tuple[bytes, ...]]]]:
         """Yield the part of a frame that each endpoint sends."""
         yield self.current, {name: parts for name, parts in datagrams.items() if name in self._endpoints.links}
-        for each in self._former:
-            if out := each.outgoing(datagrams):
-                yield each.heartbeats, out
+        for stage in self._old:
+            if out := stage.outgoing(datagrams):
+                yield stage.heartbeats, out
 
     @property
     def endpoints(self) -> tuple[Endpoints, ...]:
         """The endpoints and keys in use, newest first."""
-        return (self._endpoints, *(each.endpoints for each in self._former))
+        return (self._endpoints, *(stage.endpoints for stage in self._old))
 
     @property
     def changing(self) -> bool:
-        """Whether former endpoints are in use."""
-        return bool(self._former) and not self._opening
+        """Whether old endpoints are in use."""
+        return bool(self._old) and not self._opening
 
     @property
-    def former_links(self) -> tuple[LinkName, ...]:
-        """The former links, as the core names them.
+    def old_links(self) -> tuple[LinkName, ...]:
+        """The old links, as the core names them.
 
-        A link that is still configured is not a former one: members will always be heard on it.
+        A link that is still configured is not an old one: members will always be heard on it.
         """
         ring = self._desired.core.keyring
-        return tuple(each.label(link) for each in self._former for link in self._endpoints.lacks(each.endpoints, ring))
+        return tuple(stage.label(link) for stage in self._old for link in self._endpoints.lacks(stage.endpoints, ring))
 
     def over(self, link: LinkName) -> Heartbeats:
         """Return the sockets that send and receive frames over a link."""
-        found = (each.heartbeats for each in self._former if link in map(each.label, each.endpoints.links))
-        return next(found, self.current)
+        matching = (stage.heartbeats for stage in self._old if link in map(stage.label, stage.endpoints.links))
+        return next(matching, self.current)
 
     @property
     def unicast_heard_ms(self) -> int | None:
@@ -235,9 +234,9 @@ class StagedHeartbeats:
 
     @property
     def errors(self) -> dict[str, Mapping[str, int]]:
-        """Datagrams that the kernel refused, by path and the error's name."""
-        found = [self._errors, *(heartbeats.errors for heartbeats in self._all)]
-        return {kind: _sum(errors[kind] for errors in found if kind in errors) for kind in self.current.errors}
+        """The number of send errors, by transport and errno name."""
+        counters = [self._errors, *(heartbeats.errors for heartbeats in self._all)]
+        return {kind: _sum(errors[kind] for errors in counters if kind in errors) for kind in self.current.errors}
 
     def link_changed(self, name: str, link: Link | None) -> None:
         """Handle an interface that appeared, disappeared or was replaced."""
@@ -253,33 +252,37 @@ class StagedHeartbeats:
 
     @property
     def _all(self) -> list[Heartbeats]:
-        return [self.current, *(each.heartbeats for each in self._former)]
+        return [self.current, *(stage.heartbeats for stage in self._old)]
 
-    def _new_former(self, found: Endpoints, heartbeats: Heartbeats) -> Former:
+    def _new_old(self, endpoints: Endpoints, heartbeats: Heartbeats) -> OldEndpoints:
         self._count += 1
-        return Former(found, self._count, heartbeats)
+        return OldEndpoints(endpoints, self._count, heartbeats)
 
     def _update_core(self) -> None:
-        core, former = self._desired.core, self.former_links
-        self.core = dataclasses.replace(core, interfaces=(*core.interfaces, *former), former=former)
+        core, old = self._desired.core, self.old_links
+        self.core = dataclasses.replace(core, interfaces=(*core.interfaces, *old), former=old)
 
-    def _is_current(self, frame: Datagram, former: Former) -> bool:
+    def _is_current(self, frame: Datagram, old: OldEndpoints) -> bool:
         """Return whether the current endpoints take a unicast frame, too: a member's address has not changed."""
-        now = self._endpoints
-        if frame.interface not in former.endpoints.addresses or former.endpoints.port != now.port:
+        current = self._endpoints
+        if frame.interface not in old.endpoints.addresses or old.endpoints.port != current.port:
             return False
-        listed = frame.source in now.addresses.get(str(frame.interface), {}).values()
-        return listed and _opens(frame.data, self.core.keyring) and frame.data[LINK] == now.links.index(frame.interface)
+        listed = frame.source in current.addresses.get(str(frame.interface), {}).values()
+        return (
+            listed
+            and _opens(frame.data, self.core.keyring)
+            and frame.data[LINK] == current.links.index(frame.interface)
+        )
 
-    def _is_former(self, data: bytes) -> bool:
-        """Return whether a frame that arrived at the current endpoints is sealed with a former key."""
-        return not _opens(data, self.core.keyring) and any(each.sealed(data) for each in self._former)
+    def _is_old(self, data: bytes) -> bool:
+        """Return whether a frame that arrived at the current endpoints is sealed with an old key."""
+        return not _opens(data, self.core.keyring) and any(stage.sealed(data) for stage in self._old)
 
-    def _end(self, former: Sequence[Former]) -> None:
-        for each in former:
-            errors = each.heartbeats.errors
-            self._errors = {kind: _sum([self._errors.get(kind, {}), found]) for kind, found in errors.items()}
-            task = self._loop.create_task(each.heartbeats.close())
+    def _end(self, old: Sequence[OldEndpoints]) -> None:
+        for stage in old:
+            errors = stage.heartbeats.errors
+            self._errors = {kind: _sum([self._errors.get(kind, {}), counts]) for kind, counts in errors.items()}
+            task = self._loop.create_task(stage.heartbeats.close())
             self._closing.add(task)
             task.add_done_callback(self._closing.discard)
 
@@ -291,6 +294,6 @@ def _opens(data: bytes, ring: Keyring) -> bool:
 
 def _sum(counts: Iterable[Mapping[str, int]]) -> dict[str, int]:
     total: collections.Counter[str] = collections.Counter()
-    for each in counts:
-        total.update(each)
+    for by_error in counts:
+        total.update(by_error)
     return dict(total)

@@ -29,7 +29,7 @@ logger = logging.getLogger(__name__)
 QUEUE_MAX = datagrams.FRAMES_MAX
 RETRY_S = 1.0
 
-Where = tuple[int, int]
+SocketKey = tuple[int, int]
 """IP version and port."""
 
 
@@ -48,7 +48,7 @@ class UnicastPort:
         self.heard_ms: int | None = None
         """When the latest unicast frame was received."""
         self.errors: collections.Counter[str] = collections.Counter()
-        """Datagrams that the kernel refused, by the error's name."""
+        """The number of send errors, by errno name."""
         self._ancillary: dict[str, Ancillary] = {}
         """The source address and the interface for each target that has them."""
         self._hub = hub
@@ -63,14 +63,14 @@ class UnicastPort:
     def configure(self, port: int, targets: Mapping[LinkName, tuple[str, ...]]) -> None:
         """Set the port and the other members' addresses on each link; without addresses, unicast is not used."""
         self.port, self.targets, self._ancillary = port, targets, {}
-        self._links = {address: link for link, found in targets.items() for address in found}
+        self._links = {address: link for link, ips in targets.items() for address in ips}
         self._failing = {address: error for address, error in self._failing.items() if address in self._links}
         if not self.used:
             self.queue.clear()
         self._hub.changed()
 
     def address(self, source_for: Callable[[LinkName, str], tuple[str, int] | None]) -> None:
-        """Set the source address and the interface's index (0: any) for each target. Nothing is sent before."""
+        """Set the source address and the interface's index (0: any) for each target. Call it before `send`."""
         sources = {address: source_for(link, address) for address, link in self._links.items()}
         self._ancillary = {address: (datagrams.packet_info(*source),) for address, source in sources.items() if source}
 
@@ -78,8 +78,8 @@ class UnicastPort:
         """Send a frame's parts to every address on a link. Returns whether at least one accepted all of them."""
         return any([self._send(address, parts) for address in self.targets[link]])
 
-    def refusal(self, link: LinkName) -> str | None:
-        """Return why the kernel refused the latest frame for every address on a link, or None if it did not."""
+    def send_error(self, link: LinkName) -> str | None:
+        """Return the errno name if the latest send failed for every address on a link."""
         errors = [self._failing.get(address) for address in self.targets.get(link, ())]
         return errors[0] if errors and all(errors) else None
 
@@ -95,11 +95,11 @@ class UnicastPort:
         if not self.used:
             return ()
         self._hub.sort(now)
-        found = tuple(self.queue)
+        frames = tuple(self.queue)
         self.queue.clear()
-        if found:
+        if frames:
             self.heard_ms = now
-        return found
+        return frames
 
     def take(self, frame: Datagram) -> None:
         """Queue a received frame for the link that its source belongs to, unless the queue is full."""
@@ -152,8 +152,8 @@ class Unicast:
         self._ports: list[UnicastPort] = []
         self._receivers: dict[tuple[int, bytes], list[UnicastPort]] = {}
         """The clusters that use unicast, by UDP port and cluster ID."""
-        self._sockets: dict[Where, tuple[socket.socket, datagrams.DatagramReader]] = {}
-        self._logged: dict[Where, str] = {}
+        self._sockets: dict[SocketKey, tuple[socket.socket, datagrams.DatagramReader]] = {}
+        self._logged: dict[SocketKey, str] = {}
         self._retry: asyncio.TimerHandle | None = None
 
     def open(self, cluster_id: bytes, name: str, wake: Callable[[], None]) -> UnicastPort:
@@ -172,13 +172,13 @@ class Unicast:
         """Close the sockets."""
         self._cancel_retry()
         self._ports.clear()
-        for where in list(self._sockets):
-            self._drop(where)
+        for key in list(self._sockets):
+            self._drop(key)
 
     def socket(self, version: int, port: int) -> socket.socket | None:
         """Return the socket for an IP version and port."""
-        found = self._sockets.get((version, port))
-        return found[0] if found is not None else None
+        opened = self._sockets.get((version, port))
+        return opened[0] if opened is not None else None
 
     def changed(self) -> None:
         """Open the sockets that the clusters need, close the others, and update the filters."""
@@ -187,18 +187,18 @@ class Unicast:
         for unicast_port in self._ports:
             if unicast_port.used:
                 self._receivers.setdefault((unicast_port.port, unicast_port.cluster_id), []).append(unicast_port)
-        wanted = {(_version(a), d.port) for d in self._ports for found in d.targets.values() for a in found}
-        for where in self._sockets.keys() - wanted:
-            self._drop(where)
-        for where in wanted:
+        wanted = {(_version(a), user.port) for user in self._ports for ips in user.targets.values() for a in ips}
+        for key in self._sockets.keys() - wanted:
+            self._drop(key)
+        for key in wanted:
             try:
-                self._have(where)
-                self._logged.pop(where, None)
+                self._ensure_socket(key)
+                self._logged.pop(key, None)
             except OSError as error:
                 text = error.strerror or str(error)
-                if self._logged.get(where) != text:
-                    self._logged[where] = text
-                    logger.warning("no unicast heartbeats on IPv%d port %d: %s; trying again", *where, text)
+                if self._logged.get(key) != text:
+                    self._logged[key] = text
+                    logger.warning("no unicast heartbeats on IPv%d port %d: %s; trying again", *key, text)
                 if self._retry is None:
                     self._retry = self._loop.call_later(RETRY_S, self.changed)
 
@@ -217,19 +217,19 @@ class Unicast:
     def _readable(self) -> None:
         self.sort(clock.now())
 
-    def _have(self, where: Where) -> None:
-        program = datagrams.of_clusters(d.cluster_id for d in self._ports if d.used and d.port == where[1])
-        if where in self._sockets:
-            socket_filter.attach(self._sockets[where][0], program)
+    def _ensure_socket(self, key: SocketKey) -> None:
+        program = datagrams.of_clusters(user.cluster_id for user in self._ports if user.used and user.port == key[1])
+        if key in self._sockets:
+            socket_filter.attach(self._sockets[key][0], program)
             return
-        sock = _bound(*where, program)
+        sock = _bound(*key, program)
         reader = datagrams.DatagramReader()
         reader.add(UNICAST, sock)
-        self._sockets[where] = (sock, reader)
+        self._sockets[key] = (sock, reader)
         self._loop.add_reader(sock.fileno(), self._readable)
 
-    def _drop(self, where: Where) -> None:
-        sock, _ = self._sockets.pop(where)
+    def _drop(self, key: SocketKey) -> None:
+        sock, _ = self._sockets.pop(key)
         self._loop.remove_reader(sock.fileno())
         sock.close()
 

@@ -48,15 +48,17 @@ class InterfaceFinder:
 
     def locate(self, desired: DesiredCluster, subnets: Collection[Subnet]) -> DesiredCluster:
         """Fill in the interface of each address that names none, if one is found."""
-        if not desired.sought:
+        if not desired.unlocated:
             return desired
         interfaces: dict[str, str] = {}
-        for address in desired.sought:
+        for address in desired.unlocated:
             key = (desired.config.cluster, address)
             interface = find(address, subnets, desired.config.interfaces) or self._found.get(key)
             if interface is not None:
                 interfaces[address] = self._found[key] = interface
-        return dataclasses.replace(desired, core=_with(desired.core, {ip: interfaces.get(ip) for ip in desired.sought}))
+        return dataclasses.replace(
+            desired, core=_with(desired.core, {ip: interfaces.get(ip) for ip in desired.unlocated})
+        )
 
     def keep(self, clusters: Collection[str]) -> None:
         """Forget all clusters except these."""

@@ -10,6 +10,7 @@ from sim import episode
 from sim.build import SHARED, group
 from sim.cluster import MOTIVES, UNITS, D, K, cluster, hand_over, moves, reasons, reconfigure, transcript
 from sim.scenario import Scenario
+from sim.schedules import sampled
 from sim.world import World
 from vyos_api.states_and_reasons import Fence, Quorum, Reason
 
@@ -64,7 +65,7 @@ def test_suspended_machine_knows_that_it_is_late(suspend: bool) -> None:
 
 
 @pytest.mark.rule("SKEW-13")
-@pytest.mark.parametrize("after_ms", range(0, 5_000, 1_200))
+@pytest.mark.parametrize("after_ms", sampled(range(0, 5_000, 1_200)))
 @pytest.mark.parametrize(
     ("fence", "change"),
     [
@@ -107,7 +108,7 @@ def test_member_that_was_rolled_back_adopts_its_addresses(dead_ms: int) -> None:
     assert world.without_holder_ms(since) == 0
 
 
-@pytest.mark.parametrize("seed", range(4))
+@pytest.mark.parametrize("seed", sampled(range(4)))
 def test_renamed_group_does_not_stop_the_units_of_its_successor(seed: int) -> None:
     world = cluster(units=UNITS, seed=seed)
     for name in "ba":
