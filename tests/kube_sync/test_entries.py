@@ -167,7 +167,7 @@ def test_epochs_above_the_daemons_maximum_are_not_sent(shown: status_entries.Nod
     claims = status_entries.unknown_claims("node1", cluster(OWNER), shown)
     assert claims == {"g1": RecordedClaim(hint, "node2")}
     request = desired.configure_fields((fakes.entry(fakes.config(), fakes.keys()),), {"edge": claims})
-    assert configure_request.read(request["clusters"], "node1").refused == ()
+    assert configure_request.read(request["clusters"], "node1").rejected == ()
 
 
 def test_maximum_epoch_is_not_exceeded() -> None:
