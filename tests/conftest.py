@@ -39,10 +39,12 @@ FAILED = pytest.StashKey[bool]()
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
-    """Add --keep-testbed, for work on end-to-end tests, and --rewrite-transcripts, for changes of the core."""
+    """Add --keep-testbed, for work on end-to-end tests, and --rewrite-transcripts, for golden files."""
     text = "use the testbed that is up (or bring it up), with images as they are now, and leave it up"
     parser.addoption("--keep-testbed", action="store_true", help=text)
-    parser.addoption("--rewrite-transcripts", action="store_true", help="rewrite the simulator's golden transcripts")
+    parser.addoption(
+        "--rewrite-transcripts", action="store_true", help="rewrite golden files in tests/sim and tests/cli"
+    )
 
 
 @pytest.hookimpl(wrapper=True)

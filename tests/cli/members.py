@@ -57,13 +57,13 @@ def status(
     **peers: str,
 ) -> dict[str, Any]:
     """Return an answer to `status`. Peers are given as name=state: Alive, Dead, Unheard …"""
-    found = [{"name": name, "state": state, "links": ["eth0"][: state == "Alive"]} for name, state in peers.items()]
+    reported = [{"name": name, "state": state, "links": ["eth0"][: state == "Alive"]} for name, state in peers.items()]
     cluster = {
         "cluster": "edge",
         "generation": 1,
         "monitors": {},
         "groups": list(groups),
-        "peers": found,
+        "peers": reported,
         "interfaces": {"eth0": True},
         "deviations": [{"sinceMs": 1, **d} for d in deviations],
     }

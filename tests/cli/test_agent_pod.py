@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 from pathlib import Path
 from typing import Any
 
@@ -45,7 +46,7 @@ def test_owner_is_found_after_a_handover() -> None:
 def test_missing_owner_is_an_error_that_suggests_a_router(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(agent_pod, "SETTLE_S", 0.3)
     between = two("r1", "Standby", "Standby")
-    with pytest.raises(KubectlError, match="has no owner according to its status; give a router with --node"):
+    with pytest.raises(KubectlError, match="--node"):
         agent_pod.of_owner(Status(between), between.spec.groups[0].name)
 
 
@@ -58,10 +59,21 @@ def test_group_of_a_valid_cluster_is_found_beside_an_invalid_one(monkeypatch: py
         agent_pod.of_owner(status, "cluster")
 
 
-def test_kubectl_that_gets_no_answer_is_ended(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
+def test_kubectl_times_out(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     """`kubectl exec` has no time limit, and `kubectl get` applies its own one to each of several requests."""
     (tmp_path / "kubectl").write_text("#!/bin/sh\nexec /bin/sleep 20\n")
     (tmp_path / "kubectl").chmod(0o755)
     monkeypatch.setenv("PATH", str(tmp_path))
-    with pytest.raises(KubectlError, match=r"kubectl got no answer within 0\.2 s; --socket queries a router directly"):
+    with pytest.raises(KubectlError, match="--socket"):
         Kubectl(limit_s=0.2).clusters()
+
+
+def test_module_is_run_under_the_name_that_the_agent_has(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
+    """`support-bundle` needs this for agents of an earlier release. The fake kubectl runs a local Python."""
+    (tmp_path / "kubectl").write_text(f'#!/bin/sh\nshift 7\necho {{}} | {sys.executable} "$@"\n')
+    (tmp_path / "kubectl").chmod(0o755)
+    monkeypatch.setenv("PATH", str(tmp_path))
+    agent = agent_pod.AgentPod(Kubectl(), "r1", "pod", "socket")
+    assert agent.run_module(["json.renamed.tool", "json.tool"]) == "{}\n"
+    with pytest.raises(KubectlError, match="r1"):
+        agent.run_module(["json.missing"])

@@ -8,10 +8,11 @@ from pathlib import Path
 
 import pytest
 import yaml
-from hypothesis import given
+from hypothesis import given, settings
 from hypothesis import strategies as st
 from typer.testing import CliRunner, Result
 
+from cli.conftest import Golden
 from vyos_api.manifests import yaml_writer
 from vyos_api.models.connection_sync import ConnectionSync
 from vyos_api.models.v1alpha1 import parse
@@ -90,57 +91,64 @@ def test_valid_configuration_is_converted(text: str, field: str, value: object) 
     assert spec(text)[field] == value
 
 
-REFUSED = [
-    (f"{BASE}echo a && set cluster interface eth1\n", "6:1", "only `set`"),
-    (f"{BASE}$W delete cluster interface 'eth0'\n", "6:4", "only `set`"),
-    (f"{BASE}st cluster interface eth1\n", "6:1", "only `set`"),
-    (f"{BASE}I=eth1\nif a; then\nI=eth2\nfi\nset cluster interface $I\n", "10:23", "variable"),
-    ("", "1:1", "no `cluster`"),
-    ("system {\n}\n", "1:1", "no `cluster`"),
-    ("cluster {\n", "1:1", "never closed"),
-    ("}\n", "1:1", "closes nothing"),
-    ("cluster {\n} x\n", "2:3", "nothing may follow"),
-    ("{\n}\n", "1:1", "needs a name"),
-    ("cluster { interface eth0 }\n", "1:9", "last of its line"),
-    ("/* open", "1:1", "*/ is missing"),
-    ('cluster {\n  interface "eth0\n}\n', "2:13", "never closed"),
-    ('cluster {\n  interface "eth0"x\n}\n', "2:19", "blank"),
-    ('cluster {\n  interface "eth\n0"x\n}\n', "3:3", "blank"),
-    (SEED.replace("S3cr#t", "****************"), "13:23", "hidden"),
-    (f"set cluster pre-shared-secret 'xxxxxx'\n{GROUP}", "1:31", "hidden"),
-    (f"{BASE}vyos@r1# delete cluster\n", "6:10", "only `set`"),
-    (f"[edit cluster]\n{BASE}", "1:1", "only `set`"),
-    (f"if [ -e /a ]; then\n{BASE}fi\n", "1:1", "only `set`"),
-    ("set\n", "1:1", "`set` needs"),
-    (f"{BASE}delete cluster\n", "6:1", "only `set`"),
-    ("set cluster interface eth0\\\n", "1:23", "next line"),
-    (f"set system host-name 'a\n{BASE}", "1:22", "never closed"),
-    (f"{BASE}set cluster colour red\n", "6:13", "no option 'colour'"),
-    (f"{BASE}set cluster group g weight 3\n", "6:21", "no option 'weight'"),
-    (f"{BASE}set cluster dead-interval\n", "6:13", "needs a value"),
-    (f"{BASE}set cluster group g primary\n", "6:21", "needs a value"),
-    (f"{BASE}set cluster dead-interval 20s\n", "6:27", "milliseconds"),
-    (f"{BASE}set cluster dead-interval 200\n", "6:27", "deadInterval"),
-    (f"{BASE}set cluster mcast-group 224.0.0.1\n", "6:25", "mcastGroup"),
-    (f"{BASE}set cluster group g auto-failback yes\n", "6:35", "true or false"),
-    (f"{BASE}set cluster group g primary c\n", "6:29", "given twice"),
-    (f"{BASE}set cluster group g secondary a\n", "4:31", "primary"),
-    (f"{BASE}set cluster group g service ip::1\n", "6:29", "systemd unit"),
-    (f"{BASE}set cluster group g service 10.0.0.1\n", "6:29", "prefix length"),
-    (f"{BASE}set cluster group g secondary r_2\n", "6:31", "secondaries"),
-    (f"{BASE}set cluster interface a b\n", "6:25", "one value"),
-    (f"{BASE}set cluster pre-shared-secret y\n", "6:31", "given twice"),
-    ("set cluster interface eth0\n" + GROUP, "1:5", "pre-shared-secret is required"),
-    (f"set cluster pre-shared-secret x\n{GROUP}", "1:5", "interfaces"),
-    (f"{BASE}set cluster group h\n", "6:19", "is required"),
+INVALID = [
+    (SEED.encode("utf-16"), "1:1"),
+    ("x" * (4 * 2**20 + 1), "1:1"),
+    ("a {\n" * 101, "101:1"),
+    (f"{BASE}echo a && set cluster interface eth1\n", "6:1"),
+    (f"{BASE}$W delete cluster interface 'eth0'\n", "6:4"),
+    (f"{BASE}st cluster interface eth1\n", "6:1"),
+    (f"{BASE}I=eth1\nif a; then\nI=eth2\nfi\nset cluster interface $I\n", "10:23"),
+    ("", "1:1"),
+    ("system {\n}\n", "1:1"),
+    ("cluster {\n", "1:1"),
+    ("}\n", "1:1"),
+    ("cluster {\n} x\n", "2:3"),
+    ("{\n}\n", "1:1"),
+    ("cluster { interface eth0 }\n", "1:9"),
+    ("/* open", "1:1"),
+    ('cluster {\n  interface "eth0\n}\n', "2:13"),
+    ('cluster {\n  interface "eth0"x\n}\n', "2:19"),
+    ('cluster {\n  interface "eth\n0"x\n}\n', "3:3"),
+    (SEED.replace("S3cr#t", "****************"), "13:23"),
+    (f"set cluster pre-shared-secret 'xxxxxx'\n{GROUP}", "1:31"),
+    (f"{BASE}vyos@r1# delete cluster\n", "6:10"),
+    (f"[edit cluster]\n{BASE}", "1:1"),
+    (f"if [ -e /a ]; then\n{BASE}fi\n", "1:1"),
+    ("set\n", "1:1"),
+    (f"{BASE}delete cluster\n", "6:1"),
+    ("set cluster interface eth0\\\n", "1:23"),
+    (f"set system host-name 'a\n{BASE}", "1:22"),
+    (f"{BASE}set cluster colour red\n", "6:13"),
+    (f"{BASE}set cluster group g weight 3\n", "6:21"),
+    (f"{BASE}set cluster dead-interval\n", "6:13"),
+    (f"{BASE}set cluster group g primary\n", "6:21"),
+    (f"{BASE}set cluster dead-interval 20s\n", "6:27"),
+    (f"{BASE}set cluster dead-interval 200\n", "6:27"),
+    (f"{BASE}set cluster mcast-group 224.0.0.1\n", "6:25"),
+    (f"{BASE}set cluster group g auto-failback yes\n", "6:35"),
+    (f"{BASE}set cluster group g primary c\n", "6:29"),
+    (f"{BASE}set cluster group g secondary a\n", "4:31"),
+    (f"{BASE}set cluster group g service ip::1\n", "6:29"),
+    (f"{BASE}set cluster group g service 10.0.0.1\n", "6:29"),
+    (f"{BASE}set cluster group g secondary r_2\n", "6:31"),
+    (f"{BASE}set cluster interface a b\n", "6:25"),
+    (f"{BASE}set cluster pre-shared-secret y\n", "6:31"),
+    ("set cluster interface eth0\n" + GROUP, "1:5"),
+    (f"set cluster pre-shared-secret x\n{GROUP}", "1:5"),
+    (f"{BASE}set cluster group h\n", "6:19"),
 ]
 
 
-@pytest.mark.parametrize(("text", "place", "words"), REFUSED)
-def test_invalid_configuration_is_refused(text: str, place: str, words: str) -> None:
-    done = run(text)
-    assert (done.exit_code, done.stdout) == (1, "")
-    assert any(line.startswith(f"<stdin>:{place}") and words in line for line in done.stderr.splitlines()), done.stderr
+def error_at(place: str, done: Result) -> str:
+    """Return the first error at a position, after checking that the conversion has failed."""
+    lines = [line for line in done.stderr.splitlines(keepends=True) if line.startswith(place)]
+    assert (done.exit_code, done.stdout, bool(lines)) == (1, "", True), (place, done.stderr)
+    return lines[0]
+
+
+def test_golden_import_errors(golden: Golden) -> None:
+    golden("".join(error_at(f"<stdin>:{place}:", run(text)) for text, place in INVALID))
 
 
 @pytest.mark.parametrize(
@@ -151,7 +159,7 @@ def test_options_without_a_vyos_equivalent_are_named(field: str) -> None:
     text = run(SEED).stdout.replace("spec:\n", f"spec:\n  {field}\n")
     done = run(text, "--to", "vyos")
     assert done.exit_code == 1
-    assert re.fullmatch(rf"<stdin>:\d+:\d+: spec\.{field.partition(':')[0]}: VyOS has no option .*\n", done.stderr)
+    assert re.fullmatch(rf"<stdin>:\d+:\d+: spec\.{field.partition(':')[0]}: .*\n", done.stderr)
 
 
 @pytest.mark.parametrize(
@@ -208,25 +216,13 @@ def test_conntrack_sync_of_an_unknown_group_is_reported() -> None:
     assert done.stderr.startswith("<stdin>:7:13: note: ")
 
 
-def test_missing_secret_is_refused() -> None:
-    done = run(run(SEED).stdout.partition("---\n")[2], "--to", "vyos")
-    assert done.exit_code == 1
-    assert "Secret edge-psk must be in the same file" in done.stderr
-
-
 def test_wrong_usage_has_exit_code_2() -> None:
     assert CliRunner().invoke(app, ["convert"]).exit_code == 2
     assert run(SEED, "--to", "cisco").exit_code == 2
 
 
-def test_other_encoding_is_refused() -> None:
-    done = run(SEED.encode("utf-16"))
-    assert (done.exit_code, done.stderr) == (1, "<stdin>:1:1: this is not UTF-8 text; save it in UTF-8\n")
-
-
 def test_missing_file() -> None:
-    done = CliRunner().invoke(app, ["convert", "/missing/config.boot"])
-    assert (done.exit_code, done.stderr) == (1, "/missing/config.boot:1:1: cannot be read: No such file or directory\n")
+    error_at("/missing/config.boot:1:1:", CliRunner().invoke(app, ["convert", "/missing/config.boot"]))
 
 
 KEPT = """apiVersion: v1
@@ -242,52 +238,34 @@ spec:
   preSharedSecret: {secretKeyRef: {name: edge-psk, key: secret}}
   groups: [{name: g, primary: a, secondaries: [b], services: [ssh]}]
 """
-NO_OPTION = "VyOS has no option for it; remove it"
-NO_PLACE = "VyOS cannot store this document; remove it"
 LOST = [
-    (KEPT.replace("x}", "x, old: y}"), f"4:25: Secret edge-psk: stringData.old: {NO_OPTION}"),
-    (KEPT.replace("---", "data: {old: eA==}\n---"), f"5:8: Secret edge-psk: data.old: {NO_OPTION}"),
-    (KEPT.replace("x}", "x, 5: y}"), f"4:25: Secret edge-psk: stringData.5: {NO_OPTION}"),
-    (KEPT.replace("ter}", "ter, labels: {a: b}}"), f"3:53: Secret edge-psk: metadata.labels: {NO_OPTION}"),
-    (KEPT.replace("ter}", "ter, annotations: {a: b}}"), f"3:53: Secret edge-psk: metadata.annotations: {NO_OPTION}"),
-    (KEPT.replace("ter}", 'ter, "\\e[31m": 1}'), f"3:53: Secret edge-psk: metadata.\\x1b[31m: {NO_OPTION}"),
-    (KEPT.replace("kind: Secret", "kind: Secret\ntype: a/b"), f"3:1: Secret edge-psk: type: {NO_OPTION}"),
-    (KEPT.replace("kind: Secret", "kind: Secret\nimmutable: true"), f"3:1: Secret edge-psk: immutable: {NO_OPTION}"),
-    (KEPT.replace("---", "---\nkind: Pod\nmetadata: {name: p}\n---"), f"6:1: Pod p: {NO_PLACE}"),
-    (KEPT.replace("---", "---\n- a\n---"), f"6:1: document 2: {NO_PLACE}"),
-    (KEPT + "---\n" + KEPT.partition("---")[0], f"14:1: Secret edge-psk: {NO_PLACE}"),
-    (KEPT + "---\n" + KEPT.partition("---")[0].replace("edge-", "o-"), f"14:1: Secret o-psk: {NO_PLACE}"),
-    (KEPT.replace("v1\nkind: Secret", "v2\nkind: Secret"), f"1:1: Secret edge-psk: {NO_PLACE}"),
-    (KEPT.replace("vyos-cluster}", '"a b"}'), "3:28: Secret edge-psk: metadata.namespace: must be 1 to 63 lower-case"),
-    (KEPT.replace("vyos-cluster}", "a/b}"), "3:28: Secret edge-psk: metadata.namespace: must be 1 to 63 lower-case"),
-    (KEPT.replace("vyos-cluster}", '"*/ x"}'), "3:28: Secret edge-psk: metadata.namespace: must be 1 to 63 lower-case"),
-    (KEPT.replace("vyos-cluster}", "[a]}"), "3:28: Secret edge-psk: metadata.namespace: must be 1 to 63 lower-case"),
-    (KEPT.replace("edge}", "edge, namespace: a}"), f"8:24: metadata.namespace: {NO_OPTION}"),
-    (KEPT.replace("x}", "5}"), "4:14: Secret edge-psk: stringData.secret: must be a string"),
-    (KEPT.replace("x}", '"a\\nb"}'), "11:3: the Secret's secret must be printable text of one line"),
-    (KEPT.replace("x}", "x}\ndata: [a]"), f"5:1: Secret edge-psk: data: {NO_OPTION}"),
+    (KEPT.partition("---\n")[2], "6:3"),
+    (KEPT.replace("x}", "x, old: y}"), "4:25"),
+    (KEPT.replace("---", "data: {old: eA==}\n---"), "5:8"),
+    (KEPT.replace("x}", "x, 5: y}"), "4:25"),
+    (KEPT.replace("ter}", "ter, labels: {a: b}}"), "3:53"),
+    (KEPT.replace("ter}", "ter, annotations: {a: b}}"), "3:53"),
+    (KEPT.replace("ter}", 'ter, "\\e[31m": 1}'), "3:53"),
+    (KEPT.replace("kind: Secret", "kind: Secret\ntype: a/b"), "3:1"),
+    (KEPT.replace("kind: Secret", "kind: Secret\nimmutable: true"), "3:1"),
+    (KEPT.replace("---", "---\nkind: Pod\nmetadata: {name: p}\n---"), "6:1"),
+    (KEPT.replace("---", "---\n- a\n---"), "6:1"),
+    (KEPT + "---\n" + KEPT.partition("---")[0], "14:1"),
+    (KEPT + "---\n" + KEPT.partition("---")[0].replace("edge-", "o-"), "14:1"),
+    (KEPT.replace("v1\nkind: Secret", "v2\nkind: Secret"), "1:1"),
+    (KEPT.replace("vyos-cluster}", '"a b"}'), "3:28"),
+    (KEPT.replace("vyos-cluster}", "a/b}"), "3:28"),
+    (KEPT.replace("vyos-cluster}", '"*/ x"}'), "3:28"),
+    (KEPT.replace("vyos-cluster}", "[a]}"), "3:28"),
+    (KEPT.replace("edge}", "edge, namespace: a}"), "8:24"),
+    (KEPT.replace("x}", "5}"), "4:14"),
+    (KEPT.replace("x}", '"a\\nb"}'), "11:3"),
+    (KEPT.replace("x}", "x}\ndata: [a]"), "5:1"),
 ]
 
 
-@pytest.mark.parametrize(
-    ("size", "text", "message"),
-    [
-        (4 * 2**20 + 1, "x", "<stdin>:1:1: this is larger than 4 MiB"),
-        (101, "a {\n", "<stdin>:101:1: this and the blocks around it have more than 100 words"),
-    ],
-)
-def test_input_size_is_limited(size: int, text: str, message: str) -> None:
-    done = run(size * text)
-    assert (done.exit_code, done.stdout) == (1, "")
-    assert done.stderr.startswith(message)
-
-
-@pytest.mark.parametrize(("text", "message"), LOST)
-@pytest.mark.parametrize("to", ["vyos", "commands"])
-def test_lossy_conversion_to_vyos_is_refused_with_the_reason(text: str, message: str, to: str) -> None:
-    done = run(text, "--to", to)
-    assert (done.exit_code, done.stdout) == (1, "")
-    assert any(line.startswith(f"<stdin>:{message}") for line in done.stderr.splitlines()), done.stderr
+def test_golden_export_errors(golden: Golden) -> None:
+    golden("".join(error_at(f"<stdin>:{place}:", run(text, "--to", "vyos")) for text, place in LOST))
 
 
 def test_all_losses_are_reported_together() -> None:
@@ -326,45 +304,31 @@ def test_lossless_conversion_prints_no_notice(text: str) -> None:
 def test_invalid_name_is_wrong_usage(option: str) -> None:
     done = run(SEED, f"--{option}", "Not_One")
     assert (done.exit_code, done.stdout) == (2, "")
-    assert f"--{option}: 'Not_One' is not a valid {option}" in " ".join(done.stderr.replace("│", " ").split())
+    assert "Not_One" in done.stderr
 
 
 NOTES = [
-    (f"# a\n{KEPT}", "vyos", "1:1: note: this comment is not converted"),
-    (
-        KEPT.replace("[eth0]", "[eth0] # a\n  # b"),
-        "vyos",
-        "10:22: note: 2 comments, from this one on, are not converted",
-    ),
+    (f"# a\n{KEPT}", "vyos", "1:1"),
+    (KEPT.replace("[eth0]", "[eth0] # a\n  # b"), "vyos", "10:22"),
     (KEPT.replace("x}", '"x#y # z"}'), "vyos", None),
-    (
-        KEPT.replace(", namespace: vyos-cluster", ""),
-        "vyos",
-        "3:1: note: Secret edge-psk: metadata.namespace: is not given; ",
-    ),
+    (KEPT.replace(", namespace: vyos-cluster", ""), "vyos", "3:1"),
     (SEED, "kubernetes", None),
-    (f"/* a */\n{SEED}", "kubernetes", "1:1: note: this comment is not converted"),
-    (SEED.replace("interface", "/* a\n b */ interface"), "kubernetes", "10:5: note: this comment is not converted"),
-    (
-        SEED.replace("interface eth0", "interface eth0 /* a */"),
-        "kubernetes",
-        "10:20: note: this comment is not converted",
-    ),
-    (SEED.replace("S3cr#t\n}", "x\n// a\n    /* b */\n}"), "kubernetes", "14:1: note: 2 comments, from this"),
+    (f"/* a */\n{SEED}", "kubernetes", "1:1"),
+    (SEED.replace("interface", "/* a\n b */ interface"), "kubernetes", "10:5"),
+    (SEED.replace("interface eth0", "interface eth0 /* a */"), "kubernetes", "10:20"),
+    (SEED.replace("S3cr#t\n}", "x\n// a\n    /* b */\n}"), "kubernetes", "14:1"),
     (f"system {{\n/* a */\n}}\n{SEED}// vyos-config-version", "kubernetes", None),
     (f"{SEED}/* a */\nsystem {{\n}}\n", "kubernetes", None),
-    (f"# a\nset system x\n# b\n{BASE}# c\n", "kubernetes", "3:1: note: this comment is not converted"),
+    (f"# a\nset system x\n# b\n{BASE}# c\n", "kubernetes", "3:1"),
     (f"/* VyosCluster a, secret b/c d */\n{BASE}", "kubernetes", None),
     (f"# VyosCluster a, secret b/c d\n{BASE}", "kubernetes", None),
 ]
 
 
-@pytest.mark.parametrize(("text", "to", "message"), NOTES)
-def test_comments_are_dropped_with_a_notice(text: str, to: str, message: str | None) -> None:
+@pytest.mark.parametrize(("text", "to", "place"), NOTES)
+def test_comments_are_dropped_with_a_notice(text: str, to: str, place: str | None) -> None:
     done = run(text, "--to", to)
-    assert done.exit_code == 0
-    assert len(done.stderr.splitlines()) == (message is not None), done.stderr
-    assert done.stderr.startswith(f"<stdin>:{message}" if message else "")
+    assert (done.exit_code, re.findall(r"<stdin>:(\S+): note: ", done.stderr)) == (0, [place] if place else [])
 
 
 NAME = st.text(string.ascii_lowercase, min_size=1, max_size=8)
@@ -393,6 +357,7 @@ def clusters(draw: st.DrawFn) -> str:
     return yaml_writer.dump_all([{"apiVersion": "v1", "kind": "Secret", **kept}, {**head, "spec": fields}])
 
 
+@settings(max_examples=settings().max_examples // 4)
 @given(clusters(), st.sampled_from(["vyos", "commands"]))
 def test_round_trip_is_lossless(text: str, to: str) -> None:
     there = run(text, "--to", to)

@@ -81,7 +81,7 @@ def test_groups_keep_their_own_health_scripts() -> None:
     one = f"{VYOS}{SET} group A health-check script /a\n"
     other = one.replace(" A ", " A. ").replace("0.1/", "1.1/").replace("script /a", "script /b")
     groups = accepted(pair(one + other))["groups"]
-    assert len({each["checks"][0]["exec"]["command"] for each in groups}) == 2
+    assert len({converted["checks"][0]["exec"]["command"] for converted in groups}) == 2
 
 
 @pytest.mark.parametrize(
@@ -188,7 +188,7 @@ def test_route_of_one_router_or_of_two_groups_is_reported() -> None:
     assert "routes" not in group(done)
     assert noted(done, "r1:5")
     done = pair(instance(route) + instance(route, 1))
-    assert ["routes" in each for each in accepted(done)["groups"]] == [True, False]
+    assert ["routes" in converted for converted in accepted(done)["groups"]] == [True, False]
     assert noted(done, "r1:15")
 
 
@@ -207,15 +207,15 @@ def test_virtual_mac(option: str, mac: dict[str, Any], renamed: str) -> None:
 
 def test_macvlan_of_keepalived_stands_for_its_interface() -> None:
     options = "use_vmac\nvirtual_router_id 9\nvirtual_routes {\n10.8.0.0/16 dev vrrp.9\n}"
-    found = group(pair(instance(options).replace("0.1/24", "0.1/24 dev vrrp.9")))
-    assert (found["services"], found["routes"][0]["interface"]) == (["10.0.0.1/24/eth0"], "eth0")
-    assert [check["link"] for check in found["checks"]] == [{"interface": "eth0"}]
+    converted = group(pair(instance(options).replace("0.1/24", "0.1/24 dev vrrp.9")))
+    assert (converted["services"], converted["routes"][0]["interface"]) == (["10.0.0.1/24/eth0"], "eth0")
+    assert [check["link"] for check in converted["checks"]] == [{"interface": "eth0"}]
 
 
 def test_sync_group_gets_a_mac_that_no_other_group_has_on_its_interfaces() -> None:
     vmac = "use_vmac\nvirtual_router_id {}".format
     done = pair(instance(vmac(1)) + instance(vmac(2), 1, "eth1") + instance(vmac(1), 2, "eth1") + SYNC_GROUP)
-    assert [each["virtualMAC"] for each in accepted(done)["groups"]] == [{"vrid": 2}, {"vrid": 1}]
+    assert [converted["virtualMAC"] for converted in accepted(done)["groups"]] == [{"vrid": 2}, {"vrid": 1}]
     assert [noted(done, f"r1:{line}") for line in (7, 16, 25)] == [True, False, False]
 
 
@@ -233,7 +233,7 @@ def test_unicast_addresses_follow_from_the_peers_of_the_others() -> None:
 
 @pytest.mark.parametrize("addresses", [("10.0.0.11 10.0.0.12",) * 2, ("fe80::12", "fe80::11"), ("10.0.0.12", "")])
 def test_unicast_uses_the_nodes_if_an_address_is_unknown(addresses: tuple[str, str]) -> None:
-    assert accepted(pair(*(peers(*each.split()) for each in addresses)))["unicast"] is True
+    assert accepted(pair(*(peers(*listed.split()) for listed in addresses)))["unicast"] is True
 
 
 @pytest.mark.parametrize(
@@ -370,7 +370,7 @@ def test_too_many_groups_are_joined_by_interface_order_and_preemption() -> None:
         return "".join(instance("", n, f"eth{n // 33}") for n in range(35)) + special
 
     done = pair(text("priority 1"), text(""))
-    sizes = {each["name"]: len(each["services"]) for each in accepted(done)["groups"]}
+    sizes = {converted["name"]: len(converted["services"]) for converted in accepted(done)["groups"]}
     assert sizes == {"A": 32, "A32": 1, "A33": 2, "A40": 1, "A41": 1, "A42": 1}
     assert noted(done, "r1:9")
 

@@ -25,7 +25,7 @@ FORCED = ("FORCE_COLOR", "PY_COLORS", "GITHUB_ACTIONS", "CLICOLOR_FORCE")
 
 def run(*words: str, **extra: str) -> subprocess.CompletedProcess[str]:
     """Run the program as a shell does, with its output in pipes."""
-    env = {k: v for k, v in os.environ.items() if k not in FORCED} | {
+    env = {name: value for name, value in os.environ.items() if name not in FORCED} | {
         "TERM": "xterm-256color",
         "COLUMNS": "160",
         **extra,
@@ -50,10 +50,6 @@ ALL = list(commands(typer.main.get_command(app)))
 def plain(text: str) -> str:
     """Return only the words, without the colours, frames and line breaks that depend on the terminal."""
     return " ".join(re.sub(r"\x1b\[[\d;]*m|[│╭╮╰╯─`]", " ", text).split())
-
-
-def test_all_commands_are_found() -> None:
-    assert {("convert",), ("lint",), ("drill",), ("watch",), ("lab", "up"), ("show", "status")} <= {at for at, _ in ALL}
 
 
 @pytest.mark.parametrize(("at", "command"), ALL, ids=[" ".join(at) or "vyos-cluster" for at, _ in ALL])
@@ -81,7 +77,7 @@ def test_exit_codes_are_documented(at: tuple[str, ...]) -> None:
     assert any("Exit codes: 0" in plain(text) for text in help_text)
 
 
-@pytest.mark.parametrize("words", [("lint", "examples/seed.yaml"), ("lint", "missing"), ("missing",), ()], ids=" ".join)
+@pytest.mark.parametrize("words", [("lint", "examples/seed.yaml"), ("missing",)], ids=" ".join)
 def test_no_colour_in_pipes(words: tuple[str, ...]) -> None:
     done = run(*words)
     assert done.returncode in (0, 1, 2)

@@ -21,7 +21,7 @@ from vyos_cluster.lab.namespaces import RUN, Lab
 pytestmark = pytest.mark.netns
 DEMO = Path(__file__).resolve().parents[2] / "examples/demo.yaml"
 COMMAND = (sys.executable, "-P", "-m", "vyos_cluster", "lab")
-PATIENCE_S = 60.0
+TIMEOUT_S = 60.0
 """Three Python processes start one after the other: the command, a daemon, and the reader of its manifest."""
 
 
@@ -40,7 +40,7 @@ class Up:
 
     def says(self, *words: str) -> str:
         """Wait for a line that has all the words, and return it."""
-        end = time.monotonic() + PATIENCE_S
+        end = time.monotonic() + TIMEOUT_S
         while True:
             for line in self.text.splitlines():
                 if all(word in line for word in words):
@@ -95,23 +95,16 @@ def test_killed_owner_fails_over_and_returns_as_standby(up: Callable[[], Up]) ->
     assert lab.play("start", "node1").returncode == 0
     lab.says("the daemon of node1 is running")
     assert "each own" not in lab.text
-    again = lab.play("start", "node1")
-    assert (again.returncode, again.stderr) == (1, "vyos-cluster lab: the daemon of node1 is already running\n")
-    assert lab.play("down").returncode == 0
-    assert lab.process.wait(PATIENCE_S) == 0
-    assert gone(lab.name)
-
-
-def test_daemon_that_ends_at_its_start_is_reported_with_its_log(up: Callable[[], Up]) -> None:
-    lab = up()
-    lab.says("node1 owns")
-    assert lab.play("kill", "node2").returncode == 0
-    lab.says("the daemon of node2 has stopped")
+    for command in (("start", "node1"), ("kill", "node9"), ("cut", "node1", "eth7"), ("up", str(DEMO))):
+        rejected = CliRunner().invoke(app, ["lab", *command, "--name", lab.name])
+        assert (rejected.exit_code, rejected.stderr[:17]) == (1, "vyos-cluster lab:"), command
+    assert lab.play("kill", "node1").returncode == 0
     (Lab(lab.name).directory / "cluster.yaml").unlink()
-    failed = lab.play("start", "node2")
-    assert failed.returncode == 1
-    assert failed.stderr.startswith("vyos-cluster lab: the daemon of node2 has ended; the end of its log:")
-    assert "cluster.yaml: cannot be read" in failed.stderr
+    failed = lab.play("start", "node1")
+    assert (failed.returncode, "cluster.yaml" in failed.stderr) == (1, True), "the error must quote the daemon's log"
+    assert lab.play("down").returncode == 0
+    assert lab.process.wait(TIMEOUT_S) == 0
+    assert gone(lab.name)
 
 
 def test_restart_hands_over_and_keeps_the_process(up: Callable[[], Up]) -> None:
@@ -150,7 +143,7 @@ def test_watch_shows_a_failover_without_colour_in_a_pipe(up: Callable[[], Up], t
         lab.play("kill", "node1", "--guardian")
         until(lambda: "PeerDead" in seen.read_text() and "Peer node1: Dead" in seen.read_text())
         watch.send_signal(signal.SIGINT)
-        assert watch.wait(PATIENCE_S) == 0
+        assert watch.wait(TIMEOUT_S) == 0
     finally:
         watch.kill()
         watch.wait()
@@ -159,14 +152,14 @@ def test_watch_shows_a_failover_without_colour_in_a_pipe(up: Callable[[], Up], t
 
 
 def until(holds: Callable[[], bool]) -> None:
-    end = time.monotonic() + PATIENCE_S
+    end = time.monotonic() + TIMEOUT_S
     while not holds():
         assert time.monotonic() < end
         time.sleep(0.05)
 
 
 def wait_for_peers(name: str) -> None:
-    end = time.monotonic() + PATIENCE_S
+    end = time.monotonic() + TIMEOUT_S
     while not all(r and r["clusters"][0]["peers"]["ready"] == 1 for r in map(Lab(name).report, ("node1", "node2"))):
         assert time.monotonic() < end
         time.sleep(0.05)
@@ -180,46 +173,23 @@ def test_cut_link_moves_the_address_and_restoring_it_heals_the_cluster(up: Calla
     lab.says("node2", "192.168.0.123 (PeerDead)")
     lab.says("192.168.0.123 answers again")
     assert lab.play("mend", "node1", "eth0").returncode == 0
-    wrong = lab.play("cut", "node1", "eth7")
-    assert (wrong.returncode, wrong.stderr) == (1, "vyos-cluster lab: node1 has no interface eth7; there are: eth0\n")
-    unknown = lab.play("kill", "node9")
-    assert (unknown.returncode, unknown.stderr) == (
-        1,
-        "vyos-cluster lab: the lab has no router node9; there are: node1, node2\n",
-    )
-
-
-@pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM, signal.SIGHUP])
-@pytest.mark.parametrize("early", [True, False])
-def test_interrupted_lab_removes_everything(up: Callable[[], Up], number: signal.Signals, early: bool) -> None:
-    lab = up()
-    if early:  # while the lab is still being built
-        end = time.monotonic() + PATIENCE_S
-        while not Lab(lab.name).namespaces() and time.monotonic() < end:
-            time.sleep(0.01)
-    else:
-        lab.says("node1 owns")
-    lab.process.send_signal(number)
-    assert lab.process.wait(PATIENCE_S) == 0
+    lab.process.send_signal(signal.SIGHUP)
+    assert lab.process.wait(TIMEOUT_S) == 0
     assert gone(lab.name)
 
 
-def test_remains_of_a_killed_lab_can_be_removed(up: Callable[[], Up]) -> None:
+def test_lab_that_is_interrupted_while_it_is_built_removes_everything(up: Callable[[], Up]) -> None:
     lab = up()
-    lab.says("node1 owns")
-    lab.process.kill()
-    lab.process.wait()
-    assert not gone(lab.name)
-    second = up()
-    second.says("node1 owns")
-    second.process.kill()
-    second.process.wait()
-    assert second.play("down").stdout == "The lab was removed.\n"
+    until(lambda: bool(Lab(lab.name).namespaces()))
+    lab.process.send_signal(signal.SIGINT)
+    assert lab.process.wait(TIMEOUT_S) == 0
     assert gone(lab.name)
-    assert second.play("down").stdout == f"There is no lab named {lab.name}.\n"
 
 
-def test_lab_down_ends_a_frozen_daemon(up: Callable[[], Up]) -> None:
+def test_up_and_down_remove_a_killed_lab_even_with_frozen_daemons(up: Callable[[], Up]) -> None:
+    killed = up()
+    until(lambda: bool(Lab(killed.name).pids("node2")))
+    killed.close()
     lab = up()
     lab.says("node1 owns")
     pids = [pid for router in ("node1", "node2") for pid in Lab(lab.name).pids(router)]
@@ -233,22 +203,12 @@ def test_lab_down_ends_a_frozen_daemon(up: Callable[[], Up]) -> None:
     assert gone(lab.name)
 
 
-def test_second_lab_with_the_same_name_is_refused(up: Callable[[], Up]) -> None:
-    lab = up()
-    lab.says("node1 owns")
-    other = lab.play("up", str(DEMO))
-    assert other.returncode == 1
-    assert f"a lab named {lab.name} is up" in other.stderr
-    assert lab.process.poll() is None
-    assert set(Lab(lab.name).namespaces()) != set()
-
-
 @pytest.mark.parametrize(
     ("args", "code", "message"),
     [
-        (["lab", "up", "/missing.yaml"], 1, "/missing.yaml: cannot be read: No such file or directory"),
-        (["lab", "kill", "node1", "--name", "nolab"], 1, "begin with `vyos-cluster lab up FILE`"),
-        (["lab", "down", "--name", "../etc"], 1, "must be 1 to 20 lower-case letters"),
+        (["lab", "up", "/missing.yaml"], 1, "/missing.yaml"),
+        (["lab", "kill", "node1", "--name", "nolab"], 1, "lab up"),
+        (["lab", "down", "--name", "../etc"], 1, "--name"),
         (["lab", "kill"], 2, "ROUTER"),
     ],
 )

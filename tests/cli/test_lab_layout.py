@@ -29,17 +29,17 @@ def group(**fields: Any) -> dict[str, Any]:
 
 
 def test_vyos_example_becomes_two_routers_on_one_lan() -> None:
-    found = layout.plan((EXAMPLES / "seed.yaml").read_text())
-    assert found.routers == ("node1", "node2")
-    assert [lan.interface for lan in found.lans] == ["eth0"]
-    assert found.addresses == {"192.168.0.123": "cluster"}
-    assert found.dead_ms == 20_000
+    planned = layout.plan((EXAMPLES / "seed.yaml").read_text())
+    assert planned.routers == ("node1", "node2")
+    assert [lan.interface for lan in planned.lans] == ["eth0"]
+    assert planned.addresses == {"192.168.0.123": "cluster"}
+    assert planned.dead_ms == 20_000
 
 
 def test_lab_addresses_do_not_conflict() -> None:
     text = document(groups=[group(services=["192.168.0.1/24", "192.168.0.3/24"], monitors=["192.168.0.2"])])
     (lan,) = layout.plan(text).lans
-    own = [i.ip for found in lan.routers.values() for i in found] + [lan.client[0].ip]
+    own = [i.ip for addresses in lan.routers.values() for i in addresses] + [lan.client[0].ip]
     assert len(set(own)) == 3
     assert not {str(ip) for ip in own} & {"192.168.0.1", "192.168.0.2", "192.168.0.3"}
     assert ipaddress.ip_interface("192.168.0.2/24") in lan.client
@@ -55,10 +55,10 @@ def test_repr_does_not_show_the_secret() -> None:
 
 
 def test_host_services_are_omitted_and_reported() -> None:
-    found = layout.plan((EXAMPLES / "seed.yaml").read_text())
-    (served,) = manifest_file.read(found.manifest).cluster.spec.groups
+    planned = layout.plan((EXAMPLES / "seed.yaml").read_text())
+    (served,) = manifest_file.read(planned.manifest).cluster.spec.groups
     assert served.services == ("192.168.0.123/24/eth0",)
-    assert any("service ssh of group cluster is left out" in note for note in found.notes)
+    assert any("ssh" in note for note in planned.notes)
 
 
 def test_intervals_change_only_with_fast() -> None:
@@ -69,14 +69,14 @@ def test_intervals_change_only_with_fast() -> None:
 
 
 def test_interface_without_a_subnet_gets_its_own() -> None:
-    found = layout.plan(document(interfaces=["eth0", "eth1"]))
-    second = found.lans[1].routers["r1"]
+    planned = layout.plan(document(interfaces=["eth0", "eth1"]))
+    second = planned.lans[1].routers["r1"]
     assert [str(i.network) for i in second] == ["10.254.1.0/24"]
 
 
 def test_client_has_a_route_to_an_address_outside_its_subnet() -> None:
-    found = layout.plan(document(groups=[group(services=["192.0.2.1/32/eth0"])]))
-    assert found.routes == (("192.0.2.1", "eth0"),)
+    planned = layout.plan(document(groups=[group(services=["192.0.2.1/32/eth0"])]))
+    assert planned.routes == (("192.0.2.1", "eth0"),)
 
 
 def test_ipv6_addresses_are_independent_of_ipv4() -> None:
@@ -85,25 +85,25 @@ def test_ipv6_addresses_are_independent_of_ipv4() -> None:
 
 
 def test_unreachable_monitor_is_reported() -> None:
-    found = layout.plan(document(groups=[group(monitors=["198.51.100.1"])]))
-    assert found.notes == ("monitor 198.51.100.1 lies in no subnet of the lab, so no router reaches it",)
+    planned = layout.plan(document(groups=[group(monitors=["198.51.100.1"])]))
+    assert ["198.51.100.1" in note for note in planned.notes] == [True]
 
 
 def test_unicast_gets_the_other_members_addresses() -> None:
-    found = layout.plan(document(unicast=True))
-    assert list(found.peers("r1")) == [f"r2={found.lans[0].routers['r2'][0].ip}"]
+    planned = layout.plan(document(unicast=True))
+    assert list(planned.peers("r1")) == [f"r2={planned.lans[0].routers['r2'][0].ip}"]
 
 
 @pytest.mark.parametrize(
     ("text", "message"),
     [
-        ("{", "not YAML"),
+        ("{", "YAML"),
         (document(keepaliveInterval="no"), "spec.keepaliveInterval"),
-        (document(groups=[group(services=["ssh"])]), "group g: has host services only"),
+        (document(groups=[group(services=["ssh"])]), "group g"),
         (document(interfaces=["an-interface-too-long"]), "at most 15 characters"),
         (document(groups=[group(secondaries=[f"s{n}" for n in range(16)])]), "at most 16 routers, not 17"),
     ],
 )
-def test_unsupported_manifests_are_refused(text: str, message: str) -> None:
+def test_unsupported_manifests_are_rejected(text: str, message: str) -> None:
     with pytest.raises(CommandError, match=message):
         layout.plan(text)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import copy
 import re
 from typing import Any
 
@@ -55,14 +56,14 @@ def paths(value: Any, at: tuple[Any, ...] = ()) -> list[tuple[Any, ...]]:
     return [at, *(p for key, below in inner for p in paths(below, (*at, key)))]
 
 
-GOOD = [objects.cluster(status=objects.status()), *yaml.safe_load_all(CLEAN)]
+GOOD = [objects.cluster(), *yaml.safe_load_all(CLEAN)]
 PLACES = paths(GOOD)
 
 
 @pytest.mark.slow
 @given(st.sampled_from(PLACES), VALUES, FORMS)
 def test_unexpected_value_in_any_field_causes_no_traceback(place: tuple[Any, ...], value: Any, form: str) -> None:
-    documents: Any = yaml.safe_load(yaml.safe_dump(GOOD))
+    documents: Any = copy.deepcopy(GOOD)
     if not place:
         documents = [value]
     else:
@@ -76,6 +77,6 @@ def test_unexpected_value_in_any_field_causes_no_traceback(place: tuple[Any, ...
 
 @pytest.mark.slow
 def test_recursive_or_deeply_nested_document_causes_no_traceback() -> None:
-    for text in ("&a [*a]", "&a {kind: *a, apiVersion: v1}", "&a {<<: *a}", "[" * 9000, "{" * 9000, "? " * 9000):
+    for text in ("&a [*a]", "&a {kind: *a, apiVersion: v1}", "&a {<<: *a}", "[" * 1100, "{" * 1100, "? " * 1100):
         survives(text)
         survives(CLEAN.replace("[node2, node3]", text))

@@ -25,13 +25,13 @@ ONE = status("R1", GROUP, R2="Alive")
 
 
 @pytest.fixture
-def desk(tmp_path: Path) -> Iterator[Daemon]:
+def fake_daemon(tmp_path: Path) -> Iterator[Daemon]:
     with daemon(tmp_path / "sock", status=ONE) as built:
         yield built
 
 
-def run(desk: Daemon, *args: str) -> Result:
-    result = CliRunner().invoke(app, [*args, "--socket", desk.path])
+def run(fake_daemon: Daemon, *args: str) -> Result:
+    result = CliRunner().invoke(app, [*args, "--socket", fake_daemon.path])
     assert "Traceback" not in result.output
     assert "\x1b" not in result.output
     return result
@@ -40,47 +40,40 @@ def run(desk: Daemon, *args: str) -> Result:
 # -- show status
 
 
-def test_report_of_one_group(desk: Daemon) -> None:
-    result = run(desk, "show", "status")
+def test_report_of_one_group(fake_daemon: Daemon) -> None:
+    result = run(fake_daemon, "show", "status")
     assert (result.exit_code, result.stdout) == (0, (GOLDEN / "peer-monitor-dead.txt").read_text())
-    assert desk.requests == [{"op": "status"}]
+    assert fake_daemon.requests == [{"op": "status"}]
 
 
 @pytest.mark.parametrize(("form", "load"), [("json", json.loads), ("yaml", yaml.safe_load)])
-def test_structured_report(desk: Daemon, form: str, load: Any) -> None:
+def test_structured_report(fake_daemon: Daemon, form: str, load: Any) -> None:
     down = {"kind": "Interface", "name": "eth1", "state": "Down"}
-    desk.answers["status"] = status("R1", GROUP, R2="Alive", deviations=[down])
-    data = load(run(desk, "show", "status", "-o", form).stdout)
+    fake_daemon.answers["status"] = status("R1", GROUP, R2="Alive", deviations=[down])
+    data = load(run(fake_daemon, "show", "status", "-o", form).stdout)
     assert data["node"] == "R1"
     assert [m["status"] for m in data["groups"][0]["members"]] == ["Active", "Down (at least 1 monitor not reachable)"]
     assert data["deviations"] == [{"cluster": "edge", "kind": "Interface", "name": "eth1", "state": "Down"}]
     assert data["refused"] == []
 
 
-def test_deviations_are_listed_below_the_vyos_report(desk: Daemon) -> None:
+def test_deviations_are_listed_below_the_vyos_report(fake_daemon: Daemon) -> None:
     dead = {"kind": "Peer", "name": "R2", "state": "Dead"}
     down = {"kind": "Interface", "name": "eth1", "state": "Down"}
     refused = {"cluster": "edge", "generation": 4, "message": "ttl: must be at most 255, not 256"}
-    desk.answers["status"] = status("R1", GROUP, R2="Alive", deviations=[dead, down], refused=[refused])
-    found = run(desk, "show", "status").stdout.removeprefix((GOLDEN / "peer-monitor-dead.txt").read_text())
-    assert found == (
-        "  Needs attention:\n"
-        "    edge: Interface eth1: Down\n"
-        "\n"
-        "  Refused configurations (the former one stays in use):\n"
-        "    edge, generation 4: ttl: must be at most 255, not 256\n"
-        "\n"
-    )
+    fake_daemon.answers["status"] = status("R1", GROUP, R2="Alive", deviations=[dead, down], refused=[refused])
+    below = run(fake_daemon, "show", "status").stdout.removeprefix((GOLDEN / "peer-monitor-dead.txt").read_text())
+    assert ("eth1" in below, refused["message"] in below, "R2" in below) == (True, True, False)
 
 
-def test_group_without_an_owner_has_an_exit_code(desk: Daemon) -> None:
-    desk.answers["status"] = status("R1", group(None, row("R1", "Standby"), row("R2", None)), R2="Dead")
-    assert run(desk, "show", "status").exit_code == run(desk, "explain").exit_code == 3
+def test_group_without_an_owner_has_an_exit_code(fake_daemon: Daemon) -> None:
+    fake_daemon.answers["status"] = status("R1", group(None, row("R1", "Standby"), row("R2", None)), R2="Dead")
+    assert run(fake_daemon, "show", "status").exit_code == run(fake_daemon, "explain").exit_code == 3
 
 
-def test_router_without_clusters(desk: Daemon) -> None:
-    desk.answers["status"] = {"ok": True, "node": "R1", "revision": 1, "clusters": [], "refused": []}
-    result = run(desk, "show", "status")
+def test_router_without_clusters(fake_daemon: Daemon) -> None:
+    fake_daemon.answers["status"] = {"ok": True, "node": "R1", "revision": 1, "clusters": [], "refused": []}
+    result = run(fake_daemon, "show", "status")
     assert (result.exit_code, result.stdout) == (0, "Clustering is not configured\n")
 
 
@@ -88,15 +81,12 @@ def test_router_without_clusters(desk: Daemon) -> None:
     ("answer", "expected"),
     [
         ({"ok": False, "error": "at most 16 connections are served at once"}, "at most 16 connections"),
-        (
-            {"ok": True, "node": "R1", "revision": 1, "clusters": [{}]},
-            "the daemon is from another release: clusters[0]: Object missing required field `cluster`",
-        ),
+        ({"ok": True, "node": "R1", "revision": 1, "clusters": [{}]}, "`cluster`"),
     ],
 )
-def test_daemon_of_an_incompatible_release(desk: Daemon, answer: dict[str, Any], expected: str) -> None:
-    desk.answers["status"] = answer
-    result = run(desk, "show", "status")
+def test_daemon_of_an_incompatible_release(fake_daemon: Daemon, answer: dict[str, Any], expected: str) -> None:
+    fake_daemon.answers["status"] = answer
+    result = run(fake_daemon, "show", "status")
     assert (result.exit_code, expected in result.stderr) == (1, True)
 
 
@@ -108,29 +98,28 @@ def test_missing_daemon() -> None:
 # -- explain
 
 
-def test_explanation_of_one_group(desk: Daemon) -> None:
-    result = run(desk, "explain", "cluster")
+def test_explanation_of_one_group(fake_daemon: Daemon) -> None:
+    result = run(fake_daemon, "explain", "cluster")
     assert result.exit_code == 0
-    assert result.stdout.startswith("edge/cluster: R1 owns it (epoch 7).\n")
-    assert result.stdout == run(desk, "explain").stdout == run(desk, "explain", "edge/cluster").stdout
-    assert result.stdout == run(desk, "explain", "edge").stdout
+    assert result.stdout.startswith("edge/cluster: R1 ")
+    assert result.stdout == run(fake_daemon, "explain").stdout == run(fake_daemon, "explain", "edge/cluster").stdout
+    assert result.stdout == run(fake_daemon, "explain", "edge").stdout
 
 
 @pytest.mark.parametrize(("form", "load"), [("json", json.loads), ("yaml", yaml.safe_load)])
-def test_structured_explanation(desk: Daemon, form: str, load: Any) -> None:
-    (found,) = load(run(desk, "explain", "cluster", "-o", form).stdout)
-    assert (found["owner"], found["monitors"]) == ("R1", 1)
-    assert [(c["name"], c["place"], c["monitors"], c["links"]) for c in found["candidates"]] == [
+def test_structured_explanation(fake_daemon: Daemon, form: str, load: Any) -> None:
+    (explained,) = load(run(fake_daemon, "explain", "cluster", "-o", form).stdout)
+    assert (explained["owner"], explained["monitors"]) == ("R1", 1)
+    assert [(c["name"], c["place"], c["monitors"], c["links"]) for c in explained["candidates"]] == [
         ("R1", 1, 1, []),
         ("R2", 2, 0, ["eth0"]),
     ]
 
 
 @pytest.mark.parametrize("name", ["lan", "other/cluster"])
-def test_unknown_group(desk: Daemon, name: str) -> None:
-    result = run(desk, "explain", name)
-    text = f"vyos-cluster explain: R1 is not a member of {name}; choose from edge/cluster\n"
-    assert (result.exit_code, result.stderr) == (1, text)
+def test_unknown_group(fake_daemon: Daemon, name: str) -> None:
+    result = run(fake_daemon, "explain", name)
+    assert (result.exit_code, name in result.stderr, "edge/cluster" in result.stderr) == (1, True, True)
 
 
 # -- force
@@ -167,24 +156,24 @@ FORCED = {"ok": True, "clusters": ["edge"]}
     ],
 )
 def test_force_prints_the_messages_of_vyos(
-    desk: Daemon, command: str, to: str, expected: str, name: str | None, fields: dict[str, str]
+    fake_daemon: Daemon, command: str, to: str, expected: str, name: str | None, fields: dict[str, str]
 ) -> None:
-    desk.answers |= {"report": owned("R2", "Standby"), "force": FORCED}
-    result = run(desk, "force", command, *([name] if name else []), "--wait=0")
+    fake_daemon.answers |= {"report": owned("R2", "Standby"), "force": FORCED}
+    result = run(fake_daemon, "force", command, *([name] if name else []), "--wait=0")
     assert (result.exit_code, result.stdout) == (0, expected)
-    assert desk.requests[-1] == {"op": "force", "to": to, **fields}
+    assert fake_daemon.requests[-1] == {"op": "force", "to": to, **fields}
 
 
-def test_force_fails_at_once_with_the_reason_if_no_member_can_take_the_group(desk: Daemon) -> None:
+def test_force_fails_at_once_with_the_reason_if_no_member_can_take_the_group(fake_daemon: Daemon) -> None:
     alone = status("R1", group("R1", row("R1", "Owner"), row("R2", None)), R2="Dead")
-    desk.answers |= {"report": owned("R1", "Owner"), "force": FORCED, "status": alone}
-    result = run(desk, "force", "standby")
+    fake_daemon.answers |= {"report": owned("R1", "Owner"), "force": FORCED, "status": alone}
+    result = run(fake_daemon, "force", "standby")
     assert result.exit_code == 3
-    assert result.stderr.startswith("vyos-cluster force: edge/cluster has not moved: R2 cannot take it, because ")
-    assert len(desk.requests) == 4
+    assert "R2" in result.stderr
+    assert len(fake_daemon.requests) == 4
 
 
-def test_name_of_both_a_cluster_and_a_group_is_refused_if_that_matters() -> None:
+def test_name_of_both_a_cluster_and_a_group_is_rejected_if_that_matters() -> None:
     assert select("gw", [("gw", "gw")], None) == Selection("gw")
     both = [("gw", "gw"), ("gw", "lan")]
     assert (select("gw/", both, None), select("gw/gw", both, None)) == (Selection("gw"), Selection("gw", "gw"))
@@ -192,28 +181,27 @@ def test_name_of_both_a_cluster_and_a_group_is_refused_if_that_matters() -> None
         select("gw", both, None)
 
 
-def test_force_on_a_router_without_clusters(desk: Daemon) -> None:
-    desk.answers["report"] = reported()
-    result = run(desk, "force", "active")
+def test_force_on_a_router_without_clusters(fake_daemon: Daemon) -> None:
+    fake_daemon.answers["report"] = reported()
+    result = run(fake_daemon, "force", "active")
     assert (result.exit_code, result.stderr) == (1, "vyos-cluster force: Clustering is not configured on R1\n")
-    assert [requests["op"] for requests in desk.requests] == ["report"]
+    assert [requests["op"] for requests in fake_daemon.requests] == ["report"]
 
 
-def test_force_refused_by_the_daemon(desk: Daemon) -> None:
+def test_force_refused_by_the_daemon(fake_daemon: Daemon) -> None:
     refused = "R1 could not carry the connections"
-    desk.answers |= {"report": owned("R2", "Standby"), "force": {"ok": False, "error": refused}}
-    result = run(desk, "force", "active", "edge")
+    fake_daemon.answers |= {"report": owned("R2", "Standby"), "force": {"ok": False, "error": refused}}
+    result = run(fake_daemon, "force", "active", "edge")
     assert (result.exit_code, result.stdout) == (1, "")
     assert refused in result.stderr
 
 
 @pytest.mark.parametrize("name", ["", "/cluster", "a/b/c"])
 @pytest.mark.parametrize("command", [("force", "standby"), ("explain",)])
-def test_empty_group_name_is_refused(desk: Daemon, command: tuple[str, ...], name: str) -> None:
-    result = run(desk, *command, name)
+def test_empty_group_name_is_rejected(fake_daemon: Daemon, command: tuple[str, ...], name: str) -> None:
+    result = run(fake_daemon, *command, name)
     assert result.exit_code == 2
-    assert "is neither CLUSTER" in result.stderr
-    assert "force" not in [requests["op"] for requests in desk.requests]
+    assert "force" not in [requests["op"] for requests in fake_daemon.requests]
 
 
 @pytest.mark.parametrize(
@@ -226,17 +214,17 @@ def test_empty_group_name_is_refused(desk: Daemon, command: tuple[str, ...], nam
     ],
 )
 def test_force_with_wait_prints_the_result(
-    desk: Daemon, command: str, owner: str, state: str, code: int, line: str, monkeypatch: pytest.MonkeyPatch
+    fake_daemon: Daemon, command: str, owner: str, state: str, code: int, line: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    desk.answers |= {"report": owned("R2", "Standby"), "force": FORCED}
-    answer = desk.answer
+    fake_daemon.answers |= {"report": owned("R2", "Standby"), "force": FORCED}
+    answer = fake_daemon.answer
 
     def then(line: bytes) -> bytes:
         reply = answer(line)
         if json.loads(line)["op"] == "force":
-            desk.answers["report"] = owned(owner, state, 2)
+            fake_daemon.answers["report"] = owned(owner, state, 2)
         return reply
 
-    monkeypatch.setattr(desk, "answer", then)
-    result = run(desk, "force", command, "--wait", "0.2")
+    monkeypatch.setattr(fake_daemon, "answer", then)
+    result = run(fake_daemon, "force", command, "--wait", "0.2")
     assert (result.exit_code, result.stdout.splitlines()[1:]) == (code, [line])

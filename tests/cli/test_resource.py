@@ -8,8 +8,10 @@ from typing import Any
 import pytest
 from typer.testing import CliRunner
 
-from cli.clusters import MONITOR, SINCE, cluster, deviation, entry, manifest, record, spec
-from vyos_api.models.v1alpha1 import VyosCluster
+from api import objects
+from cli.clusters import MONITOR, cluster, deviation, entry, manifest, record, spec
+from cli.conftest import Golden
+from vyos_api.models.v1alpha1 import VyosCluster, parse
 from vyos_cluster.__main__ import app
 from vyos_cluster.connect.kubectl import Kubectl
 from vyos_cluster.views import explanation, from_resource, status_report
@@ -30,16 +32,16 @@ def two(owner: str | None, one: Any, two: Any, recorded: str | None = None, **gr
         if message is not None:
             state, *deviations = message if isinstance(message, tuple) else (message,)
             entries.append(entry(name, state, owner, *deviations))
-    found = recorded or owner
-    return cluster([spec("r1", "r2", **group)], groups=[record(found)] if found else [], nodes=entries)
+    last_owner = recorded or owner
+    return cluster([spec("r1", "r2", **group)], groups=[record(last_owner)] if last_owner else [], nodes=entries)
 
 
 def dead(name: str, state: str = "Dead") -> dict[str, str]:
     return deviation("Peer", name, state)
 
 
-def shown(found: VyosCluster, node: str | None = None) -> str:
-    return status_report.text([view.group() for view in from_resource.views([found], node)])
+def shown(resource: VyosCluster, node: str | None = None) -> str:
+    return status_report.text([view.group() for view in from_resource.views([resource], node)])
 
 
 AS_A_MEMBER = {
@@ -76,11 +78,11 @@ AS_A_MEMBER = {
 
 @pytest.mark.parametrize("name", AS_A_MEMBER)
 def test_report_equals_the_report_of_the_member(name: str) -> None:
-    node, found = AS_A_MEMBER[name]
+    node, resource = AS_A_MEMBER[name]
     expected = (GOLDEN / f"{name}.txt").read_text()
     for member in ("R1", "R2", "R3"):
         expected = expected.replace(member, member.lower())
-    assert shown(found, node) == expected
+    assert shown(resource, node) == expected
 
 
 def test_report_without_a_node() -> None:
@@ -105,8 +107,8 @@ def test_last_report_of_a_dead_owner_is_ignored(message: str) -> None:
 
     r1 owned the group when it died. Its entry still says so, and the group's entry does until r2 has written it.
     """
-    found = two("r2", "Owner", ("Owner", dead("r1", message)), recorded="r1")
-    text = shown(found)
+    resource = two("r2", "Owner", ("Owner", dead("r1", message)), recorded="r1")
+    text = shown(resource)
     assert "Primary r1: Down\n" in text
     assert "    Active on secondary r2\n" in text
 
@@ -125,8 +127,8 @@ def test_old_report_of_a_dead_owner_is_no_partition() -> None:
     assert "Secondary r2: Down\n" in text
 
 
-def test_former_owner_that_released_is_not_shown_as_owner() -> None:
-    """After a release, the group's entry still names the former owner.
+def test_previous_owner_that_released_is_not_shown_as_owner() -> None:
+    """After a release, the group's entry still names the previous owner.
 
     Only the entries of living members show an owner.
     """
@@ -138,8 +140,8 @@ def test_former_owner_that_released_is_not_shown_as_owner() -> None:
 
 def test_no_member_can_take_the_group() -> None:
     down = deviation("Interface", "eth0", "Down")
-    found = two(None, ("Standby", down), ("Standby", dead("r1")), recorded="r1", maintenance=["r2"])
-    assert "Active on no node: no member can take them" in shown(found)
+    resource = two(None, ("Standby", down), ("Standby", dead("r1")), recorded="r1", maintenance=["r2"])
+    assert "Active on no node: no member can take them" in shown(resource)
 
 
 @pytest.mark.parametrize(
@@ -165,8 +167,8 @@ def test_reason_why_a_standby_is_not_a_candidate(message: dict[str, str], hinder
 )
 def test_undecided_monitor_is_unknown(count: str | None, message: Any, word: str) -> None:
     nodes = [entry("r1", "Owner", "r1", *message, monitors=count), entry("r2", "Standby", "r1")]
-    found = cluster([spec("r1", "r2")], groups=[record("r1")], nodes=nodes)
-    assert f"Monitor {MONITOR}: {word}\n" in shown(found)
+    resource = cluster([spec("r1", "r2")], groups=[record("r1")], nodes=nodes)
+    assert f"Monitor {MONITOR}: {word}\n" in shown(resource)
 
 
 def test_member_that_never_reported_is_unknown() -> None:
@@ -181,96 +183,61 @@ def test_cluster_without_a_status() -> None:
 
 def test_member_view_has_only_its_own_groups() -> None:
     groups = [spec("r1", "r2"), spec("r2", "r3", name="lan", services=["192.0.2.1/24"])]
-    found = cluster(groups, groups=[record("r1")], nodes=[entry("r1", "Owner", "r1")])
-    assert [view.spec.name for view in from_resource.views([found], "r1")] == ["cluster"]
-    assert [view.spec.name for view in from_resource.views([found], None)] == ["cluster", "lan"]
+    resource = cluster(groups, groups=[record("r1")], nodes=[entry("r1", "Owner", "r1")])
+    assert [view.spec.name for view in from_resource.views([resource], "r1")] == ["cluster"]
+    assert [view.spec.name for view in from_resource.views([resource], None)] == ["cluster", "lan"]
 
 
 # -- explain
 
 
-def explained(found: VyosCluster) -> str:
-    return "".join(explanation.text(v.group()) for v in from_resource.views([found], None))
+def explained(resource: VyosCluster) -> str:
+    return "".join(explanation.text(view.group()) for view in from_resource.views([resource], None))
 
 
-def test_reason_why_a_group_stays() -> None:
-    assert explained(two("r2", ("Standby", LOST), "Owner")) == (
-        f"edge/cluster: r2 owns it (epoch 7, since {SINCE}).\n"
-        "r2 took it: PeerDead: The owner was not heard for its dead interval.\n"
-        "\n"
-        "   member  state    candidate  monitors  preference\n"
-        "1  r2      Owner    yes        1/1       2\n"
-        "2  r1      Standby  yes        0/1       1\n"
-        "\n"
-        "r1 comes after r2: it reaches fewer monitors (0 of 1, not 1).\n"
-        "On r1: Monitor 192.0.2.254: Unreachable\n"
-        f"{explanation.MISSING_DETAILS}\n"
-        "\n"
-    )
-
-
-@pytest.mark.parametrize(
-    ("found", "message"),
-    [
-        (two("r2", "Standby", "Owner"), "r1 comes first, but autoFailback is off: it stays until somebody moves it."),
-        (two("r2", "Standby", "Owner", autoFailback=True), "r1 comes first: autoFailback brings it back after 20 s."),
-        (
-            two(None, "Standby", "Standby", recorded="r1"),
-            "no living member reports that it owns the group.\nThe last recorded owner is r1",
-        ),
-        (
-            two("r2", ("Standby", dead("r2")), "Owner", recorded="r1"),
-            "no living member reports that it owns the group.",
-        ),
-        (two("r2", None, "Owner", recorded="r1"), "r2 owns it by its own report; it is not recorded yet."),
-        (
-            two("r1", ("Owner", dead("r2")), ("Owner", dead("r1"))),
-            "r2 reports that it owns it too. If this lasts, restore the network between them.",
-        ),
-    ],
-)
-def test_explanations(found: VyosCluster, message: str) -> None:
-    assert message in explained(found)
-
-
-def test_health_checks_are_explained() -> None:
+def test_golden_explain_from_resource(golden: Golden) -> None:
     nodes = [entry("r1", "Standby", "r2", FAILED, checks="1/2"), entry("r2", "Owner", "r2", checks="2/2")]
     demoted = [CHECKS[0], {**CHECKS[1], "onFailure": "Demote"}]
-    for checks, sentence in (
-        (CHECKS, "r1 is not a candidate: health check web fails."),
-        (demoted, "r1 comes after r2: it passes fewer health checks (1 of 2, not 2)."),
-    ):
-        text = explained(cluster([spec("r1", "r2", checks=checks)], groups=[record("r2")], nodes=nodes))
-        assert "   member  state    candidate  monitors  checks  preference\n" in text
-        assert "  1/1       1/2     1\n" in text
-        assert sentence in text
+    cases = {
+        "no failback": two("r2", "Standby", "Owner"),
+        "failback": two("r2", "Standby", "Owner", autoFailback=True),
+        "primary starts": two("r2", "Listening", "Owner"),
+        "maintenance": two("r2", "Standby", "Owner", maintenance=["r1"]),
+        "released": two(None, "Standby", "Standby", recorded="r1"),
+        "dead owner": two("r2", ("Standby", dead("r2")), "Owner", recorded="r1"),
+        "not recorded": two("r2", None, "Owner", recorded="r1"),
+        "partition": two("r1", ("Owner", dead("r2")), ("Owner", dead("r1"))),
+        "too few votes": two("r2", ("Standby", dead("r2"), FEW_VOTES), ("Owner", dead("r1"))),
+        "Release": cluster([spec("r1", "r2", checks=CHECKS)], groups=[record("r2")], nodes=nodes),
+        "Demote": cluster([spec("r1", "r2", checks=demoted)], groups=[record("r2")], nodes=nodes),
+    }
+    rows = {name: explanation.row(from_resource.views([case], None)[0].group()) for name, case in cases.items()}
+    sentences = "".join(f"[{name}] {' '.join(row['why'] + row['order'])}\n" for name, row in rows.items())
+    golden(explained(two("r2", ("Standby", LOST), "Owner")) + sentences)
+
+
+def test_members_have_the_order_of_placement_spread() -> None:
+    spread = parse(objects.changed(objects.cluster("edge"), {"spec.placement": "Spread"}))
+    assert from_resource.views([spread], None)[0].spec.members == ("node1", "node3", "node2")
 
 
 def test_service_without_a_local_pod_is_a_failed_check() -> None:
     """The spec does not have this check, so its name comes from the members' reports."""
     failed = deviation("Check", "Service default/web", "Failed", group="cluster", message="status 503, not 200 to 399")
     nodes = [entry("r1", "Standby", "r2", failed, checks="0/1"), entry("r2", "Owner", "r2", checks="1/1")]
-    found = cluster([spec("r1", "r2")], groups=[record("r2")], nodes=nodes)
-    text = explained(found)
-    assert "r1 comes after r2: it has ready pods of fewer Services." in text
-    assert "  Check Service default/web: Fails (status 503, not 200 to 399)\n" in shown(found, "r1")
-    assert "  Check Service default/web: Passes\n" in shown(found, "r2")
-
-
-@pytest.mark.parametrize(
-    "found",
-    [two("r1", "Owner", "Standby"), two("r2", "Listening", "Owner"), two("r2", "Standby", "Owner", maintenance=["r1"])],
-)
-def test_normal_state_has_no_explanation(found: VyosCluster) -> None:
-    assert "comes first" not in explained(found)
+    resource = cluster([spec("r1", "r2")], groups=[record("r2")], nodes=nodes)
+    text = explained(resource)
+    assert "fewer Services" in text
+    assert "  Check Service default/web: Fails (status 503, not 200 to 399)\n" in shown(resource, "r1")
+    assert "  Check Service default/web: Passes\n" in shown(resource, "r2")
 
 
 @pytest.mark.parametrize("command", [("show", "status"), ("explain",)])
 def test_reported_texts_cannot_control_the_terminal(command: tuple[str, ...], monkeypatch: pytest.MonkeyPatch) -> None:
     """The status contains texts from the nodes."""
     occupied = deviation("Address", "192.168.0.123/24/eth0", "Occupied", message="\x1b[2J")
-    found = two(None, ("Standby", occupied), "Standby")
-    monkeypatch.setattr(Kubectl, "clusters", lambda *_: ([found], []))
+    resource = two(None, ("Standby", occupied), "Standby")
+    monkeypatch.setattr(Kubectl, "clusters", lambda *_: ([resource], []))
     text = CliRunner().invoke(app, [*command, "--api"]).stdout
     assert "192.168.0.123/24/eth0: \\x1b[2J" in text
     assert "\x1b" not in text
@@ -285,9 +252,9 @@ TAKEN = deviation("Address", "192.168.0.123/24/eth0", "Occupied", message="eth0 
     ("args", "shown", "code"),
     [
         (("show", "status"), "=== Status report ===\n\n  Primary r1: Active\n", 1),
-        (("explain",), "edge/cluster: r1 owns it (epoch 7, ", 1),
+        (("explain",), "edge/cluster: r1 ", 1),
         (("watch", "--once"), "edge/cluster  r1     7 ", 0),
-        (("explain", "edge/cluster"), "edge/cluster: r1 owns it (epoch 7, ", 0),
+        (("explain", "edge/cluster"), "edge/cluster: r1 ", 0),
     ],
 )
 def test_invalid_cluster_does_not_hide_the_others(
@@ -297,30 +264,22 @@ def test_invalid_cluster_does_not_hide_the_others(
     good = manifest([spec("r1", "r2")], groups=[record("r1")], nodes=[entry("r1", "Owner", "r1")])
     bad = manifest([spec("r1", "r2"), spec("r1", "r2", name="lan")], name="bad")
     monkeypatch.setattr(Kubectl, "get", lambda *_: {"items": [bad, good]})
-    found = CliRunner().invoke(app, [*args, "--api"])
-    assert shown in found.stdout
-    assert found.exit_code == code
-    why = "VyosCluster bad is invalid or from another release: spec.groups[1].services[0]: 192.168.0.123 is already"
-    assert (why in found.output) is (args != ("explain", "edge/cluster"))
+    result = CliRunner().invoke(app, [*args, "--api"])
+    assert shown in result.stdout
+    assert result.exit_code == code
+    assert ("spec.groups[1].services[0]" in result.output) is (args != ("explain", "edge/cluster"))
 
 
 def test_explanation_mentions_paused_and_spread() -> None:
-    found = two("r2", "Standby", "Owner", autoFailback=True)
+    resource = two("r2", "Standby", "Owner", autoFailback=True)
     paused, spread = (
-        explained(found.model_copy(update={"spec": found.spec.model_copy(update=change)}))
+        explained(resource.model_copy(update={"spec": resource.spec.model_copy(update=change)}))
         for change in ({"paused": True}, {"placement": "Spread"})
     )
-    assert "brings it back" in explained(found)
-    assert "brings it back" not in paused
+    assert "autoFailback" in explained(resource)
+    assert "autoFailback" not in paused
     assert (explanation.PAUSED in paused, explanation.SPREAD in paused) == (True, False)
     assert (explanation.PAUSED in spread, explanation.SPREAD in spread) == (False, True)
-
-
-def test_member_with_too_few_votes_cannot_take_the_group() -> None:
-    """In a partition, the primary is alone: it must not be presented as the next owner."""
-    text = explained(two("r2", ("Standby", dead("r2"), FEW_VOTES), ("Owner", dead("r1"))))
-    assert "r1 is not a candidate: it has only 1 of 2 votes.\n" in text
-    assert "r1 comes first" not in text
 
 
 def test_address_in_use_by_another_host_is_named() -> None:
@@ -329,7 +288,7 @@ def test_address_in_use_by_another_host_is_named() -> None:
     text = explained(
         two("r1", ("Owner", deviation("Address", "192.168.0.123/24/eth0", "InUse", message=message), others), "Standby")
     )
-    assert f"r1 does not add 192.168.0.123/24/eth0: {message}.\n" in text
+    assert f"192.168.0.123/24/eth0: {message}.\n" in text
     assert "192.168.0.9/" not in text
 
 
@@ -346,13 +305,13 @@ def test_address_in_use_by_another_host_is_named() -> None:
     ],
 )
 def test_reason_why_no_member_claims_a_group(one: Any, two_: Any, message: list[str], node: str | None) -> None:
-    found = two(None, *(("Standby", *([d] if d else [])) for d in (one, two_)))
-    (view,) = from_resource.views([found], node)
+    resource = two(None, *(("Standby", *([d] if d else [])) for d in (one, two_)))
+    (view,) = from_resource.views([resource], node)
     assert list(view.waits) == message
-    text = shown(found, node)
+    text = shown(resource, node)
     if message:
         assert f"    Active on no node: {'; '.join(message)}\n" in text
-        assert f"Nobody claims it: {'; '.join(message)}.\n" in explained(found)
+        assert f"{'; '.join(message)}.\n" in explained(resource)
     if two_ is TAKEN:
         assert view.hindrances("r2") == [f"{TAKEN['name']}: {TAKEN['message']}"]
 

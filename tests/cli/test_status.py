@@ -14,7 +14,7 @@ import pytest
 from cli.members import MONITOR, group, row, seen
 from vyos_cluster.output.diagnostics import CommandError
 from vyos_cluster.views import from_daemon, status_report
-from vyos_cluster.views.group_view import GroupView, Presence
+from vyos_cluster.views.group_summary import GroupSummary, Presence
 
 GOLDEN = Path(__file__).parent / "status"
 SECOND = "192.0.2.253"
@@ -22,7 +22,7 @@ NONE = {"candidate": False}
 CHECKS = {"dns": {"passes": True}, "web": {"passes": False, "problem": "port 80: Connection refused"}}
 
 
-def view(node: str, owner: str | None, mine: str, theirs: str | None, peer: str = "Alive", **more: Any) -> GroupView:
+def view(node: str, owner: str | None, mine: str, theirs: str | None, peer: str = "Alive", **more: Any) -> GroupSummary:
     """Return the group as `node` sees it, with its own state and that of the other member.
 
     R1 is the primary, R2 the secondary.
@@ -33,11 +33,11 @@ def view(node: str, owner: str | None, mine: str, theirs: str | None, peer: str 
     rows = [
         row(name, states[name], monitors=reached.get(name, 1), checks=passed.get(name), **able) for name in ("R1", "R2")
     ]
-    (found,) = from_daemon.groups(seen(node, group(owner, *rows, **more), **{other: peer}))
-    return found
+    (shown,) = from_daemon.groups(seen(node, group(owner, *rows, **more), **{other: peer}))
+    return shown
 
 
-def cases(node: str) -> dict[str, GroupView]:
+def cases(node: str) -> dict[str, GroupSummary]:
     """Return the states that VyOS could report, as `node` sees them. The keys are VyOS's names for these states."""
     other = "R2" if node == "R1" else "R1"
     owned = view(node, node, "Owner", "Standby")
@@ -61,17 +61,17 @@ def cases(node: str) -> dict[str, GroupView]:
 
 
 VYOS = {
-    **{f"primary-{name}": found for name, found in cases("R1").items()},
-    **{f"secondary-{name}": found for name, found in cases("R2").items()},
+    **{f"primary-{name}": shown for name, shown in cases("R1").items()},
+    **{f"secondary-{name}": shown for name, shown in cases("R2").items()},
     "primary-no-monitors": view("R1", "R1", "Owner", "Standby", monitors={}, reached={"R1": 0, "R2": 0}),
 }
 
 
-def three(owner: str | None, *states: str | None, **peers: str) -> GroupView:
+def three(owner: str | None, *states: str | None, **peers: str) -> GroupSummary:
     """Return a group of three members as R1 sees it."""
     rows = [row(name, state, monitors=1) for name, state in zip(("R1", "R2", "R3"), states, strict=True)]
-    (found,) = from_daemon.groups(seen("R1", group(owner, *rows), **peers))
-    return found
+    (shown,) = from_daemon.groups(seen("R1", group(owner, *rows), **peers))
+    return shown
 
 
 OURS = {
@@ -119,18 +119,18 @@ def test_node_outside_the_group_gets_the_error_message_of_vyos() -> None:
 
 
 def test_structured_output_has_values_and_texts() -> None:
-    (found,) = status_report.rows([VYOS["primary-monitors"]])
-    assert found["members"][1] == {
+    (fields,) = status_report.rows([VYOS["primary-monitors"]])
+    assert fields["members"][1] == {
         "name": "R2",
         "role": "secondary",
         "here": False,
         "state": "Standby",
         "status": "Active (standby)",
     }
-    assert found["monitors"][0] == {"address": MONITOR, "reachable": False, "status": "Unreachable"}
-    assert found["checks"] == []
-    del found["members"], found["monitors"], found["checks"]
-    assert found == {
+    assert fields["monitors"][0] == {"address": MONITOR, "reachable": False, "status": "Unreachable"}
+    assert fields["checks"] == []
+    del fields["members"], fields["monitors"], fields["checks"]
+    assert fields == {
         "cluster": "edge",
         "group": "cluster",
         "owner": "R1",
@@ -142,7 +142,7 @@ def test_structured_output_has_values_and_texts() -> None:
 def test_only_refused_kernel_objects_are_shown_as_missing() -> None:
     mac, route = "virtual MAC 00:00:5e:00:01:07", "route 0.0.0.0/0 via 192.168.0.1"
     refused = {"kind": "Routing", "name": f"{mac} on eth0v7v4", "state": "Refused", "group": "cluster"}
-    found = group("r1", row("r1", "Owner"), row("r2", "Standby"), objects=[mac, route])
-    found["checks"] = {"kernel objects": {"passes": False}}
-    text = status_report.text(from_daemon.groups(seen("r1", found, deviations=[refused])))
+    reported = group("r1", row("r1", "Owner"), row("r2", "Standby"), objects=[mac, route])
+    reported["checks"] = {"kernel objects": {"passes": False}}
+    text = status_report.text(from_daemon.groups(seen("r1", reported, deviations=[refused])))
     assert f"    wants {mac}\n    with {route}\n" in text

@@ -29,8 +29,8 @@ def test_votes_are_shown(witness: str | None, suffix: str) -> None:
     line = f"Votes of r1: 4 (3 needed){suffix}"
 
     assert status_report.text(groups).count(f"  {line}\n") == 2
-    assert [found["quorum"] for found in status_report.rows(groups)] == [{"r1": quorum}] * 2
-    for found in map(explanation.row, (view.group(), *from_daemon.groups(answer))):
-        assert (found["why"][-1], found["quorum"]) == (f"{line}.", {"r1": quorum})
-    for picture in (resource_table.picture([resource]), daemon_table.picture(answer)):
+    assert [fields["quorum"] for fields in status_report.rows(groups)] == [{"r1": quorum}] * 2
+    for fields in map(explanation.row, (view.group(), *from_daemon.groups(answer))):
+        assert (fields["why"][-1], fields["quorum"]) == (f"{line}.", {"r1": quorum})
+    for picture in (resource_table.render([resource]), daemon_table.render(answer)):
         assert f"edge: {line}\n" in printed(picture)

@@ -22,7 +22,7 @@ from vyos_cluster.views import daemon_table, resource_table
 
 
 def shown(owner: str | None, peer: str, *deviations: dict[str, Any], width: int = 140, colour: bool = False) -> str:
-    found = group(
+    reported = group(
         owner,
         row("r1", "Owner", monitors=0),
         row("r2", None),
@@ -31,18 +31,18 @@ def shown(owner: str | None, peer: str, *deviations: dict[str, Any], width: int 
         services=["ssh.service"],
         monitors={"192.0.2.1": True, "192.0.2.2": False, "192.0.2.3": None},
     )
-    answer = status("r1", found, deviations=deviations)
+    answer = status("r1", reported, deviations=deviations)
     (edge,) = answer["clusters"]
     edge["interfaces"] = {"eth0": True, "eth1": False}
     edge["peers"] = [{"name": "r2", "state": peer, "links": ["eth0", "eth1"]}]
     console = Console(width=width, force_terminal=colour, color_system="standard" if colour else None)
     with console.capture() as capture:
-        console.print(daemon_table.picture(msgspec.convert(answer, StatusAnswer)))
+        console.print(daemon_table.render(msgspec.convert(answer, StatusAnswer)))
     return capture.get()
 
 
 def line(text: str, word: str) -> list[str]:
-    return next(found.split() for found in text.splitlines() if found.startswith(word))
+    return next(printed.split() for printed in text.splitlines() if printed.startswith(word))
 
 
 def test_group_and_its_candidates() -> None:
@@ -55,7 +55,9 @@ def test_group_and_its_candidates() -> None:
 def test_links_and_monitors() -> None:
     text = shown("r1", "Alive")
     assert [text.count(row) for row in ("edge     eth0  Up", "edge     eth1  Down")] == [1, 1]
-    rows = [found.split()[1:] for found in text.splitlines() if found.startswith("edge/g") and "192.0.2." in found]
+    rows = [
+        printed.split()[1:] for printed in text.splitlines() if printed.startswith("edge/g") and "192.0.2." in printed
+    ]
     assert rows == [["192.0.2.1", "Reachable"], ["192.0.2.2", "Unreachable"], ["192.0.2.3", "Undecided"]]
 
 
@@ -97,7 +99,7 @@ def test_missing_daemon_error_names_the_socket() -> None:
 
 def test_hung_daemon_is_reported(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Its guardian has removed the addresses, so the view must not show its last answer for long."""
-    monkeypatch.setattr(watch, "ANSWER_S", 0.2)
+    monkeypatch.setattr(watch, "REPLY_TIMEOUT_S", 0.2)
     with socket.socket(socket.AF_UNIX) as hung:
         hung.bind(str(tmp_path / "sock"))
         hung.listen()
@@ -106,10 +108,10 @@ def test_hung_daemon_is_reported(tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 
 
 def test_view_of_a_vyoscluster_status() -> None:
-    found = two("r1", "Owner", "Standby")
+    resource = two("r1", "Owner", "Standby")
     console = Console(width=160)
     with console.capture() as capture:
-        console.print(resource_table.picture([found]))
+        console.print(resource_table.render([resource]))
     text = capture.get()
     assert line(text, "edge/cluster")[:4] == ["edge/cluster", "r1", "7", "PeerDead"]
     assert line(text, "edge     r1")[2:4] == ["Alive", "cluster:Owner"]
@@ -118,10 +120,12 @@ def test_view_of_a_vyoscluster_status() -> None:
 
 def test_degraded_conditions_are_shown_first() -> None:
     broken = condition("Degraded", "True", "MemberDown", "r9 is \x1b[31mdead")
-    found = cluster([spec("r1", "r2")], groups=[record("r1")], nodes=[entry("r1", "Owner", "r1")], conditions=[broken])
+    resource = cluster(
+        [spec("r1", "r2")], groups=[record("r1")], nodes=[entry("r1", "Owner", "r1")], conditions=[broken]
+    )
     console = Console(width=160)
     with console.capture() as capture:
-        console.print(resource_table.picture([found]))
+        console.print(resource_table.render([resource]))
     assert capture.get().startswith("edge: Degraded is True: MemberDown: r9 is")
     assert "\x1b" not in capture.get()
 

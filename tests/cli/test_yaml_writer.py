@@ -75,8 +75,8 @@ def test_repeated_value_is_written_without_an_alias() -> None:
 
 def test_yaml_is_written_only_by_this_module() -> None:
     root = Path(__file__).parents[2]
-    found = [p for part in ("api", "cli", "operator", "node-agent") for p in (root / part / "src").rglob("*.py")]
-    assert [p.name for p in found if re.search(r"yaml\.(safe_)?(dump|emit|serialize)", p.read_text())] == [
+    sources = [p for part in ("api", "cli", "operator", "node-agent") for p in (root / part / "src").rglob("*.py")]
+    assert [p.name for p in sources if re.search(r"yaml\.(safe_)?(dump|emit|serialize)", p.read_text())] == [
         "yaml_writer.py"
     ]
 
@@ -87,7 +87,7 @@ def test_kubectl_reads_the_output_unchanged(apiserver: ApiServer) -> None:
     body = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "strings", "namespace": "default"}}
     apiserver.kubectl("apply", "-f", "-", stdin=yaml_writer.dump({**body, "data": data}))
     try:
-        found = json.loads(apiserver.kubectl("get", "configmap", "strings", "-ojson"))
-        assert found["data"] == data
+        stored = json.loads(apiserver.kubectl("get", "configmap", "strings", "-ojson"))
+        assert stored["data"] == data
     finally:
         apiserver.kubectl("delete", "configmap", "strings")

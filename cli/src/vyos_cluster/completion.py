@@ -24,19 +24,19 @@ NO_FILES, FILES = 4, 0
 
 def offer(words: Sequence[str]) -> str:
     """Return the candidates for the last word, one per line, and the directive."""
-    begun = words[-1] if words else ""
-    asked = {
+    prefix = words[-1] if words else ""
+    environment = {
         "_VYOS_CLUSTER_COMPLETE": "complete_bash",
         "COMP_WORDS": shlex.join([PROGRAM, *words]),
         "COMP_CWORD": str(max(1, len(words))),
     }
-    os.environ.update(asked)
-    said = io.StringIO()
-    with contextlib.redirect_stdout(said), contextlib.suppress(SystemExit):
+    os.environ.update(environment)
+    output = io.StringIO()
+    with contextlib.redirect_stdout(output), contextlib.suppress(SystemExit):
         app(prog_name=PROGRAM)
-    found = said.getvalue().split()
-    files = not found and not begun.startswith("-")
-    return "\n".join([*found, f":{FILES if files else NO_FILES}", ""])
+    candidates = output.getvalue().split()
+    files = not candidates and not prefix.startswith("-")
+    return "\n".join([*candidates, f":{FILES if files else NO_FILES}", ""])
 
 
 def main() -> None:

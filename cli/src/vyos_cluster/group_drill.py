@@ -1,7 +1,7 @@
 """The drill of one group, built from the requests `force`, `status` and `history`.
 
 Over Kubernetes, each standby is asked to take the group, and reports its own checks. A socket reaches only one daemon.
-That can give the group only to the best other member, and knows of it only what the heartbeats say.
+That daemon can hand the group only to the best other member, whose state it knows only from heartbeats.
 """
 
 from __future__ import annotations
@@ -27,16 +27,16 @@ from vyos_api.agent.control_protocol import (
 from vyos_api.states_and_reasons import OWNING, FailoverReason, Force, Reason, Serving, State
 from vyos_cluster.connect.agent_pod import AgentPod, ask, of_node
 from vyos_cluster.output.diagnostics import CommandError
-from vyos_cluster.views.group_view import problems
+from vyos_cluster.views.group_summary import problems
 
 POLL_S = 0.1
 REPEAT_S = 1.0
-"""A daemon forgets a `force` that finds no ready member."""
+"""The interval between `force` requests. A daemon drops such a request if no member is ready."""
 READY_S = 10.0
-"""How long a standby may take to become ready, and to get the connections after the previous move."""
+"""How long a standby may take to become ready, and to sync the conntrack entries after the previous move."""
 MOVE_S = 30.0
 HOLD_S = 3.0
-"""The least time on a standby. A daemon reports a route that the kernel rejects only after 2 s."""
+"""The minimum time that a standby keeps the group. A daemon needs 2 s to report a route that the kernel rejects."""
 ERRORS = (ControlError, CommandError)
 
 
@@ -71,7 +71,7 @@ class GroupDrill:
     def __init__(
         self, daemon: Path | AgentPod, cluster: str, group: str, wait_s: float, interrupted: Callable[[], bool]
     ) -> None:
-        """`daemon`: that of any member. Raises one of ERRORS if it cannot be queried, or the group has no owner."""
+        """Read the group's state from any member's `daemon`. Raises one of ERRORS, also if the group has no owner."""
         self._daemon, self._names, self._wait_s, self._interrupted = daemon, (cluster, group), wait_s, interrupted
         self._node = ask(daemon, StatusRequest(), StatusAnswer).node
         self._daemons = {self._node: daemon}
@@ -138,7 +138,7 @@ class GroupDrill:
         raise CommandError(f"{member} is not {'in sync' if candidate.ready else 'ready'}, so the group has not moved")
 
     def _move_out(self, member: str, epoch: int) -> None:
-        """Raises one of ERRORS. A request cannot be withdrawn, so an interruption must wait for its result."""
+        """Move the group to a member. A request cannot be withdrawn, so this waits even after an interruption."""
         requested, problem = False, ""
         for _ in _polls(MOVE_S):
             try:
@@ -156,7 +156,7 @@ class GroupDrill:
         raise CommandError(f"{member} has not taken the group within {MOVE_S:g} s{problem}")
 
     def _await_checks(self, trial: Trial) -> None:
-        """Return when the member has passed as the owner. Raises one of ERRORS."""
+        """Wait until the tested member passes its checks as the owner. Raises one of ERRORS."""
         member, passed = trial.member, False
         settle_s = self._initial.settle_ms / 1000
         limit_s = max(self._wait_s, settle_s + HOLD_S)
@@ -175,7 +175,7 @@ class GroupDrill:
                 if (reason := self._last_reason(member)) != Reason.FAILBACK:
                     raise CommandError(f"{member} has not kept the group ({reason})")
                 if not passed:
-                    raise CommandError("autoFailback came before the results of the checks; raise failbackDelay")
+                    raise CommandError("the group failed back before the checks had results; raise failbackDelay")
                 return
             passed |= all(results.values()) and elapsed_s >= settle_s and (not direct or _serves(group))
             if passed and elapsed_s >= HOLD_S:
@@ -210,7 +210,7 @@ class GroupDrill:
     # -- the daemons
 
     def _nearest(self, member: str) -> Path | AgentPod:
-        """Return the daemon of a member, or else the one of this router."""
+        """Return a member's daemon. With --socket, return the local daemon, because no other is reachable."""
         if isinstance(self._daemon, AgentPod) and member not in self._daemons:
             self._daemons[member] = of_node(self._daemon.kubectl, member)
         return self._daemons.get(member, self._daemon)
@@ -236,7 +236,7 @@ class GroupDrill:
         return next((move.reason for cluster in history.clusters for move in cluster.moves), "its daemon has restarted")
 
     def _problems(self, trial: Trial) -> list[str]:
-        """Return what the tested member reports about the group, or else what this router does."""
+        """Return the group's problems on the tested member. With --socket, only those known locally are available."""
         member, moved = trial.member, trial.move_ms is not None
         try:
             status = ask(self._nearest(member), StatusRequest(), StatusAnswer)

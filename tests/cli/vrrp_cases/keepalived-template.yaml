@@ -14,10 +14,3 @@ spec:
       failbackDelay: 60s
       checks: [{name: bond0-10, link: {interface: bond0.10}, onFailure: Release}]
       services: [10.1.10.1/24/bond0.10, 10.1.20.1/24/bond0.20, "fe80::1:1/64/bond0.10"]
-notes:
-  - "r1.conf:1:1: initDeadInterval"
-  - "r1.conf:1:1: create a pre-shared secret"
-  - "r1.conf:3:5: router_id: not needed"
-  - "r1.conf:6:5: smtp_alert: not carried"
-  - "r1.conf:15:15: no other member can take over"
-  - "r1.conf:18:5: virtual router ID"

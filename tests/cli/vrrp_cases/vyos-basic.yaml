@@ -6,7 +6,3 @@ spec:
   preSharedSecret: {secretKeyRef: {name: edge-psk, key: secret}}
   groups:
     - {name: LAN, primary: r1, secondaries: [r2], autoFailback: false, services: [192.0.2.1/24/eth1]}
-notes:
-  - "r1.set:1:1: initDeadInterval"
-  - "r1.set:1:1: create a pre-shared secret"
-  - "r1.set:1:38: virtual router ID"

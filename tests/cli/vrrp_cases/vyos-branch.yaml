@@ -29,17 +29,3 @@ spec:
           rise: 1
           onFailure: Release
       services: [10.9.20.1/24/bond0.20]
-notes:
-  - "r1.set:1:1: create a pre-shared secret"
-  - "r1.set:1:51: interval: not carried"
-  - "r1.set:5:46: version: not carried"
-  - "r1.set:8:60: 200ms longer"
-  - "r1.set:9:41: description: not carried"
-  - "r1.set:12:59: 9.9.9.9 is a monitor"
-  - "r1.set:16:47: exclude-vrrp-interface"
-  - "r1.set:18:59: run /config/scripts/dhcp.sh"
-  - "r1.set:19:59: run /config/scripts/dhcp.sh"
-  - "r1.set:20:41: virtual router ID"
-  - "r1.set:22:60: executable health-check-VOICE"
-  - "r1.set:22:60: 30s, the limit"
-  - "r1.set:26:28: snmp: not carried"

@@ -18,12 +18,3 @@ spec:
       monitors: [203.0.113.1]
       checks: [{name: eth2, link: {interface: eth2}, onFailure: Release}]
       services: [203.0.113.2/29/eth0, "2001:db8:1::1/64/eth1"]
-notes:
-  - "r1.boot:1:1: create a pre-shared secret"
-  - "r1.boot:6:15: no other member can take over"
-  - "r1.boot:10:32: different advertisement intervals (1s, 2s)"
-  - "r1.boot:12:26: unicastAddresses"
-  - "r1.boot:16:13: virtual router ID"
-  - "r1.boot:28:22: monitorDeadInterval"
-  - "r1.boot:28:22: 203.0.113.1 is a monitor"
-  - "r1.boot:35:17: run /config/scripts/vrrp-up.sh"

@@ -12,7 +12,7 @@ import typer
 from vyos_api.manifests import yaml_writer
 from vyos_api.names import DNS_LABEL, DNS_SUBDOMAIN
 from vyos_cluster.output import reading
-from vyos_cluster.output.diagnostics import Note, Place, Refused
+from vyos_cluster.output.diagnostics import InvalidInput, Note, Place
 from vyos_cluster.vrrp import merger, sources
 from vyos_cluster.vrrp.hook_files import HookFiles
 from vyos_cluster.vrrp.model import ConversionReport
@@ -77,7 +77,7 @@ def command(
             raise typer.BadParameter(f"--hooks is only for VRRP; {importer.VRRP_USAGE}")
         else:
             written, notes = _convert(reading.read(files[0]), to, name, namespace)
-    except Refused as error:
+    except InvalidInput as error:
         for line in error.lines(title):
             typer.echo(line, err=True)
         raise typer.Exit(1) from None
@@ -92,11 +92,11 @@ def _convert(text: str, to: To, name: str | None, namespace: str | None) -> tupl
             raise typer.BadParameter("--name and --namespace are only for --to kubernetes")
         return exporter.export(text, to is To.COMMANDS)
     if sources.is_keepalived(text):
-        raise Refused((Place(), f"this is a keepalived.conf; {importer.VRRP_USAGE}"))
+        raise InvalidInput((Place(), f"this is a keepalived.conf; {importer.VRRP_USAGE}"))
     source = tokenizer.read(text)
-    said = importer.names_in(source) or importer.Names()
-    secret = said.secret if name is None else None
-    names = importer.Names(name or said.cluster, namespace or said.namespace, secret, said.key)
+    from_comment = importer.names_in(source) or importer.Names()
+    secret = from_comment.secret if name is None else None
+    names = importer.Names(name or from_comment.cluster, namespace or from_comment.namespace, secret, from_comment.key)
     note = Note.comments(importer.comments_in(source))
     sync = conntrack_sync.find(tokenizer.read(text, ("service",)).paths, "cluster")
     manifests, notes = importer.manifests(source, names, sync)

@@ -20,7 +20,7 @@ from vyos_cluster.group_drill import DrillOutcome, GroupDrill, Trial
 from vyos_cluster.output.diagnostics import CommandError
 from vyos_cluster.output.exits import exit_on_error
 from vyos_cluster.output.formats import NOT_CONFIGURED, Form, Output, show
-from vyos_cluster.views.group_view import check_title
+from vyos_cluster.views.group_summary import check_title
 
 FAILED, INTERRUPTED = 3, 130
 """Exit codes."""

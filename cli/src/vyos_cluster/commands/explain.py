@@ -33,10 +33,10 @@ def command(
         if isinstance(where, Kubectl):
             clusters, errors = where.clusters()
             selection = select_in_resources(target, clusters, errors)
-            everything = [view.group() for view in from_resource.views(clusters, None)]
+            all_groups = [view.group() for view in from_resource.views(clusters, None)]
         else:
-            answer = ask(where, StatusRequest(), StatusAnswer)
-            selection, everything = select_on_daemon(target, answer), from_daemon.groups(answer)
-        found = [g for g in everything if selection.has(g.cluster, g.name)]
-    show(output, "".join(map(explanation.text, found)) or NOT_CONFIGURED, [explanation.row(g) for g in found])
-    exit_if_unhealthy("explain", errors if target is None else [], (g.owner for g in found))
+            status = ask(where, StatusRequest(), StatusAnswer)
+            selection, all_groups = select_on_daemon(target, status), from_daemon.groups(status)
+        groups = [g for g in all_groups if selection.has(g.cluster, g.name)]
+    show(output, "".join(map(explanation.text, groups)) or NOT_CONFIGURED, [explanation.row(g) for g in groups])
+    exit_if_unhealthy("explain", errors if target is None else [], (g.owner for g in groups))

@@ -35,7 +35,7 @@ from vyos_cluster.output.diagnostics import printable
 from vyos_cluster.output.exits import exit_on_error
 from vyos_cluster.output.formats import NOT_CONFIGURED
 from vyos_cluster.views import from_daemon, from_resource
-from vyos_cluster.views.group_view import GroupView
+from vyos_cluster.views.group_summary import GroupSummary
 
 NOT_MOVED = 3
 """Exit code: a group has not moved as requested within the time limit."""
@@ -51,7 +51,7 @@ MOVING = frozenset({State.GIVING, State.YIELDING})
 Groups = dict[tuple[str, str], GroupReport]
 """Groups by cluster and name."""
 Wait = Annotated[
-    float, typer.Option("--wait", min=0, max=3600, metavar="SECONDS", help="How long to wait for the moves; 0: not.")
+    float, typer.Option("--wait", min=0, max=3600, metavar="SECONDS", help="How long to wait for moves; 0: no wait.")
 ]
 Insist = Annotated[bool, typer.Option("--insist", help="Move a group even if its connections are lost.")]
 app = typer.Typer(no_args_is_help=True)
@@ -100,7 +100,7 @@ def standby(
         typer.Option(
             "--node",
             metavar="NODE",
-            help="Over Kubernetes: the router that gives the group away. The default is the owner.",
+            help="Over Kubernetes: the router that hands the group over. The default is the owner.",
         ),
     ] = None,
     wait: Wait = WAIT_S,
@@ -120,7 +120,7 @@ def _force(
     to: Force, where: Path | Kubectl, node: str | None, target: str | None, wait_s: float, *, insist: bool
 ) -> None:
     with exit_on_error("force"):
-        daemon, selection = agent_pod.chosen(where, node, target)
+        daemon, selection = agent_pod.select_daemon(where, node, target)
         report = ask(daemon, ReportRequest(), ReportAnswer).report
         if target is None and not report.clusters:
             raise control_client.ControlError(f"{NOT_CONFIGURED.strip()} on {report.node}")
@@ -140,20 +140,20 @@ def _follow(to: Force, where: Path | AgentPod, selection: Selection, before: Gro
     while True:
         left_ms = max(0, min(TIMEOUT_MS, int(1000 * (end_s - time.monotonic()))))
         report = ask(where, ReportRequest(revision, left_ms), ReportAnswer).report
-        revision, now = report.revision, _groups(report, selection)
-        left = [key for key in before if key not in now or not _has_moved(to, report.node, now[key])]
-        views = from_daemon.groups(ask(where, StatusRequest(), StatusAnswer)) if left else []
-        hindered = {(view.cluster, view.name): _hindrance(to, view) for view in views}
-        if all(hindered.get(key) for key in left) or time.monotonic() >= end_s:
+        revision, current = report.revision, _groups(report, selection)
+        pending = [key for key in before if key not in current or not _has_moved(to, report.node, current[key])]
+        views = from_daemon.groups(ask(where, StatusRequest(), StatusAnswer)) if pending else []
+        obstacles = {(view.cluster, view.name): _hindrance(to, view) for view in views}
+        if all(obstacles.get(key) for key in pending) or time.monotonic() >= end_s:
             break
-    for key, group in now.items():
+    for key, group in current.items():
         typer.echo(f"{'/'.join(key)}: {_owner_change(before[key].owner if key in before else None, group.owner)}")
-    if left and isinstance(where, AgentPod):  # a daemon knows little about the problems of other members
+    if pending and isinstance(where, AgentPod):  # a daemon knows little about the problems of other members
         with contextlib.suppress(KubectlError):
             views = [view.group() for view in from_resource.views(where.kubectl.clusters()[0], None)]
     causes = {(view.cluster, view.name): _causes(to, report.node, view) for view in views}
     late = f"no member was ready within {wait_s:g} s"
-    return [f"{'/'.join(key)} has not moved: {hindered.get(key) or late}{causes.get(key, '')}" for key in left]
+    return [f"{'/'.join(key)} has not moved: {obstacles.get(key) or late}{causes.get(key, '')}" for key in pending]
 
 
 def _owner_change(previous: str | None, owner: str | None) -> str:
@@ -162,13 +162,13 @@ def _owner_change(previous: str | None, owner: str | None) -> str:
     return f"{previous or 'nobody'} -> {owner or 'nobody'}"
 
 
-def _causes(to: Force, node: str, group: GroupView) -> str:
+def _causes(to: Force, node: str, group: GroupSummary) -> str:
     """Return the problems of the members that should take a group, each on a new line."""
     targets = (m for m in group.members if (m.name == node) == (to is Force.ACTIVE))
     return "".join(f"\n  On {m.name}: {printable(problem)}" for m in targets for problem in m.problems)
 
 
-def _hindrance(to: Force, group: GroupView) -> str:
+def _hindrance(to: Force, group: GroupSummary) -> str:
     """Return why no member can take a group as requested; "" if one can."""
     targets = [m for m in group.members if (m.name == group.node) == (to is Force.ACTIVE)]
     if any(m.eligible or m.name == group.owner for m in targets):

@@ -60,31 +60,31 @@ def command(
     if isinstance(where, Kubectl) and (target, node) == (None, None):
         raise typer.BadParameter("give a router with --node, or a cluster or group to query its owner")
     with exit_on_error("history"):
-        daemon, selection = agent_pod.chosen(where, node, target)
-        answer = ask(daemon, HistoryRequest(*selection), HistoryAnswer)
-    show(output, text(answer), rows(answer))
+        daemon, selection = agent_pod.select_daemon(where, node, target)
+        history = ask(daemon, HistoryRequest(*selection), HistoryAnswer)
+    show(output, text(history), rows(history))
 
 
-def rows(answer: HistoryAnswer) -> list[dict[str, Any]]:
+def rows(history: HistoryAnswer) -> list[dict[str, Any]]:
     """Return each move as a dict for JSON and YAML."""
     return [
-        {"cluster": c.cluster, "group": m.group, "node": answer.node, **msgspec.to_builtins(m)}
-        for c in answer.clusters
+        {"cluster": c.cluster, "group": m.group, "node": history.node, **msgspec.to_builtins(m)}
+        for c in history.clusters
         for m in c.moves
     ]
 
 
-def text(answer: HistoryAnswer) -> str:
+def text(history: HistoryAnswer) -> str:
     """Return a table of moves for each cluster, followed by the meaning of its reasons."""
     parts = []
-    for cluster in answer.clusters:
+    for cluster in history.clusters:
         since = f"since {_time(cluster.since_ms)}"
         if cluster.moves:
-            head = f"{cluster.cluster}: the last moves of {answer.node} {since}, newest first\n\n"
-            cells = [_cells(answer.node, move) for move in cluster.moves]
+            head = f"{cluster.cluster}: the last moves of {history.node} {since}, newest first\n\n"
+            cells = [_cells(history.node, move) for move in cluster.moves]
             parts.append(f"{head}{columns([HEAD, *cells])}\n{_words(cluster.moves)}\n")
         else:
-            parts.append(f"{cluster.cluster}: {answer.node} made no move {since}.\n")
+            parts.append(f"{cluster.cluster}: {history.node} made no move {since}.\n")
     return "".join(parts) or NOT_CONFIGURED
 
 
@@ -113,8 +113,8 @@ def _reasons(move: Move) -> list[str]:
 
 def _words(moves: Sequence[Move]) -> str:
     """Explain each reason of a table once."""
-    said = dict.fromkeys(word for move in moves for word in _reasons(move))
-    return "".join(f"{word}: {reason_text(word)}\n" for word in said)
+    reasons = dict.fromkeys(reason for move in moves for reason in _reasons(move))
+    return "".join(f"{reason}: {reason_text(reason)}\n" for reason in reasons)
 
 
 def _time(wall_ms: int) -> str:

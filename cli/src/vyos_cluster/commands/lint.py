@@ -11,7 +11,7 @@ from vyos_cluster.linting import manifest_lint
 from vyos_cluster.linting.advice import AdviceRule
 from vyos_cluster.linting.manifest_lint import LintFinding
 from vyos_cluster.output import reading
-from vyos_cluster.output.diagnostics import Refused
+from vyos_cluster.output.diagnostics import InvalidInput
 from vyos_cluster.output.formats import Form, Output, show
 
 
@@ -34,24 +34,24 @@ def command(
     Each finding has the form FILE:LINE:COLUMN, level, document, field, and what to do. Exit codes: 0 if there are no
     errors; 1 for an error or an unreadable file, or, with --strict, for advice; 2 for wrong usage.
     """
-    found = _findings(files, _gap_ms(gaps), allow or [])
-    lines = [*(f.line() for f in found), _sum(found)]
-    show(output, "".join(f"{line}\n" for line in lines), [f.row() for f in found])
-    if any(f.level == manifest_lint.ERROR or strict for f in found):
+    findings = _findings(files, _gap_ms(gaps), allow or [])
+    lines = [*(f.line() for f in findings), _sum(findings)]
+    show(output, "".join(f"{line}\n" for line in lines), [f.row() for f in findings])
+    if any(f.level == manifest_lint.ERROR or strict for f in findings):
         raise typer.Exit(1)
 
 
 def _findings(files: list[str], gap_ms: int | None, allow: list[AdviceRule]) -> list[LintFinding]:
-    texts, found = [], []
+    texts, findings = [], []
     names = [reading.title(file) for file in files]
     for name, file in zip(names, files, strict=True):
         try:
             texts.append((name, reading.read(file)))
-        except Refused as error:
-            found += [LintFinding(at, "", "", text) for at, text in error.within(name).faults]
+        except InvalidInput as error:
+            findings += [LintFinding(at, "", "", text) for at, text in error.within(name).errors]
     if texts:
-        found += manifest_lint.check(texts, gap_ms)
-    return sorted((f for f in found if f.rule not in allow), key=lambda f: names.index(f.at.file))
+        findings += manifest_lint.check(texts, gap_ms)
+    return sorted((f for f in findings if f.rule not in allow), key=lambda f: names.index(f.at.file))
 
 
 def _gap_ms(text: str | None) -> int | None:
@@ -63,7 +63,7 @@ def _gap_ms(text: str | None) -> int | None:
         raise typer.BadParameter("must be a duration such as 900ms or 1.2s", param_hint="--gaps") from None
 
 
-def _sum(found: list[LintFinding]) -> str:
-    errors = sum(f.level == manifest_lint.ERROR for f in found)
+def _sum(findings: list[LintFinding]) -> str:
+    errors = sum(f.level == manifest_lint.ERROR for f in findings)
     counted = f"{errors} error{'s' if errors != 1 else ''}"
-    return f"{counted}, {len(found) - errors} advice"
+    return f"{counted}, {len(findings) - errors} advice"

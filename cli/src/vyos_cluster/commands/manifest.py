@@ -104,7 +104,7 @@ def static_pod(
 
 
 def _container(image: str, mounts: dict[str, str], more: list[str]) -> dict[str, Any]:
-    """Return the container `heartbeat` of the chart's DaemonSet, which a test compares with this."""
+    """Return the container `heartbeat`. A test checks that it matches the one in the chart's DaemonSet."""
     socket, has_systemd = f"{RUN}/control.sock", "dbus" in mounts
 
     def probe(period_s: int, failures: int) -> dict[str, Any]:
@@ -154,4 +154,4 @@ def systemd_unit(
     options = (f"--config={CONFIG}/cluster.yaml", f"--hooks={CONFIG}/hooks", f"--control={RUN}/control.sock")
     program = program or Path(sys.executable).with_name("vyos-cluster-heartbeat")
     command = shlex.join((str(program), "--node=%l", *options, f"--state={STATE}", *(more or ())))
-    typer.echo(UNIT.format(command=command, capabilities=" ".join(f"CAP_{each}" for each in CAPABILITIES)), nl=False)
+    typer.echo(UNIT.format(command=command, capabilities=" ".join(f"CAP_{name}" for name in CAPABILITIES)), nl=False)

@@ -19,7 +19,7 @@ from vyos_cluster.connect.kubectl import Kubectl, KubectlError
 from vyos_cluster.connect.options import node_of, selects_target
 from vyos_cluster.output.exits import exit_on_error
 
-BACK_S = 60.0
+RESTART_TIMEOUT_S = 60.0
 """How long to wait for the daemon. Handovers, stopping host services and starting Python take seconds; a service may
 need its whole timeout."""
 POLL_S = 0.2
@@ -42,29 +42,33 @@ def command(
     if node_of(where, node) is None and not isinstance(where, Path):
         raise typer.BadParameter("give the router with --node")
     with exit_on_error("restart"):
-        found, _ = agent_pod.chosen(where, node)
-        served = _served(ask(found, ReportRequest(), ReportAnswer).report)
-        before = ask(found, RestartRequest(), RestartAnswer).instance
+        daemon, _ = agent_pod.select_daemon(where, node)
+        served = _served(ask(daemon, ReportRequest(), ReportAnswer).report)
+        old_instance = ask(daemon, RestartRequest(), RestartAnswer).instance
         typer.echo("Restarting cluster node...", nl=False)
-        _await(found, before, served)
+        _await(daemon, old_instance, served)
     typer.echo("Success!")
 
 
-def _await(where: Path | AgentPod, before: str, served: set[str]) -> None:
-    """Wait until a new instance of the daemon serves the same clusters. Raises ControlError after BACK_S."""
-    end_s = time.monotonic() + BACK_S
+def _await(where: Path | AgentPod, old_instance: str, served: set[str]) -> None:
+    """Wait until a new instance of the daemon serves the same clusters. Raises ControlError after RESTART_TIMEOUT_S."""
+    end_s = time.monotonic() + RESTART_TIMEOUT_S
     while True:
         try:
             report = ask(where, ReportRequest(), ReportAnswer).report
             missing = served - _served(report)
-            if report.instance != before and not missing:
+            if report.instance != old_instance and not missing:
                 return
-            problem = f"it does not serve {', '.join(sorted(missing))} yet" if missing else "it has not left yet"
+            problem = (
+                f"it does not serve {', '.join(sorted(missing))} yet"
+                if missing
+                else "the old instance is still running"
+            )
         except (control_client.ControlError, KubectlError) as error:
             problem = str(error)
         if time.monotonic() > end_s:
             typer.echo()
-            raise control_client.ControlError(f"not back after {BACK_S:.0f} s: {problem}")
+            raise control_client.ControlError(f"the daemon is not back after {RESTART_TIMEOUT_S:.0f} s: {problem}")
         time.sleep(POLL_S)
 
 

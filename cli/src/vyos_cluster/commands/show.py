@@ -21,7 +21,7 @@ from vyos_cluster.output.diagnostics import CommandError
 from vyos_cluster.output.exits import exit_if_unhealthy, exit_on_error
 from vyos_cluster.output.formats import NOT_CONFIGURED, Form, Output, show
 from vyos_cluster.views import from_daemon, from_resource, status_report
-from vyos_cluster.views.group_view import GroupView
+from vyos_cluster.views.group_summary import GroupSummary
 
 SHOWN_IN_REPORT = frozenset({DeviationKind.PEER, DeviationKind.MONITOR, DeviationKind.CHECK})
 """Kinds of deviations that the report already shows."""
@@ -30,7 +30,7 @@ Node = Annotated[
     str | None,
     typer.Option("--node", metavar="NODE", help="Over Kubernetes: show the state that this member reports."),
 ]
-Result = tuple[list[GroupView], dict[str, Any], str]
+Result = tuple[list[GroupSummary], dict[str, Any], str]
 """The groups, the data for JSON and YAML, and the text below the report."""
 
 app = typer.Typer(no_args_is_help=True)
@@ -70,25 +70,27 @@ def status(
 
 
 def _from_daemon(socket: Path, target: str | None) -> Result:
-    answer = ask(socket, StatusRequest(), StatusAnswer)
-    selection = select_on_daemon(target, answer)
-    groups = [group for group in from_daemon.groups(answer) if selection.has(group.cluster, group.name)]
+    reply = ask(socket, StatusRequest(), StatusAnswer)
+    selection = select_on_daemon(target, reply)
+    groups = [group for group in from_daemon.groups(reply) if selection.has(group.cluster, group.name)]
     deviations = [
         (c.cluster, d)
-        for c in answer.clusters
-        for d in (*(each for each in answer.weaknesses if each.name in ("", c.cluster)), *c.deviations)
+        for c in reply.clusters
+        for d in (*(problem for problem in reply.weaknesses if problem.name in ("", c.cluster)), *c.deviations)
         if selection.has(c.cluster, d.group or None) and d.kind not in SHOWN_IN_REPORT
     ]
-    refusing = [r for r in answer.refused if selection.has(r.cluster)]
+    rejections = [r for r in reply.refused if selection.has(r.cluster)]
     data = {
-        "node": answer.node,
+        "node": reply.node,
         "groups": status_report.rows(groups),
         "deviations": [{"cluster": c, **_fields(d)} for c, d in deviations],
-        "refused": msgspec.to_builtins(refusing),
+        "refused": msgspec.to_builtins(rejections),
     }
-    wrong = [from_daemon.line(c, d) for c, d in deviations]
-    refused = [f"{r.cluster}, generation {r.generation}: {r.message}" for r in refusing]
-    below = _block("Needs attention", wrong) + _block("Refused configurations (the former one stays in use)", refused)
+    problem_lines = [from_daemon.line(c, d) for c, d in deviations]
+    rejection_lines = [f"{r.cluster}, generation {r.generation}: {r.message}" for r in rejections]
+    below = _block("Needs attention", problem_lines) + _block(
+        "Rejected configurations (the previous one stays in use)", rejection_lines
+    )
     return groups, data, below
 
 
@@ -108,10 +110,16 @@ def _from_kubernetes(clusters: Sequence[VyosCluster], node: str | None, selectio
         for d in n.deviations or ()
     ]
     conditions = [
-        {"cluster": c.metadata.name, "type": k.type, "status": k.status, "reason": k.reason, "message": k.message}
+        {
+            "cluster": c.metadata.name,
+            "type": condition.type,
+            "status": condition.status,
+            "reason": condition.reason,
+            "message": condition.message,
+        }
         for c in clusters
         if c.metadata.name in concerned
-        for k in from_resource.abnormal_conditions(c)
+        for condition in from_resource.abnormal_conditions(c)
     ]
     data = {"node": node, "groups": rows, "deviations": problems, "conditions": conditions}
     # The conditions include the deviations of all nodes.
@@ -120,7 +128,7 @@ def _from_kubernetes(clusters: Sequence[VyosCluster], node: str | None, selectio
 
 
 def _fields(deviation: Deviation | StatusDeviation) -> dict[str, str]:
-    """Return the fields that are not empty, as in the status."""
+    """Return a deviation as a dict without its empty fields."""
     fields = ("kind", "group", "name", "state", "message", "cause")
     return {field: text for field in fields if (text := getattr(deviation, field))}
 

@@ -26,7 +26,7 @@ from vyos_cluster.output.diagnostics import CommandError
 from vyos_cluster.output.exits import exit_on_error
 
 LIMIT_S = 15.0
-"""For each request. One to a node that is off takes this long."""
+"""The timeout of each request. A request to a node that is off takes this long."""
 WORKERS = 8
 LOG_LINES = 5_000
 OPERATIONS = ("report", "status", "history", "metrics")
@@ -63,10 +63,10 @@ def command(
     with tarfile.open(file, "x:gz") as archive, concurrent.futures.ThreadPoolExecutor(WORKERS) as threads:
         _add(archive, "version.txt", f"vyos-cluster {__version__}\n")
         pending = {threads.submit(read): name for name, read in parts}
-        for number, done in enumerate(concurrent.futures.as_completed(pending), 1):
-            line = pending[done]
+        for number, future in enumerate(concurrent.futures.as_completed(pending), 1):
+            line = pending[future]
             try:
-                _add(archive, line, done.result())
+                _add(archive, line, future.result())
             except (CommandError, control_client.ControlError) as error:
                 errors.append(line := f"{line} is missing: {error}")
             typer.echo(f"[{number}/{len(parts)}] {line[:120]}", err=True)
@@ -79,7 +79,7 @@ def _of_socket(socket: Path, op: str) -> str:
 
 
 def _of_kubernetes(kubectl: Kubectl) -> Iterator[Part]:
-    """Raises KubectlError if not even the pods can be listed."""
+    """Yield the parts of the archive that are read through kubectl. Raises KubectlError if pods cannot be listed."""
     pods, agents = kubectl.get("pods", "--all-namespaces", PART_OF), f"--namespace={kubectl.namespace}"
     members: set[str] = set()
     with contextlib.suppress(KubectlError):  # the part vyosclusters.json reports it
@@ -122,16 +122,18 @@ def _ask(kubectl: Kubectl, node: str, op: str) -> str:
 
 
 def _network(kubectl: Kubectl, node: str) -> str:
-    return agent_pod.of_node(kubectl, node).run("python3", "-I", "-m", "vyos_agent.daemon.kernel.node_facts")
+    # In 0.1.0, the package `daemon` was called `edge`.
+    modules = ("vyos_agent.daemon.kernel.node_facts", "vyos_agent.edge.kernel.node_facts")
+    return agent_pod.of_node(kubectl, node).run_module(modules)
 
 
 def _ruleset(kubectl: Kubectl, node: str) -> str:
     agent = agent_pod.of_node(kubectl, node)
     directory = agent.socket.rpartition("/")[0]
-    answer = json.loads(agent.run("python3", "-I", "-m", "vyos_agent.daemon.host.firewall_listing", directory))
-    if "error" in answer:
-        raise CommandError(answer["error"])
-    return str(answer["text"])
+    listing = json.loads(agent.run_module(["vyos_agent.daemon.host.firewall_listing"], directory))
+    if "error" in listing:
+        raise CommandError(listing["error"])
+    return str(listing["text"])
 
 
 def _local_ruleset() -> str:
@@ -139,7 +141,7 @@ def _local_ruleset() -> str:
     try:
         return subprocess.run(command, capture_output=True, errors="replace", check=True, timeout=LIMIT_S).stdout
     except (OSError, subprocess.SubprocessError) as error:
-        raise CommandError(f"it needs nft, and root: {error}") from None
+        raise CommandError(f"listing the ruleset requires nft and root: {error}") from None
 
 
 def _listed(kubectl: Kubectl, words: tuple[str, ...]) -> str:

@@ -29,10 +29,10 @@ from vyos_cluster.views import daemon_table, resource_table
 INTERVAL_S, API_INTERVAL_S = 0.2, 1.0
 """Minimum intervals between two queries, of a daemon and of Kubernetes. The latter lists all VyosClusters each time."""
 POLL_MS = 1000
-"""How long the daemon may delay its answer while nothing changes. This is the interval between queries of an idle
+"""How long the daemon may delay its reply while nothing changes. This is the interval between queries of an idle
 cluster."""
-ANSWER_S = 5.0
-"""Time limit for an answer of the daemon, including POLL_MS. If the daemon hangs, its last answer is out of date."""
+REPLY_TIMEOUT_S = 5.0
+"""The timeout for a reply of the daemon, including POLL_MS. After it, `watch` stops showing the stale state."""
 PIPE_WIDTH = 100_000
 """A pipe has no width. Rich assumes 80 columns, and would wrap long rows."""
 
@@ -47,7 +47,7 @@ def command(
     """Show groups, owners, peers, links, monitors and problems live. Ctrl-C ends it.
 
     The state is that of this router, or over Kubernetes the status of every VyosCluster. If the daemon or Kubernetes
-    does not answer, the command waits for it. Exit codes: 0 after Ctrl-C or with --once, 1 if with --once the daemon or
+    is unreachable, the command waits for it. Exit codes: 0 after Ctrl-C or with --once, 1 if with --once the daemon or
     Kubernetes cannot be queried, 2 for wrong usage.
     """
     console = Console()
@@ -56,7 +56,7 @@ def command(
     with exit_on_error("watch"), contextlib.ExitStack() as stack:
         query: Callable[[], RenderableType]
         if isinstance(where, Path):
-            session = stack.enter_context(contextlib.closing(control_client.Session(where, ANSWER_S)))
+            session = stack.enter_context(contextlib.closing(control_client.Session(where, REPLY_TIMEOUT_S)))
             query = _Router(session, target).query
         else:
             query = functools.partial(_of_kubernetes, where, target)
@@ -70,7 +70,7 @@ def command(
 def _of_kubernetes(kubectl: Kubectl, target: str | None) -> RenderableType:
     clusters, errors = kubectl.clusters()
     selection = select_in_resources(target, clusters, errors)
-    return resource_table.picture(clusters, errors if target is None else (), selection)
+    return resource_table.render(clusters, errors if target is None else (), selection)
 
 
 def _follow(console: Console, query: Callable[[], RenderableType], interval_s: float) -> None:
@@ -109,13 +109,13 @@ class _Router:
     def query(self) -> RenderableType:
         """Return the current state. Except for the first call, wait until the report changes or POLL_MS have passed."""
         after, self._revision = self._revision, None
-        answer = self._session.ask(StatusRequest(after, POLL_MS), StatusAnswer)
-        self._revision = answer.revision
-        if not answer.clusters:  # the daemon may have just started
-            return daemon_table.picture(answer)
-        selection = select_on_daemon(self._target, answer)
+        status = self._session.ask(StatusRequest(after, POLL_MS), StatusAnswer)
+        self._revision = status.revision
+        if not status.clusters:  # the daemon may have just started
+            return daemon_table.render(status)
+        selection = select_on_daemon(self._target, status)
         narrowed = (
-            replace(c, groups=tuple(g for g in c.groups if selection.has(c.cluster, g.name))) for c in answer.clusters
+            replace(c, groups=tuple(g for g in c.groups if selection.has(c.cluster, g.name))) for c in status.clusters
         )
         clusters = tuple(c for c in narrowed if c.groups or self._target is None)
-        return daemon_table.picture(replace(answer, clusters=clusters))
+        return daemon_table.render(replace(status, clusters=clusters))

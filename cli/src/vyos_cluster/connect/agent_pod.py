@@ -10,6 +10,7 @@ import contextlib
 import dataclasses
 import json
 import time
+from collections.abc import Iterable
 from pathlib import Path
 from typing import TypeVar
 
@@ -28,7 +29,7 @@ PROGRAM = ("python3", "-I", "-m", "vyos_agent.control_client")
 SOCKET = "--control="
 """Option of the heartbeat daemon with the path of its control socket."""
 UNREACHABLE = ("error dialing backend", "error sending request")
-"""What the API server says if a kubelet does not answer. A long URL follows."""
+"""What the API server says if a kubelet is unreachable. A long URL follows."""
 SETTLE_S = 5.0
 """How long to wait for the new owner's report after a handover; it usually takes less than a second."""
 POLL_S = 0.2
@@ -49,24 +50,36 @@ class AgentPod:
         return f"the agent of {self.node}"
 
     def ask(self, request: Request, kind: type[A]) -> A:
-        """Send a request, and return its answer of this type. Raises KubectlError, and ControlError for a refusal."""
+        """Send a request, and return the reply. Raises KubectlError, or ControlError if the daemon rejects it."""
         fields = msgspec.to_builtins(request)
         text = self.run(*PROGRAM, self.socket, fields.pop("op"), "-", stdin=json.dumps(fields))
         return control_client.decode(self, text, kind)
 
+    def run_module(self, modules: Iterable[str], *arguments: str) -> str:
+        """Run the first of these Python modules that the agent has, and return its JSON. Raises KubectlError."""
+        for module in modules:
+            try:
+                return self.run("python3", "-I", "-m", module, *arguments)
+            except KubectlError as error:
+                if "No module named" not in str(error):
+                    raise
+        raise KubectlError(f"{self} does not support this; use the same release for it and the command line")
+
     def run(self, *command: str, stdin: str = "") -> str:
         """Run a program in the daemon's container, and return the JSON object that it prints. Raises KubectlError."""
         where = ("exec", "--stdin", f"--namespace={self.kubectl.namespace}", self.pod, f"--container={CONTAINER}", "--")
-        done = self.kubectl.done(*where, *command, stdin=stdin)
-        if done.text.startswith("{"):
-            return done.text
-        if any(text in done.words for text in UNREACHABLE):
+        result = self.kubectl.run_unchecked(*where, *command, stdin=stdin)
+        if result.stdout.startswith("{"):
+            return result.stdout
+        if any(text in result.stderr for text in UNREACHABLE):
             hint = "check whether it is on (kubectl get nodes), or use --socket there"
             raise KubectlError(f"the API server cannot reach {self.node}: {hint}")
-        raise KubectlError(done.words or f"{self} did not return JSON")
+        raise KubectlError(result.stderr or f"{self} did not return JSON")
 
 
-def chosen(where: Path | Kubectl, node: str | None, target: str | None = None) -> tuple[Path | AgentPod, Selection]:
+def select_daemon(
+    where: Path | Kubectl, node: str | None, target: str | None = None
+) -> tuple[Path | AgentPod, Selection]:
     """Return the daemon to query, and the selected groups. Raises CommandError and ControlError.
 
     The daemon is the one of this router, of `node`, or of the owner of the groups.
@@ -88,9 +101,9 @@ def chosen(where: Path | Kubectl, node: str | None, target: str | None = None) -
 
 
 def ask(where: Path | AgentPod, request: Request, kind: type[A]) -> A:
-    """Send a request to the daemon of this router or to an agent, and return its answer of this type.
+    """Send a request to the daemon of this router or to an agent, and return the reply.
 
-    Raises ControlError, which includes refusals by the daemon, and KubectlError.
+    Raises KubectlError, or ControlError if the daemon is unreachable or rejects the request.
     """
     if isinstance(where, AgentPod):
         return where.ask(request, kind)
@@ -103,12 +116,12 @@ def of_node(kubectl: Kubectl, node: str) -> AgentPod:
     namespace = kubectl.namespace
     where = (f"--namespace={namespace}", f"--selector={names.AGENT_SELECTOR}", f"--field-selector=spec.nodeName={node}")
     pods = kubectl.get("pods", *where)["items"]
-    living = [p for p in pods if "deletionTimestamp" not in p["metadata"] and p["status"].get("phase") == "Running"]
-    for pod, container in ((p, c) for p in living for c in p["spec"]["containers"]):
+    running = [p for p in pods if "deletionTimestamp" not in p["metadata"] and p["status"].get("phase") == "Running"]
+    for pod, container in ((p, c) for p in running for c in p["spec"]["containers"]):
         sockets = [a.removeprefix(SOCKET) for a in container.get("args", ()) if a.startswith(SOCKET)]
         if container["name"] == CONTAINER and sockets:
             return AgentPod(kubectl, node, pod["metadata"]["name"], sockets[0])
-    hint = "check its static pod" if living else "check the name, or select another namespace with -n"
+    hint = "check its static pod" if running else "check the name, or select another namespace with -n"
     raise KubectlError(f"node {node} has no running daemon in namespace {namespace}: {hint}")
 
 
@@ -119,28 +132,30 @@ def of_owner(kubectl: Kubectl, target: str | None) -> tuple[AgentPod, Selection]
     """
     end = time.monotonic() + SETTLE_S
     selection, views = _views(kubectl, target)
-    while time.monotonic() < end and any(v.owner is None and v.record and v.record.owner in v.living for v in views):
+    while time.monotonic() < end and any(
+        view.owner is None and view.record and view.record.owner in view.living for view in views
+    ):
         time.sleep(POLL_S)
         selection, views = _views(kubectl, target)
     owners = {f"{view.cluster.metadata.name}/{view.spec.name}": view.owner for view in views}
     for name in (name for name, owner in owners.items() if owner is None):
         raise KubectlError(f"{name} has no owner according to its status; give a router with --node")
     if len(set(owners.values())) > 1:
-        each = ", ".join(f"{name} is on {owner}" for name, owner in owners.items())
-        raise KubectlError(f"{each}: name one group, or give a router with --node")
+        placement = ", ".join(f"{name} is on {owner}" for name, owner in owners.items())
+        raise KubectlError(f"{placement}: name one group, or give a router with --node")
     return of_node(kubectl, str(views[0].owner)), selection
 
 
 def _views(kubectl: Kubectl, target: str | None) -> tuple[Selection, list[from_resource.ReportedGroup]]:
     """Return what the status says about the groups of one cluster. Raises CommandError if several could be meant."""
     clusters, errors = kubectl.clusters()
-    views = {(v.cluster.metadata.name, v.spec.name): v for v in from_resource.views(clusters, None)}
+    views = {(view.cluster.metadata.name, view.spec.name): view for view in from_resource.views(clusters, None)}
     selection = select_in_resources(target, clusters, errors)
-    found = [pair for pair in views if selection.has(*pair)]
+    selected = [pair for pair in views if selection.has(*pair)]
     if errors and selection.cluster is None:
         raise KubectlError(
             f"another cluster may also have a group {target}: name CLUSTER/{target}; {'; '.join(errors)}"
         )
-    if len({cluster for cluster, _ in found}) > 1:
-        raise KubectlError(f"there are several groups {target}: name one of {', '.join(map('/'.join, found))}")
-    return Selection(found[0][0], selection.group), [views[pair] for pair in found]
+    if len({cluster for cluster, _ in selected}) > 1:
+        raise KubectlError(f"there are several groups {target}: name one of {', '.join(map('/'.join, selected))}")
+    return Selection(selected[0][0], selection.group), [views[pair] for pair in selected]

@@ -31,21 +31,21 @@ LIMIT_S = 60.0
 longest request to a daemon takes 30 s (`force --wait`)."""
 EXPIRED_S = limits.AGENT_LEASE_S + 15
 """The age at which an agent's Lease has expired, even if this machine's clock is a little ahead."""
-NOISE = ("E", "W", "I")
+KLOG_LEVELS = ("E", "W", "I")
 """First letters of the log lines that kubectl's libraries write to stderr (klog: E1128 19:20:00 …)."""
 
 
 class KubectlError(CommandError):
-    """Kubernetes cannot be queried, or refuses the request. The message says why."""
+    """Kubernetes cannot be queried, or rejects the request. The message says why."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
-class Done:
+class KubectlResult:
     """The result of kubectl: its exit code, standard output, and the messages from stderr."""
 
     code: int
-    text: str
-    words: str
+    stdout: str
+    stderr: str
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -58,13 +58,13 @@ class Kubectl:
     """The namespace of the agents."""
     limit_s: float = LIMIT_S
 
-    def done(self, *words: str, stdin: str | None = None) -> Done:
-        """Run kubectl, and return its result even if it fails. Raises KubectlError if it gives none."""
+    def run_unchecked(self, *arguments: str, stdin: str | None = None) -> KubectlResult:
+        """Run kubectl, and return its result even if it fails. Raises KubectlError if it cannot run or times out."""
         where = [f"--context={self.context}"] if self.context is not None else []
         where += [f"--kubeconfig={self.kubeconfig}"] if self.kubeconfig is not None else []
-        command = [PROGRAM, *where, *words]
+        command = [PROGRAM, *where, *arguments]
         try:
-            done = subprocess.run(
+            result = subprocess.run(
                 command,
                 input=stdin or "",
                 capture_output=True,
@@ -74,31 +74,31 @@ class Kubectl:
                 timeout=self.limit_s,
             )
         except subprocess.TimeoutExpired:
-            message = f"{PROGRAM} got no answer within {self.limit_s:g} s; --socket queries a router directly"
+            message = f"{PROGRAM} timed out after {self.limit_s:g} s; --socket queries a router directly"
             raise KubectlError(message) from None
         except FileNotFoundError:
             raise KubectlError(f"there is no {PROGRAM} in PATH, which is needed to query Kubernetes") from None
         except (OSError, ValueError) as error:  # an argument with a NUL, or longer than the system allows
             raise KubectlError(f"{PROGRAM} cannot be run: {error}") from None
-        return Done(done.returncode, done.stdout, _words(done.stderr))
+        return KubectlResult(result.returncode, result.stdout, _error_message(result.stderr))
 
-    def run(self, *words: str) -> str:
+    def run(self, *arguments: str) -> str:
         """Run kubectl, and return its standard output. Raises KubectlError if it fails."""
-        done = self.done(*words)
-        if done.code:
-            raise KubectlError(done.words or f"{PROGRAM} ended with exit code {done.code} and no message")
-        return done.text
+        result = self.run_unchecked(*arguments)
+        if result.code:
+            raise KubectlError(result.stderr or f"{PROGRAM} ended with exit code {result.code} and no message")
+        return result.stdout
 
-    def get(self, *words: str) -> dict[str, Any]:
+    def get(self, *arguments: str) -> dict[str, Any]:
         """Run `kubectl get`, and return the parsed object. Raises KubectlError."""
-        text = self.run("get", *words, "--output=json")
+        text = self.run("get", *arguments, "--output=json")
         try:
-            found = json.loads(text)
+            parsed = json.loads(text)
         except ValueError:
-            found = None
-        if not isinstance(found, dict):
+            parsed = None
+        if not isinstance(parsed, dict):
             raise KubectlError(f"{PROGRAM} get did not return a JSON object")
-        return found
+        return parsed
 
     def clusters(self) -> tuple[list[VyosCluster], list[str]]:
         """Return all VyosClusters, and an error for each that is invalid, or whose state nobody reports.
@@ -114,8 +114,10 @@ class Kubectl:
                 text = f"VyosCluster {title} is invalid or from another release: {error}"
                 errors.append(printable(f"{text}; kubectl describe vyoscluster {title} shows its status"))
                 continue
-            if left := [c.message for c in cluster.status.conditions if c.reason == AvailableReason.NOT_INSTALLED]:
-                errors.append(printable(f"VyosCluster {cluster.metadata.name}: {left[0]}"))
+            if uninstalled := [
+                c.message for c in cluster.status.conditions if c.reason == AvailableReason.NOT_INSTALLED
+            ]:
+                errors.append(printable(f"VyosCluster {cluster.metadata.name}: {uninstalled[0]}"))
             else:
                 clusters.append(cluster)
         if errors and not clusters:
@@ -152,11 +154,11 @@ def _with_unknown_members(cluster: VyosCluster, expired_leases: set[str]) -> Vyo
     return cluster.model_copy(update={"status": status.model_copy(update={"unknown_members": unknown})})
 
 
-def _words(stderr: str) -> str:
+def _error_message(stderr: str) -> str:
     """Return kubectl's messages in one line, without the log lines of its libraries."""
     lines: Sequence[str] = [line for line in stderr.splitlines() if line.strip() and not _logged(line)]
     return printable(" ".join(lines or stderr.split()))
 
 
 def _logged(line: str) -> bool:
-    return line.startswith(NOISE) and line[1:5].isdigit()
+    return line.startswith(KLOG_LEVELS) and line[1:5].isdigit()

@@ -28,10 +28,10 @@ def selects_target(command: Callable[..., None]) -> Callable[..., None]:
     def run(**given: Any) -> None:
         command(where=_where(**{name: given.pop(name) for name in options}), **given)
 
-    found: list[inspect.Parameter] = []
+    parameters: list[inspect.Parameter] = []
     for parameter in inspect.signature(command, eval_str=True).parameters.values():
-        found += options.values() if parameter.name == "where" else [parameter]
-    run.__dict__["__signature__"] = inspect.Signature([p.replace(kind=p.KEYWORD_ONLY) for p in found])
+        parameters += options.values() if parameter.name == "where" else [parameter]
+    run.__dict__["__signature__"] = inspect.Signature([p.replace(kind=p.KEYWORD_ONLY) for p in parameters])
     return run
 
 

@@ -27,7 +27,7 @@ Target = Annotated[
 
 
 class Selection(NamedTuple):
-    """Some groups. None means any."""
+    """A filter on the names of a cluster and a group. None matches any name."""
 
     cluster: str | None = None
     group: str | None = None
@@ -43,7 +43,7 @@ ALL = Selection()
 def select(
     target: str | None, known: Collection[tuple[str, str]], node: str | None, errors: Sequence[str] = ()
 ) -> Selection:
-    """Return what the argument means among the `known` clusters and groups. Raises CommandError.
+    """Resolve the argument CLUSTER[/GROUP] against the `known` clusters and groups. Raises CommandError.
 
     `node`: the router that knows them, or None for Kubernetes. `errors`: why some clusters are not known.
     """
@@ -51,22 +51,22 @@ def select(
         return ALL
     cluster, slash, group = target.partition("/")
     readings = [Selection(cluster, group or None)] if slash else [Selection(target), Selection(None, target)]
-    found = {frozenset(pair for pair in known if each.has(*pair)): each for each in reversed(readings)}
-    found.pop(frozenset(), None)
-    if len(found) > 1:
+    matches = {frozenset(pair for pair in known if reading.has(*pair)): reading for reading in reversed(readings)}
+    matches.pop(frozenset(), None)
+    if len(matches) > 1:
         raise CommandError(f"{target} is both a cluster and a group: write {target}/ or CLUSTER/{target}")
-    if not found:
+    if not matches:
         missing = f"there is no cluster or group {target}" if node is None else f"{node} is not a member of {target}"
         names = ", ".join(map("/".join, known))
         raise CommandError("; ".join([missing, *([f"choose from {names}"] if names else []), *errors]))
-    return found.popitem()[1]
+    return matches.popitem()[1]
 
 
-def select_on_daemon(target: str | None, answer: StatusAnswer | Report) -> Selection:
-    """Return what the argument means among the groups of one daemon. Raises CommandError."""
-    return select(target, [(c.cluster, g.name) for c in answer.clusters for g in c.groups], answer.node)
+def select_on_daemon(target: str | None, reply: StatusAnswer | Report) -> Selection:
+    """Resolve the argument CLUSTER[/GROUP] against the groups of one daemon. Raises CommandError."""
+    return select(target, [(c.cluster, g.name) for c in reply.clusters for g in c.groups], reply.node)
 
 
 def select_in_resources(target: str | None, clusters: Iterable[VyosCluster], errors: Sequence[str]) -> Selection:
-    """Return what the argument means among the result of `Kubectl.clusters`. Raises CommandError."""
+    """Resolve the argument CLUSTER[/GROUP] against the result of `Kubectl.clusters`. Raises CommandError."""
     return select(target, [(c.metadata.name, g.name) for c in clusters for g in c.spec.groups], None, errors)

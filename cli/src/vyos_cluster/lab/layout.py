@@ -85,10 +85,10 @@ class Layout:
 def plan(text: str, *, fast: bool = False) -> Layout:
     """Return the layout for a manifest. Raises CommandError."""
     try:
-        found = manifest_file.read(text, default_secret=secrets.token_bytes())
+        manifest = manifest_file.read(text, default_secret=secrets.token_bytes())
     except manifest_file.ManifestError as error:
         raise CommandError(str(error)) from None
-    spec = found.cluster.spec
+    spec = manifest.cluster.spec
     routers = tuple(dict.fromkeys(m for g in spec.groups for m in g.members))
     if len(routers) > ROUTERS_MAX:
         raise CommandError(f"spec.groups: a lab has at most {ROUTERS_MAX} routers, not {len(routers)}")
@@ -104,20 +104,20 @@ def plan(text: str, *, fast: bool = False) -> Layout:
     }
     lans, routes, notes = [], [], [*_omissions(spec)]
     for number, name in enumerate(names):
-        here = [a for _, a in held if (a.interface or names[0]) == name]
-        networks = [ipaddress.ip_interface(f"{a.ip}/{a.prefix}").network for a in here]
+        on_interface = [a for _, a in held if (a.interface or names[0]) == name]
+        networks = [ipaddress.ip_interface(f"{a.ip}/{a.prefix}").network for a in on_interface]
         wide = [n for n in dict.fromkeys(networks) if n.num_addresses > len(routers) + len(taken) + 3]
         if not any(n.version == 4 for n in wide):
             wide.append(ipaddress.ip_network(SPARE.format(number)))
         wide.sort(key=lambda n: n.version)
         lans.append(_lan(name, routers, wide, taken, [m for g in spec.groups for m in g.monitors]))
-        routes += [(a.ip, name) for a in here if not any(ipaddress.ip_address(a.ip) in n for n in wide)]
+        routes += [(a.ip, name) for a in on_interface if not any(ipaddress.ip_address(a.ip) in n for n in wide)]
     if spec.unicast_addresses:
         notes.append("unicastAddresses is left out: the routers of a lab have other addresses, and use multicast")
     reached = {str(i.ip) for lan in lans for i in lan.client}
     for monitor in dict.fromkeys(m for g in spec.groups for m in g.monitors):
         if str(ipaddress.ip_address(monitor)) not in reached:
-            notes.append(f"monitor {monitor} lies in no subnet of the lab, so no router reaches it")
+            notes.append(f"monitor {monitor} is outside all subnets of the lab, so no router reaches it")
     dead_ms = 3000 if fast else spec.dead_interval.ms
     return Layout(
         routers=routers,
@@ -126,7 +126,7 @@ def plan(text: str, *, fast: bool = False) -> Layout:
         routes=tuple(routes),
         unicast=spec.unicast,
         dead_ms=dead_ms,
-        manifest=_manifest(found, fast=fast),
+        manifest=_manifest(manifest, fast=fast),
         notes=tuple(notes),
         gateway=_gateway(
             spec, names[0], taken | {i.ip for lan in lans for i in lan.client + sum(lan.routers.values(), ())}
@@ -135,7 +135,7 @@ def plan(text: str, *, fast: bool = False) -> Layout:
 
 
 def _gateway(spec: Spec, default_interface: str, taken: Collection[object]) -> tuple[Side, Side] | None:
-    """Return `Layout.gateway`. A side's host has the `via` of a route if possible, so that the route works."""
+    """Return the LAN and WAN sides of a gateway, if any. A side's host gets the address of a next hop if possible."""
     for group in (group for group in spec.groups if group.connection_sync is not None):
         sides: dict[str, Side] = {}
         for address in (a for a in group.addresses if ":" not in a.ip):
@@ -153,7 +153,7 @@ def _gateway(spec: Spec, default_interface: str, taken: Collection[object]) -> t
 
 def _addresses(group: Group) -> tuple[Address, ...]:
     if not group.addresses:
-        raise CommandError(f"group {group.name}: has host services only, and a lab has none; add an address")
+        raise CommandError(f"group {group.name}: has host services only, which a lab cannot run; add an address")
     return group.addresses
 
 
@@ -173,19 +173,19 @@ def _lan(
     taken: Collection[object],
     monitors: list[str],
 ) -> Lan:
-    mine: dict[str, list[Interface]] = {router: [] for router in routers}
+    by_router: dict[str, list[Interface]] = {router: [] for router in routers}
     client: list[Interface] = []
     for network in networks:
         free = (a for a in network.hosts() if a not in taken)
-        for owner in (*mine.values(), client):
+        for owner in (*by_router.values(), client):
             owner.append(ipaddress.ip_interface(f"{next(free)}/{network.prefixlen}"))
         inside = (m for m in dict.fromkeys(monitors) if ipaddress.ip_address(m) in network)
         client += [ipaddress.ip_interface(f"{m}/{network.prefixlen}") for m in inside]
-    return Lan(name, {router: tuple(found) for router, found in mine.items()}, tuple(client))
+    return Lan(name, {router: tuple(addresses) for router, addresses in by_router.items()}, tuple(client))
 
 
-def _manifest(found: manifest_file.Manifest, *, fast: bool) -> str:
-    cluster = found.cluster
+def _manifest(manifest: manifest_file.Manifest, *, fast: bool) -> str:
+    cluster = manifest.cluster
     spec: dict[str, Any] = cluster.spec.model_dump(
         mode="json",
         by_alias=True,
@@ -198,7 +198,7 @@ def _manifest(found: manifest_file.Manifest, *, fast: bool) -> str:
         group["checks"] = [check for check in group.get("checks", ()) if "forwarding" not in check]
     spec |= FAST if fast else {}
     spec["preSharedSecret"] = {"secretKeyRef": {"name": OBJECT, "key": "secret"}}
-    data = {"secret": base64.b64encode(found.secret).decode()}
+    data = {"secret": base64.b64encode(manifest.secret).decode()}
     documents = [
         {"apiVersion": "v1", "kind": "Secret", "metadata": {"name": OBJECT}, "data": data},
         {

@@ -26,7 +26,7 @@ from vyos_cluster.output.diagnostics import CommandError
 
 RUN = Path("/run/vyos-cluster-lab")
 START_S = 60.0
-"""Timeout for the start of a daemon that is still running. It allows as long for reading its manifest."""
+"""Timeout for the start of a daemon that is still running. It equals the daemon's timeout for reading a manifest."""
 END_S = 3.0
 """Time for a daemon to leave its clusters before it is killed."""
 POLL_S = 0.05
@@ -65,7 +65,7 @@ class Lab:
         """The names of the namespaces on the two sides of a gateway."""
         return f"vyoslab-{self.name}.inside", f"vyoslab-{self.name}.outside"
 
-    def place(self, router: str) -> str:
+    def namespace(self, router: str) -> str:
         """Return the name of a router's namespace."""
         return f"vyoslab-{self.name}.r.{router}"
 
@@ -102,9 +102,9 @@ class Lab:
             "peers": {name: list(layout.peers(name)) if layout.unicast else [] for name in layout.routers},
         }
         (self.directory / "lab.json").write_text(json.dumps(wires))
-        for place in (self.lan, *map(self.place, layout.routers)):
-            _run("ip", "netns", "add", place)
-            _ip(place, "link", "set", "lo", "up")
+        for namespace in (self.lan, *map(self.namespace, layout.routers)):
+            _run("ip", "netns", "add", namespace)
+            _ip(namespace, "link", "set", "lo", "up")
         for number, lan in enumerate(layout.lans):
             self._wire(number, lan)
         for address, interface in layout.routes:
@@ -122,31 +122,31 @@ class Lab:
         _ip(self.lan, "link", "set", bridge, "up")
         self._address(self.lan, bridge, lan.client)
         for router, addresses in lan.routers.items():
-            place, port = self.place(router), self.port(number, list(lan.routers).index(router))
-            _ip(self.lan, "link", "add", port, "type", "veth", "peer", "name", lan.interface, "netns", place)
+            namespace, port = self.namespace(router), self.port(number, list(lan.routers).index(router))
+            _ip(self.lan, "link", "add", port, "type", "veth", "peer", "name", lan.interface, "netns", namespace)
             _ip(self.lan, "link", "set", port, "master", bridge, "up")
-            self._address(place, lan.interface, addresses)
-            _ip(place, "link", "set", lan.interface, "up")
+            self._address(namespace, lan.interface, addresses)
+            _ip(namespace, "link", "set", lan.interface, "up")
 
     def _wire_gateway(self, layout: Layout, inside: Side, outside: Side) -> None:
         if shutil.which("nft") is None:
             raise CommandError("nft is not installed, which a gateway needs (Debian: apt-get install nftables)")
-        for place, side, port in zip(self.hosts, (inside, outside), ("inside", "outside"), strict=True):
+        for namespace, side, port in zip(self.hosts, (inside, outside), ("inside", "outside"), strict=True):
             number = [lan.interface for lan in layout.lans].index(side.interface)
-            _run("ip", "netns", "add", place)
-            _ip(self.lan, "link", "add", port, "type", "veth", "peer", "name", "eth0", "netns", place)
+            _run("ip", "netns", "add", namespace)
+            _ip(self.lan, "link", "add", port, "type", "veth", "peer", "name", "eth0", "netns", namespace)
             _ip(self.lan, "link", "set", port, "master", f"br{number}", "up")
-            self._address(place, "eth0", (side.host,))
-            _ip(place, "link", "set", "eth0", "up")
+            self._address(namespace, "eth0", (side.host,))
+            _ip(namespace, "link", "set", "eth0", "up")
         _ip(self.hosts[0], "route", "add", "default", "via", inside.shared)
-        for place in map(self.place, layout.routers):
-            _run("ip", "netns", "exec", place, "sh", "-c", "echo 1 >/proc/sys/net/ipv4/ip_forward")
-            _run("ip", "netns", "exec", place, "nft", FIREWALL.format(inside=inside, outside=outside))
+        for namespace in map(self.namespace, layout.routers):
+            _run("ip", "netns", "exec", namespace, "sh", "-c", "echo 1 >/proc/sys/net/ipv4/ip_forward")
+            _run("ip", "netns", "exec", namespace, "nft", FIREWALL.format(inside=inside, outside=outside))
 
-    def _address(self, place: str, interface: str, addresses: tuple[Any, ...]) -> None:
+    def _address(self, namespace: str, interface: str, addresses: tuple[Any, ...]) -> None:
         for address in addresses:
             nodad = ["nodad"] if address.version == 6 else []
-            _ip(place, "addr", "add", str(address), "dev", interface, *nodad)
+            _ip(namespace, "addr", "add", str(address), "dev", interface, *nodad)
 
     @staticmethod
     def port(lan: int, router: int) -> str:
@@ -163,16 +163,16 @@ class Lab:
         number = self._router(router)
         if self.pids(router):
             raise CommandError(f"the daemon of {router} is already running")
-        here = self.directory / f"r{number}"
-        here.mkdir(exist_ok=True)
+        directory = self.directory / f"r{number}"
+        directory.mkdir(exist_ok=True)
         command = [sys.executable, "-P", "-m", "vyos_agent.heartbeat", "--node", router]
         command += ["--config", str(self.directory / "cluster.yaml")]
-        command += ["--control", str(here / "control.sock"), "--state", str(here / "state")]
+        command += ["--control", str(directory / "control.sock"), "--state", str(directory / "state")]
         for peer in self._wires()["peers"][router]:
             command += ["--peer", peer]
-        with (here / "log").open("ab") as log:
+        with (directory / "log").open("ab") as log:
             return subprocess.Popen(
-                ["ip", "netns", "exec", self.place(router), *command],
+                ["ip", "netns", "exec", self.namespace(router), *command],
                 stdin=subprocess.DEVNULL,
                 stdout=log,
                 stderr=log,
@@ -185,12 +185,12 @@ class Lab:
             ended = daemon.poll() is not None
             if ended or time.monotonic() > end:
                 log = (self.directory / f"r{self._router(router)}" / "log").read_text(errors="replace")
-                problem = "has ended" if ended else "does not answer"
+                problem = "has exited" if ended else "does not respond"
                 raise CommandError(f"the daemon of {router} {problem}; the end of its log:\n{log[-2000:]}")
             time.sleep(POLL_S)
 
     def kill(self, router: str, *, guardian: bool) -> None:
-        """Kill the router's daemon (SIGKILL), and return when it has ended. With its `guardian`, the addresses stay."""
+        """Kill the router's daemon (SIGKILL), and return when it has ended. `guardian` kills the guardian, too."""
         self._router(router)
         pids = self.pids(router)
         if not pids:
@@ -212,18 +212,18 @@ class Lab:
         _ip(self.lan, "link", "set", self.port(lans.index(interface), number), "up" if plugged else "down")
 
     def report(self, router: str) -> dict[str, Any] | None:
-        """Return the report of the router's daemon, or None if it does not answer."""
+        """Return the report of the router's daemon, or None if it does not respond."""
         path = self.directory / f"r{self._router(router)}" / "control.sock"
         try:
-            answer = control_client.request(path, "report")
+            reply = control_client.request(path, "report")
         except control_client.ControlError:
             return None
-        found = answer.get("report")
-        return found if isinstance(found, dict) else None
+        report = reply.get("report")
+        return report if isinstance(report, dict) else None
 
     def pids(self, router: str) -> list[int]:
         """Return the IDs of a router's processes."""
-        return _pids(self.place(router))
+        return _pids(self.namespace(router))
 
     def _wires(self) -> dict[str, Any]:
         try:
@@ -242,18 +242,18 @@ class Lab:
 
     def sweep(self) -> bool:
         """Remove everything of this lab. Return whether there was anything."""
-        places = self.namespaces()
-        for number, patience_s in ((signal.SIGTERM, END_S), (signal.SIGKILL, END_S)):
-            end = time.monotonic() + patience_s
-            for place in places:
-                _signal(_pids(place), number)
-            while any(map(_pids, places)) and time.monotonic() < end:
+        namespaces = self.namespaces()
+        for number, timeout_s in ((signal.SIGTERM, END_S), (signal.SIGKILL, END_S)):
+            end = time.monotonic() + timeout_s
+            for namespace in namespaces:
+                _signal(_pids(namespace), number)
+            while any(map(_pids, namespaces)) and time.monotonic() < end:
                 time.sleep(POLL_S)
-        for place in places:
-            _run("ip", "netns", "del", place)
-        there = self.directory.exists()
+        for namespace in namespaces:
+            _run("ip", "netns", "del", namespace)
+        had_directory = self.directory.exists()
         shutil.rmtree(self.directory, ignore_errors=True)
-        return bool(places) or there
+        return bool(namespaces) or had_directory
 
     def end_owner(self) -> bool:
         """Stop the `lab up` process that holds the lock, and wait for its end. Return whether there was one."""
@@ -273,13 +273,13 @@ class Lab:
                         os.kill(int(pid), signal.SIGTERM)
                         asked = True
                 if time.monotonic() > end:
-                    raise CommandError(f"`lab up` of {self.name} does not end; its process is in {file.name}")
+                    raise CommandError(f"`lab up` of {self.name} does not exit; its process ID is in {file.name}")
                 time.sleep(POLL_S)
 
 
-def _pids(place: str) -> list[int]:
-    done = subprocess.run(["ip", "netns", "pids", place], capture_output=True, text=True, check=False)
-    return [int(line) for line in done.stdout.split()]
+def _pids(namespace: str) -> list[int]:
+    result = subprocess.run(["ip", "netns", "pids", namespace], capture_output=True, text=True, check=False)
+    return [int(line) for line in result.stdout.split()]
 
 
 def _signal(pids: list[int], number: signal.Signals) -> None:
@@ -295,15 +295,15 @@ def _is_guardian(pid: int) -> bool:
         return False
 
 
-def _ip(place: str, *args: str) -> str:
-    return _run("ip", "-n", place, *args)
+def _ip(namespace: str, *args: str) -> str:
+    return _run("ip", "-n", namespace, *args)
 
 
 def _run(*command: str) -> str:
     try:
-        done = subprocess.run(command, capture_output=True, text=True, check=False)
+        result = subprocess.run(command, capture_output=True, text=True, check=False)
     except FileNotFoundError:
         raise CommandError(f"{command[0]} is not installed (Debian: apt-get install iproute2)") from None
-    if done.returncode:
-        raise CommandError(f"{' '.join(command)}: {(done.stderr or done.stdout).strip()}")
-    return done.stdout
+    if result.returncode:
+        raise CommandError(f"{' '.join(command)}: {(result.stderr or result.stdout).strip()}")
+    return result.stdout

@@ -33,7 +33,7 @@ class PingProbe:
         """Start the ping. Raises CommandError if it cannot be started."""
         self._address = address
         self._echo = echo
-        self._answered_s: float | None = None
+        self._replied_s: float | None = None
         self._reported = False
         command = ["ip", "netns", "exec", lab.lan, "ping", "-n", "-i", f"{INTERVAL_S:g}", address]
         try:
@@ -50,7 +50,7 @@ class PingProbe:
         for line in self._ping.stdout:
             if "bytes from" not in line:
                 continue
-            at_s, before_s, self._answered_s = time.monotonic(), self._answered_s, time.monotonic()
+            at_s, before_s, self._replied_s = time.monotonic(), self._replied_s, time.monotonic()
             if before_s is None:
                 self._echo(f"{self._address} answers")
             elif at_s - before_s > SILENT_S:
@@ -59,7 +59,7 @@ class PingProbe:
 
     def poll(self) -> None:
         """Report an outage once."""
-        last_s = self._answered_s
+        last_s = self._replied_s
         if self._ping.poll() is not None:
             raise CommandError("ping ended; is it installed? (Debian: apt-get install iputils-ping)")
         if last_s is not None and not self._reported and time.monotonic() - last_s > SILENT_S:
@@ -100,8 +100,8 @@ class Owners:
         for router in sorted(self._running ^ running):
             self._echo(f"the daemon of {router} {'is running' if router in running else 'has stopped'}")
         self._running, before = frozenset(running), dict(self._before)
-        for group, found in owners.items():
-            now = tuple(found)
+        for group, claimants in owners.items():
+            now = tuple(claimants)
             if now and now != self._before.get(group):
                 self._before[group] = now
                 names, what = " and ".join(now), ", ".join(self._addresses[group])

@@ -1,7 +1,7 @@
 """TCP connections through a gateway, and which of them survive. A client and a server run in two network namespaces.
 
 Some connections are busy, and show how long a failover stalls them. The others are idle. On half of those, the server
-sends first after the failover: only then does a lost translation show even if NAT keeps the port.
+sends first after the failover: only then does a lost NAT mapping show even if NAT keeps the port.
 """
 
 from __future__ import annotations
@@ -24,15 +24,15 @@ BUSY = 50
 TICK_S = 0.02
 """The time between two messages of a busy connection."""
 BURST = 200
-"""How many connections are opened or asked in one tick, so that no queue of the kernel overflows."""
-PATIENCE_S = 8.0
-"""How long a connection may take to open or to answer. A lost SYN is repeated after 1, 3 and 7 s."""
+"""How many connections are opened or probed in one tick, so that no queue of the kernel overflows."""
+TIMEOUT_S = 8.0
+"""How long a connection may take to open or to reply. A lost SYN is repeated after 1, 3 and 7 s."""
 INSIDE, OUTSIDE, BEAT, QUESTION = b"i", b"o", b".", b"?"
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Survival:
-    """The result of a check."""
+    """Which connections have survived a failover, and how long they stalled."""
 
     opened: int
     lost_s: list[float]
@@ -51,12 +51,12 @@ class Survival:
 
 
 class Connections:
-    """A client and a server, until `close`. The methods raise EOFError if one of them has ended."""
+    """A TCP client and server in two child processes. The methods raise EOFError if either has exited."""
 
     def __init__(
         self, client_namespace: str, server_namespace: str, server_address: str, port: int = PORT, via: str = ""
     ) -> None:
-        """`via`: the address to which the client connects, if that is not the server's."""
+        """Start both processes. The client connects to `via`, or by default to `server_address`."""
         self._server = _start(server_namespace, "server", server_address, port)
         self._client = _start(client_namespace, "client", via or server_address, port)
         _ask(self._server, "ready")
@@ -70,7 +70,7 @@ class Connections:
         return int(_ask(self._client, "wait"))
 
     def check(self) -> Survival:
-        """Send a message over each connection, and wait for the answers."""
+        """Send a message over each connection, and wait for the replies."""
         self.wait()
         _ask(self._client, "prepare")
         _ask(self._server, "ask")
@@ -93,9 +93,9 @@ def _ask(process: subprocess.Popen[str], *command: object) -> Any:
     assert process.stdout is not None
     with contextlib.suppress(BrokenPipeError):
         print(json.dumps(command), file=process.stdin, flush=True)
-    if not (answer := process.stdout.readline()):
+    if not (reply := process.stdout.readline()):
         raise EOFError("the traffic's client or server has ended")
-    return json.loads(answer)
+    return json.loads(reply)
 
 
 class _Peer:
@@ -168,11 +168,11 @@ class _Client(_Peer):
         self._kinds: dict[int, bytes] = {}
         self._opening: set[int] = set()
         self._open: set[int] = set()
-        self._answered: set[int] = set()
+        self._replied: set[int] = set()
         self._heard_s: dict[int, float] = {}
         self._stalls_s: dict[int, float] = {}
         self._idle: list[int] = []
-        """The busy connections whose last message was answered."""
+        """The busy connections whose last message got a reply."""
         plan: collections.deque[float] = collections.deque()
         pending, limit_s = "", 0.0
         for command in self.ticks():
@@ -187,13 +187,13 @@ class _Client(_Peer):
                 plan += (now_s + number / command[2] for number in range(command[1]))
                 print("null", flush=True)
             elif command[0] == "prepare":
-                self._answered = set()
+                self._replied = set()
                 print("null", flush=True)
             else:
-                pending, limit_s = command[0], now_s + PATIENCE_S + len(self.sockets) * TICK_S / BURST
+                pending, limit_s = command[0], now_s + TIMEOUT_S + len(self.sockets) * TICK_S / BURST
                 self.to_ask += (self.sockets[d] for d in self._open if pending == "ask" and self._kinds[d] == INSIDE)
-            limit_s = now_s + PATIENCE_S if plan and len(self._opening) < 10 * BURST else limit_s
-            busy = (plan or self._opening) if pending == "wait" else not self._answered >= self._open
+            limit_s = now_s + TIMEOUT_S if plan and len(self._opening) < 10 * BURST else limit_s
+            busy = (plan or self._opening) if pending == "wait" else not self._replied >= self._open
             if pending and (now_s >= limit_s or not busy):
                 print(json.dumps(len(self._open) if pending == "wait" else self._result()), flush=True)
                 pending = ""
@@ -207,7 +207,7 @@ class _Client(_Peer):
         self._opening.discard(descriptor)
         (self._open.add if data else self._open.discard)(descriptor)
         if QUESTION in data:
-            self._answered.add(descriptor)
+            self._replied.add(descriptor)
         if descriptor in self._stalls_s and data not in (b"", QUESTION):
             silence_s = now_s - self._heard_s.get(descriptor, now_s)
             self._stalls_s[descriptor], self._heard_s[descriptor] = max(self._stalls_s[descriptor], silence_s), now_s
@@ -224,13 +224,13 @@ class _Client(_Peer):
         sock.connect_ex(self.address)
 
     def _result(self) -> tuple[int, list[float], list[float]]:
-        stalls_s = [stall_s for descriptor, stall_s in self._stalls_s.items() if descriptor in self._answered]
+        stalls_s = [stall_s for descriptor, stall_s in self._stalls_s.items() if descriptor in self._replied]
         self._stalls_s = dict.fromkeys(self._stalls_s, 0.0)
-        return len(self.sockets), [at_s for d, at_s in self._opened_s.items() if d not in self._answered], stalls_s
+        return len(self.sockets), [at_s for d, at_s in self._opened_s.items() if d not in self._replied], stalls_s
 
 
 def _send(sock: socket.socket, data: bytes) -> None:
-    with contextlib.suppress(OSError):  # the connection has ended, and will not answer
+    with contextlib.suppress(OSError):  # the connection has ended, and will not reply
         sock.send(data)
 
 

@@ -1,6 +1,6 @@
 """The advice of `lint` on a VyosCluster that is valid but could fail or surprise its users.
 
-Each text says what may happen and what to write instead. `vyos_api` refuses what is invalid.
+Each text says what may happen and what to write instead. `vyos_api` rejects what is invalid.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ GAP_FACTOR = 2
 """Minimum ratio of the dead interval to the longest measured gap between heartbeats. Linux-HA advised 1.5 to 2."""
 TRANSIT_ADDRESSES = 8
 """A subnet of at most this size has room for routers only."""
-CALM_MS = 4_000
+STABLE_MS = 4_000
 """For how long addresses must stay unchanged before other daemons use them. ntpd waits for 3 s."""
 
 _EXAMPLES = {4: "239.251.252.253", 6: "ff05::4:2"}
@@ -100,24 +100,24 @@ def of_spec(spec: Spec, gap_ms: int | None = None) -> Iterator[Advice]:
 
 def _family(spec: Spec) -> Iterator[Advice]:
     """Advise against an IPv4 multicast group if heartbeat interfaces have only IPv6 shared addresses, or vice versa."""
-    group = ipaddress.ip_address(spec.mcast_group)
-    lacking, other = f"IPv{group.version}", 6 if group.version == 4 else 4
-    found: dict[str | None, set[int]] = {}
-    for address in (address for each in spec.groups for address in each.addresses):
-        found.setdefault(address.interface, set()).add(ipaddress.ip_address(address.ip).version)
-    if spec.unicast or spec.unicast_addresses or any(found.get(name) != {other} for name in spec.interfaces):
+    mcast_group = ipaddress.ip_address(spec.mcast_group)
+    lacking, other = f"IPv{mcast_group.version}", 6 if mcast_group.version == 4 else 4
+    versions: dict[str | None, set[int]] = {}
+    for address in (address for group in spec.groups for address in group.addresses):
+        versions.setdefault(address.interface, set()).add(ipaddress.ip_address(address.ip).version)
+    if spec.unicast or spec.unicast_addresses or any(versions.get(name) != {other} for name in spec.interfaces):
         return
     names = ", ".join(spec.interfaces)
     text = (
-        f"{group} is {lacking}, and all addresses on {names} are IPv{other}: an interface without an {lacking} address "
-        f"of its own carries no heartbeats then, and no group gets a first owner; name an IPv{other} group (such as "
-        f"{_EXAMPLES[other]}), or see to it that {names} has an {lacking} address on each member"
+        f"{mcast_group} is {lacking}, and all addresses on {names} are IPv{other}: an interface without its own "
+        f"{lacking} address carries no heartbeats, so no group gets an owner; name an IPv{other} group (such as "
+        f"{_EXAMPLES[other]}), or make sure that {names} has an {lacking} address on each member"
     )
     yield Advice("spec.mcastGroup", AdviceRule.MCAST_FAMILY, text)
 
 
 def _dead_interval(spec: Spec, gap_ms: int | None) -> Iterator[Advice]:
-    at, said = "spec.deadInterval", f"deadInterval ({spec.dead_interval})"
+    at, subject = "spec.deadInterval", f"deadInterval ({spec.dead_interval})"
     keepalive_ms, dead_ms = spec.keepalive_interval.ms, spec.dead_interval.ms
     lost = lease_timing.lost_frames(dead_ms=dead_ms, keepalive_ms=keepalive_ms)
     if spec.effective_fence == "Lifetime" and lost < 1:
@@ -127,24 +127,24 @@ def _dead_interval(spec: Spec, gap_ms: int | None) -> Iterator[Advice]:
             what = "is too short: after a kill or freeze of the owner's agent, two"
             least_ms = lease_timing.min_dead_ms(keepalive_ms)
         text = f"{what} routers may hold an address for a moment; {_longer(least_ms)}, or set fence: Nftables"
-        yield Advice(at, AdviceRule.PROMISE, f"{said} {text}")
+        yield Advice(at, AdviceRule.PROMISE, f"{subject} {text}")
     least_ms = (LOST_FRAMES + 1) * keepalive_ms
     if dead_ms < least_ms:
         what = f"is less than {LOST_FRAMES + 1} times keepaliveInterval ({spec.keepalive_interval})"
-        text = f"{what}: {LOST_FRAMES} lost frames in a row make a living member look dead; {_longer(least_ms)}"
-        yield Advice(at, AdviceRule.FEW_KEEPALIVES, f"{said} {text}")
+        text = f"{what}: {LOST_FRAMES} lost frames in a row make a healthy member appear dead; {_longer(least_ms)}"
+        yield Advice(at, AdviceRule.FEW_KEEPALIVES, f"{subject} {text}")
     if gap_ms is not None and dead_ms < GAP_FACTOR * gap_ms:
         what = (
-            f"is not longer than the longest gap measured ({gap_ms}ms): living members would have been taken for dead"
+            f"is not longer than the longest gap measured ({gap_ms}ms): healthy members would have been declared dead"
             if dead_ms <= gap_ms
             else f"is less than {GAP_FACTOR} times the longest gap measured ({gap_ms}ms)"
         )
-        yield Advice(at, AdviceRule.MEASURED_GAP, f"{said} {what}; {_longer(GAP_FACTOR * gap_ms)}")
+        yield Advice(at, AdviceRule.MEASURED_GAP, f"{subject} {what}; {_longer(GAP_FACTOR * gap_ms)}")
 
 
 def _renewals(spec: Spec) -> Iterator[Advice]:
     every_ms = lease_timing.renewal_interval_ms(dead_ms=spec.dead_interval.ms, keepalive_ms=spec.keepalive_interval.ms)
-    if lease_timing.is_quiet(spec.effective_fence, spec.quorum) or every_ms >= CALM_MS:
+    if lease_timing.is_quiet(spec.effective_fence, spec.quorum) or every_ms >= STABLE_MS:
         return
     field, cause, hint = "spec.fence", "fence: Lifetime", "set fence to None or Nftables"
     if spec.quorum != "None":
@@ -164,7 +164,9 @@ def _longer(least_ms: int) -> str:
 
 def _group(at: str, group: Group) -> Iterator[Advice]:
     macvlans = group.macvlans(cluster="")
-    for interface in sorted({each.interface for each in macvlans if not each.name.startswith(each.interface)}):
+    for interface in sorted(
+        {macvlan.interface for macvlan in macvlans if not macvlan.name.startswith(macvlan.interface)}
+    ):
         text = f"the macvlan's name loses the beginning of {interface}, so firewall rules for {interface}* miss it"
         yield Advice(f"{at}.virtualMAC", AdviceRule.MACVLAN_NAME, f"{text}; match the link group, or shorten the name")
     has_default_route = any(route.rendered().to.endswith("/0") for route in group.routes)
@@ -178,12 +180,12 @@ def _group(at: str, group: Group) -> Iterator[Advice]:
             at, AdviceRule.NO_FORWARDING_CHECK, f"an owner that drops the clients' traffic keeps the group; {hint}"
         )
     if len(group.monitors) == 1:
-        text = f"{group.monitors[0]} alone decides whose uplink works; name a second monitor, best of another path"
+        text = f"{group.monitors[0]} is the only test of the uplinks; add a second monitor, ideally on another path"
         yield Advice(f"{at}.monitors", AdviceRule.SINGLE_MONITOR, text)
     for j, text in enumerate(group.services):
         unit = services.parse(text)
         if isinstance(unit, services.Unit) and host_units.is_needed(unit.name):
-            text = f"a node needs {unit.name}: the agents leave it as it is; {host_units.HINT}"
+            text = f"a node needs {unit.name}, so the agents neither start nor stop it; {host_units.HINT}"
             yield Advice(f"{at}.services[{j}]", AdviceRule.NEEDED_UNIT, text)
     left = [m for m in group.members if m not in group.maintenance]
     if len(left) < 2:
@@ -205,7 +207,7 @@ def _uplinks(at: str, group: Group) -> Iterator[Advice]:
             re.search(r"v\d+v4$", instance) and all(a.interface for a in group.addresses) and instance not in macvlans
         )
         if instance in on_ethernet or is_unknown:
-            text = f"{instance} is no macvlan of the group; list the real interface in uplinks, and its macvlan here"
+            text = f"{instance} is not a macvlan of the group; list the real interface in uplinks, and its macvlan here"
             yield Advice(f"{at}.services[{j}]", AdviceRule.UPLINK_CLIENT, text)
     for j, route in enumerate(written.rendered() for written in group.routes):
         if group.uplinks and (route.to, route.table, route.metric) == ("0.0.0.0/0", MAIN_TABLE, 0):
@@ -227,7 +229,7 @@ def _owner_only(at: str, group: Group) -> Iterator[Advice]:
     for j, check in enumerate(group.checks):
         if check.unit is not None and check.when == "Always" and host_units.full_name(check.unit.name) in group.units:
             why = f"{check.unit.name} runs only on the owner, so this check fails on every standby"
-            yield Advice(f"{at}.checks[{j}]", AdviceRule.OWNER_ONLY, f"{why}; remove it: a host service is watched")
+            yield Advice(f"{at}.checks[{j}]", AdviceRule.OWNER_ONLY, f"{why}; remove it: agents monitor host services")
 
 
 def _next_hops(spec: Spec) -> Iterator[Advice]:
@@ -250,7 +252,7 @@ def _next_hops(spec: Spec) -> Iterator[Advice]:
 
 
 def _sync_networks(spec: Spec) -> Iterator[Advice]:
-    """Advise on connections that are copied for no group, or for the wrong one, unless they are translated."""
+    """Advise on networks whose connections without NAT are synced for no group, or for the wrong one."""
     taken: dict[str, str] = {}
     for i, group in enumerate(spec.groups):
         if (sync := connection_sync(group)) is None:
@@ -275,7 +277,7 @@ def _sync_networks(spec: Spec) -> Iterator[Advice]:
                 yield Advice(at, AdviceRule.SYNC_NETWORKS, text)
         if shared := next((network for network in sync.networks if network in taken), None):
             text = (
-                f"connections of {shared} belong to group {taken[shared]}, unless they are translated to an address of "
+                f"connections of {shared} belong to group {taken[shared]}, unless they use NAT to an address of "
                 "this group; give each group the networks of its own clients"
             )
             yield Advice(at, AdviceRule.SYNC_NETWORKS, text)
@@ -310,5 +312,5 @@ def _split_gateways(spec: Spec) -> Iterator[Advice]:
 def _on_other_networks(other: Group, group: Group) -> list[str]:
     """Return the addresses of `other` that have an IP version of `group`, but none of its interfaces and subnets."""
     interfaces, networks = {a.interface for a in group.addresses} - {None}, set(subnets(group.addresses))
-    routable = (a for a in other.addresses if any((":" in a.ip) == (":" in mine.ip) for mine in group.addresses))
+    routable = (a for a in other.addresses if any((":" in a.ip) == (":" in own.ip) for own in group.addresses))
     return [a.ip for a in routable if a.interface not in interfaces and networks.isdisjoint(subnets([a]))]

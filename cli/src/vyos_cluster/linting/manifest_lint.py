@@ -1,6 +1,6 @@
 """Validation of manifests without a cluster: errors of the API's models, and advice, each with its position.
 
-The operator uses the same models, so it refuses the same manifests. What depends on a cluster, such as its nodes and
+The operator uses the same models, so it rejects the same manifests. What depends on a cluster, such as its nodes and
 other resources, is not checked.
 """
 
@@ -23,7 +23,7 @@ from vyos_api.schema.validation_errors import InvalidObject
 from vyos_cluster.linting import advice
 from vyos_cluster.linting.advice import AdviceRule
 from vyos_cluster.output import reading
-from vyos_cluster.output.diagnostics import Place, Refused, printable
+from vyos_cluster.output.diagnostics import InvalidInput, Place, printable
 from vyos_cluster.output.reading import ManifestObject
 
 ERROR, ADVICE = "error", "advice"
@@ -48,8 +48,8 @@ class LintFinding:
     def line(self) -> str:
         """Return the finding in the format of compilers: FILE:LINE:COLUMN: level: document: field: text."""
         parts = [self.level, self.document, self.field, self.text]
-        said = f"{self.at.text()}: {': '.join(p for p in parts if p)}"
-        return printable(said + (f" ({self.rule})" if self.rule else ""))
+        message = f"{self.at.text()}: {': '.join(p for p in parts if p)}"
+        return printable(message + (f" ({self.rule})" if self.rule else ""))
 
     def row(self) -> dict[str, Any]:
         """Return the finding as a dict for JSON and YAML."""
@@ -73,7 +73,7 @@ def check(texts: Iterable[tuple[str, str]], gap_ms: int | None = None) -> list[L
 
     `gap_ms` is the longest measured gap between heartbeats.
     """
-    found: list[LintFinding] = []
+    findings: list[LintFinding] = []
     clusters: list[Checked] = []
     secrets: dict[str, list[ManifestObject]] = {}
     files = []
@@ -82,30 +82,30 @@ def check(texts: Iterable[tuple[str, str]], gap_ms: int | None = None) -> list[L
         files.append(file)
         try:
             items = reading.objects(text, file)
-        except Refused as error:
-            found += [LintFinding(at, "", "", text) for at, text in error.faults]
+        except InvalidInput as error:
+            findings += [LintFinding(at, "", "", text) for at, text in error.errors]
             continue
         for item in items:
             if not all(isinstance(item.raw.get(field), str) for field in ("apiVersion", "kind")):
-                found.append(LintFinding(item.place(), item.title, "", "must be an object with apiVersion and kind"))
+                findings.append(LintFinding(item.place(), item.title, "", "must be an object with apiVersion and kind"))
             elif _is_cluster(item.raw):
                 has_cluster = True
-                cluster = _parsed(item, found)
+                cluster = _parsed(item, findings)
                 clusters += [(item, cluster)] if cluster else []
             elif (item.raw["apiVersion"], item.raw["kind"]) == ("v1", "Secret"):
-                found += _secret(item)
+                findings += _secret(item)
                 secrets.setdefault(item.name, []).append(item)
-    if not has_cluster and not found:
-        found.append(LintFinding(Place(file=files[0]), "", "", f"the files contain no {names.KIND}"))
+    if not has_cluster and not findings:
+        findings.append(LintFinding(Place(file=files[0]), "", "", f"the files contain no {names.KIND}"))
     for item, cluster in clusters:
-        found += [_find(item, a.field, a.text, a.rule) for a in advice.of_spec(cluster.spec, gap_ms)]
-        found += [_find(item, *null, AdviceRule.NULL_FIELD) for null in manifest_file.null_fields(item.raw)]
-        found += _reference(item, cluster.spec, secrets)
-    found += _together(clusters)
-    return sorted(found, key=lambda f: (files.index(f.at.file), f.at, f.level == ADVICE, f.text))
+        findings += [_finding(item, a.field, a.text, a.rule) for a in advice.of_spec(cluster.spec, gap_ms)]
+        findings += [_finding(item, *null, AdviceRule.NULL_FIELD) for null in manifest_file.null_fields(item.raw)]
+        findings += _reference(item, cluster.spec, secrets)
+    findings += _together(clusters)
+    return sorted(findings, key=lambda f: (files.index(f.at.file), f.at, f.level == ADVICE, f.text))
 
 
-def _find(item: ManifestObject, field: str, text: str, rule: AdviceRule | None = None) -> LintFinding:
+def _finding(item: ManifestObject, field: str, text: str, rule: AdviceRule | None = None) -> LintFinding:
     return LintFinding(item.place(field), item.title, field, text, rule)
 
 
@@ -114,15 +114,15 @@ def _is_cluster(raw: Mapping[str, Any]) -> bool:
     return bool(raw["kind"] == names.KIND or raw["apiVersion"].startswith(f"{names.GROUP}/"))
 
 
-def _parsed(item: ManifestObject, found: list[LintFinding]) -> VyosCluster | None:
-    """Return the cluster, or None after adding its errors to `found`."""
+def _parsed(item: ManifestObject, findings: list[LintFinding]) -> VyosCluster | None:
+    """Return the cluster, or None after adding its errors to `findings`."""
     try:  # like the operator, ignore the status, which users do not write
         return v1alpha1.parse({key: value for key, value in item.raw.items() if key != "status"})
     except InvalidObject as error:
         for problem in error.problems:
             field, _, text = problem.partition(": ")
             field = "" if field == "the object" else field
-            found.append(_find(item, field, text + _fix(field, text)))
+            findings.append(_finding(item, field, text + _fix(field, text)))
         return None
 
 
@@ -139,25 +139,25 @@ def _fix(field: str, text: str) -> str:
 
 
 def _secret(item: ManifestObject) -> Iterator[LintFinding]:
-    """Yield errors for what the API server would refuse in a Secret."""
+    """Yield errors for what the API server would reject in a Secret."""
     metadata = item.raw.get("metadata")
     if not isinstance(metadata, dict) or not isinstance(metadata.get("name"), str):
-        yield _find(
+        yield _finding(
             item, "metadata.name", "is required; add it: the name by which a VyosCluster's secretKeyRef finds it"
         )
     elif not re.fullmatch(names.DNS_SUBDOMAIN, metadata["name"]) or len(metadata["name"]) > limits.NODE_NAME:
-        yield _find(item, "metadata.name", "must be lower-case letters, digits, '-' and '.'")
-    said = set()
+        yield _finding(item, "metadata.name", "must be lower-case letters, digits, '-' and '.'")
+    problems = set()
     for field in ("stringData", "data"):
         values = item.raw.get(field) or {}
         for key in values if isinstance(values, dict) else [""]:
             try:
                 manifest_file.content(item.raw, key)
             except manifest_file.ManifestError as error:
-                said.add(str(error))
-    for problem in sorted(said):
+                problems.add(str(error))
+    for problem in sorted(problems):
         at, _, text = problem.partition(": ")
-        yield _find(item, at, text)
+        yield _finding(item, at, text)
 
 
 def _reference(item: ManifestObject, spec: Spec, secrets: Mapping[str, list[ManifestObject]]) -> Iterator[LintFinding]:
@@ -167,32 +167,32 @@ def _reference(item: ManifestObject, spec: Spec, secrets: Mapping[str, list[Mani
         return
     if ref.name not in secrets:
         text = f"the Secret {ref.name} is not in these files; the cluster needs it, with the key {ref.key}, in the "
-        yield _find(item, SECRET_AT, f"{text}operator's namespace", AdviceRule.MISSING_SECRET)
+        yield _finding(item, SECRET_AT, f"{text}operator's namespace", AdviceRule.MISSING_SECRET)
         return
-    faults = [_fault(secret, ref.key) for secret in secrets[ref.name]]
-    if all(faults):
-        yield _find(item, f"{SECRET_AT}.key", f"key {ref.key} of Secret {ref.name} {faults[0]}")
+    errors = [_key_error(secret, ref.key) for secret in secrets[ref.name]]
+    if all(errors):
+        yield _finding(item, f"{SECRET_AT}.key", f"key {ref.key} of Secret {ref.name} {errors[0]}")
     for secret in secrets[ref.name]:
         with contextlib.suppress(manifest_file.ManifestError):  # the Secret's own error
             if (content := manifest_file.content(secret.raw, ref.key)) and (weak := secret_strength.warning(content)):
-                yield _find(item, SECRET_AT, weak, AdviceRule.WEAK_SECRET)
+                yield _finding(item, SECRET_AT, weak, AdviceRule.WEAK_SECRET)
         metadata = secret.raw["metadata"]
         if not metadata.get("namespace"):
-            text = "is not given; kubectl would take its current one, and the operator looks in its own (vyos-cluster)"
-            yield _find(secret, "metadata.namespace", text, AdviceRule.SECRET_NAMESPACE)
+            text = "is not set, so kubectl uses its current namespace; set the operator's (by default vyos-cluster)"
+            yield _finding(secret, "metadata.namespace", text, AdviceRule.SECRET_NAMESPACE)
 
 
-def _fault(secret: ManifestObject, key: str) -> str:
+def _key_error(secret: ManifestObject, key: str) -> str:
     try:
-        found = manifest_file.content(secret.raw, key)
+        content = manifest_file.content(secret.raw, key)
     except manifest_file.ManifestError:
         return ""  # the Secret's own error
-    if found is None:
-        return "is not there; add it to the Secret, or correct this"
-    if not found:
+    if content is None:
+        return "does not exist; add it to the Secret, or correct this field"
+    if not content:
         return "is empty; put the pre-shared secret there"
-    if len(found) > limits.SECRET_BYTES:
-        return f"holds {len(found)} bytes; a pre-shared secret has at most {limits.SECRET_BYTES}"
+    if len(content) > limits.SECRET_BYTES:
+        return f"holds {len(content)} bytes; a pre-shared secret has at most {limits.SECRET_BYTES}"
     return ""
 
 
@@ -204,7 +204,7 @@ def _together(clusters: list[Checked]) -> Iterator[LintFinding]:
         first = by_name.setdefault(item.name, item)
         if first is not item:
             text = f"is also used at {_where(first)}; the one that is applied later replaces the other"
-            yield _find(item, "metadata.name", text, AdviceRule.SAME_NAME)
+            yield _finding(item, "metadata.name", text, AdviceRule.SAME_NAME)
         for other in (other for other, _ in clusters[:number] if other.name != item.name):
             by_field: dict[str, dict[str, collisions.Collision]] = {}
             for node in sorted(configs[item].keys() & configs[other].keys()):
@@ -214,7 +214,7 @@ def _together(clusters: list[Checked]) -> Iterator[LintFinding]:
                 collision = next(iter(by_node.values()))
                 text = f"{collision.text} on {', '.join(by_node)} is also used by {other.title} ({_where(other)})"
                 text += f", so one of the two is rejected: {collision.hint}"
-                yield _find(item, field, text, AdviceRule.ADDRESS_COLLISION)
+                yield _finding(item, field, text, AdviceRule.ADDRESS_COLLISION)
 
 
 def _node_configs(cluster: VyosCluster) -> dict[str, NodeConfig]:

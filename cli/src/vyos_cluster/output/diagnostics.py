@@ -42,20 +42,22 @@ class Note:
         return printable(f"{self.at.text(file)}: note: {self.text}")
 
 
-class Refused(ValueError):
-    """The input is invalid. `faults` has the position and the text of each error."""
+class InvalidInput(ValueError):
+    """The input is invalid. `errors` has the position and the text of each error."""
 
-    def __init__(self, *faults: tuple[Place, str]) -> None:
-        self.faults = faults
-        super().__init__("; ".join(text for _, text in faults))
+    def __init__(self, *errors: tuple[Place, str]) -> None:
+        self.errors = errors
+        super().__init__("; ".join(text for _, text in errors))
 
-    def within(self, file: str) -> Refused:
+    def within(self, file: str) -> InvalidInput:
         """Return the same errors, with positions that name the file."""
-        return Refused(*((at if at.file else dataclasses.replace(at, file=file), text) for at, text in self.faults))
+        return InvalidInput(
+            *((at if at.file else dataclasses.replace(at, file=file), text) for at, text in self.errors)
+        )
 
     def lines(self, file: str = "") -> list[str]:
         """Return FILE:LINE:COLUMN: text for each error, as compilers print it."""
-        return [printable(f"{at.text(file)}: {text}") for at, text in sorted(self.faults)]
+        return [printable(f"{at.text(file)}: {text}") for at, text in sorted(self.errors)]
 
 
 def printable(text: str) -> str:

@@ -50,7 +50,7 @@ def columns(rows: Sequence[Sequence[str]]) -> str:
 
 def table(title: str, *columns: str) -> Table:
     """Return an empty table for `watch`."""
-    found = Table(*columns, title=title, title_justify="left", box=None, pad_edge=False)
-    for column in found.columns:
+    empty = Table(*columns, title=title, title_justify="left", box=None, pad_edge=False)
+    for column in empty.columns:
         column.overflow = "fold"  # wrap long names on a narrow terminal instead of cutting them
-    return found
+    return empty

@@ -1,1 +1,1 @@
-"""Formatting of daemons' answers and of resources for the commands' output."""
+"""Formatting of daemons' replies and of resources for the commands' output."""

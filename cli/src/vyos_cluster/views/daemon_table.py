@@ -1,4 +1,4 @@
-"""The tables of `watch` for the answer of one daemon: groups, peers, links, monitors and health checks."""
+"""The tables of `watch` for the status of one daemon: groups, peers, links, monitors and health checks."""
 
 from __future__ import annotations
 
@@ -10,19 +10,19 @@ from vyos_api.states_and_reasons import Liveness
 from vyos_cluster.output.diagnostics import printable
 from vyos_cluster.output.formats import table
 from vyos_cluster.views import connection_sync, from_daemon, member_votes
-from vyos_cluster.views.group_view import check_title
+from vyos_cluster.views.group_summary import check_title
 
 PASSED = {True: ("Passes", "green"), False: ("Fails", "red"), None: ("Undecided", "")}
 REACHED = {True: ("Reachable", "green"), False: ("Unreachable", "red"), None: ("Undecided", "")}
 
 
-def picture(answer: StatusAnswer) -> RenderableType:
+def render(status: StatusAnswer) -> RenderableType:
     """Return the deviations, and the tables."""
-    groups = table(f"Groups, seen by {answer.node}", "group", "owner", "epoch", "why", "here", "holds", "best first")
+    groups = table(f"Groups, seen by {status.node}", "group", "owner", "epoch", "why", "here", "holds", "best first")
     peers = table("Peers", "cluster", "peer", "state", "heard over")
     links, monitors = table("Links", "cluster", "link", "state"), table("Monitors", "group", "monitor", "state")
     checks = table("Health checks", "group", "check", "state")
-    for cluster in answer.clusters:
+    for cluster in status.clusters:
         for link, up in cluster.interfaces.items():
             links.add_row(Text(cluster.cluster), Text(link), Text("Up", "green") if up else Text("Down", "red"))
         for group in cluster.groups:
@@ -39,15 +39,20 @@ def picture(answer: StatusAnswer) -> RenderableType:
         for peer in cluster.peers:
             state = Text(peer.state, "green" if peer.state == Liveness.ALIVE else "red")
             peers.add_row(Text(cluster.cluster), Text(peer.name), state, Text(" ".join(peer.links)))
-    wrong = [Text(printable(from_daemon.line(c.cluster, d)), "red") for c in answer.clusters for d in c.deviations]
+    problems = [Text(printable(from_daemon.line(c.cluster, d)), "red") for c in status.clusters for d in c.deviations]
     votes = [
         Text(f"{c.cluster}: {line}")
-        for c in answer.clusters
-        for line in member_votes.lines(member_votes.of_daemon(answer.node, c))
+        for c in status.clusters
+        for line in member_votes.lines(member_votes.of_daemon(status.node, c))
     ]
-    lines = ((group, connection_sync.line(group)) for group in from_daemon.groups(answer))
+    lines = ((group, connection_sync.line(group)) for group in from_daemon.groups(status))
     copies = [Text(f"{group.cluster}/{group.name}: connections: {line}") for group, line in lines if line]
     # deviations are first, because a terminal that is too short shows only the top
     return Group(
-        *wrong, groups, peers, *(found for found in (links, monitors, checks) if found.row_count), *copies, *votes
+        *problems,
+        groups,
+        peers,
+        *(optional for optional in (links, monitors, checks) if optional.row_count),
+        *copies,
+        *votes,
     )

@@ -19,8 +19,8 @@ from vyos_api.agent.node_config import OBJECTS_CHECK
 from vyos_api.states_and_reasons import Arming, State, reason_text
 from vyos_cluster.output.diagnostics import printable
 from vyos_cluster.output.formats import columns
-from vyos_cluster.views import connection_sync, member_votes
-from vyos_cluster.views.group_view import GroupView, Member
+from vyos_cluster.views import member_votes
+from vyos_cluster.views.group_summary import GroupSummary, MemberSummary
 
 MISSING_DETAILS = (
     "The status does not show which members are ready for a move, which links carry heartbeats, which move is in "
@@ -33,10 +33,10 @@ PAUSED = (
 SPREAD = "spec.placement is Spread: the preference is calculated, and does not follow primary and secondaries."
 
 
-def text(group: GroupView) -> str:
+def text(group: GroupSummary) -> str:
     """Return the sentences and the table for one group."""
     cells = [_cells(group, member) for member in group.ranking]
-    table = columns([list(cells[0]), *(list(each.values()) for each in cells)])
+    table = columns([list(cells[0]), *(list(by_title.values()) for by_title in cells)])
     problems = [printable(f"On {member.name}: {problem}") for member in group.ranking for problem in member.problems]
     limits = [MISSING_DETAILS] if group.node is None else []
     uplinks = [] if group.uplinks is None else [f"Its uplinks have {', '.join(group.uplinks) or 'no address'}."]
@@ -46,7 +46,7 @@ def text(group: GroupView) -> str:
     )
 
 
-def row(group: GroupView) -> dict[str, Any]:
+def row(group: GroupSummary) -> dict[str, Any]:
     """Return a group as a dict for JSON and YAML."""
     return {
         "cluster": group.cluster,
@@ -88,11 +88,8 @@ def row(group: GroupView) -> dict[str, Any]:
             }
             for m in group.ranking
         ],
-        **({"uplinks": list(group.uplinks)} if group.uplinks is not None else {}),
         **({"ownerLabel": group.owner_label} if group.owner_label else {}),
-        **connection_sync.fields(group),
-        **member_votes.fields(group.votes),
-        **({"fastTakeover": dict(group.fast_takeover)} if group.fast_takeover else {}),
+        **group.feature_fields(),
         "why": list(_why(group)),
         "order": list(_order(group)),
     }
@@ -101,7 +98,7 @@ def row(group: GroupView) -> dict[str, Any]:
 # -- the table
 
 
-def _cells(group: GroupView, member: Member) -> dict[str, str]:
+def _cells(group: GroupSummary, member: MemberSummary) -> dict[str, str]:
     """Return a row of the table by the titles of its columns."""
     cells = {
         "": str(_place(group, member) or ""),
@@ -121,22 +118,22 @@ def _cells(group: GroupView, member: Member) -> dict[str, str]:
     return cells
 
 
-def _place(group: GroupView, member: Member) -> int | None:
+def _place(group: GroupSummary, member: MemberSummary) -> int | None:
     return [m for m in group.ranking if m.eligible].index(member) + 1 if member.eligible else None
 
 
-def _preference(group: GroupView, member: Member) -> int | None:
+def _preference(group: GroupSummary, member: MemberSummary) -> int | None:
     return group.members.index(member) + 1 if member in group.members else None
 
 
-def _count(found: int | None, all_: int) -> str:
-    return "?" if found is None else f"{found}/{all_}"
+def _count(passed: int | None, total: int) -> str:
+    return "?" if passed is None else f"{passed}/{total}"
 
 
 # -- why the group is on its owner
 
 
-def _why(group: GroupView) -> Iterator[str]:
+def _why(group: GroupSummary) -> Iterator[str]:
     yield from _recorded_owner(group) if group.node is None else _known_owner(group)
     node, move = group.node or group.owner or "", group.handover
     for address in group.in_use:
@@ -150,7 +147,7 @@ def _why(group: GroupView) -> Iterator[str]:
             yield service_checks.explain(check, problem, node) or f"Health check {check} fails on {node}: {problem}."
     if move is not None:
         how = "is given the group" if move.given else "is asked to take the group"
-        yield f"A move is under way: {move.target} {how} ({move.reason})."
+        yield f"A handover is in progress: {move.target} {how} ({move.reason})."
     elif group.owner is not None and not group.paused:  # paused members may use another order or autoFailback
         yield from _stays(group, group.owner)
     yield from (f"{line}." for line in member_votes.lines(group.votes))
@@ -162,8 +159,8 @@ def _why(group: GroupView) -> Iterator[str]:
         yield PAUSED
 
 
-def _known_owner(group: GroupView) -> Iterator[str]:
-    """Name the owner as one member knows it."""
+def _known_owner(group: GroupSummary) -> Iterator[str]:
+    """Yield sentences about the owner, from the view of the queried daemon."""
     name, owner, node = f"{group.cluster}/{group.name}", group.owner, group.node
     if owner is None:
         yield f"{name}: nobody owns it, as far as {node} knows."
@@ -175,20 +172,20 @@ def _known_owner(group: GroupView) -> Iterator[str]:
     yield f"{owner} took it: {because}" if owner == node else f"{node}, which was queried, is {group.state}: {because}"
 
 
-def _recorded_owner(group: GroupView) -> Iterator[str]:
-    """Name the owner according to the reports of all members, and to status.groups."""
+def _recorded_owner(group: GroupSummary) -> Iterator[str]:
+    """Yield sentences about the owner, according to the reports of all members, and to status.groups."""
     name, owner = f"{group.cluster}/{group.name}", group.owner
     if owner is None:
         if group.owner_is_unknown:
             yield f"{name}: the owner is unknown. To ask a router itself, use --socket there."
         else:
-            yield f"{name}: no living member reports that it owns the group."
+            yield f"{name}: no live member reports that it owns the group."
         if group.waits:
             yield f"Nobody claims it: {'; '.join(group.waits)}."
         if group.recorded is not None:
             yield f"The last recorded owner is {group.recorded} (epoch {group.epoch})."
     elif owner != group.recorded:
-        yield f"{name}: {owner} owns it by its own report; it is not recorded yet."
+        yield f"{name}: {owner} reports that it owns the group, but status.groups does not show that yet."
     else:
         yield f"{name}: {owner} owns it (epoch {group.epoch}{f', since {group.since}' if group.since else ''})."
         for other in (m.name for m in group.members if m.state == State.OWNER and m.name != owner):
@@ -197,37 +194,37 @@ def _recorded_owner(group: GroupView) -> Iterator[str]:
             yield f"{owner} took it: {group.reason}: {reason_text(group.reason)}"
 
 
-def _failed_checks(group: GroupView) -> dict[str, str]:
+def _failed_checks(group: GroupSummary) -> dict[str, str]:
     return {name: check.problem for name, check in group.checks.items() if check.passes is False}
 
 
-def _stays(group: GroupView, owner: str) -> Iterator[str]:
+def _stays(group: GroupSummary, owner: str) -> Iterator[str]:
     """Explain why the best candidate is not the owner."""
     best = next((m for m in group.ranking if m.eligible), None)
-    found = next((m for m in group.ranking if m.name == owner), None)
+    current = next((m for m in group.ranking if m.name == owner), None)
     if group.failback_ms is not None:
         preferred = itertools.takewhile(lambda m: m.name != owner, group.members)
         for waiting in (m for m in preferred if m.eligible and m.in_sync is False):
             yield f"{waiting.name} is preferred, but the failback waits until it is in sync."
     if best is None or best.name == owner:
         return
-    if found is None or not found.eligible:
+    if current is None or not current.eligible:
         yield f"{best.name} would be the next owner."
-    elif best.handicap < found.handicap:
-        yield f"{owner} is known not to forward: a move to {best.name} follows."
-    elif _is_more(best.own_checks, found.own_checks):
-        yield f"{best.name} passes more health checks than {owner}: a move follows when that lasts."
-    elif _is_more(best.monitors, found.monitors):
-        yield f"{best.name} reaches more monitors than {owner}: a move follows when that lasts."
-    elif best.unserved < found.unserved:
-        yield f"{best.name} has pods of more Services than {owner}: a move follows when that lasts."
-    elif best.favored and not found.favored:
-        yield f"The Node {owner} is not Ready, and the group has Services: a move follows when that lasts."
+    elif best.handicap < current.handicap:
+        yield f"{owner} cannot forward traffic, so the group will move to {best.name}."
+    elif _is_more(best.own_checks, current.own_checks):
+        yield f"{best.name} passes more health checks than {owner}: the group moves if this persists."
+    elif _is_more(best.monitors, current.monitors):
+        yield f"{best.name} reaches more monitors than {owner}: the group moves if this persists."
+    elif best.unserved < current.unserved:
+        yield f"{best.name} has pods of more Services than {owner}: the group moves if this persists."
+    elif best.favored and not current.favored:
+        yield f"The Node {owner} is not Ready, and the group has Services: the group moves if this persists."
     elif group.failback_ms is None:
-        yield f"{best.name} comes first, but autoFailback is off: it stays until somebody moves it."
+        yield f"{best.name} ranks first, but autoFailback is off, so the group stays until you move it."
     else:
-        yield f"{best.name} comes first: autoFailback brings it back after {group.failback_ms / 1000:g} s."
-        yield f"For that, {owner} must hear {best.name} on each heartbeat interface that has one of the addresses."
+        yield f"{best.name} ranks first: autoFailback moves the group back after {group.failback_ms / 1000:g} s."
+        yield f"This requires {owner} to hear {best.name} on each heartbeat interface that has a shared address."
     if best.ready is False:
         yield f"{best.name} is not ready for a move now."
 
@@ -235,7 +232,7 @@ def _stays(group: GroupView, owner: str) -> Iterator[str]:
 # -- why the candidates are in this order
 
 
-def _order(group: GroupView) -> Iterator[str]:
+def _order(group: GroupSummary) -> Iterator[str]:
     for before, after in itertools.pairwise(m for m in group.ranking if m.eligible):
         yield f"{after.name} comes after {before.name}: {_disadvantage(group, before, after)}."
     for member in group.ranking:
@@ -243,9 +240,9 @@ def _order(group: GroupView) -> Iterator[str]:
             yield f"{member.name} is not a candidate: {'; '.join(member.hindrances)}."
 
 
-def _disadvantage(group: GroupView, before: Member, after: Member) -> str:
+def _disadvantage(group: GroupSummary, before: MemberSummary, after: MemberSummary) -> str:
     if before.handicap < after.handicap:
-        return "it is known not to forward"
+        return "it cannot forward traffic"
     if _is_more(before.own_checks, after.own_checks):
         return f"it passes fewer health checks ({after.checks} of {len(group.checks)}, not {before.checks})"
     if _is_more(before.monitors, after.monitors):
@@ -255,12 +252,12 @@ def _disadvantage(group: GroupView, before: Member, after: Member) -> str:
     if before.favored and not after.favored:
         return "its Node is not Ready, and the group has Services"
     if before.in_sync and after.in_sync is False:
-        return "it does not have the connections"
+        return "its conntrack entries are not in sync"
     if group.node is not None:  # in the status, a count is also unknown while a result is undecided
         if group.checks and None in (before.checks, after.checks):
-            return "it is less preferred (one of the two has other checks or monitors, so they do not count)"
+            return "it is less preferred (checks are not compared, because the two have different checks or monitors)"
         if group.monitors and None in (before.monitors, after.monitors):
-            return "it is less preferred (one of the two pings other monitors, so they do not count)"
+            return "it is less preferred (monitors are not compared, because the two have different ones)"
     return "it is less preferred"
 
 

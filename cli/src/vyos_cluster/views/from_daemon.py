@@ -1,4 +1,4 @@
-"""Conversion of a daemon's answer to views of its groups."""
+"""Conversion of a daemon's status reply to views of its groups."""
 
 from __future__ import annotations
 
@@ -14,7 +14,15 @@ from vyos_api.agent.control_protocol import (
 )
 from vyos_api.states_and_reasons import AddressProblem, DeviationKind, Liveness, State
 from vyos_cluster.views import member_votes
-from vyos_cluster.views.group_view import IN_MAINTENANCE, LISTENS, SILENT, GroupView, Member, Presence, problems
+from vyos_cluster.views.group_summary import (
+    IN_MAINTENANCE,
+    LISTENS,
+    SILENT,
+    GroupSummary,
+    MemberSummary,
+    Presence,
+    problems,
+)
 
 PRESENCE: Mapping[str, Presence] = {
     Liveness.ALIVE: Presence.HEARD,
@@ -25,17 +33,17 @@ PRESENCE: Mapping[str, Presence] = {
 }
 """The presence of a member for each state of a peer (docs/control-socket.md)."""
 SILENCE: Mapping[str | None, str] = {
-    Liveness.UNHEARD: "it was never heard",
-    Liveness.DEAD: "it is no longer heard",
+    Liveness.UNHEARD: "no heartbeat has ever arrived from it",
+    Liveness.DEAD: "its heartbeats have stopped",
     Liveness.LEFT: "it has left",
 }
 UNIT = ".service"
 """Suffix of unit names, which VyOS's report omits."""
 
 
-def groups(answer: StatusAnswer) -> list[GroupView]:
-    """Return every group of the answer."""
-    return [_group(answer.node, cluster, group) for cluster in answer.clusters for group in cluster.groups]
+def groups(status: StatusAnswer) -> list[GroupSummary]:
+    """Return a view of every group in a daemon's status."""
+    return [_group(status.node, cluster, group) for cluster in status.clusters for group in cluster.groups]
 
 
 def line(cluster: str, deviation: Deviation) -> str:
@@ -43,7 +51,7 @@ def line(cluster: str, deviation: Deviation) -> str:
     return f"{cluster}: {deviation.kind} {deviation.text}: {deviation.state}"
 
 
-def _group(node: str, cluster: ClusterStatus, group: GroupStatus) -> GroupView:
+def _group(node: str, cluster: ClusterStatus, group: GroupStatus) -> GroupSummary:
     ranking = {c.name: _member(node, cluster, group, c) for c in group.candidates}
     # The candidates lack a new member until the core has applied the configuration.
     members = (
@@ -52,7 +60,7 @@ def _group(node: str, cluster: ClusterStatus, group: GroupStatus) -> GroupView:
     )
     ips = {text.partition("/")[0] for text in group.resources}
     in_use = [d for d in cluster.deviations if (d.kind, d.state) == (DeviationKind.ADDRESS, AddressProblem.IN_USE)]
-    return GroupView(
+    return GroupSummary(
         cluster=cluster.cluster,
         name=group.name,
         node=node,
@@ -74,48 +82,52 @@ def _group(node: str, cluster: ClusterStatus, group: GroupStatus) -> GroupView:
         handover=group.handover,
         objects=group.objects,
         uplinks=group.uplinks if group.owner == node else None,
-        refused=tuple(d.name for d in cluster.deviations if (d.kind, d.group) == (DeviationKind.ROUTING, group.name)),
+        rejected_objects=tuple(
+            d.name for d in cluster.deviations if (d.kind, d.group) == (DeviationKind.ROUTING, group.name)
+        ),
         connections=group.connections,
     )
 
 
 def _check(group: GroupStatus, name: str) -> CheckStatus:
-    """A forwarding check counts as passed on a standby. Do not show that while it does not pass on the owner."""
+    """Return the result of a check. On a standby, a forwarding check is undecided unless it passes on the owner."""
     unproved = group.checks[name].passes and not group.owner_forwarding.get(name, True)
     return CheckStatus(None, "") if unproved else group.checks[name]
 
 
-def _member(node: str, cluster: ClusterStatus, group: GroupStatus, found: CandidateReport) -> Member:
-    peer = next((peer for peer in cluster.peers if peer.name == found.name), None)
+def _member(node: str, cluster: ClusterStatus, group: GroupStatus, candidate: CandidateReport) -> MemberSummary:
+    peer = next((peer for peer in cluster.peers if peer.name == candidate.name), None)
     liveness = peer.state if peer else None
-    if found.name == node:
+    if candidate.name == node:
         reported = problems(group.name, group.resources, cluster.deviations)
     else:
-        reported = (group.peer_problems[found.name],) if found.state and found.name in group.peer_problems else ()
-    return Member(
-        name=found.name,
-        state=found.state or (State.LISTENING if liveness == Liveness.LISTENING else None),
-        presence=Presence.HEARD if found.name == node else PRESENCE.get(liveness or "", Presence.UNHEARD),
+        reported = (
+            (group.peer_problems[candidate.name],) if candidate.state and candidate.name in group.peer_problems else ()
+        )
+    return MemberSummary(
+        name=candidate.name,
+        state=candidate.state or (State.LISTENING if liveness == Liveness.LISTENING else None),
+        presence=Presence.HEARD if candidate.name == node else PRESENCE.get(liveness or "", Presence.UNHEARD),
         peer=liveness,
-        monitors_lost=found.monitors is not None and found.monitors < len(group.monitors),
-        checks_failed=found.checks is not None and found.checks < len(group.checks),
-        monitors=found.monitors,
-        checks=found.checks,
-        maintenance=found.name in group.maintenance,
-        candidate=found.candidate,
-        hindrances=() if found.candidate else (_hindrance(group, found, liveness),),
-        ready=found.ready,
+        monitors_lost=candidate.monitors is not None and candidate.monitors < len(group.monitors),
+        checks_failed=candidate.checks is not None and candidate.checks < len(group.checks),
+        monitors=candidate.monitors,
+        checks=candidate.checks,
+        maintenance=candidate.name in group.maintenance,
+        candidate=candidate.candidate,
+        hindrances=() if candidate.candidate else (_hindrance(group, candidate, liveness),),
+        ready=candidate.ready,
         links=peer.links if peer else (),
-        in_sync=found.in_sync,
-        unserved=found.unserved,
-        favored=found.favored,
+        in_sync=candidate.in_sync,
+        unserved=candidate.unserved,
+        favored=candidate.favored,
         problems=reported,
-        handicap=found.handicap,
+        handicap=candidate.handicap,
     )
 
 
 def _hindrance(group: GroupStatus, member: CandidateReport, liveness: str | None) -> str:
-    """A frame says only that a member is not a candidate, so the reason may be one of several."""
+    """Return the possible reasons why a member is not a candidate. Heartbeats do not carry the exact one."""
     if member.name in group.maintenance:
         return IN_MAINTENANCE
     if member.state is None:
@@ -123,8 +135,8 @@ def _hindrance(group: GroupStatus, member: CandidateReport, liveness: str | None
     if member.state == State.LISTENING:
         return LISTENS
     if member.checks is not None and member.checks < len(group.checks):
-        return "it has lost a link of the addresses, or fails a health check that an owner must pass (docs/concepts.md)"
+        return "the interface of a shared address is down, or a health check with onFailure: Release fails"
     return (
-        "it has lost a link of the addresses, a host service failed or is missing there, its node is cordoned, or it "
-        "has one of the addresses permanently"
+        "the interface of a shared address is down, a host service failed or is missing, its node is cordoned, or it "
+        "has a shared address configured statically"
     )

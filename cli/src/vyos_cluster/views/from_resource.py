@@ -29,7 +29,16 @@ from vyos_api.states_and_reasons import (
     State,
 )
 from vyos_cluster.views.from_daemon import UNIT
-from vyos_cluster.views.group_view import FLUX, IN_MAINTENANCE, LISTENS, SILENT, GroupView, Member, Presence, problems
+from vyos_cluster.views.group_summary import (
+    IN_MAINTENANCE,
+    IN_TRANSITION,
+    LISTENS,
+    SILENT,
+    GroupSummary,
+    MemberSummary,
+    Presence,
+    problems,
+)
 
 AWAY: Mapping[str | None, Presence] = {
     Liveness.DEAD: Presence.GONE,
@@ -38,11 +47,11 @@ AWAY: Mapping[str | None, Presence] = {
 }
 """The presence of a member for each state of a Peer deviation (docs/control-socket.md)."""
 ABSENCE = {
-    Presence.GONE: ("gone", "it is no longer heard"),
+    Presence.GONE: ("gone", "its heartbeats have stopped"),
     Presence.UNHEARD: ("no report", "it has not reported"),
     Presence.UNKNOWN: ("unknown", "its agent does not report"),
 }
-"""A word and a clause for a member that is not heard."""
+"""The table cell and the explanation that `explain` prints for an absent member."""
 HEALTHY: Mapping[str, str] = {
     ConditionType.ACCEPTED: "True",
     ConditionType.PROGRAMMED: "True",
@@ -113,7 +122,7 @@ class ReportedGroup:
         if self.node is not None:
             return self.owner_for(self.node)
         first = [self.record.owner] if self.record else []
-        claims = (m for m in (*first, *self.living) if m in self.living and self.state(m) in OWNING | FLUX)
+        claims = (m for m in (*first, *self.living) if m in self.living and self.state(m) in OWNING | IN_TRANSITION)
         owner = next(claims, None)
         if owner is None and self.record is not None and self.record.owner not in self.spec.members:
             return self.record.owner if any(self.owner_for(m) == self.record.owner for m in self.living) else None
@@ -130,16 +139,16 @@ class ReportedGroup:
         count = entry and (entry.monitors if kind == DeviationKind.MONITOR else entry.checks)
         if not count:
             return False
-        passed, all_ = map(int, count.split("/"))
-        # A group with a refused route fails one check, which has no deviation of the kind Check.
-        refusing = {
+        passed, total = map(int, count.split("/"))
+        # A group with a rejected route fails one check, which has no deviation of the kind Check.
+        routing_failures = {
             d.group for d in _deviations(entry) if d.kind == DeviationKind.ROUTING and kind == DeviationKind.CHECK
         }
-        return passed + len(refusing) + sum(d.kind == kind for d in _deviations(entry)) == all_
+        return passed + len(routing_failures) + sum(d.kind == kind for d in _deviations(entry)) == total
 
     @property
     def checks(self) -> tuple[str, ...]:
-        """The names of the group's health checks. Those of Services are in the status only while they fail."""
+        """The names of the group's health checks. The status has checks of Services only while they fail."""
         failed = {name for member in self.spec.members for name in self.failed_checks(member)}
         of_services = (name for name in failed if name.startswith(service_checks.PREFIX))
         return (
@@ -150,23 +159,25 @@ class ReportedGroup:
 
     def failed_checks(self, member: str) -> dict[str, str]:
         """Return why health checks of the group fail on a member, by the name of the check."""
-        refused = "; ".join(f"{d.name}: {d.message}" for d in self._reported(member, DeviationKind.ROUTING))
+        rejected = "; ".join(f"{d.name}: {d.message}" for d in self._reported(member, DeviationKind.ROUTING))
         failed = {d.name: d.message for d in self._reported(member, DeviationKind.CHECK)}
-        return failed | ({OBJECTS_CHECK: refused} if refused else {})
+        return failed | ({OBJECTS_CHECK: rejected} if rejected else {})
 
     @property
     def objects(self) -> tuple[str, ...]:
         """The group's virtual MAC addresses, routes and rules."""
         spec = self.cluster.spec
-        objects = (found for at, found in spec.kernel_objects() if spec.groups[at[0]].name == self.spec.name)
+        objects = (
+            kernel_object for at, kernel_object in spec.kernel_objects() if spec.groups[at[0]].name == self.spec.name
+        )
         return object_texts(self.spec.rendered_addresses(self.cluster.metadata.name), objects)
 
     def hindrances(self, member: str) -> list[str]:
         """Return why a member cannot take the group, as far as its entry shows. Cordons, for example, are not in it."""
-        found = [IN_MAINTENANCE] if member in self.spec.maintenance else []
+        reasons = [IN_MAINTENANCE] if member in self.spec.maintenance else []
         failed = self.failed_checks(member)
         required = [c.name for c in self.spec.checks if c.on_failure == "Release" and c.name in failed]
-        found += [f"health check {name} fails" for name in required]
+        reasons += [f"health check {name} fails" for name in required]
         interfaces, addresses = _places(self.spec)
         for d in _deviations(self.entries.get(member)):
             concerned: dict[str, bool] = {
@@ -175,14 +186,14 @@ class ReportedGroup:
                 DeviationKind.SERVICE: d.group == self.spec.name,
             }
             if d.state in BLOCKING.get(d.kind, ()) and concerned.get(d.kind):
-                found.append(d.text if d.state == AddressProblem.OCCUPIED else f"{d.kind} {d.text} is {d.state}")
-        return found
+                reasons.append(d.text if d.state == AddressProblem.OCCUPIED else f"{d.kind} {d.text} is {d.state}")
+        return reasons
 
     @property
     def votes(self) -> dict[str, Votes]:
         """The votes of `node`, or else of each living member."""
-        found = {m: self.entries[m].quorum for m in self.living if self.node in (None, m)}
-        return {m: Votes(q.votes, q.needed, q.witness) for m, q in found.items() if q is not None}
+        quorums = {m: self.entries[m].quorum for m in self.living if self.node in (None, m)}
+        return {m: Votes(q.votes, q.needed, q.witness) for m, q in quorums.items() if q is not None}
 
     @property
     def waits(self) -> tuple[str, ...]:
@@ -191,7 +202,7 @@ class ReportedGroup:
             return ()
         reported = [(m, d) for m in self.living for d in _deviations(self.entries[m])]
         addresses = _places(self.spec)[1]
-        found = [
+        reasons = [
             f"{m}: {d.text}"
             for m, d in reported
             if (d.kind, d.state) == (DeviationKind.ADDRESS, AddressProblem.OCCUPIED) and d.name in addresses
@@ -199,26 +210,26 @@ class ReportedGroup:
         for kind in (DeviationKind.HEARTBEAT, DeviationKind.QUORUM):
             blocked = [(m, d.text) for m, d in reported if d.kind == kind]
             if {m for m, _ in blocked} >= set(self.living):
-                found += [f"{m}: {text}" for m, text in blocked]
-        return tuple(found)
+                reasons += [f"{m}: {text}" for m, text in blocked]
+        return tuple(reasons)
 
     @property
     def in_use(self) -> list[str]:
         """The addresses that the owner does not add, because another host has them."""
         reported = _deviations(self.entries.get(self.owner or ""))
         addresses = _places(self.spec)[1]
-        found = [d for d in reported if (d.kind, d.state) == (DeviationKind.ADDRESS, AddressProblem.IN_USE)]
-        return [d.text for d in found if d.name in addresses]
+        conflicts = [d for d in reported if (d.kind, d.state) == (DeviationKind.ADDRESS, AddressProblem.IN_USE)]
+        return [d.text for d in conflicts if d.name in addresses]
 
-    def group(self) -> GroupView:
+    def group(self) -> GroupSummary:
         """Return the group as the commands show it."""
         owner, me, record = self.owner, self.node, self.record
         claim = record if record is not None and record.owner == owner else None
         members = tuple(map(self._member, self.spec.members))
-        asked = me or owner
-        failed = self.failed_checks(asked) if asked else {}
-        checked = asked is not None and self.has_results(asked, DeviationKind.CHECK)
-        return GroupView(
+        reporter = me or owner
+        failed = self.failed_checks(reporter) if reporter else {}
+        checked = reporter is not None and self.has_results(reporter, DeviationKind.CHECK)
+        return GroupSummary(
             cluster=self.cluster.metadata.name,
             name=self.spec.name,
             node=me,
@@ -228,7 +239,7 @@ class ReportedGroup:
             members=members,
             ranking=_ranking(members),
             resources=(*(a.text for a in self.spec.addresses), *(u.removesuffix(UNIT) for u in self.spec.units)),
-            monitors={text: self._reached(asked, text) for text in self.spec.monitors},
+            monitors={text: self._reached(reporter, text) for text in self.spec.monitors},
             checks={
                 name: CheckStatus(False if name in failed else True if checked else None, failed.get(name, ""))
                 for name in self.checks
@@ -245,18 +256,18 @@ class ReportedGroup:
             objects=self.objects,
             owner_label=owner_label(self.cluster.metadata.name, self.spec.name) if self.spec.label_owner else None,
             uplinks=claim.uplinks if claim else None,
-            refused=tuple(d.name for d in self._reported(asked or "", DeviationKind.ROUTING)),
+            rejected_objects=tuple(d.name for d in self._reported(reporter or "", DeviationKind.ROUTING)),
             connections=ConnectionCounts() if self.spec.connection_sync else None,
         )
 
-    def _member(self, name: str) -> Member:
+    def _member(self, name: str) -> MemberSummary:
         presence, lost, failed = self.presence(name), self.unreachable(name), self.failed_checks(name)
         state = self.state(name) if presence is Presence.HEARD else None
         word, absence = ABSENCE.get(presence, (None, SILENT))
         inactive = [absence] if state is None else [LISTENS] if state == State.LISTENING else []
         hindrances = self.hindrances(name)
         votes = [d.message for d in _deviations(self.entries.get(name)) if d.kind == DeviationKind.QUORUM]
-        return Member(
+        return MemberSummary(
             name=name,
             state=state,
             presence=presence,
@@ -295,21 +306,27 @@ def views(clusters: Collection[VyosCluster], node: str | None) -> list[ReportedG
     The members of each group are in the order of preference that is in use. If the node is a member of none, return all
     groups. The status report then fails with VyOS's message.
     """
-    found = []
+    groups = []
     for cluster in clusters:
         unknown = cluster.status.unknown_members or ()
         entries = {n.name: n for n in cluster.status.nodes if n.groups is not None and n.name not in unknown}
         alive = living(entries, deaths(entries, ()), cluster.spec.dead_interval.ms)
-        found += [ReportedGroup(cluster, spec, node, entries, alive) for spec in placement.ordered(cluster).spec.groups]
-    return [view for view in found if node in (None, *view.spec.members)] or found
+        groups += [
+            ReportedGroup(cluster, spec, node, entries, alive) for spec in placement.ordered(cluster).spec.groups
+        ]
+    return [view for view in groups if node in (None, *view.spec.members)] or groups
 
 
 def abnormal_conditions(cluster: VyosCluster) -> list[Condition]:
     """Return the conditions that differ from those of a healthy cluster."""
-    return [k for k in cluster.status.conditions if HEALTHY.get(k.type, k.status) != k.status]
+    return [
+        condition
+        for condition in cluster.status.conditions
+        if HEALTHY.get(condition.type, condition.status) != condition.status
+    ]
 
 
-def _ranking(members: Sequence[Member]) -> tuple[Member, ...]:
+def _ranking(members: Sequence[MemberSummary]) -> tuple[MemberSummary, ...]:
     """Sort members as the daemon does. A count is compared only if it is known for all candidates."""
     candidates = [m for m in members if m.eligible]
     candidates.sort(key=lambda m: (m.unserved, not m.favored, m.in_sync is False))
@@ -331,8 +348,8 @@ def _deviations(entry: NodeStatus | None) -> tuple[Deviation, ...]:
 
 def _places(spec: GroupSpec) -> tuple[frozenset[str], frozenset[str]]:
     """Return the interfaces in the group's addresses, and the addresses as deviations name them."""
-    found = spec.addresses
+    addresses = spec.addresses
     return (
-        frozenset(s.interface for s in found if s.interface),
-        frozenset(name for s in found for name in (s.text, f"{s.ip}/{s.prefix}")),
+        frozenset(address.interface for address in addresses if address.interface),
+        frozenset(name for address in addresses for name in (address.text, f"{address.ip}/{address.prefix}")),
     )

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import Any
 
 from vyos_api.agent.control_protocol import ClusterStatus, Votes
 from vyos_cluster.output.diagnostics import printable
@@ -15,14 +14,9 @@ def of_daemon(node: str, cluster: ClusterStatus) -> dict[str, Votes]:
 
 
 def lines(votes: Mapping[str, Votes]) -> list[str]:
-    """Return a line for each member."""
+    """Return a line of text about the votes of each member."""
     return [
-        f"Votes of {name}: {v.present} ({v.needed} needed)" + (f", witness {printable(v.witness)}" if v.witness else "")
-        for name, v in votes.items()
+        f"Votes of {name}: {count.present} ({count.needed} needed)"
+        + (f", witness {printable(count.witness)}" if count.witness else "")
+        for name, count in votes.items()
     ]
-
-
-def fields(votes: Mapping[str, Votes]) -> dict[str, Any]:
-    """Return the field `quorum` for JSON and YAML; nothing if no member reports votes."""
-    found = {name: {"votes": v.present, "needed": v.needed, "witness": v.witness} for name, v in votes.items()}
-    return {"quorum": found} if found else {}

@@ -16,7 +16,7 @@ from vyos_cluster.output.diagnostics import printable
 from vyos_cluster.output.formats import table
 from vyos_cluster.views import connection_sync, from_resource, member_votes
 from vyos_cluster.views.from_resource import ReportedGroup
-from vyos_cluster.views.group_view import Presence
+from vyos_cluster.views.group_summary import Presence
 
 LIFE = {
     Presence.HEARD: ("Alive", "green"),
@@ -26,14 +26,18 @@ LIFE = {
 }
 
 
-def picture(clusters: Sequence[VyosCluster], errors: Sequence[str] = (), selection: Selection = ALL) -> RenderableType:
+def render(clusters: Sequence[VyosCluster], errors: Sequence[str] = (), selection: Selection = ALL) -> RenderableType:
     """Return the tables and the conditions that need attention, for the selected groups. `errors` are shown first."""
     groups = table("Groups", "group", "owner", "epoch", "why", "since", "resources")
     members = table("Members", "cluster", "member", "is", "here", "peers", "links", "monitors")
     notes: list[Text] = []
     clusters = [c for c in clusters if any(selection.has(c.metadata.name, g.name) for g in c.spec.groups)]
     for cluster in clusters:
-        views = [v for v in from_resource.views([cluster], None) if selection.has(cluster.metadata.name, v.spec.name)]
+        views = [
+            view
+            for view in from_resource.views([cluster], None)
+            if selection.has(cluster.metadata.name, view.spec.name)
+        ]
         for view in views:
             groups.add_row(*_group(view))
             if view.spec.connection_sync:
@@ -41,15 +45,20 @@ def picture(clusters: Sequence[VyosCluster], errors: Sequence[str] = (), selecti
                 notes.append(_plain(f"{cluster.metadata.name}/{view.spec.name}: connections: {copies}"))
         for name in dict.fromkeys(member for view in views for member in view.spec.members):
             members.add_row(*_member(views, name))
-        reported = {name: found for view in views for name, found in view.votes.items()}
+        reported = {name: votes for view in views for name, votes in view.votes.items()}
         notes += [Text(f"{cluster.metadata.name}: {line}") for line in member_votes.lines(reported)]
-    wrong = [
-        Text(printable(f"{c.metadata.name}: {k.type} is {k.status}: {k.reason}: {k.message}"), "red")
+    problems = [
+        Text(
+            printable(
+                f"{c.metadata.name}: {condition.type} is {condition.status}: {condition.reason}: {condition.message}"
+            ),
+            "red",
+        )
         for c in clusters
-        for k in from_resource.abnormal_conditions(c)
+        for condition in from_resource.abnormal_conditions(c)
     ]
     # A terminal that is too short shows only the top
-    return Group(*(Text(error, "red") for error in errors), *wrong, groups, members, *notes)
+    return Group(*(Text(error, "red") for error in errors), *problems, groups, members, *notes)
 
 
 def _group(view: ReportedGroup) -> tuple[Text, ...]:
@@ -67,11 +76,19 @@ def _group(view: ReportedGroup) -> tuple[Text, ...]:
 
 
 def _member(views: Sequence[ReportedGroup], name: str) -> tuple[Text, ...]:
-    mine = [view for view in views if name in view.spec.members]
-    presence, entry = mine[0].presence(name), mine[0].entries.get(name)
-    here = " ".join(f"{v.spec.name}:{v.state(name)}" for v in mine if presence is Presence.HEARD and v.state(name))
+    groups = [view for view in views if name in view.spec.members]
+    presence, entry = groups[0].presence(name), groups[0].entries.get(name)
+    states = " ".join(
+        f"{view.spec.name}:{view.state(name)}" for view in groups if presence is Presence.HEARD and view.state(name)
+    )
     counts = [(entry and getattr(entry, field)) or "" for field in ("peers", "interfaces", "monitors")]
-    return Text(mine[0].cluster.metadata.name), Text(name), Text(*LIFE[presence]), _plain(here), *map(_plain, counts)
+    return (
+        Text(groups[0].cluster.metadata.name),
+        Text(name),
+        Text(*LIFE[presence]),
+        _plain(states),
+        *map(_plain, counts),
+    )
 
 
 def _plain(text: object) -> Text:

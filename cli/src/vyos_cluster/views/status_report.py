@@ -14,7 +14,7 @@ from typing import Any
 from vyos_api.agent.control_protocol import CheckStatus
 from vyos_api.states_and_reasons import OWNING, Arming, State
 from vyos_cluster.views import connection_sync, member_votes
-from vyos_cluster.views.group_view import FLUX, GroupView, Member, Presence, check_title
+from vyos_cluster.views.group_summary import IN_TRANSITION, GroupSummary, MemberSummary, Presence, check_title
 
 WAITING = "Initializing"
 MOVING = "Node status in transition"
@@ -34,17 +34,17 @@ class Phase(enum.Enum):
     """The owner may be a member that cannot report, or this node has a state that this release does not know."""
 
 
-def text(groups: Sequence[GroupView]) -> str:
+def text(groups: Sequence[GroupSummary]) -> str:
     """Return the reports of all groups. Raises CommandError."""
     return "".join(_block(group, named=len(groups) > 1) for group in groups)
 
 
-def rows(groups: Sequence[GroupView]) -> list[dict[str, Any]]:
+def rows(groups: Sequence[GroupSummary]) -> list[dict[str, Any]]:
     """Return the reports as dicts for JSON and YAML. Raises CommandError."""
     return [_row(group) for group in groups]
 
 
-def _block(group: GroupView, *, named: bool) -> str:
+def _block(group: GroupSummary, *, named: bool) -> str:
     phase = _phase(group)
     where = "" if group.node is None else f" on {group.role(group.node)} node {group.node}"
     title = f", group {group.cluster}/{group.name}" if named else ""
@@ -59,11 +59,13 @@ def _block(group: GroupView, *, named: bool) -> str:
     lines += [f"  {line}" for line in member_votes.lines(group.votes)]
     lines += [f"  Fast takeover of {member}: {Arming.named(state)}" for member, state in group.fast_takeover.items()]
     lines += ["", f"  Resources [{' '.join(group.resources)}]:", f"    {_resources(group, phase)}"]
-    lines += [f"    {'wants' if group.lacks(found) else 'with'} {found}" for found in group.objects]
+    lines += [
+        f"    {'wants' if group.lacks(kernel_object) else 'with'} {kernel_object}" for kernel_object in group.objects
+    ]
     return "\n".join([*lines, "", ""])
 
 
-def _row(group: GroupView) -> dict[str, Any]:
+def _row(group: GroupSummary) -> dict[str, Any]:
     phase = _phase(group)
     return {
         "cluster": group.cluster,
@@ -90,14 +92,11 @@ def _row(group: GroupView) -> dict[str, Any]:
             for name, c in group.checks.items()
         ],
         **({"routing": list(group.objects)} if group.objects else {}),
-        **({"uplinks": list(group.uplinks)} if group.uplinks is not None else {}),
-        **connection_sync.fields(group),
-        **member_votes.fields(group.votes),
-        **({"fastTakeover": dict(group.fast_takeover)} if group.fast_takeover else {}),
+        **group.feature_fields(),
     }
 
 
-def _phase(group: GroupView) -> Phase:
+def _phase(group: GroupSummary) -> Phase:
     me = group.me
     if group.owner_is_unknown:
         return Phase.UNKNOWN
@@ -105,9 +104,9 @@ def _phase(group: GroupView) -> Phase:
         if me.state == State.LISTENING:
             waits = any(m.presence is Presence.UNHEARD for m in group.members)
             return Phase.WAITING if waits else Phase.MOVING
-        if me.state not in OWNING | FLUX | {State.STANDBY}:
+        if me.state not in OWNING | IN_TRANSITION | {State.STANDBY}:
             return Phase.UNKNOWN
-    if any(m.state in FLUX for m in group.members):
+    if any(m.state in IN_TRANSITION for m in group.members):
         return Phase.MOVING
     unclaimed = group.owner is None and not group.waits
     if unclaimed and any(m.state == State.STANDBY and m.candidate for m in group.members):
@@ -115,7 +114,7 @@ def _phase(group: GroupView) -> Phase:
     return Phase.SETTLED
 
 
-def _member(group: GroupView, phase: Phase, member: Member) -> str:
+def _member(group: GroupSummary, phase: Phase, member: MemberSummary) -> str:
     if phase is Phase.UNKNOWN or member.presence is Presence.UNKNOWN:
         return UNKNOWN
     if phase is Phase.MOVING:
@@ -139,7 +138,7 @@ def _member(group: GroupView, phase: Phase, member: Member) -> str:
     return "Active (standby)" if member.candidate else "Active (standby, not a candidate)"
 
 
-def _awaited(group: GroupView, me: Member) -> str:
+def _awaited(group: GroupSummary, me: MemberSummary) -> str:
     """Return VyOS's text for a group of two members, or else the names of the members that have not been heard."""
     if len(group.members) == 2:
         return "secondary" if group.role(me.name) == "primary" else "primary"
@@ -164,7 +163,7 @@ def _check(phase: Phase, check: CheckStatus) -> str:
     return "Passes" if check.passes else f"Fails ({check.problem})" if check.problem else "Fails"
 
 
-def _resources(group: GroupView, phase: Phase) -> str:
+def _resources(group: GroupSummary, phase: Phase) -> str:
     if phase is Phase.UNKNOWN:
         return UNKNOWN
     if phase is Phase.MOVING:
@@ -173,9 +172,9 @@ def _resources(group: GroupView, phase: Phase) -> str:
         why = "; ".join(group.waits) or "no member can take them"
         return WAITING if phase is Phase.WAITING else f"Active on no node: {why}"
     if group.owner not in {m.name for m in group.members}:
-        return f"Active on {group.owner}, which is no member"
+        return f"Active on {group.owner}, which is not a member"
     return f"Active on {group.role(group.owner)} {_named(group, group.owner)}"
 
 
-def _named(group: GroupView, name: str) -> str:
+def _named(group: GroupSummary, name: str) -> str:
     return f"{name} (this node)" if name == group.node else name

@@ -10,9 +10,9 @@ from typing import Any
 from vyos_api import host_units, limits
 from vyos_api.schema import durations
 from vyos_cluster.vrrp import timing
-from vyos_cluster.vrrp.grouping import Group
+from vyos_cluster.vrrp.grouping import VrrpGroup
 from vyos_cluster.vrrp.hook_files import HookFiles
-from vyos_cluster.vrrp.model import Check, ConversionReport, free_name, valid_name
+from vyos_cluster.vrrp.model import ConversionReport, VrrpCheck, free_name, valid_name
 
 INTERVAL_MS = [durations.parse_ms(text) for text in (limits.CHECK_INTERVAL_LEAST, limits.CHECK_INTERVAL_MOST)]
 TIMEOUT_MS = [durations.parse_ms(text) for text in (limits.CHECK_TIMEOUT_LEAST, limits.CHECK_TIMEOUT_MOST)]
@@ -21,41 +21,43 @@ REPLACED = ("keepalived.service", "conntrackd.service")
 """Units that no longer run after the migration."""
 
 
-def monitors(group: Group, shared: set[str], at: str, report: ConversionReport) -> dict[str, Any]:
+def monitors(group: VrrpGroup, shared: set[str], at: str, report: ConversionReport) -> dict[str, Any]:
     """Return the field `monitors`. `shared` has the addresses of all groups."""
-    found: dict[str, list[str]] = {}
+    pinged_by: dict[str, list[str]] = {}
     pings = [(node, ping) for node, tracking in group.tracking for ping in tracking.pings]
     for node, ping in pings:
         if ping.address in shared:
-            report.add_note(ping.at, f"{ping.address}: not carried: a shared address cannot be a monitor")
+            report.add_note(ping.at, f"{ping.address}: not converted: a shared address cannot be a monitor")
         else:
             report.where.setdefault(f"{at}.monitors", ping.at)
-            found.setdefault(ping.address, []).append(node)
-    for ping in (ping for _, ping in pings if ping.address in found):
-        others = [node for node in group.order if node not in found[ping.address]]
+            pinged_by.setdefault(ping.address, []).append(node)
+    for ping in (ping for _, ping in pings if ping.address in pinged_by):
+        others = [node for node in group.order if node not in pinged_by[ping.address]]
         who = f", and {', '.join(others)} will ping it too" if others else ""
         text = "if no member reaches it, the owner keeps the group, while VRRP had no master"
         report.add_note(ping.at, f"{ping.address} is a monitor{who}; {text}")
-    return {"monitors": list(found)} if found else {}
+    return {"monitors": list(pinged_by)} if pinged_by else {}
 
 
-def checks(group: Group, at: str, units: Sequence[str], files: HookFiles, report: ConversionReport) -> dict[str, Any]:
+def checks(
+    group: VrrpGroup, at: str, units: Sequence[str], files: HookFiles, report: ConversionReport
+) -> dict[str, Any]:
     """Return the field `checks`. Routers that track different things get different checks, with `members`.
 
     `units` are the group's host services.
     """
-    found: dict[Check, list[tuple[str, Check]]] = {}
+    uses_by_check: dict[VrrpCheck, list[tuple[str, VrrpCheck]]] = {}
     for node, check in _tracked(group, report):
         if why := _always_fails(check, units):
-            report.add_note(check.at, f"{check.name}: not carried: {why}")
+            report.add_note(check.at, f"{check.name}: not converted: {why}")
             continue
-        found.setdefault(dataclasses.replace(check, weight=int(bool(check.weight))), []).append((node, check))
+        uses_by_check.setdefault(dataclasses.replace(check, weight=int(bool(check.weight))), []).append((node, check))
     entries: list[dict[str, Any]] = []
     # If there are too many, those that forbid ownership are kept.
-    kept = sorted(found, key=lambda check: check.weight)[: limits.CHECKS]
-    for check, uses in found.items():
+    kept = sorted(uses_by_check, key=lambda check: check.weight)[: limits.CHECKS]
+    for check, uses in uses_by_check.items():
         if check not in kept:
-            report.add_note(check.at, f"{check.name}: not carried: a group has at most {limits.CHECKS} checks")
+            report.add_note(check.at, f"{check.name}: not converted: a group has at most {limits.CHECKS} checks")
             continue
         report.where[f"{at}.checks[{len(entries)}]"] = check.at
         name = valid_name(check.name, limits.CHECK_NAME) or "check"
@@ -75,7 +77,7 @@ def checks(group: Group, at: str, units: Sequence[str], files: HookFiles, report
     return {"checks": entries} if entries else {}
 
 
-def _always_fails(check: Check, units: Sequence[str]) -> str:
+def _always_fails(check: VrrpCheck, units: Sequence[str]) -> str:
     """Return why a check would fail on healthy members after the migration, or ""."""
     if check.command and check.command.controls_conntrackd():
         return "the agent replaces conntrackd"
@@ -89,13 +91,13 @@ def _always_fails(check: Check, units: Sequence[str]) -> str:
     return ""
 
 
-def _tracked(group: Group, report: ConversionReport) -> list[tuple[str, Check]]:
-    """Return what each router tracks, except most links of the group's addresses: an owner hands over without them."""
+def _tracked(group: VrrpGroup, report: ConversionReport) -> list[tuple[str, VrrpCheck]]:
+    """Return what each router tracks. Most links with a shared address are omitted, because agents monitor them."""
     tracked = [(node, check) for node, tracking in group.tracking for check in tracking.checks]
     for node in group.order:
         for instance in group.on(node):
             if instance.interface and instance.tracks_interface:
-                tracked.append((node, Check.of_link(instance.interface)))
+                tracked.append((node, VrrpCheck.of_link(instance.interface)))
     held = {
         node: {i.interface_of(address) for i in group.on(node) for address in i.addresses.values()}
         for node in group.order
@@ -103,17 +105,17 @@ def _tracked(group: Group, report: ConversionReport) -> list[tuple[str, Check]]:
     if len(held[group.order[0]]) > 1:
         what = f"if one link of {group.name} is down and no other member can take over, the owner may keep the group"
         report.add_note(group.at, f"{what}, while VRRP had no master")
-    found = []
+    needed = []
     for node, check in tracked:
         if check.link is None or check.link not in held[node] or check.reverse or _needs_check(group, node, check):
-            found.append((node, check))
+            needed.append((node, check))
         elif check.weight:
             text = "a member that loses the link of one of the group's addresses always releases the group"
-            report.add_note(check.at, f"weight of {check.link}: not carried: {text}")
-    return found
+            report.add_note(check.at, f"weight of {check.link}: not converted: {text}")
+    return needed
 
 
-def _needs_check(group: Group, node: str, check: Check) -> bool:
+def _needs_check(group: VrrpGroup, node: str, check: VrrpCheck) -> bool:
     """Return whether the link of an address needs this check, because more than that link depends on the group.
 
     An owner without any heartbeat link hears no member that could take over, and keeps the group unless a check fails.
@@ -126,7 +128,7 @@ def _needs_check(group: Group, node: str, check: Check) -> bool:
     return more and not check.weight and [check.link] == own[:1]
 
 
-def _test(name: str, check: Check, files: HookFiles, report: ConversionReport) -> dict[str, Any]:
+def _test(name: str, check: VrrpCheck, files: HookFiles, report: ConversionReport) -> dict[str, Any]:
     """Return the fields that say what is tested, and how often."""
     command = check.command
     if command is None and not check.reverse:
@@ -153,22 +155,22 @@ def _test(name: str, check: Check, files: HookFiles, report: ConversionReport) -
     return {"exec": {"command": executable}, **times}
 
 
-def _times(check: Check, report: ConversionReport) -> dict[str, Any]:
-    found: dict[str, Any] = {}
+def _times(check: VrrpCheck, report: ConversionReport) -> dict[str, Any]:
+    fields: dict[str, Any] = {}
     for field, value, (least, most), spell in (
         ("interval", check.interval_ms, INTERVAL_MS, timing.text),
         ("timeout", check.timeout_ms, TIMEOUT_MS, timing.text),
         ("fall", check.fall, (1, limits.CHECK_RUNS), int),
         ("rise", check.rise, (1, limits.CHECK_RUNS), int),
     ):
-        found[field] = spell(min(max(value, least), most))
+        fields[field] = spell(min(max(value, least), most))
         if not least <= value <= most:
-            report.add_note(check.at, f"{field} of the check is {found[field]}, the limit, instead of {spell(value)}")
-    return found
+            report.add_note(check.at, f"{field} of the check is {fields[field]}, the limit, instead of {spell(value)}")
+    return fields
 
 
-def _compare_weight(group: Group, node: str, check: Check, report: ConversionReport) -> None:
-    """Report a weight that did not move the addresses to the next router, because a failed check always does."""
+def _compare_weight(group: VrrpGroup, node: str, check: VrrpCheck, report: ConversionReport) -> None:
+    """Add a note if a weighted check caused no failover in VRRP, because the converted check will cause one."""
     following = group.order[group.order.index(node) + 1 :]
     if not check.weight or not following:
         return

@@ -53,28 +53,28 @@ class Command:
 
     def process(self) -> str | None:
         """Return the name of the process, if the command only tests that one exists."""
-        found = _PROCESS.fullmatch(";".join(self._simple()))
-        return found[1] if found else None
+        match = _PROCESS.fullmatch(";".join(self._simple()))
+        return match[1] if match else None
 
     def active_unit(self) -> str | None:
         """Return the name of the unit, if the command only tests that it is active."""
-        found = _STATUS.fullmatch(";".join(self._simple()))
-        return (found[1] or found[2]) if found else None
+        match = _STATUS.fullmatch(";".join(self._simple()))
+        return (match[1] or match[2]) if match else None
 
     def tcp(self) -> dict[str, object] | None:
         """Return the field `tcp` of a check, if the command only connects to a port."""
-        found = _TCP.fullmatch(self.words[2]) if self.words[1:2] == ("-c",) and len(self.words) == 3 else None
-        return {"address": found[1].replace("localhost", "127.0.0.1"), "port": int(found[2])} if found else None
+        match = _TCP.fullmatch(self.words[2]) if self.words[1:2] == ("-c",) and len(self.words) == 3 else None
+        return {"address": match[1].replace("localhost", "127.0.0.1"), "port": int(match[2])} if match else None
 
     def unit_actions(self) -> list[tuple[str, bool]]:
         """Return each unit and whether it runs afterwards, if the command only starts and stops units."""
         actions = []
         for text in self._simple():
-            found = _ACTION.fullmatch(text)
-            if found is None:
+            match = _ACTION.fullmatch(text)
+            if match is None:
                 return []
-            runs = (found["verb"] or found["late_verb"]) != "stop"
-            actions += [(unit.removesuffix(".service"), runs) for unit in (found["units"] or found["unit"]).split()]
+            runs = (match["verb"] or match["late_verb"]) != "stop"
+            actions += [(unit.removesuffix(".service"), runs) for unit in (match["units"] or match["unit"]).split()]
         return actions
 
     def names_conntrackd(self) -> bool:
@@ -92,9 +92,9 @@ class Command:
         if len(self.words) == 3 and posixpath.basename(self.words[0]) in ("sh", "bash") and self.words[1] == "-c":
             text = re.sub(r"\s*(?:[12&]?> ?/dev/null|2>&1)", "", self.words[2])
             parts = [part.split() for part in re.split(r";|&&", text) if part.strip()]
-        found = []
+        commands = []
         for program, *rest in parts:
             directory, name = posixpath.split(program)
             kept = [word for word in rest if name != "systemctl" or word not in _NO_EFFECT]
-            found.append(" ".join([*(["service"] if directory == "/etc/init.d" else []), name, *kept]))
-        return found
+            commands.append(" ".join([*(["service"] if directory == "/etc/init.d" else []), name, *kept]))
+        return commands

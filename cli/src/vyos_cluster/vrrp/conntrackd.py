@@ -1,4 +1,4 @@
-"""The connection sync that replaces conntrackd. It copies the whole table, whichever instance controls it."""
+"""Conversion of conntrackd to connection sync. conntrackd syncs all conntrack entries, so all groups get it."""
 
 from __future__ import annotations
 
@@ -7,12 +7,14 @@ from typing import Any
 
 from vyos_cluster.output.diagnostics import Place
 from vyos_cluster.vrrp import links
-from vyos_cluster.vrrp.grouping import Group
-from vyos_cluster.vrrp.model import Check, ConversionReport, Router, Script, Tracking
+from vyos_cluster.vrrp.grouping import VrrpGroup
+from vyos_cluster.vrrp.model import ConversionReport, Router, Script, Tracking, VrrpCheck
 from vyos_cluster.vyos_config import conntrack_sync
 
 
-def replace(routers: Sequence[Router], groups: Sequence[Group], spec: dict[str, Any], report: ConversionReport) -> None:
+def replace(
+    routers: Sequence[Router], groups: Sequence[VrrpGroup], spec: dict[str, Any], report: ConversionReport
+) -> None:
     """Add `connectionSync` to all groups of the spec, and its link to the interfaces, if a router shows conntrackd."""
     trackings = [(router.node, tracking) for router in routers for tracking in router.trackings]
     services = [(node, tracking.conntrack) for node, tracking in trackings if tracking.conntrack]
@@ -33,7 +35,7 @@ def replace(routers: Sequence[Router], groups: Sequence[Group], spec: dict[str, 
 
 def _uses(tracking: Tracking) -> list[tuple[Place, str]]:
     """Return the positions of the commands that name conntrackd, each with what is replaced there."""
-    users: list[Script | Check] = [*tracking.scripts, *tracking.checks]
+    users: list[Script | VrrpCheck] = [*tracking.scripts, *tracking.checks]
     uses = []
     for user in users:
         if user.command and user.command.controls_conntrackd():

@@ -7,39 +7,39 @@ from typing import Any
 
 from vyos_api import limits
 from vyos_cluster.vrrp import checks, links, reasons, scripts, timing, virtual_macs
-from vyos_cluster.vrrp.grouping import Group, VirtualRouter
+from vyos_cluster.vrrp.grouping import VirtualRouter, VrrpGroup
 from vyos_cluster.vrrp.hook_files import HookFiles
-from vyos_cluster.vrrp.model import Address, ConversionReport, Instance, Ip, free_name, valid_name
+from vyos_cluster.vrrp.model import ConversionReport, Instance, Ip, VirtualAddress, free_name, valid_name
 
-Held = dict[str, tuple[Instance, Address]]
+Held = dict[str, tuple[Instance, VirtualAddress]]
 """A virtual address as each router has it configured, by node name."""
 
 
-def entries(groups: Sequence[Group], files: HookFiles, report: ConversionReport) -> list[dict[str, Any]]:
+def entries(groups: Sequence[VrrpGroup], files: HookFiles, report: ConversionReport) -> list[dict[str, Any]]:
     """Return `spec.groups`, without connection sync."""
     shared = {str(network.ip) for group in groups for instance in group.instances for network in instance.addresses}
-    found: list[dict[str, Any]] = []
+    converted: list[dict[str, Any]] = []
     for i, (group, mac) in enumerate(zip(groups, virtual_macs.fields(groups, report), strict=True)):
         at = f"spec.groups[{i}]"
         report.where[at] = group.at
-        name = _name(group, [entry["name"] for entry in found], report)
+        name = _name(group, [entry["name"] for entry in converted], report)
         entry: dict[str, Any] = {"name": name, "primary": group.order[0], "secondaries": group.order[1:]}
         entry |= _failback(group, report) | checks.monitors(group, shared, at, report)
         services = _services(group, at, report)
         if not services:
-            report.fault(group.at, f"{group.name} has no virtual address, so there is nothing to share")
+            report.add_error(group.at, f"{group.name} has no virtual address, so there is nothing to share")
         if len(services) > limits.SERVICES:
             text = f"{group.name} has {len(services)} addresses, and a group has at most {limits.SERVICES}"
-            report.fault(group.at, f"{text}; divide them among several instances or sync groups")
+            report.add_error(group.at, f"{text}; divide them among several instances or sync groups")
         units = scripts.host_services(group, groups, limits.SERVICES - len(services), report)
         entry |= checks.checks(group, at, units, files, report)
         scripts.hooks(group, name, units, files, report)
-        entry |= {"services": services + units} | _routing(group, found, at, report)
-        found.append(entry | mac)
-    return found
+        entry |= {"services": services + units} | _routing(group, converted, at, report)
+        converted.append(entry | mac)
+    return converted
 
 
-def _name(group: Group, taken: Sequence[str], report: ConversionReport) -> str:
+def _name(group: VrrpGroup, taken: Sequence[str], report: ConversionReport) -> str:
     """Return a valid name that no other group has."""
     name = free_name(valid_name(group.name, limits.GROUP_NAME) or "group", taken, limits.GROUP_NAME)
     if name != group.name:
@@ -47,7 +47,7 @@ def _name(group: Group, taken: Sequence[str], report: ConversionReport) -> str:
     return name
 
 
-def _failback(group: Group, report: ConversionReport) -> dict[str, Any]:
+def _failback(group: VrrpGroup, report: ConversionReport) -> dict[str, Any]:
     """Return the fields for preemption. The primary's settings count, as only it normally preempts others."""
     primary, failback = group.on(group.order[0]), group.preempts
     delay_ms = max(instance.preempt_delay_ms.value for instance in primary) if failback else 0
@@ -59,37 +59,39 @@ def _failback(group: Group, report: ConversionReport) -> dict[str, Any]:
             report.add_note(first.priority.at, f"{text}: autoFailback applies to all members, and is false")
     for instance in group.instances:
         if failback and not instance.preempt.value:
-            text = f"not carried: the primary {group.order[0]} preempts, so autoFailback is true"
-            report.add_note(instance.preempt.at, f"preemption is off here only: {text}")
+            text = f"not converted: the primary {group.order[0]} preempts, so autoFailback is true"
+            report.add_note(instance.preempt.at, f"preemption is off on this router only: {text}")
         if instance.preempt_delay_ms.value not in (0, delay_ms):
             rest = f"failbackDelay is {timing.text(delay_ms)}" if delay_ms else "there is no delayed failback"
-            report.add_note(instance.preempt_delay_ms.at, f"preemption delay: not carried: {rest} in the group")
+            report.add_note(instance.preempt_delay_ms.at, f"preemption delay: not converted: {rest} in the group")
     return {"autoFailback": failback} | ({"failbackDelay": timing.text(delay_ms)} if delay_ms else {})
 
 
-def _routing(group: Group, former: Sequence[dict[str, Any]], at: str, report: ConversionReport) -> dict[str, Any]:
-    """Return the routes and rules that all members have. `former` has the entries of the preceding groups."""
-    found: dict[str, list[dict[str, Any]]] = {}
-    by_node = {node: [each for instance in group.on(node) for each in instance.routing] for node in group.order}
-    for field, item in (each for items in by_node.values() for each in items):
-        kept, most = found.get(field, []), limits.ROUTES if field == "routes" else limits.RULES
+def _routing(
+    group: VrrpGroup, preceding: Sequence[dict[str, Any]], at: str, report: ConversionReport
+) -> dict[str, Any]:
+    """Return the routes and rules that all members have. `preceding` has the groups that are already converted."""
+    fields: dict[str, list[dict[str, Any]]] = {}
+    by_node = {node: [pair for instance in group.on(node) for pair in instance.routing] for node in group.order}
+    for field, item in (pair for items in by_node.values() for pair in items):
+        kept, most = fields.get(field, []), limits.ROUTES if field == "routes" else limits.RULES
         if item.value in kept:
             continue
         if missing := [node for node, items in by_node.items() if item.value not in (i.value for _, i in items)]:
             why = f"all members have the same {field}, and this line differs on {', '.join(missing)}"
-        elif other := next((entry for entry in former if item.value in entry.get(field, [])), None):
+        elif other := next((entry for entry in preceding if item.value in entry.get(field, [])), None):
             why = f"only one group can have this line, and {other['name']} has it"
         elif len(kept) == most:
             why = f"a group has at most {most} {field}"
         else:
             report.where[f"{at}.{field}[{len(kept)}]"] = item.at
-            found[field] = [*kept, item.value]
+            fields[field] = [*kept, item.value]
             continue
-        report.add_note(item.at, f"not carried: {why}; {reasons.ROUTING}")
-    return found
+        report.add_note(item.at, f"not converted: {why}; {reasons.ROUTING}")
+    return fields
 
 
-def _services(group: Group, at: str, report: ConversionReport) -> list[str]:
+def _services(group: VrrpGroup, at: str, report: ConversionReport) -> list[str]:
     services: list[str] = []
     for virtual in group.virtual_routers:
         for held in _addresses(virtual, report):
@@ -100,18 +102,19 @@ def _services(group: Group, at: str, report: ConversionReport) -> list[str]:
 
 def _addresses(virtual: VirtualRouter, report: ConversionReport) -> list[Held]:
     """Return each address as each router has it configured."""
-    found: dict[Ip, Held] = {}
+    by_ip: dict[Ip, Held] = {}
     for node, instance in virtual.instances.items():
         for network, address in instance.addresses.items():
-            _, first = found.setdefault(network.ip, {}).setdefault(node, (instance, address))
+            _, first = by_ip.setdefault(network.ip, {}).setdefault(node, (instance, address))
             if first is not address:
-                report.fault(
-                    address.at, f"{network.ip} is also at {first.at.text()}, and a group has it once; remove one"
+                report.add_error(
+                    address.at,
+                    f"{network.ip} is also at {first.at.text()}, but a group can have it only once; remove one",
                 )
-    return list(found.values())
+    return list(by_ip.values())
 
 
-def _service(held: Held, group: Group, report: ConversionReport) -> str:
+def _service(held: Held, group: VrrpGroup, report: ConversionReport) -> str:
     """Return an address as a service, and report differences between the routers."""
     (node, (instance, address)), *others = held.items()
     ip, interface = address.network.ip, instance.interface_of(address)

@@ -27,7 +27,7 @@ class VirtualRouter:
 
 
 @dataclasses.dataclass(slots=True)
-class Group:
+class VrrpGroup:
     """Virtual routers that move together."""
 
     name: str
@@ -40,7 +40,7 @@ class Group:
 
     def on(self, node: str) -> list[Instance]:
         """Return the instances of a router."""
-        return [v.instances[node] for v in self.virtual_routers if node in v.instances]
+        return [virtual.instances[node] for virtual in self.virtual_routers if node in virtual.instances]
 
     @property
     def instances(self) -> list[Instance]:
@@ -54,7 +54,7 @@ class Group:
         return all(i.preempt.value for i in first) and _priorities(first) != _priorities(second)
 
 
-def groups(routers: Sequence[Router], report: ConversionReport) -> list[Group]:
+def groups(routers: Sequence[Router], report: ConversionReport) -> list[VrrpGroup]:
     """Return the groups in the order of the configuration."""
     virtual_routers, by_instance = _virtual_routers(routers)
     sync_tracking: dict[str, list[tuple[str, Tracking]]] = {}
@@ -63,18 +63,18 @@ def groups(routers: Sequence[Router], report: ConversionReport) -> list[Group]:
             name = sync_group.name.text
             sync_tracking.setdefault(name, []).append((router.node, sync_group.tracking))
             for member in sync_group.members:
-                found = by_instance.get((router.node, member.text))
-                if found is None:
+                synced = by_instance.get((router.node, member.text))
+                if synced is None:
                     report.add_note(member.at, f"{member.text} is not converted, so group {name} does not contain it")
-                elif found.sync_group in (None, name):
-                    found.sync_group = name
+                elif synced.sync_group in (None, name):
+                    synced.sync_group = name
                 else:
-                    text = f"{member.text} is already in group {found.sync_group}, so group {name} does not contain it"
+                    text = f"{member.text} is already in group {synced.sync_group}, so group {name} does not contain it"
                     report.add_note(member.at, text)
-    made: dict[str | int, Group] = {}
+    made: dict[str | int, VrrpGroup] = {}
     for i, virtual in enumerate(virtual_routers):
         name = virtual.sync_group or virtual.first.name.text
-        group = made.setdefault(virtual.sync_group or i, Group(name, virtual.first.name.at))
+        group = made.setdefault(virtual.sync_group or i, VrrpGroup(name, virtual.first.name.at))
         group.virtual_routers.append(virtual)
         group.tracking += [(node, instance.tracking) for node, instance in virtual.instances.items()]
     for key, group in made.items():
@@ -83,21 +83,21 @@ def groups(routers: Sequence[Router], report: ConversionReport) -> list[Group]:
     return _within_limit(list(made.values()), report)
 
 
-def _within_limit(found: list[Group], report: ConversionReport) -> list[Group]:
+def _within_limit(all_groups: list[VrrpGroup], report: ConversionReport) -> list[VrrpGroup]:
     """Join groups if there are too many. Those that track different things stay apart if that is enough."""
-    if len(found) <= limits.GROUPS:
-        return found
-    parts = _alike(found, same_tracking=True)
+    if len(all_groups) <= limits.GROUPS:
+        return all_groups
+    parts = _alike(all_groups, same_tracking=True)
     if len(parts) > limits.GROUPS:
-        parts = _alike(found, same_tracking=False)
-    return [_joined(part, len(found), report) for part in parts]
+        parts = _alike(all_groups, same_tracking=False)
+    return [_joined(part, len(all_groups), report) for part in parts]
 
 
-def _alike(found: Sequence[Group], *, same_tracking: bool) -> list[list[Group]]:
+def _alike(all_groups: Sequence[VrrpGroup], *, same_tracking: bool) -> list[list[VrrpGroup]]:
     """Return the groups in sets that have the same interfaces, order and preemption, and that fit into one group."""
-    parts: list[list[Group]] = []
-    latest: dict[object, list[Group]] = {}
-    for group in found:
+    parts: list[list[VrrpGroup]] = []
+    latest: dict[object, list[VrrpGroup]] = {}
+    for group in all_groups:
         interfaces = frozenset(i.interface.text for i in group.instances if i.interface)
         delay_ms = max(i.preempt_delay_ms.value for i in group.on(group.order[0]))
         tracked = {(node, c.command, c.link) for node, tracking in group.tracking for c in tracking.checks}
@@ -113,7 +113,7 @@ def _alike(found: Sequence[Group], *, same_tracking: bool) -> list[list[Group]]:
     return parts
 
 
-def _joined(part: Sequence[Group], count: int, report: ConversionReport) -> Group:
+def _joined(part: Sequence[VrrpGroup], count: int, report: ConversionReport) -> VrrpGroup:
     """Return the first group, with the instances of the others."""
     first, *others = part
     for other in others:
@@ -137,14 +137,18 @@ def _virtual_routers(
 
     The second result maps the names of a node and of its instance to the virtual router.
     """
-    found: list[VirtualRouter] = []
+    virtual_routers: list[VirtualRouter] = []
     by_address: dict[Key, VirtualRouter] = {}
     by_name: dict[str, VirtualRouter] = {}
     by_instance: dict[tuple[str, str], VirtualRouter] = {}
     for router in routers:
         rest = []
         for name, instance in router.instances.items():
-            matches = [v for key in _keys(instance) if (v := by_address.get(key)) and router.node not in v.instances]
+            matches = [
+                known
+                for key in _keys(instance)
+                if (known := by_address.get(key)) and router.node not in known.instances
+            ]
             if matches:
                 matches[0].instances[router.node] = instance
                 by_instance[router.node, name] = matches[0]
@@ -154,7 +158,7 @@ def _virtual_routers(
             virtual = by_name.get(name)
             if virtual is None or router.node in virtual.instances:
                 virtual = VirtualRouter()
-                found.append(virtual)
+                virtual_routers.append(virtual)
             virtual.instances[router.node] = instance
             by_instance[router.node, name] = virtual
         for name, instance in router.instances.items():
@@ -162,7 +166,7 @@ def _virtual_routers(
             by_name.setdefault(name, virtual)
             for key in _keys(instance):
                 by_address.setdefault(key, virtual)
-    return found, by_instance
+    return virtual_routers, by_instance
 
 
 def _keys(instance: Instance) -> list[Key]:
@@ -170,7 +174,7 @@ def _keys(instance: Instance) -> list[Key]:
     return [(n.ip, instance.interface_of(a) if n.is_link_local else None) for n, a in instance.addresses.items()]
 
 
-def _order(group: Group, nodes: Sequence[str], report: ConversionReport) -> list[str]:
+def _order(group: VrrpGroup, nodes: Sequence[str], report: ConversionReport) -> list[str]:
     """Return the members of a group by priority, then by interface address, both highest first, then as in `nodes`."""
     members = [node for node in nodes if group.on(node)]
     priorities = {node: _priorities(group.on(node)) for node in members}
@@ -190,12 +194,12 @@ def _order(group: Group, nodes: Sequence[str], report: ConversionReport) -> list
     return ranked
 
 
-def _sources(group: Group, nodes: Sequence[str]) -> dict[str, int]:
+def _sources(group: VrrpGroup, nodes: Sequence[str]) -> dict[str, int]:
     """Return the interface address of each router as a number, or nothing if one of them is unknown."""
     first = {node: group.on(node)[0] for node in nodes}
-    found = {
+    sources = {
         node: int(i.source)
         for node, i in first.items()
         if i.source and any(i.source.version == n.version for n in i.addresses)
     }
-    return found if len(found) == len(first) else {}
+    return sources if len(sources) == len(first) else {}

@@ -28,7 +28,7 @@ class HookFiles:
 
     @property
     def needed(self) -> bool:
-        """Whether there is any file."""
+        """Whether the conversion has produced any hook or executable."""
         return bool(self._checks or self._cases)
 
     def add_check(self, name: str, line: str) -> str:

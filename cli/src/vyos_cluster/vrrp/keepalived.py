@@ -13,7 +13,6 @@ from vyos_cluster.vrrp.keepalived_blocks import Statement
 from vyos_cluster.vrrp.keepalived_text import Expander
 from vyos_cluster.vrrp.model import (
     OWNER_PRIORITY,
-    Check,
     ConversionReport,
     Instance,
     Router,
@@ -22,6 +21,7 @@ from vyos_cluster.vrrp.model import (
     Setting,
     SyncGroup,
     Tracking,
+    VrrpCheck,
 )
 from vyos_cluster.vrrp.reader import Reader
 from vyos_cluster.vyos_config.tokenizer import Word, texts
@@ -35,20 +35,20 @@ _SCRIPTS = {
     "notify": ScriptEvent.ANY,
 }
 _STRICT = f"if it is on, it implies no_accept, which is {reasons.NO_ACCEPT}"
-_NOT_CARRIED = {
+_NOT_CONVERTED = {
     "accept": reasons.DEFAULT,
-    "auth_hmac": "not carried: create a pre-shared secret, which authenticates heartbeats in the same way",
+    "auth_hmac": "not converted: create a pre-shared secret, which authenticates heartbeats in the same way",
     "authentication": reasons.PASSWORD,
     "enable_script_security": reasons.DEFAULT,
     "garp_interval": reasons.ARP_TIMES,
     "garp_master_delay": reasons.ARP_TIMES,
     "garp_master_refresh_repeat": reasons.ARP_TIMES,
     "higher_prio_send_advert": reasons.DEFAULT,
-    "down_timer_adverts": "not carried: set deadInterval to this number of keepalive intervals",
-    "lvs_sync_daemon": "not carried, so a move ends the connections of LVS: run ipvsadm --start-daemon",
+    "down_timer_adverts": "not converted: set deadInterval to this number of keepalive intervals",
+    "lvs_sync_daemon": "not converted, so a move ends the connections of LVS: run ipvsadm --start-daemon",
     "lvs_sync_daemon_interface": reasons.LVS,
     "mcast_dst_ip": reasons.MULTICAST,
-    "net_namespace": "not carried: the addresses are in the network namespace of the agent",
+    "net_namespace": "not converted: the addresses are in the network namespace of the agent",
     "no_accept": reasons.NO_ACCEPT,
     "notification_email": reasons.ALERT,
     "notification_email_from": reasons.ALERT,
@@ -66,10 +66,10 @@ _NOT_CARRIED = {
     "static_routes": reasons.HOST,
     "static_rules": reasons.HOST,
     "strict_mode": _STRICT,
-    "track_bfd": "not carried, so BFD no longer moves the group: shorten deadInterval to detect failures faster",
+    "track_bfd": "not converted, so BFD no longer moves the group: shorten deadInterval to detect failures faster",
     "track_src_ip": reasons.SCRIPT,
-    "unicast_ttl": "not carried: unicast heartbeats have the node's default TTL, and are authenticated",
-    "use_ipvlan": "not carried: addresses are on the interface itself; change firewall rules that name the ipvlan",
+    "unicast_ttl": "not converted: unicast heartbeats have the node's default TTL, and are authenticated",
+    "use_ipvlan": "not converted: addresses are on the interface itself; change firewall rules that name the ipvlan",
     "vmac_xmit_base": reasons.DEFAULT,
     "version": reasons.NOT_VRRP,
     "virtual_server": reasons.LVS,
@@ -86,7 +86,7 @@ _NOT_CARRIED = {
 _ADDRESS_OPTIONS = ("dev", "brd", "broadcast", "label", "scope", "peer", "preferred_lft")
 """Options of a virtual address that have a value."""
 _TRACKED = {"track_script": "vrrp_script", "track_process": "vrrp_track_process"}
-"""The blocks that define what these options name."""
+"""For each tracking option, the kind of top-level block that defines its items."""
 _SYNC_WEIGHTS = ("sync_group_tracking_weight", "global_tracking")
 WEIGHT_MOST = 254
 FILE_WEIGHT_MOST = 2**31 - 1
@@ -95,7 +95,7 @@ _LISTS = (*_TRACKED, "track_file", "track_interface", "unicast_peer", "virtual_r
 
 
 def read(text: str, file: str, node: str, identity: str, report: ConversionReport) -> Router:
-    """Return the VRRP configuration of a router. Raises Refused if the syntax is invalid."""
+    """Return the VRRP configuration of a router. Raises InvalidInput if the syntax is invalid."""
     expander = Expander(identity)
     statements = keepalived_blocks.parse(expander.lines(text, file))
     report.notes += expander.notes
@@ -108,7 +108,7 @@ def read(text: str, file: str, node: str, identity: str, report: ConversionRepor
 
 
 class _Reader(Reader):
-    explanations = _NOT_CARRIED
+    explanations = _NOT_CONVERTED
 
     def __init__(self, router: Router, report: ConversionReport, statements: list[Statement]) -> None:
         super().__init__(router, report)
@@ -133,7 +133,7 @@ class _Reader(Reader):
                 case "vrrp_script" | "track_file" | "vrrp_track_file" | "vrrp_track_process":
                     pass  # read where it is tracked; otherwise, it has no effect
                 case _:
-                    self.not_carried(statement.option)
+                    self.not_converted(statement.option)
         for instance in router.instances.values():
             self._weigh(instance)
         self.finish()
@@ -142,11 +142,11 @@ class _Reader(Reader):
         """Return whether all macros in these words are defined. keepalived leaves undefined ones in the text."""
         unknown = [word for word in words if _UNDEFINED.search(word.text)]
         for word in unknown:
-            self.report.fault(word.at, f"{word.text!r} is not defined; write its value here, or define it before")
+            self.report.add_error(word.at, f"{word.text!r} is not defined; write its value here, or define it before")
         return not unknown
 
     def value(self, words: Sequence[Word]) -> Word | None:
-        """Return the first value, unless it has an undefined macro."""
+        """Return the first value of an option, unless it has an undefined macro."""
         word = super().value(words)
         return word if word and self._defined([word]) else None
 
@@ -162,16 +162,16 @@ class _Reader(Reader):
                 case "vmac_prefix":
                     self.vmac_prefix = word.text if (word := self.value(statement.words)) else self.vmac_prefix
                 case "vrrp_version":
-                    self.version = self.whole(statement.words, 2, 3) or self.version
+                    self.version = self.integer(statement.words, 2, 3) or self.version
                 case _:
-                    self.not_carried(statement.option)
+                    self.not_converted(statement.option)
 
     def _instance(self, block: Statement) -> None:
         name = self.value(block.words)
         if name is None:
             return
         if name.text in self.router.instances:
-            self.report.fault(name.at, f"there are two vrrp_instance {name.text}; rename one")
+            self.report.add_error(name.at, f"there are two vrrp_instance {name.text}; rename one")
             return
         instance = self.router.instances[name.text] = Instance.named(name)
         for statement in block.inner:
@@ -183,10 +183,10 @@ class _Reader(Reader):
         _add_arguments(instance.tracking, "INSTANCE", name, instance.priority.value)
         if any(s.option.text == "state" and texts(s.values[:1]) == ("MASTER",) for s in block.inner):
             self._initial_master(instance)
-        versions = [self.whole(s.words, 2, 3) or self.version for s in block.inner if s.option.text == "version"]
+        versions = [self.integer(s.words, 2, 3) or self.version for s in block.inner if s.option.text == "version"]
         ipv6 = any(network.version == 6 for network in list(instance.addresses)[:1])
         if [self.version, *versions][-1].value == 2 and not ipv6 and instance.advert_ms.value % 1_000:
-            text = "keepalived rounds this to whole seconds in VRRP version 2; it is carried as it is written"
+            text = "keepalived rounds this to whole seconds in VRRP version 2; the exact value is used here"
             self.report.add_note(instance.advert_ms.at, f"advert_int: {text}")
 
     def _use_vmac(self, instance: Instance, statement: Statement) -> None:
@@ -211,7 +211,7 @@ class _Reader(Reader):
         if fixed:
             where = f"in a sync group without {_SYNC_WEIGHTS[0]}" if in_step else f"with priority {OWNER_PRIORITY}"
             for check in (check for check in instance.tracking.checks if check.weight):
-                text = f"not carried: keepalived ignores it, because it has a weight {where}"
+                text = f"not converted: keepalived ignores it, because it has a weight {where}"
                 self.report.add_note(check.at, f"{check.name}: {text}")
             instance.tracking.checks = [check for check in instance.tracking.checks if not check.weight]
         checks = instance.tracking.checks + (sync.tracking.checks if sync else [])
@@ -235,7 +235,7 @@ class _Reader(Reader):
             case "state" | "use_vmac":
                 pass  # they depend on other options; see _instance
             case option if option in _LISTS and statement.block is None:
-                text = f"not carried: its items must be inside `{option} {{ }}`; correct that, and convert again"
+                text = f"not converted: its items must be inside `{option} {{ }}`; correct that, and convert again"
                 self.report.add_note(statement.option.at, f"{option}: {text}")
             case "track_file":
                 self.files.setdefault(instance.name.text, []).extend(statement.inner)
@@ -266,37 +266,38 @@ class _Reader(Reader):
                 item = keepalived_routing.rule(words, self.rule_priorities[ipv6])
                 self.rule_priorities[ipv6] -= item["priority"] == self.rule_priorities[ipv6]
         except ValueError as error:
-            self.report.add_note(at, f"not carried: {error}; {reasons.ROUTING}")
+            self.report.add_note(at, f"not converted: {error}; {reasons.ROUTING}")
             return
         instance.routing.append((field, Setting(item, at)))
         if "interface" in item and "no_track" not in words:  # keepalived tracks the interface of a route
-            instance.tracking.checks.append(Check.of_link(Word(item["interface"], at)))
+            instance.tracking.checks.append(VrrpCheck.of_link(Word(item["interface"], at)))
 
     def _address(self, instance: Instance, words: list[Word]) -> None:
         """Read `ADDRESS [dev INTERFACE] [brd ADDRESS] [...]`. The options may also come first."""
-        found: dict[str, Word] = {}
+        options: dict[str, Word] = {}
         rest = iter(words)
         for word in rest:
             if word.text not in _ADDRESS_OPTIONS:
-                key = "address" if "address" not in found else word.text
-                found[key] = word
+                key = "address" if "address" not in options else word.text
+                options[key] = word
             elif value := next(rest, None):
-                found[word.text] = value if word.text in ("dev", "brd", "broadcast") else word
+                options[word.text] = value if word.text in ("dev", "brd", "broadcast") else word
             else:
-                self.report.fault(word.at, f"{word.text} needs a value")
-        address, interface = found.pop("address", None), found.pop("dev", None)
-        broadcast = found.pop("brd", None) or found.pop("broadcast", None)
+                self.report.add_error(word.at, f"{word.text} needs a value")
+        address, interface = options.pop("address", None), options.pop("dev", None)
+        broadcast = options.pop("brd", None) or options.pop("broadcast", None)
         if broadcast and broadcast.text in ("+", "-"):
             broadcast = None  # computed from the prefix length, which is the default
         if address is None:
-            self.report.fault(words[0].at, "a virtual address is missing in this line")
+            self.report.add_error(words[0].at, "a virtual address is missing in this line")
             return
-        for word in found.values():
+        for word in options.values():
             if "/" in word.text or "." in word.text or ":" in word.text:
-                self.report.fault(word.at, f"write {word.text!r} into a line of its own: a line has one address")
+                self.report.add_error(word.at, f"write {word.text!r} into a line of its own: a line has one address")
             else:
                 self.report.add_note(
-                    word.at, f"{word.text}: not carried: a shared address has only an interface and a broadcast address"
+                    word.at,
+                    f"{word.text}: not converted: a shared address has only an interface and a broadcast address",
                 )
         self.address(instance, address, interface.text if interface else None, broadcast.text if broadcast else None)
 
@@ -305,7 +306,7 @@ class _Reader(Reader):
         if name is None:
             return
         if name.text in self.router.sync_groups:
-            self.report.fault(name.at, f"there are two vrrp_sync_group {name.text}; rename one")
+            self.report.add_error(name.at, f"there are two vrrp_sync_group {name.text}; rename one")
             return
         group = self.router.sync_groups[name.text] = SyncGroup(name)
         for statement in block.inner:
@@ -333,12 +334,12 @@ class _Reader(Reader):
             for item in statement.inner:
                 if self._defined(item.words):
                     weight, reverse = self._weight(item.values)
-                    tracking.checks.append(Check.of_link(item.option, weight, reverse=reverse))
+                    tracking.checks.append(VrrpCheck.of_link(item.option, weight, reverse=reverse))
         elif option.text in _TRACKED:
             for item in statement.inner:
                 self._check(tracking, _TRACKED[option.text], item)
         else:
-            self.not_carried(option)
+            self.not_converted(option)
 
     def _command(self, statement: Statement) -> Command | None:
         """Read `OPTION COMMAND [USER [GROUP]]`."""
@@ -347,16 +348,16 @@ class _Reader(Reader):
         return command if command.words else None
 
     def _weight(self, *sources: Sequence[Word], most: int = WEIGHT_MOST) -> tuple[int, bool]:
-        """Read `weight N [reverse|noreverse]` as the fields of a Check. A later source overrides an earlier one."""
+        """Read `weight N [reverse|noreverse]` as the fields of a VrrpCheck. A later source overrides an earlier one."""
         weight, reverse = 0, False
         for words in sources:
             if texts(words[:1]) == ("weight",):
                 unsigned = [dataclasses.replace(word, text=word.text.removeprefix("+")) for word in words]
-                weight = found.value if (found := self.whole(unsigned, -most, most)) else 0
+                weight = number.value if (number := self.integer(unsigned, -most, most)) else 0
                 reverse = words[2].text == "reverse" if words[2:] else reverse
         return -weight if reverse else weight, reverse
 
-    def _file(self, item: Statement, *, fixed_priority: bool = False) -> list[Check]:
+    def _file(self, item: Statement, *, fixed_priority: bool = False) -> list[VrrpCheck]:
         """Return the checks for a tracked file. Its `weight` can be here or in its own block, and is 1 by default."""
         name = item.option
         block = self.definitions.get(("track_file", name.text)) or self.definitions.get(("vrrp_track_file", name.text))
@@ -368,7 +369,7 @@ class _Reader(Reader):
         weight, reverse = self._weight(options.get("weight", default), item.values, most=FILE_WEIGHT_MOST)
         if fixed_priority:
             if (-weight if reverse else weight) not in (0, 1):  # keepalived replaces the default by 0
-                return [Check(name.text, name.at, weight=weight)]  # `_weigh` reports and removes it
+                return [VrrpCheck(name.text, name.at, weight=weight)]  # `_weigh` reports and removes it
             weight = 0
         initial = 0
         if init := options.get("init_file"):
@@ -395,19 +396,19 @@ class _Reader(Reader):
                     words = texts(statement.values)
                     command = Command(("pgrep", "-f" if words[1:] else "-x", " ".join(words)))
                 case "interval":
-                    interval_ms = found.value if (found := self.seconds(statement.words, reader.DAY_S)) else interval_ms
+                    interval_ms = value.value if (value := self.seconds(statement.words, reader.DAY_S)) else interval_ms
                 case "timeout":
-                    timeout_ms = found.value if (found := self.seconds(statement.words, reader.DAY_S)) else None
+                    timeout_ms = value.value if (value := self.seconds(statement.words, reader.DAY_S)) else None
                 case "fall":
-                    fall = found.value if (found := self.whole(statement.words, 1, reader.COUNT_MOST)) else fall
+                    fall = value.value if (value := self.integer(statement.words, 1, reader.COUNT_MOST)) else fall
                 case "rise":
-                    rise = found.value if (found := self.whole(statement.words, 1, reader.COUNT_MOST)) else rise
+                    rise = value.value if (value := self.integer(statement.words, 1, reader.COUNT_MOST)) else rise
                 case "weight":
                     weight = statement.words
                 case "user":
                     pass  # read below, because it may follow the script
                 case _:
-                    self.not_carried(statement.option)
+                    self.not_converted(statement.option)
         if block is None or command is None:
             text = f"there is no {kind} {name.text} that says what to test, so keepalived ignores it"
             self.report.add_note(name.at, f"{name.text}: {text}")
@@ -415,7 +416,7 @@ class _Reader(Reader):
         for user in (texts(s.values[:2]) for s in block.inner if s.option.text == "user"):
             command = dataclasses.replace(command, user=user)
         times = (interval_ms, timeout_ms or interval_ms, fall, rise)
-        tracking.checks.append(Check(name.text, name.at, command, None, *times, *self._weight(weight, item.values)))
+        tracking.checks.append(VrrpCheck(name.text, name.at, command, None, *times, *self._weight(weight, item.values)))
 
 
 def _add_arguments(tracking: Tracking, kind: str, name: Word, priority: int) -> None:

@@ -6,7 +6,7 @@ import dataclasses
 import re
 from collections.abc import Iterable, Iterator
 
-from vyos_cluster.output.diagnostics import Refused
+from vyos_cluster.output.diagnostics import InvalidInput
 from vyos_cluster.vrrp.keepalived_text import Line
 from vyos_cluster.vyos_config.tokenizer import Word
 
@@ -40,7 +40,7 @@ class Statement:
 
 
 def parse(lines: Iterable[Line]) -> list[Statement]:
-    """Return the top-level statements. Raises Refused."""
+    """Return the top-level statements. Raises InvalidInput."""
     top: list[Statement] = []
     levels = [top]
     opened: list[Word] = []
@@ -53,29 +53,29 @@ def parse(lines: Iterable[Line]) -> list[Statement]:
                 level[-1].words.append(word)
         elif word.text == "}":
             if not opened:
-                raise Refused((word.at, "} closes nothing"))
+                raise InvalidInput((word.at, "} has no matching {"))
             levels.pop()
             opened.pop()
         else:
             if not level or level[-1].block is not None:
-                raise Refused((word.at, "{ needs a name before it"))
+                raise InvalidInput((word.at, "{ needs a name before it"))
             if len(levels) > DEPTH_MOST:
-                raise Refused((word.at, f"blocks can be nested {DEPTH_MOST} deep at most"))
+                raise InvalidInput((word.at, f"blocks can be nested {DEPTH_MOST} deep at most"))
             block: list[Statement] = []
             level[-1].block = block
             levels.append(block)
             opened.append(level[-1].option)
     if opened:
-        raise Refused((opened[-1].at, f"the block of {opened[-1].text!r} is never closed: a }} is missing"))
+        raise InvalidInput((opened[-1].at, f"the block of {opened[-1].text!r} is never closed: a }} is missing"))
     return top
 
 
 def _words(lines: Iterable[Line]) -> Iterator[tuple[Word, bool]]:
     """Yield all words, and whether each is the first of its line. A quoted brace is not a brace."""
     for line in lines:
-        for i, found in enumerate(_TOKEN.finditer(line.text)):
-            text, quoted = _PART.subn(_unquoted, found[0])
-            yield Word(text, line.at(found.start()), bool(quoted)), i == 0
+        for i, token in enumerate(_TOKEN.finditer(line.text)):
+            text, quoted = _PART.subn(_unquoted, token[0])
+            yield Word(text, line.at(token.start()), bool(quoted)), i == 0
 
 
 def _unquoted(part: re.Match[str]) -> str:

@@ -3,23 +3,23 @@
 from __future__ import annotations
 
 from vyos_cluster.vrrp.command_lines import Command
-from vyos_cluster.vrrp.model import Check
+from vyos_cluster.vrrp.model import VrrpCheck
 from vyos_cluster.vyos_config.tokenizer import Word
 
 FAULT_WEIGHT = 254
 """A file that lowers the priority by this much causes a fault."""
 
 
-def checks(name: Word, path: str, initial: int, weight: int, *, reverse: bool) -> list[Check]:
+def checks(name: Word, path: str, initial: int, weight: int, *, reverse: bool) -> list[VrrpCheck]:
     """Return checks that rank a router by the sign of the number. A missing file counts as `initial`.
 
     The sign of `weight` already includes `reverse`.
     """
 
-    def check(passes: str, effect: int) -> Check:
+    def check(passes: str, effect: int) -> VrrpCheck:
         program = f"BEGIN {{ n = {initial}; getline n < ARGV[1]; exit !(int(n) {passes} 0) }}"
         purpose = f"tests that the number in {path} is {passes} 0"
-        return Check(name.text, name.at, Command(("awk", program, path)), weight=effect, purpose=purpose)
+        return VrrpCheck(name.text, name.at, Command(("awk", program, path)), weight=effect, purpose=purpose)
 
     if weight == 0:
         return [check("!=" if reverse else "==", 0)]

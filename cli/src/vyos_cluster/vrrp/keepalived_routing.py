@@ -24,38 +24,38 @@ _TYPES = ("unicast", "blackhole", "unreachable", "prohibit")
 
 
 def route(words: Sequence[str]) -> dict[str, Any]:
-    """Return an item of `routes`. Raises ValueError with the reason if there is none."""
-    found, rest = _options(words, _ROUTE)
-    found.pop("scope", None)  # the agent derives it from `via`
+    """Return an item of `routes`. Raises ValueError if the line cannot be converted."""
+    item, rest = _options(words, _ROUTE)
+    item.pop("scope", None)  # the agent derives it from `via`
     for word in rest:
         if word in _TYPES:
-            found["type"] = word
+            item["type"] = word
         elif word == "onlink":
-            found["onLink"] = True
-        elif "to" not in found and re.fullmatch(r"default6?|any|all|[0-9a-fA-F]*[.:][0-9a-fA-F.:/]*", word):
-            found["to"] = word
+            item["onLink"] = True
+        elif "to" not in item and re.fullmatch(r"default6?|any|all|[0-9a-fA-F]*[.:][0-9a-fA-F.:/]*", word):
+            item["to"] = word
         else:
             raise ValueError(f"a route has no option {word}")
-    if found.get("to") in ("default", "default6", "any", "all"):
-        ipv6 = found["to"] == "default6" or "inet6" in words or ":" in found.get("via", "") + found.get("from", "")
-        found["to"] = "::/0" if ipv6 else "0.0.0.0/0"
-    return _valid(Route, found)
+    if item.get("to") in ("default", "default6", "any", "all"):
+        ipv6 = item["to"] == "default6" or "inet6" in words or ":" in item.get("via", "") + item.get("from", "")
+        item["to"] = "::/0" if ipv6 else "0.0.0.0/0"
+    return _valid(Route, item)
 
 
 def rule(words: Sequence[str], priority: int) -> dict[str, Any]:
-    """Return an item of `rules`, by default with this priority. Raises ValueError with the reason if there is none."""
-    found, rest = _options(words, _RULE)
+    """Return an item of `rules`, by default with this priority. Raises ValueError if the line cannot be converted."""
+    item, rest = _options(words, _RULE)
     if rest:
         raise ValueError(f"a rule has no option {rest[0]}")
-    found = {field: value for field, value in found.items() if value != "all"}
-    if not found.keys() & {"from", "to"}:  # otherwise, it would apply to each IP version of the group's addresses
-        found["from"] = "::/0" if "inet6" in words else "0.0.0.0/0"
-    return _valid(RoutingRule, {"table": 254, "priority": priority} | found)
+    item = {field: value for field, value in item.items() if value != "all"}
+    if not item.keys() & {"from", "to"}:  # otherwise, it would apply to each IP version of the group's addresses
+        item["from"] = "::/0" if "inet6" in words else "0.0.0.0/0"
+    return _valid(RoutingRule, {"table": 254, "priority": priority} | item)
 
 
 def _options(words: Sequence[str], fields: Mapping[str, str]) -> tuple[dict[str, Any], list[str]]:
     """Return the options that have a value by the names of their fields, and the other words."""
-    found: dict[str, Any] = {}
+    item: dict[str, Any] = {}
     others = []
     rest = (word for word in words if word not in ("inet", "inet6", "no_track"))
     for word in rest:
@@ -65,18 +65,18 @@ def _options(words: Sequence[str], fields: Mapping[str, str]) -> tuple[dict[str,
         elif field in _NUMBERS:
             value = next(rest, "")
             try:
-                found[field] = int(_TABLES.get(value, value), 0)
+                item[field] = int(_TABLES.get(value, value), 0)
             except ValueError:
                 raise ValueError(f"{word} must be a number, not {value!r}") from None
         else:
-            found[field] = next(rest, "")
-    return found, others
+            item[field] = next(rest, "")
+    return item, others
 
 
-def _valid(model: type[ApiModel], found: dict[str, Any]) -> dict[str, Any]:
+def _valid(model: type[ApiModel], item: dict[str, Any]) -> dict[str, Any]:
     try:
-        model.model_validate(found)
+        model.model_validate(item)
     except ValidationError as error:
         raise ValueError(error.errors()[0]["msg"].removeprefix("Value error, ")) from None
     names = (field.alias or name for name, field in model.model_fields.items())
-    return {name: found[name] for name in names if name in found}
+    return {name: item[name] for name in names if name in item}

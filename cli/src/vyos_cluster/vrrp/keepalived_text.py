@@ -14,7 +14,7 @@ import re
 from collections.abc import Iterable, Iterator
 
 from vyos_cluster.output import reading
-from vyos_cluster.output.diagnostics import Note, Place, Refused
+from vyos_cluster.output.diagnostics import InvalidInput, Note, Place
 
 LINES_MOST = 20_000
 """Maximum number of lines in a file, and of lines and replacements in total, so that a macro that contains itself ends.
@@ -89,7 +89,7 @@ class Expander:
     _files: int = 0
 
     def lines(self, text: str, file: str) -> Iterator[Line]:
-        """Yield the lines of a file, without blank ones. Raises Refused."""
+        """Yield the lines of a file, without blank ones. Raises InvalidInput."""
         start = ((0, Place(file=file)),)
         self._macros = {"_INSTANCE": Line(self.identity, start), "_HASH": Line("#", start), "_BANG": Line("!", start)}
         self._push(list(_statements(text, file)))
@@ -98,51 +98,51 @@ class Expander:
             line = self._pending.pop()
             steps += 1 + len(line.text) // LINE_SIZE
             if steps > LINES_MOST:
-                raise Refused((line.at(0), _TOO_MUCH))
+                raise InvalidInput((line.at(0), _TOO_MUCH))
             line = line.cut(len(line.text) - len(line.text.lstrip()))
-            if line.text and (found := self._expand(line)):
-                yield found
+            if line.text and (expanded := self._expand(line)):
+                yield expanded
 
     def _push(self, lines: list[Line]) -> None:
         self._pending += reversed(lines)
         if len(self._pending) > LINES_MOST:
-            raise Refused((self._pending[-1].at(0), _TOO_MUCH))
+            raise InvalidInput((self._pending[-1].at(0), _TOO_MUCH))
 
     def _expand(self, line: Line) -> Line | None:
         """Return the line if nothing in it needs expansion. Otherwise, queue its expansion."""
         if line.text[0] == "@":
             self._condition(line)
-        elif found := _DEFINITION.match(line.text):
-            self._macros[found[1]] = line.cut(found.end())
+        elif match := _DEFINITION.match(line.text):
+            self._macros[match[1]] = line.cut(match.end())
         elif line.text.startswith(("~SEQ", "~LST")):
             self._loop(line)
         elif reference := next((m for m in _REFERENCE.finditer(line.text) if (m[1] or m[2]) in self._macros), None):
             value = self._macros[reference[1] or reference[2]]
             parts = (line.cut(0, reference.start()), value, line.cut(reference.end()))
             self._push(Line.joined(parts).split())
-        elif found := _INCLUDE.match(line.text):
-            self._include(line.cut(found.end()))
+        elif match := _INCLUDE.match(line.text):
+            self._include(line.cut(match.end()))
         else:
             return line
         return None
 
     def _condition(self, line: Line) -> None:
-        if found := _CONDITION.match(line.text):
-            self.conditions.setdefault(found[2], line.at(0))
-            if (found[2] == self.identity) != bool(found[1]):
-                self._push([line.cut(found.end())])
+        if match := _CONDITION.match(line.text):
+            self.conditions.setdefault(match[2], line.at(0))
+            if (match[2] == self.identity) != bool(match[1]):
+                self._push([line.cut(match.end())])
 
     def _loop(self, line: Line) -> None:
         """Queue the rest of the line once for each value, after definitions of the loop's variables."""
-        if found := _SEQUENCE.match(line.text):
-            names, rounds = [found[2]], _sequence(line, found)
-        elif found := _LIST.match(line.text):
-            names = re.findall(r"\w+", found[1])
-            rounds = [[v.strip() for v in (m[1] or m[2] or "").split(",")] for m in _ITEM.finditer(found[2])]
+        if match := _SEQUENCE.match(line.text):
+            names, rounds = [match[2]], _sequence(line, match)
+        elif match := _LIST.match(line.text):
+            names = re.findall(r"\w+", match[1])
+            rounds = [[text.strip() for text in (m[1] or m[2] or "").split(",")] for m in _ITEM.finditer(match[2])]
             rounds = [values for values in rounds if values != [""]]
         else:
-            raise Refused((line.at(0), "this is not a valid ~SEQ or ~LST; write the lines that it stands for"))
-        rest, queued = line.cut(found.end()), []
+            raise InvalidInput((line.at(0), "this is not a valid ~SEQ or ~LST; write the lines that it stands for"))
+        rest, queued = line.cut(match.end()), []
         for values in rounds:
             queued += [Line(f"${name}={value}", ((0, line.at(0)),)) for name, value in zip(names, values, strict=False)]
             queued.append(rest)
@@ -152,50 +152,52 @@ class Expander:
         at, pattern = line.at(0), line.text.strip().strip("\"'")
         wanted = os.path.join(os.path.dirname(at.file), pattern)
         matches = (path for path in glob.iglob(wanted.replace("\0", "")) if os.path.isfile(path))
-        found = sorted(itertools.islice(matches, FILES_MOST + 1))
-        if not found and not glob.has_magic(pattern):
+        paths = sorted(itertools.islice(matches, FILES_MOST + 1))
+        if not paths and not glob.has_magic(pattern):
             text = f"there is no file {wanted}; copy it from the router, or remove this line if the router has none"
-            raise Refused((at, text))
-        if not found:
+            raise InvalidInput((at, text))
+        if not paths:
             text = f"no file matches {wanted}, so nothing is included; if the router has such files, copy them there"
             self.notes.append(Note(at, text))
-        if found and os.path.isabs(pattern):
+        if paths and os.path.isabs(pattern):
             text = "is read from this machine; if it belongs to another router, copy it, and write a relative path here"
             self.notes.append(Note(at, f"{pattern} {text}"))
-        self._files += len(found)
+        self._files += len(paths)
         if self._files > FILES_MOST:
-            raise Refused((at, f"more than {FILES_MOST} files are included; does a file include itself?"))
-        for path in reversed(found):
+            raise InvalidInput((at, f"more than {FILES_MOST} files are included; does a file include itself?"))
+        for path in reversed(paths):
             self._push(list(_statements(_read(path), path)))
 
 
 def _read(path: str) -> str:
     try:
         return reading.read(path)
-    except Refused as error:
+    except InvalidInput as error:
         raise error.within(path) from None
 
 
-def _sequence(line: Line, found: re.Match[str]) -> list[list[str]]:
+def _sequence(line: Line, match: re.Match[str]) -> list[list[str]]:
     """Return the values of ~SEQ(VAR, [START, [STEP,]] END)."""
     try:
-        numbers = [int(text, 0) for text in re.findall(r"-?\w+", found[3])]
+        numbers = [int(text, 0) for text in re.findall(r"-?\w+", match[3])]
     except ValueError:
-        raise Refused((line.at(found.start(3)), "~SEQ takes numbers only")) from None
+        raise InvalidInput((line.at(match.start(3)), "~SEQ takes numbers only")) from None
     end = numbers[-1]
     start = numbers[0] if len(numbers) > 1 else 1 if end > 0 else -1
     step = numbers[1] if len(numbers) > 2 else 1 if end >= start else -1
     values = range(start, end + (1 if step > 0 else -1), step) if step else range(0)
     if not values or values[LINES_MOST:]:
-        raise Refused((line.at(0), f"~SEQ must stand for 1 to {LINES_MOST} lines"))
-    return [[f"{value:x}" if found[1] else str(value)] for value in values]
+        raise InvalidInput((line.at(0), f"~SEQ must stand for 1 to {LINES_MOST} lines"))
+    return [[f"{value:x}" if match[1] else str(value)] for value in values]
 
 
 def _statements(text: str, file: str) -> Iterator[Line]:
     """Yield the lines without comments. A macro of several lines, which end with a backslash, is yielded as one."""
     macro: list[Line] = []
     if text.count("\n") >= LINES_MOST:
-        raise Refused((Place(file=file), f"this has more than {LINES_MOST} lines; remove what is not about VRRP"))
+        raise InvalidInput(
+            (Place(file=file), f"the file has more than {LINES_MOST} lines; remove what is not about VRRP")
+        )
     for number, raw in enumerate(text.split("\n"), 1):
         line = _code(raw.rstrip("\r"), Place(number, file=file))
         continues = line.text.endswith("\\") and raw != ""
@@ -208,7 +210,7 @@ def _statements(text: str, file: str) -> Iterator[Line]:
         else:
             yield line
         if len(macro) > 2 * MACRO_LINES_MOST:
-            raise Refused((macro[0].at(0), f"this macro has more than {MACRO_LINES_MOST} lines"))
+            raise InvalidInput((macro[0].at(0), f"this macro has more than {MACRO_LINES_MOST} lines"))
         if macro and (not raw.strip("\r") or (line.text.strip() and not continues)):
             yield Line.joined(macro)
             macro = []
@@ -217,9 +219,9 @@ def _statements(text: str, file: str) -> Iterator[Line]:
 
 
 def _code(raw: str, at: Place) -> Line:
-    found = _CODE.match(raw)
-    end = found.end() if found else 0
+    match = _CODE.match(raw)
+    end = match.end() if match else 0
     line = Line(raw, ((0, at),))
     if raw[end : end + 1] == '"':
-        raise Refused((line.at(end), 'the text is never closed: a " is missing in this line'))
+        raise InvalidInput((line.at(end), 'the string is never closed: a " is missing in this line'))
     return line.cut(0, end) if raw[end:] else line

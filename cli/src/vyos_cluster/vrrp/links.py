@@ -10,7 +10,7 @@ from vyos_api import limits
 from vyos_api.models import services
 from vyos_cluster.output.diagnostics import Place
 from vyos_cluster.vrrp import reasons
-from vyos_cluster.vrrp.grouping import Group
+from vyos_cluster.vrrp.grouping import VrrpGroup
 from vyos_cluster.vrrp.model import ConversionReport, Instance
 
 _LISTED = "unicast peer: heartbeats use unicastAddresses instead of multicast on this interface"
@@ -28,33 +28,33 @@ def compare(first: tuple[str, str | None], other: tuple[str, str | None], at: Pl
         report.add_note(at, f"{text}; {fix}, and write it instead of {first[1]}")
 
 
-def heartbeat_interfaces(groups: Sequence[Group], report: ConversionReport) -> list[str]:
+def heartbeat_interfaces(groups: Sequence[VrrpGroup], report: ConversionReport) -> list[str]:
     """Return the interfaces that carried VRRP."""
-    found: dict[str, Place] = {}
+    positions: dict[str, Place] = {}
     for virtual in (virtual for group in groups for virtual in group.virtual_routers):
         named = [(node, i.interface) for node, i in virtual.instances.items() if i.interface]
         for node, interface in named[1:]:
             compare((named[0][0], named[0][1].text), (node, interface.text), interface.at, report)
         for _, interface in named[:1]:
-            found.setdefault(interface.text, interface.at)
-    if not found and groups:
-        report.fault(groups[0].at, "no instance names an interface, and heartbeats need one; add it")
-    for name, at in list(found.items())[limits.INTERFACES :]:
+            positions.setdefault(interface.text, interface.at)
+    if not positions and groups:
+        report.add_error(groups[0].at, "no instance names an interface, and heartbeats need one; add it")
+    for name, at in list(positions.items())[limits.INTERFACES :]:
         report.add_note(
             at, f"{name} will carry no heartbeats, because a cluster uses {limits.INTERFACES} interfaces at most"
         )
-    kept = list(found.items())[: limits.INTERFACES]
+    kept = list(positions.items())[: limits.INTERFACES]
     report.where |= {f"spec.interfaces[{i}]": at for i, (_, at) in enumerate(kept)}
     return [name for name, _ in kept]
 
 
-def multicast_group(groups: Sequence[Group]) -> dict[str, str]:
+def multicast_group(groups: Sequence[VrrpGroup]) -> dict[str, str]:
     """Return `mcastGroup` if the links may have no IPv4. Its scope is the link, so link-local addresses are enough."""
     versions = {network.version for group in groups for instance in group.instances for network in instance.addresses}
     return {"mcastGroup": "ff02::4:2"} if versions == {6} else {}
 
 
-def unicast(groups: Sequence[Group], interfaces: Sequence[str], report: ConversionReport) -> dict[str, Any]:
+def unicast(groups: Sequence[VrrpGroup], interfaces: Sequence[str], report: ConversionReport) -> dict[str, Any]:
     """Return `unicastAddresses` if the files show the address of each member wherever VRRP uses unicast.
 
     Otherwise, return `unicast`, or no field if VRRP uses multicast only.
@@ -62,16 +62,16 @@ def unicast(groups: Sequence[Group], interfaces: Sequence[str], report: Conversi
     instances = [instance for group in groups for instance in group.instances]
     members = {node for group in groups for node in group.order}
     shared = {str(network.ip) for instance in instances for network in instance.addresses}
-    found: dict[str, dict[str, str]] = {}
+    by_interface: dict[str, dict[str, str]] = {}
     for virtual in (virtual for group in groups for virtual in group.virtual_routers):
         interface = virtual.first.interface
         if interface and interface.text in interfaces and any(i.peers for i in virtual.instances.values()):
-            taken = shared.union(*(addresses.values() for addresses in found.values()))
+            taken = shared.union(*(addresses.values() for addresses in by_interface.values()))
             own = _own_addresses(virtual.instances)
             usable = own.keys() == members and len(set(own.values()) - taken) == len(members)
-            found[interface.text] = found.get(interface.text) or (own if usable else {})
-    complete = bool(found) and all(found.values())
-    listed = {address for addresses in found.values() for address in addresses.values()} if complete else set()
+            by_interface[interface.text] = by_interface.get(interface.text) or (own if usable else {})
+    complete = bool(by_interface) and all(by_interface.values())
+    listed = {address for addresses in by_interface.values() for address in addresses.values()} if complete else set()
     sources = {str(instance.source) for instance in instances}
     for instance in instances:
         if instance.source_option and str(instance.source) not in listed:
@@ -86,7 +86,7 @@ def unicast(groups: Sequence[Group], interfaces: Sequence[str], report: Conversi
     return {
         "unicastAddresses": [
             {"node": node, "interface": interface, "address": address}
-            for interface, addresses in found.items()
+            for interface, addresses in by_interface.items()
             for node, address in addresses.items()
         ]
     }
@@ -95,15 +95,15 @@ def unicast(groups: Sequence[Group], interfaces: Sequence[str], report: Conversi
 def _own_addresses(instances: Mapping[str, Instance]) -> dict[str, str]:
     """Return the address of each router to which all others send, where it is clear which one that is."""
     peers = {node: {ip for peer in i.peers if (ip := _ip(peer.text))} for node, i in instances.items()}
-    found = {}
+    by_node = {}
     for node, instance in instances.items():
         others = [sent for other, sent in peers.items() if other != node]
         wanted = others[0].intersection(*others) if others else set()
         if str(instance.source) in wanted:
-            found[node] = str(instance.source)
+            by_node[node] = str(instance.source)
         elif not instance.source_option and len(rest := wanted - peers[node]) == 1:
-            found[node] = rest.pop()
-    return found if len({":" in address for address in found.values()}) == 1 else {}
+            by_node[node] = rest.pop()
+    return by_node if len({":" in address for address in by_node.values()}) == 1 else {}
 
 
 def _ip(text: str) -> str | None:

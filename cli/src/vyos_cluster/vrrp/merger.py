@@ -8,7 +8,7 @@ from typing import Any
 from vyos_api import limits
 from vyos_api.models.v1alpha1 import parse
 from vyos_api.schema.validation_errors import InvalidObject
-from vyos_cluster.output.diagnostics import Refused
+from vyos_cluster.output.diagnostics import InvalidInput
 from vyos_cluster.vrrp import conntrackd, group_fields, grouping, links, timing
 from vyos_cluster.vrrp.hook_files import HookFiles
 from vyos_cluster.vrrp.model import ConversionReport, Router
@@ -16,31 +16,33 @@ from vyos_cluster.vyos_config.importer import Names, place_of
 
 
 def merge(routers: Sequence[Router], names: Names, files: HookFiles, report: ConversionReport) -> dict[str, Any]:
-    """Return the VyosCluster. Raises Refused with all errors, including those that the report already has."""
-    _refuse(report)
+    """Return the VyosCluster. Raises InvalidInput with all errors, including those that the report already has."""
+    _raise_errors(report)
     groups = grouping.groups(routers, report)
     if not groups:
-        report.fault(
+        report.add_error(
             routers[0].at, "there is no VRRP instance in these files; `cluster` of VyOS is converted from one file"
         )
     for group in groups:
         if len(group.order) < 2:
             text = f"{group.name} is on {group.order[0]} only, but a group needs two members"
-            report.fault(group.at, f"{text}; name the other router too, enable it there, or remove {group.name} here")
+            report.add_error(
+                group.at, f"{text}; name the other router too, enable it there, or remove {group.name} here"
+            )
     if len(groups) > limits.GROUPS:
         text = f"there are {len(groups)} groups, and a cluster has at most {limits.GROUPS}"
         hint = f"use sync groups of at most {limits.SERVICES} addresses, or convert some with another --name"
-        report.fault(groups[limits.GROUPS].at, f"{text}; {hint}")
-    _refuse(report)
+        report.add_error(groups[limits.GROUPS].at, f"{text}; {hint}")
+    _raise_errors(report)
     interfaces = links.heartbeat_interfaces(groups, report)
     unicast = links.unicast(groups, interfaces, report)
     entries = group_fields.entries(groups, files, report)
     spec = {"interfaces": interfaces, **timing.fields(groups, routers, report), **links.multicast_group(groups)}
     cluster = names.manifest(spec | unicast | names.reference | {"groups": entries})
-    _refuse(report)
+    _raise_errors(report)
     conntrackd.replace(routers, groups, cluster["spec"], report)
     _validate(cluster, report)
-    _refuse(report)
+    _raise_errors(report)
     create = f"kubectl --namespace {names.namespace} create secret generic {names.secret_name}"
     text = f'{create} --from-literal={names.key}="$(openssl rand -base64 24)"'
     report.add_note(routers[0].at, f"by hand: create a pre-shared secret: {text}")
@@ -51,14 +53,14 @@ def merge(routers: Sequence[Router], names: Names, files: HookFiles, report: Con
 
 
 def _validate(cluster: dict[str, Any], report: ConversionReport) -> None:
-    """Report what the API refuses."""
+    """Report the validation errors of the converted cluster."""
     start = report.where["spec.groups[0]"]
     try:
         parse(cluster)
     except InvalidObject as error:
-        report.faults += [(place_of(line, report.where, start), line) for line in error.problems]
+        report.errors += [(place_of(line, report.where, start), line) for line in error.problems]
 
 
-def _refuse(report: ConversionReport) -> None:
-    if report.faults:
-        raise Refused(*sorted(set(report.faults)))
+def _raise_errors(report: ConversionReport) -> None:
+    if report.errors:
+        raise InvalidInput(*sorted(set(report.errors)))

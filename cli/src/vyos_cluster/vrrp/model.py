@@ -33,11 +33,11 @@ def valid_name(name: str, most: int) -> str:
 
 def free_name(name: str, taken: Collection[str], most: int) -> str:
     """Return the name, with a number if it is taken."""
-    found, number = name, 1
-    while found in taken:
+    candidate, number = name, 1
+    while candidate in taken:
         number += 1
-        found = f"{name[: most - 5]}-{number}"
-    return found
+        candidate = f"{name[: most - 5]}-{number}"
+    return candidate
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -49,7 +49,7 @@ class Setting(Generic[T]):
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
-class Address:
+class VirtualAddress:
     """A virtual address. Without `interface`, it belongs to the interface of its instance."""
 
     network: Interface
@@ -77,14 +77,14 @@ class Script:
     command: Command
     at: Place
     subject: tuple[str, ...] = ()
-    """The first arguments of a script for any event: INSTANCE or GROUP, and its name."""
+    """The first arguments of a `notify` script: INSTANCE or GROUP, and its name."""
     priority: int = 0
-    """Its last argument."""
+    """The last argument of a `notify` script: the priority of the instance."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
-class Ping:
-    """An address that must answer. `dead_ms` is the time after which it is considered unreachable."""
+class PingTarget:
+    """An address that must reply to pings. `dead_ms` is the time after which it is considered unreachable."""
 
     address: str
     dead_ms: int
@@ -92,7 +92,7 @@ class Ping:
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
-class Check:
+class VrrpCheck:
     """A script that tests the router at intervals, or a tracked interface. Equal checks may differ in position."""
 
     name: str
@@ -108,10 +108,10 @@ class Check:
     reverse: bool = False
     """Whether the check passes if the script fails or the link is down."""
     purpose: str = ""
-    """What the command does, for notes, if it is not one of the configuration."""
+    """A description of the command for notes, if the converter has generated the command."""
 
     @classmethod
-    def of_link(cls, interface: Word, weight: int = 0, *, reverse: bool = False) -> Check:
+    def of_link(cls, interface: Word, weight: int = 0, *, reverse: bool = False) -> VrrpCheck:
         """Return the check of a tracked interface."""
         return cls(interface.text, interface.at, link=interface.text, weight=weight, reverse=reverse)
 
@@ -130,8 +130,8 @@ class Tracking:
     """What an instance or a sync group observes, and which scripts it runs."""
 
     conntrack: ConntrackSync | None = None
-    pings: list[Ping] = dataclasses.field(default_factory=list)
-    checks: list[Check] = dataclasses.field(default_factory=list)
+    pings: list[PingTarget] = dataclasses.field(default_factory=list)
+    checks: list[VrrpCheck] = dataclasses.field(default_factory=list)
     scripts: list[Script] = dataclasses.field(default_factory=list)
 
 
@@ -155,7 +155,7 @@ class Instance:
     """The option that names `source`."""
     peers: list[Word] = dataclasses.field(default_factory=list)
     """The receivers of unicast advertisements."""
-    addresses: dict[Interface, Address] = dataclasses.field(default_factory=dict)
+    addresses: dict[Interface, VirtualAddress] = dataclasses.field(default_factory=dict)
     routing: list[tuple[str, Setting[dict[str, Any]]]] = dataclasses.field(default_factory=list)
     """The items of the fields `routes` and `rules`, each with the name of its field."""
     tracking: Tracking = dataclasses.field(default_factory=Tracking)
@@ -167,7 +167,7 @@ class Instance:
         """The priority while all checks pass."""
         return max(self.priority.value, min(self.priority.value + self.bonus, OWNER_PRIORITY - 1))
 
-    def interface_of(self, address: Address) -> str | None:
+    def interface_of(self, address: VirtualAddress) -> str | None:
         """Return the interface of one of its virtual addresses."""
         return address.interface or (self.interface.text if self.interface else None)
 
@@ -203,7 +203,7 @@ class Router:
 
     @property
     def trackings(self) -> list[Tracking]:
-        """Those of all instances and sync groups."""
+        """The tracking options of all instances and sync groups."""
         return [i.tracking for i in self.instances.values()] + [g.tracking for g in self.sync_groups.values()]
 
 
@@ -212,7 +212,7 @@ class ConversionReport:
     """The notes and errors of a conversion."""
 
     notes: list[Note] = dataclasses.field(default_factory=list)
-    faults: list[tuple[Place, str]] = dataclasses.field(default_factory=list)
+    errors: list[tuple[Place, str]] = dataclasses.field(default_factory=list)
     where: dict[str, Place] = dataclasses.field(default_factory=dict)
     """The positions from which the fields of the manifest come."""
 
@@ -220,9 +220,9 @@ class ConversionReport:
         """Add a note."""
         self.notes.append(Note(at, text))
 
-    def fault(self, at: Place, text: str) -> None:
+    def add_error(self, at: Place, text: str) -> None:
         """Add an error. With any error, nothing is converted."""
-        self.faults.append((at, text))
+        self.errors.append((at, text))
 
     def combined(self) -> list[Note]:
         """Return the notes by position. Notes with the same text become one that names all positions."""

@@ -13,7 +13,6 @@ from vyos_cluster.output.diagnostics import Place
 from vyos_cluster.vrrp import reasons
 from vyos_cluster.vrrp.model import (
     OWNER_PRIORITY,
-    Address,
     ConversionReport,
     Instance,
     InstanceMac,
@@ -21,6 +20,7 @@ from vyos_cluster.vrrp.model import (
     Ip,
     Router,
     Setting,
+    VirtualAddress,
 )
 from vyos_cluster.vyos_config.tokenizer import Word
 
@@ -35,13 +35,13 @@ class Reader:
     """Adds options to a router. `words` is the name of an option and its values. Invalid values are only reported."""
 
     explanations: Mapping[str, str]
-    """Why options are not carried, by name."""
+    """Why options are not converted, by name."""
 
     def __init__(self, router: Router, report: ConversionReport) -> None:
         self.router = router
         self.report = report
 
-    def not_carried(self, option: Word) -> None:
+    def not_converted(self, option: Word) -> None:
         """Report an option that a VyosCluster does not have."""
         self.report.add_note(option.at, f"{option.text}: {self.explanations.get(option.text, reasons.NO_OPTION)}")
 
@@ -51,18 +51,16 @@ class Reader:
             case "interface":
                 instance.interface = self.value(words)
             case "priority":
-                instance.priority = self.whole(words, 1, 255) or instance.priority
+                instance.priority = self.integer(words, 1, 255) or instance.priority
             case "advert_int" | "advertise-interval":
-                found = self.seconds(words, ADVERT_MOST_S, ADVERT_LEAST_MS)
-                instance.advert_ms = found or instance.advert_ms
+                instance.advert_ms = self.seconds(words, ADVERT_MOST_S, ADVERT_LEAST_MS) or instance.advert_ms
             case "nopreempt" | "no-preempt":
                 instance.preempt = Setting(False, words[0].at)
             case "preempt_delay" | "preempt-delay":
-                found = self.seconds(words, PREEMPT_DELAY_MOST_S)
-                instance.preempt_delay_ms = found or instance.preempt_delay_ms
+                instance.preempt_delay_ms = self.seconds(words, PREEMPT_DELAY_MOST_S) or instance.preempt_delay_ms
             case "virtual_router_id" | "vrid":
-                found = self.whole(words, 1, 255)
-                instance.vrid = Setting(found.value, words[0].at) if found else None
+                vrid = self.integer(words, 1, 255)
+                instance.vrid = Setting(vrid.value, words[0].at) if vrid else None
             case "mcast_src_ip" | "unicast_src_ip" | "hello-source-address":
                 instance.source, instance.source_option = self.ip(words), words[0]
             case _:
@@ -70,19 +68,19 @@ class Reader:
         return True
 
     def ignore_interface(self, instance: Instance, option: Word) -> None:
-        """Read the option with which the loss of the instance's interface is no fault."""
+        """Apply an option that turns off the tracking of the instance's own interface."""
         instance.tracks_interface = False
         self.report.add_note(option.at, f"{option.text}: {reasons.PRIMARY_LINK}")
 
     def virtual_mac(self, instance: Instance, option: Word, name: str, address: str | None = None) -> None:
         """Give a complete instance its virtual MAC address. `name` is that of the macvlan."""
         if instance.vrid is None:
-            self.report.fault(option.at, f"{option.text} needs the ID of the virtual router; add it")
+            self.report.add_error(option.at, f"{option.text} needs the ID of the virtual router; add it")
             return
         try:
             mac = VirtualMac(address=address) if address else VirtualMac(vrid=instance.vrid.value)
         except ValueError:
-            self.report.fault(option.at, f"{option.text} needs a unicast MAC address, not {address!r}")
+            self.report.add_error(option.at, f"{option.text} needs a unicast MAC address, not {address!r}")
             return
         instance.virtual_mac = InstanceMac(mac, name, option.at)
 
@@ -123,51 +121,51 @@ class Reader:
     def announcements(self, words: Sequence[Word]) -> None:
         """Read the number of gratuitous ARP packets, or the interval at which they are repeated."""
         if words[0].text.endswith("repeat"):
-            count = self.whole(words, 0, COUNT_MOST)
+            count = self.integer(words, 0, COUNT_MOST)
             self.router.announcements += [count] if count else []
         else:
             refresh = self.seconds(words, DAY_S)
             self.router.refresh_ms += [refresh] if refresh else []
 
     def value(self, words: Sequence[Word]) -> Word | None:
-        """Return the first value."""
+        """Return the first value of an option."""
         if len(words) < 2:
-            self.report.fault(words[0].at, f"{words[0].text} needs a value")
+            self.report.add_error(words[0].at, f"{words[0].text} needs a value")
             return None
         return words[1]
 
-    def whole(self, words: Sequence[Word], least: int, most: int) -> Setting[int] | None:
-        """Return a whole number within these bounds."""
+    def integer(self, words: Sequence[Word], least: int, most: int) -> Setting[int] | None:
+        """Parse the value of an option as an integer within these bounds."""
         word = self.value(words)
         if word is None:
             return None
         if re.fullmatch(r"-?[0-9]{1,9}", word.text) and least <= int(word.text) <= most:
             return Setting(int(word.text), word.at)
         text = f"{words[0].text} must be a whole number from {least} to {most}"
-        self.report.fault(word.at, f"{text}, not {word.text!r}")
+        self.report.add_error(word.at, f"{text}, not {word.text!r}")
         return None
 
     def seconds(self, words: Sequence[Word], most_s: int, least_ms: int = 0) -> Setting[int] | None:
-        """Return a number of seconds in milliseconds."""
+        """Parse the value of an option as seconds, and return it in milliseconds."""
         word = self.value(words)
         if word is None:
             return None
-        if found := re.fullmatch(r"([0-9]{1,9})(?:\.([0-9]{1,9}))?", word.text):
-            value_ms = int(found[1]) * 1_000 + int((found[2] or "").ljust(3, "0")[:3])
+        if match := re.fullmatch(r"([0-9]{1,9})(?:\.([0-9]{1,9}))?", word.text):
+            value_ms = int(match[1]) * 1_000 + int((match[2] or "").ljust(3, "0")[:3])
             if least_ms <= value_ms <= most_s * 1_000:
                 return Setting(value_ms, word.at)
         text = f"{words[0].text} must be {least_ms / 1_000:g} to {most_s} seconds"
-        self.report.fault(word.at, f"{text}, not {word.text!r}")
+        self.report.add_error(word.at, f"{text}, not {word.text!r}")
         return None
 
     def ip(self, words: Sequence[Word]) -> Ip | None:
-        """Return an address without a prefix length."""
+        """Parse the value of an option as an IP address without a prefix length."""
         word = self.value(words)
         try:
             return ipaddress.ip_address(word.text) if word else None
         except ValueError:
             assert word is not None
-            self.report.fault(word.at, f"{words[0].text} must be an IP address, not {word.text!r}")
+            self.report.add_error(word.at, f"{words[0].text} must be an IP address, not {word.text!r}")
             return None
 
     def address(
@@ -178,15 +176,17 @@ class Reader:
             network: Interface = ipaddress.ip_interface(word.text)
         except ValueError:
             text = "a virtual address must be an IP address with a prefix length, such as 192.0.2.1/24"
-            self.report.fault(word.at, f"{text}, not {word.text!r}")
+            self.report.add_error(word.at, f"{text}, not {word.text!r}")
             return
         if "/" not in word.text:
             text = f"an address without a prefix length is a /{network.network.prefixlen}"
-            self.report.add_note(word.at, f"{text}; write the length if it is another")
+            self.report.add_note(word.at, f"{text}; add the prefix length if that is wrong")
         known = instance.addresses.get(network)
         if interface and known and known.interface not in (None, interface):
-            text = f"{network.ip} is also on {known.interface} ({known.at.text()}), and an instance has it once"
+            text = (
+                f"{network.ip} is also on {known.interface} ({known.at.text()}), but an instance can have it only once"
+            )
             hint = "use an instance for each interface" if is_link_local(str(network.ip)) else "remove one"
-            self.report.fault(word.at, f"{text}; {hint}")
+            self.report.add_error(word.at, f"{text}; {hint}")
         if interface or known is None or not known.interface:
-            instance.addresses[network] = Address(network, word.at, interface, broadcast)
+            instance.addresses[network] = VirtualAddress(network, word.at, interface, broadcast)

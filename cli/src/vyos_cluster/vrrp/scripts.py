@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from vyos_api import host_units
-from vyos_cluster.vrrp.grouping import Group
+from vyos_cluster.vrrp.grouping import VrrpGroup
 from vyos_cluster.vrrp.hook_files import HookFiles
 from vyos_cluster.vrrp.model import ConversionReport, Script, ScriptEvent
 
@@ -25,13 +25,13 @@ _DIFFERENCES = {
 }
 
 
-def host_services(group: Group, groups: Sequence[Group], room: int, report: ConversionReport) -> list[str]:
+def host_services(group: VrrpGroup, groups: Sequence[VrrpGroup], room: int, report: ConversionReport) -> list[str]:
     """Return at most `room` units that each member starts as master and stops as backup, for this group only."""
     actions = [(node, script, script.command.unit_actions()) for node, script in _scripts(group)]
-    done = {(node, s.event, *action) for node, s, found in actions for action in found}
+    done = {(node, s.event, *action) for node, s, steps in actions for action in steps}
     units = [
         unit
-        for unit in dict.fromkeys(unit for _, _, found in actions for unit, runs in found if runs)
+        for unit in dict.fromkeys(unit for _, _, steps in actions for unit, runs in steps if runs)
         if all(
             {(node, ScriptEvent.MASTER, unit, True), (node, ScriptEvent.BACKUP, unit, False)} <= done
             for node in group.order
@@ -40,17 +40,17 @@ def host_services(group: Group, groups: Sequence[Group], room: int, report: Conv
         and not any(unit in dict(s.command.unit_actions()) for g in groups if g is not group for _, s in _scripts(g))
     ][: max(room, 0)]
     # A script that remains must not start or stop a unit that the agent controls.
-    while mixed := {u for _, s, found in actions if not _replaced(s, units) for u, _ in found if u in units}:
+    while mixed := {u for _, s, steps in actions if not _replaced(s, units) for u, _ in steps if u in units}:
         units = [unit for unit in units if unit not in mixed]
-    for _, script, found in actions:
-        for unit in (unit for unit, runs in found if runs and unit in units):
+    for _, script, steps in actions:
+        for unit in (unit for unit, runs in steps if runs and unit in units):
             what = f"{unit} is a host service of {group.name}, so the group also moves if it fails"
             fix = f"by hand: systemctl disable {unit}, and allow it in the chart (agents.hostServices.allow)"
             report.add_note(script.at, f"{what}; {fix}")
     return units
 
 
-def hooks(group: Group, name: str, units: Sequence[str], files: HookFiles, report: ConversionReport) -> None:
+def hooks(group: VrrpGroup, name: str, units: Sequence[str], files: HookFiles, report: ConversionReport) -> None:
     """Add the scripts that no field replaces to the hooks. `name` and `units` are those of the converted group."""
     rest = [(n, s) for n, s in _scripts(group) if not _replaced(s, units)]
     for node in group.order:
@@ -72,7 +72,7 @@ def hooks(group: Group, name: str, units: Sequence[str], files: HookFiles, repor
             report.add_note(script.at, f"{script.option}: {_DIFFERENCES[script.event]}")
 
 
-def _scripts(group: Group) -> list[tuple[str, Script]]:
+def _scripts(group: VrrpGroup) -> list[tuple[str, Script]]:
     """Return the scripts with their nodes, except those that connection sync replaces."""
     return [(node, s) for node, t in group.tracking for s in t.scripts if not s.command.controls_conntrackd()]
 

@@ -6,7 +6,7 @@ import dataclasses
 import re
 
 from vyos_cluster.output import reading
-from vyos_cluster.output.diagnostics import Refused
+from vyos_cluster.output.diagnostics import InvalidInput
 from vyos_cluster.vrrp import keepalived, vyos
 from vyos_cluster.vrrp.model import ConversionReport, Router
 from vyos_cluster.vyos_config import tokenizer
@@ -36,15 +36,15 @@ class RouterFile:
             if _VYOS.search(text) and not _KEEPALIVED.search(text):
                 return vyos.read(text, title, self.node, report)
             return keepalived.read(text, title, self.node, self.identity, report)
-        except Refused as error:
-            report.faults += error.within(title).faults
+        except InvalidInput as error:
+            report.errors += error.within(title).errors
             return None
 
 
 def parse(argument: str) -> RouterFile | None:
     """Return the source that an argument names, or None if it is only a file."""
-    found = _ARGUMENT.fullmatch(argument)
-    return RouterFile(found[1], found[2] or found[1].partition(".")[0], found[3]) if found else None
+    match = _ARGUMENT.fullmatch(argument)
+    return RouterFile(match[1], match[2] or match[1].partition(".")[0], match[3]) if match else None
 
 
 def is_keepalived(text: str) -> bool:

@@ -7,7 +7,7 @@ from typing import Any
 
 from vyos_api import lease_timing, limits
 from vyos_api.schema import durations
-from vyos_cluster.vrrp.grouping import Group
+from vyos_cluster.vrrp.grouping import VrrpGroup
 from vyos_cluster.vrrp.model import ConversionReport, Router, Setting
 
 KEEPALIVE_MOST_MS = 7_000
@@ -22,37 +22,39 @@ def text(value_ms: int) -> str:
     return f"{value_ms}ms" if value_ms % 1_000 else f"{value_ms // 1_000}s"
 
 
-def fields(groups: Sequence[Group], routers: Sequence[Router], report: ConversionReport) -> dict[str, Any]:
+def fields(groups: Sequence[VrrpGroup], routers: Sequence[Router], report: ConversionReport) -> dict[str, Any]:
     """Return the spec's fields for intervals and announcements."""
     keepalive_ms = _keepalive_ms(groups, report)
     dead_ms = _dead_ms(groups, keepalive_ms, report)
-    found: dict[str, Any] = {"keepaliveInterval": text(keepalive_ms), "deadInterval": text(dead_ms)}
-    found |= _monitor_dead(groups, keepalive_ms, report)
+    intervals: dict[str, Any] = {"keepaliveInterval": text(keepalive_ms), "deadInterval": text(dead_ms)}
+    intervals |= _monitor_dead(groups, keepalive_ms, report)
     starts = [router.startup_ms for router in routers if router.startup_ms]
     if starts:
         start = _longest(starts)
-        found["initDeadInterval"] = text(max(start.value, dead_ms))
+        intervals["initDeadInterval"] = text(max(start.value, dead_ms))
         report.where["spec.initDeadInterval"] = start.at
         if start.value < dead_ms:
             report.add_note(start.at, f"initDeadInterval must be at least deadInterval, so it is {text(dead_ms)}")
     else:
         what = f"a router that starts while another is down waits 30s for it, and not {text(dead_ms)} as in VRRP"
         report.add_note(routers[0].at, f"{what}; initDeadInterval sets this time")
-    return found | _announcements(routers, report)
+    return intervals | _announcements(routers, report)
 
 
 def _longest(settings: Sequence[Setting[int]]) -> Setting[int]:
     return max(settings, key=lambda s: s.value)
 
 
-def _keepalive_ms(groups: Sequence[Group], report: ConversionReport) -> int:
+def _keepalive_ms(groups: Sequence[VrrpGroup], report: ConversionReport) -> int:
     settings = [instance.advert_ms for group in groups for instance in group.instances]
     longest = _longest(settings)
     report.where |= {"spec.keepaliveInterval": longest.at, "spec.deadInterval": longest.at}
     values_ms = sorted({setting.value for setting in settings})
     if len(values_ms) > 1:
-        said = ", ".join(text(value_ms) for value_ms in values_ms)
-        what = f"the instances have different advertisement intervals ({said}), and a cluster has one keepaliveInterval"
+        listed = ", ".join(text(value_ms) for value_ms in values_ms)
+        what = (
+            f"the instances have different advertisement intervals ({listed}), and a cluster has one keepaliveInterval"
+        )
         report.add_note(longest.at, f"{what}: the longest is used")
     if longest.value > KEEPALIVE_MOST_MS:
         what = f"keepaliveInterval is {text(KEEPALIVE_MOST_MS)} instead of {text(longest.value)}"
@@ -60,7 +62,7 @@ def _keepalive_ms(groups: Sequence[Group], report: ConversionReport) -> int:
     return min(longest.value, KEEPALIVE_MOST_MS)
 
 
-def _dead_ms(groups: Sequence[Group], keepalive_ms: int, report: ConversionReport) -> int:
+def _dead_ms(groups: Sequence[VrrpGroup], keepalive_ms: int, report: ConversionReport) -> int:
     """Return how long the first secondary waits in VRRP: three intervals and the skew time (RFC 5798, 6.1).
 
     The result is up to one interval longer if `fence: Lifetime` then tolerates a lost heartbeat.
@@ -79,7 +81,7 @@ def _dead_ms(groups: Sequence[Group], keepalive_ms: int, report: ConversionRepor
     return safe_ms
 
 
-def _monitor_dead(groups: Sequence[Group], keepalive_ms: int, report: ConversionReport) -> dict[str, str]:
+def _monitor_dead(groups: Sequence[VrrpGroup], keepalive_ms: int, report: ConversionReport) -> dict[str, str]:
     pings = [ping for group in groups for _, tracking in group.tracking for ping in tracking.pings]
     if not pings:
         return {}
@@ -93,18 +95,18 @@ def _monitor_dead(groups: Sequence[Group], keepalive_ms: int, report: Conversion
 
 
 def _announcements(routers: Sequence[Router], report: ConversionReport) -> dict[str, Any]:
-    found: dict[str, Any] = {}
+    settings: dict[str, Any] = {}
     if counts := [count for router in routers for count in router.announcements]:
         most = _longest(counts)
-        found["count"] = min(max(most.value, 1), limits.ANNOUNCEMENTS)
-        if found["count"] != most.value:
+        settings["count"] = min(max(most.value, 1), limits.ANNOUNCEMENTS)
+        if settings["count"] != most.value:
             report.add_note(
-                most.at, f"announcements.count must be 1 to {limits.ANNOUNCEMENTS}, so it is {found['count']}"
+                most.at, f"announcements.count must be 1 to {limits.ANNOUNCEMENTS}, so it is {settings['count']}"
             )
     if times := [refresh for router in routers for refresh in router.refresh_ms]:
         longest = _longest(times)
         if longest.value >= 1_000:
-            found["refresh"] = text(longest.value)
+            settings["refresh"] = text(longest.value)
         else:
             report.add_note(longest.at, "announcements.refresh must be at least 1s, and is 60s by default")
-    return {"announcements": found} if found else {}
+    return {"announcements": settings} if settings else {}

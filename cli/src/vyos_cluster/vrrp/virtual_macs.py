@@ -8,14 +8,14 @@ from typing import Any
 from vyos_api.agent.node_config import Macvlan
 from vyos_api.models.virtual_mac import VirtualMac
 from vyos_cluster.vrrp import reasons
-from vyos_cluster.vrrp.grouping import Group
-from vyos_cluster.vrrp.model import Address, ConversionReport, Instance
+from vyos_cluster.vrrp.grouping import VrrpGroup
+from vyos_cluster.vrrp.model import ConversionReport, Instance, VirtualAddress
 
 
-def fields(groups: Sequence[Group], report: ConversionReport) -> list[dict[str, Any]]:
+def fields(groups: Sequence[VrrpGroup], report: ConversionReport) -> list[dict[str, Any]]:
     """Return the field `virtualMAC` of each group, or no field."""
-    used = [{old for i in g.instances for a in i.addresses.values() if (old := _former(i, a))} for g in groups]
-    found = []
+    used = [{old for i in g.instances for a in i.addresses.values() if (old := _vrrp_macvlan(i, a))} for g in groups]
+    group_fields = []
     for number, group in enumerate(groups):
         others = set().union(*used[:number], *used[number + 1 :])
         wanted = [instance.virtual_mac.mac for instance in group.instances if instance.virtual_mac]
@@ -23,24 +23,24 @@ def fields(groups: Sequence[Group], report: ConversionReport) -> list[dict[str, 
         free = (mac for mac in wanted if others.isdisjoint(_macvlans(group, mac)))
         chosen = next(free, VirtualMac()) if wanted else None
         used[number] |= _macvlans(group, chosen) if chosen else set()
-        found.append({"virtualMAC": chosen.model_dump(exclude_none=True)} if chosen else {})
+        group_fields.append({"virtualMAC": chosen.model_dump(exclude_none=True)} if chosen else {})
         for instance in group.instances:
             if chosen:
                 _compare(group, instance, chosen, report)
             elif instance.vrid:
                 report.add_note(instance.vrid.at, f"the virtual router ID: {reasons.VRID}")
-    return found
+    return group_fields
 
 
-def _macvlan(instance: Instance, address: Address, mac: VirtualMac) -> Macvlan:
+def _macvlan(instance: Instance, address: VirtualAddress, mac: VirtualMac) -> Macvlan:
     return Macvlan(instance.interface_of(address) or "", mac.rendered("", "", str(address.network.ip)))
 
 
-def _macvlans(group: Group, mac: VirtualMac) -> set[Macvlan]:
+def _macvlans(group: VrrpGroup, mac: VirtualMac) -> set[Macvlan]:
     return {_macvlan(i, address, mac) for i in group.instances for address in i.addresses.values()}
 
 
-def _former(instance: Instance, address: Address) -> Macvlan | None:
+def _vrrp_macvlan(instance: Instance, address: VirtualAddress) -> Macvlan | None:
     """Return the macvlan that has an address in VRRP. It exists only on the instance's interface."""
     if not (instance.virtual_mac and instance.interface) or address.interface not in (None, instance.interface.text):
         return None
@@ -49,14 +49,14 @@ def _former(instance: Instance, address: Address) -> Macvlan | None:
     return Macvlan(instance.interface.text, instance.virtual_mac.mac.rendered("", "", str(first.ip)))
 
 
-def _compare(group: Group, instance: Instance, mac: VirtualMac, report: ConversionReport) -> None:
+def _compare(group: VrrpGroup, instance: Instance, mac: VirtualMac, report: ConversionReport) -> None:
     """Report the addresses that get another MAC address, and the interfaces that get another name."""
     for address in instance.addresses.values():
         new = _macvlan(instance, address, mac)
         name = new.name if mac != VirtualMac() else f"a macvlan on {new.interface}"
-        if new != _former(instance, address):
+        if new != _vrrp_macvlan(instance, address):
             what = f"{address.network.ip} gets another MAC address, and is on {name}: {group.name} has one virtualMAC"
-            fix = "by hand: change static ARP entries, and firewall rules that name the former interface"
+            fix = "by hand: change static ARP entries, and firewall rules that name the old interface"
             report.add_note(address.at, f"{what}; {fix}")
         elif instance.virtual_mac and instance.virtual_mac.interface != name:
             what = f"the interface {instance.virtual_mac.interface} is called {name} here"

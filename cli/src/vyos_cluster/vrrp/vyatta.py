@@ -1,16 +1,16 @@
-"""Translation of `interfaces … vrrp vrrp-group N` (EdgeOS, Vyatta, VyOS 1.1) to the paths of `high-availability`."""
+"""Conversion of `interfaces … vrrp vrrp-group N` (EdgeOS, Vyatta, VyOS 1.1) to the paths of `high-availability`."""
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 
-from vyos_cluster.vyos_config.tokenizer import Path, Word, texts
+from vyos_cluster.vyos_config.tokenizer import ConfigPath, Word, texts
 
 VMAC = "rfc-compatibility"
 """The option that stands for all spellings of a virtual MAC address. Its macvlan has another name than in VyOS 1.3."""
 
 
-def split_interface(path: Path) -> tuple[str, Path]:
+def split_interface(path: ConfigPath) -> tuple[str, ConfigPath]:
     """Return the kernel's name of the interface in a path of `interfaces`, and the words after it; else ("", ())."""
     if path[0].text != "interfaces" or len(path) < 3:
         return "", ()
@@ -20,7 +20,7 @@ def split_interface(path: Path) -> tuple[str, Path]:
     return name, rest
 
 
-def settings(paths: Iterable[Path]) -> Iterator[Path]:
+def settings(paths: Iterable[ConfigPath]) -> Iterator[ConfigPath]:
     """Yield the equivalent paths below `high-availability`. The group 7 of eth0.10 is called eth0-10-7."""
     known: set[str] = set()
     for path in paths:
@@ -41,7 +41,7 @@ def settings(paths: Iterable[Path]) -> Iterator[Path]:
                 yield _words(rest[2], "vrrp", "global-parameters", "startup-delay", seconds)
 
 
-def _option(words: Path, interface: str, vrid: str) -> Path:
+def _option(words: ConfigPath, interface: str, vrid: str) -> ConfigPath:
     """Return an option of a group as VyOS 1.3 spells it; () if it has no effect."""
     match texts(words):
         case ["preempt" | "accept", "true"] | ["run-transition-scripts"]:
@@ -61,5 +61,5 @@ def _option(words: Path, interface: str, vrid: str) -> Path:
     return _words(words[0], *spelling)
 
 
-def _words(origin: Word, *spelling: str) -> Path:
+def _words(origin: Word, *spelling: str) -> ConfigPath:
     return tuple(Word(text, origin.at) for text in spelling)

@@ -1,4 +1,4 @@
-"""Reader of `high-availability vrrp` of a VyOS configuration. `vyatta` translates the older syntax."""
+"""Reader of `high-availability vrrp` of a VyOS configuration. `vyatta` converts the older syntax."""
 
 from __future__ import annotations
 
@@ -11,39 +11,39 @@ from vyos_cluster.output.diagnostics import Place
 from vyos_cluster.vrrp import reader, reasons, vyatta
 from vyos_cluster.vrrp.command_lines import Command
 from vyos_cluster.vrrp.model import (
-    Check,
     ConversionReport,
     Instance,
     Ip,
-    Ping,
+    PingTarget,
     Router,
     Script,
     ScriptEvent,
     SyncGroup,
     Tracking,
+    VrrpCheck,
 )
 from vyos_cluster.vrrp.reader import Reader
 from vyos_cluster.vyos_config import conntrack_sync, tokenizer
-from vyos_cluster.vyos_config.tokenizer import Path, Word, texts
+from vyos_cluster.vyos_config.tokenizer import ConfigPath, Word, texts
 
 _BLOCKS = ("authentication", "garp", "global-parameters", "health-check", "track", "transition-script")
 """Nodes that have no value. In the syntax with braces, they are on a separate line."""
 _ADDRESSES = ("address", "virtual-address", "excluded-address", "virtual-address-excluded")
-"""The second and the fourth are the names in VyOS 1.3."""
+"""Options that add a virtual address. VyOS 1.3 uses the names that begin with "virtual"."""
 _SCRIPTS = {
     "master": ScriptEvent.MASTER,
     "backup": ScriptEvent.BACKUP,
     "fault": ScriptEvent.FAULT,
     "stop": ScriptEvent.STOP,
 }
-_NOT_CARRIED = {
+_NOT_CONVERTED = {
     "accept": reasons.NO_ACCEPT,
     "notify": reasons.NOTIFY,
     "path-monitor": reasons.SCRIPT,
     "route-to": reasons.SCRIPT,
-    "weight": "not carried: a member that loses this link releases the group; to rank it lower, set onFailure: Demote",
+    "weight": "not converted: a member that loses this link releases the group; to demote it, set onFailure: Demote",
     "authentication": reasons.PASSWORD,
-    "description": "not carried: groups have no description",
+    "description": "not converted: groups have no description",
     "snmp": reasons.SNMP,
     "version": reasons.NOT_VRRP,
     "virtual-server": reasons.LVS,
@@ -59,12 +59,12 @@ class _Health:
 
     name: str
     tracking: Tracking
-    options: dict[str, Path] = dataclasses.field(default_factory=dict)
+    options: dict[str, ConfigPath] = dataclasses.field(default_factory=dict)
     """The name and the value of each option, by the name."""
 
 
 def read(text: str, file: str, node: str, report: ConversionReport) -> Router:
-    """Return the VRRP configuration of a router. Raises Refused if the syntax is invalid."""
+    """Return the VRRP configuration of a router. Raises InvalidInput if the syntax is invalid."""
     source = tokenizer.read(text, ("high-availability", "vrrp", "interfaces", "service"), file)
     # `show high-availability` prints what is below that node.
     paths = tuple((Word("high-availability", p[0].at), *p) if p[0].text == "vrrp" else p for p in source.paths)
@@ -72,9 +72,9 @@ def read(text: str, file: str, node: str, report: ConversionReport) -> Router:
 
 
 class _Reader(Reader):
-    explanations = _NOT_CARRIED
+    explanations = _NOT_CONVERTED
 
-    def __init__(self, router: Router, report: ConversionReport, paths: tuple[Path, ...]) -> None:
+    def __init__(self, router: Router, report: ConversionReport, paths: tuple[ConfigPath, ...]) -> None:
         super().__init__(router, report)
         self.health: dict[Place, _Health] = {}
         self.virtual_macs: dict[str, Word] = {}
@@ -83,7 +83,7 @@ class _Reader(Reader):
         settings += vyatta.settings(paths)
         disabled = [path[2] for path in settings if texts(path[:2] + path[3:]) == ("vrrp", "group", "disable")]
         for group in disabled:
-            self.report.add_note(group.at, f"group {group.text}: not carried: it is disabled")
+            self.report.add_note(group.at, f"group {group.text}: not converted: it is disabled")
         for path in settings:
             if texts(path[:3]) not in [("vrrp", "group", group.text) for group in disabled]:
                 self._node(path)
@@ -117,13 +117,13 @@ class _Reader(Reader):
             suffix = "" if option.text == vyatta.VMAC else f"v{version}"
             self.virtual_mac(instance, option, f"{interface}v{instance.vrid.value if instance.vrid else 0}{suffix}")
 
-    def _node(self, path: Path) -> None:
+    def _node(self, path: ConfigPath) -> None:
         match texts(path):
             case ["disable", *_]:
                 text = "high-availability is disabled; remove `disable` if it should be converted"
-                self.report.fault(path[0].at, text)
+                self.report.add_error(path[0].at, text)
             case ["vrrp", "group" | "sync-group" as kind]:
-                self.report.fault(path[1].at, f"{kind} needs a name")
+                self.report.add_error(path[1].at, f"{kind} needs a name")
             case ["vrrp", "group", name, *rest]:
                 instance = self.router.instances.setdefault(name, Instance.named(path[2]))
                 if rest:
@@ -137,26 +137,26 @@ class _Reader(Reader):
             case ["vrrp", "global-parameters", "garp", *_]:
                 self._garp(path[2:])
             case ["vrrp", "global-parameters", _, *_]:
-                self.not_carried(path[2])
+                self.not_converted(path[2])
             case ["vrrp"]:
                 pass
             case ["vrrp", *_]:
-                self.not_carried(path[1])
+                self.not_converted(path[1])
             case _:
-                self.not_carried(path[0])
+                self.not_converted(path[0])
 
-    def not_carried(self, option: Word) -> None:
+    def not_converted(self, option: Word) -> None:
         """Report an option, except a block whose content is reported."""
         if option.text not in _BLOCKS or option.text in self.explanations:
-            super().not_carried(option)
+            super().not_converted(option)
 
-    def _garp(self, words: Path) -> None:
+    def _garp(self, words: ConfigPath) -> None:
         if words[1:] and words[1].text in ("master-repeat", "master-refresh"):
             self.announcements(words[1:])
         else:
-            self.not_carried(words[1] if words[1:] else words[0])
+            self.not_converted(words[1] if words[1:] else words[0])
 
-    def _group(self, instance: Instance, words: Path) -> None:
+    def _group(self, instance: Instance, words: ConfigPath) -> None:
         if self.instance_option(instance, words):
             return
         match words[0].text:
@@ -176,44 +176,44 @@ class _Reader(Reader):
             case _:
                 self._tracking(instance.name, instance.tracking, words)
 
-    def _sync_group(self, group: SyncGroup, words: Path) -> None:
+    def _sync_group(self, group: SyncGroup, words: ConfigPath) -> None:
         if words[0].text == "member":
             group.members += [member] if (member := self.value(words)) else []
         else:
             self._tracking(group.name, group.tracking, words)
 
-    def _tracking(self, name: Word, tracking: Tracking, words: Path) -> None:
+    def _tracking(self, name: Word, tracking: Tracking, words: ConfigPath) -> None:
         """Read an option that groups and sync groups have in common."""
         match texts(words):
             case ["transition-script", event, *_] if event in _SCRIPTS:
                 if (word := self.value(words[1:])) and (command := _transition(word.text)).words:
                     tracking.scripts.append(Script(_SCRIPTS[event], f"transition-script {event}", command, words[1].at))
             case ["track", "interface", *_]:
-                tracking.checks += [Check.of_link(interface)] if (interface := self.value(words[1:])) else []
+                tracking.checks += [VrrpCheck.of_link(interface)] if (interface := self.value(words[1:])) else []
                 if words[3:]:
-                    self.not_carried(words[3])
+                    self.not_converted(words[3])
             case ["health-check", option, *_]:
                 if self.value(words[1:]):
                     self.health.setdefault(name.at, _Health(name.text, tracking)).options[option] = words[1:]
-            case [block, _, *_] if block in _BLOCKS and block not in _NOT_CARRIED:
-                self.not_carried(words[1])
+            case [block, _, *_] if block in _BLOCKS and block not in _NOT_CONVERTED:
+                self.not_converted(words[1])
             case _:
-                self.not_carried(words[0])
+                self.not_converted(words[0])
 
     def _health_check(self, health: _Health) -> None:
         options = health.options
 
         def number(option: str, default: int) -> int:
-            found = self.whole(options[option], 1, reader.COUNT_MOST) if option in options else None
-            return found.value if found else default
+            setting = self.integer(options[option], 1, reader.COUNT_MOST) if option in options else None
+            return setting.value if setting else default
 
         interval_ms, count = number("interval", 60) * 1_000, number("failure-count", 3)
         if "ping" in options and (address := self.ip(options["ping"])):
-            health.tracking.pings.append(Ping(str(address), interval_ms * count, options["ping"][1].at))
+            health.tracking.pings.append(PingTarget(str(address), interval_ms * count, options["ping"][1].at))
         if "script" in options and (command := Command.split(options["script"][1].text)).words:
             name, at = f"health-check-{health.name}", options["script"][1].at
             health.tracking.checks.append(
-                Check(name, at, command, interval_ms=interval_ms, timeout_ms=interval_ms, fall=count)
+                VrrpCheck(name, at, command, interval_ms=interval_ms, timeout_ms=interval_ms, fall=count)
             )
 
 
@@ -222,7 +222,7 @@ def _transition(text: str) -> Command:
     return Command(("/bin/sh", "-c", text)) if re.search(r"[;&|<>$`*]", text) else Command.split(text)
 
 
-def _interface_addresses(paths: tuple[Path, ...]) -> Iterator[tuple[str, Ip]]:
+def _interface_addresses(paths: tuple[ConfigPath, ...]) -> Iterator[tuple[str, Ip]]:
     """Yield the interfaces and their addresses."""
     for name, rest in map(vyatta.split_interface, paths):
         if len(rest) == 2 and rest[0].text == "address":

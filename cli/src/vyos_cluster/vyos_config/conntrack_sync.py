@@ -10,16 +10,16 @@ from typing import Any
 
 from vyos_api import limits
 from vyos_cluster.output.diagnostics import Place
-from vyos_cluster.vyos_config.tokenizer import Path, Word, texts
+from vyos_cluster.vyos_config.tokenizer import ConfigPath, Word, texts
 
 _ALL = {4: "0.0.0.0/0", 6: "::/0"}
 _SERVICES = (("service", "conntrack-sync"), ("service", "connsync"))
-"""The second is the name in Vyatta 5600."""
+"""The configuration paths of the service in VyOS and in Vyatta 5600."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class ConntrackSync:
-    """The service: the name of the group or sync group that it follows, and the interface that carries the copies."""
+    """The settings of `service conntrack-sync`: the group or sync group that it follows, and its interface."""
 
     group: str
     interface: Word | None
@@ -28,15 +28,15 @@ class ConntrackSync:
     """Whether the service names a peer, so that the interface may not carry multicast."""
 
     def note(self, interfaces: list[str]) -> str:
-        """Return what changes. Call `field` first."""
+        """Return a note on how connectionSync differs from conntrack-sync. Call `field` first."""
         what = "connectionSync replaces it, without its filters, so delete it when you migrate"
         name = self.interface.text if self.interface else None
         link = "connectionSync.interface also carries heartbeats"
         if name is None:
-            link = "the copies use the first heartbeat interface that works"
+            link = "sync uses the first heartbeat interface that works"
         elif name not in interfaces:
             how = "with its unicastAddresses" if self.unicast else "in place of another"
-            link = f"the copies do not use {name} until you add it to interfaces, {how}, and to connectionSync"
+            link = f"sync does not use {name} until you add it to interfaces, {how}, and to connectionSync"
         return f"conntrack-sync: {what}; {link}"
 
     def field(self, interfaces: list[str]) -> dict[str, Any]:
@@ -47,7 +47,7 @@ class ConntrackSync:
         return {"interface": name} if name in interfaces else {}
 
 
-def find(paths: Iterable[Path], mechanism: str) -> ConntrackSync | None:
+def find(paths: Iterable[ConfigPath], mechanism: str) -> ConntrackSync | None:
     """Return the service, if there is one. Its group is "" unless it has this mechanism: `vrrp` or `cluster`."""
     ours = [path for path in paths if texts(path[:2]) in _SERVICES]
     interface = next((path[3] for path in ours if path[3:] and path[2].text == "interface"), None)
@@ -59,7 +59,7 @@ def find(paths: Iterable[Path], mechanism: str) -> ConntrackSync | None:
 
 
 def copy_all(groups: Sequence[dict[str, Any]], controlling: int, field: dict[str, Any]) -> str:
-    """Give all groups with an address `connectionSync`, so that each forwarded connection has one. Returns a note.
+    """Set `connectionSync` on all groups with an address, to cover every forwarded connection. Returns a note.
 
     `groups` are the items of `spec.groups`. The one with the index `controlling` is preferred for the connections
     outside all subnets. `field` is what all groups have in common.
@@ -67,19 +67,20 @@ def copy_all(groups: Sequence[dict[str, Any]], controlling: int, field: dict[str
     ordered = [groups[controlling], *groups[:controlling], *groups[controlling + 1 :]]
     gateways = [(group, subnets) for group in ordered if (subnets := _subnets(group))]
     # Only IP versions with a shared address are listed: an owner that does not forward a listed one is unhealthy.
-    takers: dict[int, str] = {}
+    catch_all: dict[int, str] = {}
     for group, subnets in gateways:
-        versions = sorted({subnet.version for subnet in subnets} - takers.keys())
-        takers |= dict.fromkeys(versions, group["name"])
+        versions = sorted({subnet.version for subnet in subnets} - catch_all.keys())
+        catch_all |= dict.fromkeys(versions, group["name"])
         own = [str(subnet) for subnet in subnets if gateways[1:] and subnet.prefixlen and not subnet.is_link_local]
         networks = [*(_ALL[version] for version in versions), *own][: limits.NETWORKS]
         group["connectionSync"] = field | ({"networks": networks} if versions else {})
-    note = f"the agents copy all forwarded {' and '.join(f'IPv{v}' for v in takers)} connections, on TCP port 694"
+    families = " and ".join(f"IPv{version}" for version in catch_all)
+    note = f"the agents sync all forwarded {families} connections, on TCP port 694"
     if gateways[1:]:
         note += (
             "; while the groups have different owners, a connection without NAT survives only if it passes the owner "
             "of the first group that has its subnet, or else the owner of "
-            f"{' or '.join(dict.fromkeys(takers.values()))}, so list each group's clients in connectionSync.networks"
+            f"{' or '.join(dict.fromkeys(catch_all.values()))}, so list each group's clients in connectionSync.networks"
         )
     return note
 

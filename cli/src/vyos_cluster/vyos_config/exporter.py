@@ -1,6 +1,6 @@
 """Conversion of a VyosCluster and its Secret to a VyOS configuration, in braces or as `set` commands.
 
-Fields for which VyOS has no option are refused. Several groups or secondaries are written, because the syntax allows
+Fields for which VyOS has no option are rejected. Several groups or secondaries are written, because the syntax allows
 them, although VyOS's own daemon accepts only one of each.
 """
 
@@ -14,7 +14,7 @@ from typing import Any
 from vyos_api import names
 from vyos_api.models.v1alpha1 import Group, Spec, VyosCluster
 from vyos_cluster.output import reading
-from vyos_cluster.output.diagnostics import Note, Place, Refused
+from vyos_cluster.output.diagnostics import InvalidInput, Note, Place
 from vyos_cluster.vyos_config import conntrack_sync, manifest_objects
 from vyos_cluster.vyos_config.manifest_objects import METADATA, NO_OPTION
 
@@ -22,7 +22,7 @@ Lines = list[tuple[str, ...]]
 KEEPALIVE_LEAST_MS = 100
 DEAD_LEAST_MS = 300
 """Minimum intervals of VyOS (vyatta-cluster, Config.pm)."""
-_CARRIED = {  # VyOS has no option for other fields, so they must have their default
+_CONVERTED = {  # VyOS has no option for other fields, so they must have their default
     Spec: (
         *("interfaces", "keepalive_interval", "dead_interval", "monitor_dead_interval", "mcast_group"),
         *("pre_shared_secret", "groups"),
@@ -44,18 +44,18 @@ _BARE = re.compile(r"[-A-Za-z0-9_.:/@#%+=,$!&*~^?|;<>()\[\]]+")
 
 
 def export(text: str, commands: bool) -> tuple[str, list[Note]]:
-    """Return the VyOS configuration for the VyosCluster in this YAML, and notes about what is lost. Raises Refused."""
+    """Return the VyOS configuration for the VyosCluster in this YAML, and notes on losses. Raises InvalidInput."""
     objects = reading.objects(text)
     clusters = [o for o in objects if o.raw.get("kind") == names.KIND]
     if len(clusters) != 1:
-        raise Refused((Place(), f"exactly one VyosCluster must be given, not {len(clusters)}"))
+        raise InvalidInput((Place(), f"exactly one VyosCluster must be given, not {len(clusters)}"))
     given = clusters[0]
     cluster = given.cluster()
-    faults = [given.fault(problem) for problem in _not_carried(given.raw, cluster)]
+    errors = [given.locate(problem) for problem in _unsupported_fields(given.raw, cluster)]
     secret = manifest_objects.Secret.find(cluster, given, objects)
-    faults += manifest_objects.faults(objects, given, secret)
-    if faults or secret is None:
-        raise Refused(*faults)
+    errors += manifest_objects.errors(objects, given, secret)
+    if errors or secret is None:
+        raise InvalidInput(*errors)
     lines = _options(given.raw["spec"], cluster.spec, secret.value)
     head = f"VyosCluster {cluster.metadata.name}, secret {secret.namespace}/{secret.name} {secret.key}"
     notes = manifest_objects.notes(text, secret)
@@ -109,7 +109,7 @@ def _options(raw: dict[str, Any], spec: Spec, secret: str) -> Lines:
             ("monitor", group.monitors),
             ("service", group.services),
         ):
-            lines += [(*at, option, v) for v in values]
+            lines += [(*at, option, text) for text in values]
     return lines
 
 
@@ -130,25 +130,25 @@ def _quote(word: str) -> str:
     return '"' + word.replace("\\", "\\\\").replace('"', '\\"') + '"'
 
 
-def _not_carried(raw: Mapping[str, Any], cluster: VyosCluster) -> list[str]:
-    found = [f"metadata.{k}: {NO_OPTION}" for k in raw["metadata"] if k not in METADATA]
+def _unsupported_fields(raw: Mapping[str, Any], cluster: VyosCluster) -> list[str]:
+    errors = [f"metadata.{key}: {NO_OPTION}" for key in raw["metadata"] if key not in METADATA]
     parts: list[tuple[str, Spec | Group]] = [("spec", cluster.spec)]
     parts += [(f"spec.groups[{i}]", g) for i, g in enumerate(cluster.spec.groups)]
     for at, part in parts:
         for name, field in type(part).model_fields.items():
-            if name not in _CARRIED[type(part)] and getattr(part, name) != field.default:
-                found.append(f"{at}.{field.alias or name}: {NO_OPTION}")
+            if name not in _CONVERTED[type(part)] and getattr(part, name) != field.default:
+                errors.append(f"{at}.{field.alias or name}: {NO_OPTION}")
     spec = cluster.spec
     syncs = [
         (f"spec.groups[{i}].connectionSync", g.connection_sync) for i, g in enumerate(spec.groups) if g.connection_sync
     ]
     if _controlling(spec) is None:
-        found += [f"{at}.networks: {NO_OPTION}" for at, sync in syncs if sync.networks]
-        found += [f"{at}: conntrack-sync of VyOS follows one group only; remove it" for at, _ in syncs[1:]]
+        errors += [f"{at}.networks: {NO_OPTION}" for at, sync in syncs if sync.networks]
+        errors += [f"{at}: conntrack-sync of VyOS follows one group only; remove it" for at, _ in syncs[1:]]
     if spec.keepalive_interval.ms < KEEPALIVE_LEAST_MS:
-        found.append(f"spec.keepaliveInterval: VyOS takes no less than {KEEPALIVE_LEAST_MS} ms")
+        errors.append(f"spec.keepaliveInterval: VyOS requires at least {KEEPALIVE_LEAST_MS} ms")
     if spec.dead_interval.ms < DEAD_LEAST_MS:
-        found.append(f"spec.deadInterval: VyOS takes no less than {DEAD_LEAST_MS} ms")
+        errors.append(f"spec.deadInterval: VyOS requires at least {DEAD_LEAST_MS} ms")
     if ":" in spec.mcast_group:
-        found.append("spec.mcastGroup: VyOS takes an IPv4 group only, of 239.0.0.0/8")
-    return found
+        errors.append("spec.mcastGroup: VyOS accepts only an IPv4 group in 239.0.0.0/8")
+    return errors

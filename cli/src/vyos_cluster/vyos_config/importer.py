@@ -9,9 +9,9 @@ from typing import Any
 from vyos_api.models.v1alpha1 import parse
 from vyos_api.names import API_VERSION, KIND
 from vyos_api.schema.validation_errors import InvalidObject
-from vyos_cluster.output.diagnostics import Note, Place, Refused
+from vyos_cluster.output.diagnostics import InvalidInput, Note, Place
 from vyos_cluster.vyos_config.conntrack_sync import ConntrackSync, copy_all
-from vyos_cluster.vyos_config.tokenizer import Path, Source, Word
+from vyos_cluster.vyos_config.tokenizer import ConfigPath, Source, Word
 
 INTERVALS = {
     "keepalive-interval": "keepaliveInterval",
@@ -55,19 +55,19 @@ class Names:
 
 def names_in(source: Source) -> Names | None:
     """Return the names in the comment of an exported configuration, if there is one."""
-    found = [m for c in source.comments if (m := ORIGIN.fullmatch(c.text))]
-    return Names(found[0][1], found[0][2], found[0][3], found[0][4]) if found else None
+    matches = [m for c in source.comments if (m := ORIGIN.fullmatch(c.text))]
+    return Names(*matches[0].groups()) if matches else None
 
 
 def comments_in(source: Source) -> list[Place]:
-    """Return the positions of the comments in `cluster` that are not converted, which is all except the names."""
+    """Return the positions of the comments in `cluster`, except the one in which `exporter` has stored names."""
     return [c.at for c in source.comments if c.ours and not ORIGIN.fullmatch(c.text)]
 
 
 def manifests(source: Source, names: Names, sync: ConntrackSync | None) -> tuple[list[dict[str, Any]], list[Note]]:
-    """Return the Secret and the VyosCluster, and notes. Raises Refused with the position of each error."""
+    """Return the Secret and the VyosCluster, and notes. Raises InvalidInput with the position of each error."""
     if not source.paths:
-        raise Refused((Place(), f"there is no `cluster` in this configuration; {VRRP_USAGE}"))
+        raise InvalidInput((Place(), f"there is no `cluster` in this configuration; {VRRP_USAGE}"))
     reader = _Reader()
     for path in source.paths:
         reader.take(path[1:])
@@ -75,14 +75,14 @@ def manifests(source: Source, names: Names, sync: ConntrackSync | None) -> tuple
         reader.connection_sync(sync)
     where, start = reader.where, source.paths[0][0].at
     if reader.secret is None:
-        reader.fault(source.paths[0][0], f"{SECRET} is required")
+        reader.add_error(source.paths[0][0], f"{SECRET} is required")
     cluster = names.manifest(reader.spec | names.reference)
     try:
         parse(cluster)
     except InvalidObject as error:
-        reader.faults += [(place_of(line, where, start), line) for line in error.problems]
-    if reader.faults or reader.secret is None:
-        raise Refused(*reader.faults)
+        reader.errors += [(place_of(line, where, start), line) for line in error.problems]
+    if reader.errors or reader.secret is None:
+        raise InvalidInput(*reader.errors)
     metadata = {"name": names.secret_name, "namespace": names.namespace}
     secret = {"apiVersion": "v1", "kind": "Secret", "metadata": metadata, "stringData": {names.key: reader.secret}}
     return [secret, cluster], reader.notes
@@ -101,20 +101,20 @@ class _Reader:
         self.spec: dict[str, Any] = {"interfaces": [], "groups": []}
         self.secret: str | None = None
         self.where: dict[str, Place] = {}
-        self.faults: list[tuple[Place, str]] = []
+        self.errors: list[tuple[Place, str]] = []
         self.notes: list[Note] = []
 
-    def fault(self, word: Word, text: str) -> None:
-        self.faults.append((word.at, text))
+    def add_error(self, word: Word, text: str) -> None:
+        self.errors.append((word.at, text))
 
-    def take(self, words: Path) -> None:
+    def take(self, words: ConfigPath) -> None:
         if not words:
             return
         option = words[0]
         if option.text not in TOP:
-            self.fault(option, f"cluster has no option {option.text!r}; it has {', '.join(TOP)}")
+            self.add_error(option, f"cluster has no option {option.text!r}; it has {', '.join(TOP)}")
         elif len(words) < 2:
-            self.fault(option, f"{option.text} needs a value")
+            self.add_error(option, f"{option.text} needs a value")
         elif option.text == "group":
             self._group(words[1], words[2:])
         elif option.text == "interface" and words[2:] and words[2].text == "peer":
@@ -132,19 +132,21 @@ class _Reader:
             scope = copy_all(groups, names.index(sync.group), sync.field(interfaces))
             self.notes.append(Note(sync.at, f"{sync.note(interfaces)}; {scope}"))
         else:
-            text = "not carried, so no connection survives a move: failover-mechanism names no group with an address"
+            text = "not converted, so no connection survives a move: failover-mechanism names no group with an address"
             self.notes.append(Note(sync.at, f"conntrack-sync: {text}"))
 
     def _option(self, option: str, value: Word) -> None:
         if option == SECRET:
             if self.secret not in (None, value.text):
-                self.fault(value, f"{SECRET} is given twice, with two values")
+                self.add_error(value, f"{SECRET} is given twice, with two values")
             elif not value.text:
-                self.fault(value, f"{SECRET} must not be empty")
+                self.add_error(value, f"{SECRET} must not be empty")
             elif HIDDEN.fullmatch(value.text):
-                self.fault(value, f"{SECRET} is hidden here; write the secret itself, or convert /config/config.boot")
+                self.add_error(
+                    value, f"{SECRET} is hidden here; write the secret itself, or convert /config/config.boot"
+                )
             elif not value.text.isprintable():
-                self.fault(value, f"{SECRET} must be printable text")
+                self.add_error(value, f"{SECRET} must be printable text")
             self.secret = value.text
         elif option == "interface":
             self._append(self.spec, "interfaces", value, "spec.interfaces")
@@ -153,9 +155,9 @@ class _Reader:
         elif re.fullmatch("[0-9]{1,9}", value.text):
             self._set(self.spec, INTERVALS[option], int(value.text), value, f"spec.{INTERVALS[option]}")
         else:
-            self.fault(value, f"{option} is a whole number of milliseconds, not {value.text!r}")
+            self.add_error(value, f"{option} must be a whole number of milliseconds, not {value.text!r}")
 
-    def _group(self, name: Word, words: Path) -> None:
+    def _group(self, name: Word, words: ConfigPath) -> None:
         groups = self.spec["groups"]
         i = next((i for i, g in enumerate(groups) if g["name"] == name.text), len(groups))
         at = f"spec.groups[{i}]"
@@ -166,9 +168,9 @@ class _Reader:
             return
         option = words[0].text
         if option not in GROUP:
-            self.fault(words[0], f"group has no option {option!r}; it has {', '.join(GROUP)}")
+            self.add_error(words[0], f"group has no option {option!r}; it has {', '.join(GROUP)}")
         elif len(words) < 2:
-            self.fault(words[0], f"{option} needs a value")
+            self.add_error(words[0], f"{option} needs a value")
         elif self._ends(words):
             self._group_option(groups[i], at, option, words[1])
 
@@ -181,25 +183,27 @@ class _Reader:
             self._set(group, "primary", value.text, value, f"{at}.primary")
         elif option == "auto-failback":
             if value.text not in ("true", "false"):
-                self.fault(value, f"auto-failback is true or false, not {value.text!r}")
+                self.add_error(value, f"auto-failback must be true or false, not {value.text!r}")
             else:
                 self._set(group, "autoFailback", value.text == "true", value, f"{at}.autoFailback")
         elif option == "service" and "::" in value.text and "/" not in value.text:
-            self.fault(
+            self.add_error(
                 value, f"{value.text!r}: a script with arguments cannot be converted; create a systemd unit for it"
             )
         else:
             field = GROUP_LISTS[option]
             self._append(group, field, value, f"{at}.{field}")
 
-    def _ends(self, words: Path) -> bool:
+    def _ends(self, words: ConfigPath) -> bool:
         if len(words) > 2:
-            self.fault(words[2], f"{words[0].text} takes one value, and has no options; quote it if it has blanks")
+            self.add_error(
+                words[2], f"{words[0].text} takes one value, and has no options; quote it if it contains spaces"
+            )
         return len(words) == 2
 
     def _set(self, to: dict[str, Any], field: str, value: object, word: Word, at: str) -> None:
         if field in to and to[field] != value:
-            self.fault(word, f"{at}: is given twice, with two values")
+            self.add_error(word, f"{at}: is given twice, with two values")
         to[field] = value
         self.where[at] = word.at
 

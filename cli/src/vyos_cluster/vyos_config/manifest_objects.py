@@ -1,6 +1,6 @@
 """The documents of a manifest other than the VyosCluster, for `exporter`.
 
-VyOS can store only the value of the Secret. All other documents and fields are refused by name,
+VyOS can store only the value of the Secret. All other documents and fields are rejected by name,
 so that nothing is lost silently.
 """
 
@@ -13,13 +13,13 @@ from collections.abc import Iterator
 from vyos_api import names
 from vyos_api.manifests import manifest_file, yaml_documents
 from vyos_api.models.v1alpha1 import VyosCluster
-from vyos_cluster.output.diagnostics import Note, Place, Refused
+from vyos_cluster.output.diagnostics import InvalidInput, Note, Place
 from vyos_cluster.output.reading import ManifestObject
 from vyos_cluster.vyos_config.importer import Names
 
 NO_OPTION = "VyOS has no option for it; remove it"
 METADATA = ("name", "uid", "generation", "creationTimestamp", "resourceVersion", "managedFields", "selfLink")
-"""`name` is converted. The API server sets the others."""
+"""The metadata fields that an export accepts: `name`, and those that the API server sets."""
 _ORDINARY = (("apiVersion", "v1"), ("kind", "Secret"), ("type", "Opaque"), ("immutable", False))
 
 
@@ -31,18 +31,18 @@ class Secret:
     name: str
     key: str
     at: Place
-    """The position at which the VyosCluster names it."""
+    """The position of the VyosCluster's reference to the Secret."""
 
     @classmethod
     def find(cls, cluster: VyosCluster, given: ManifestObject, objects: list[ManifestObject]) -> Secret | None:
-        """Return the first Secret with the name, or None. Raises Refused if the VyosCluster names no Secret."""
+        """Return the first Secret with the name, or None. Raises InvalidInput if the VyosCluster names no Secret."""
         at = given.place("spec.preSharedSecret")
         ref = cluster.spec.pre_shared_secret.secret_key_ref
         if ref is None:
-            raise Refused((at, "spec.preSharedSecret.value: put it into a Secret and name that with secretKeyRef"))
-        for one in objects:
-            if (one.raw.get("apiVersion"), one.raw.get("kind"), one.name) == ("v1", "Secret", ref.name):
-                return cls(one, ref.name, ref.key, at)
+            raise InvalidInput((at, "spec.preSharedSecret.value: put it into a Secret and name that with secretKeyRef"))
+        for item in objects:
+            if (item.raw.get("apiVersion"), item.raw.get("kind"), item.name) == ("v1", "Secret", ref.name):
+                return cls(item, ref.name, ref.key, at)
         return None
 
     @property
@@ -52,41 +52,45 @@ class Secret:
 
     @property
     def value(self) -> str:
-        """The pre-shared secret. Raises Refused if VyOS cannot store it as text."""
+        """The pre-shared secret. Raises InvalidInput if VyOS cannot store it as text."""
         try:
             content = manifest_file.content(self.given.raw, self.key)
         except manifest_file.ManifestError as error:
-            raise Refused((self.given.place(str(error).partition(": ")[0]), f"{self.given.title}: {error}")) from None
+            raise InvalidInput(
+                (self.given.place(str(error).partition(": ")[0]), f"{self.given.title}: {error}")
+            ) from None
         try:
             value = (content or b"").decode()
         except UnicodeDecodeError:
             value = ""
         if not value or not value.isprintable():
-            raise Refused((self.at, f"the Secret's {self.key} must be printable text of one line, for VyOS to hold it"))
+            raise InvalidInput((self.at, f"the Secret's {self.key} must be printable text of one line for VyOS"))
         return value
 
 
-def faults(objects: list[ManifestObject], cluster: ManifestObject, secret: Secret | None) -> list[tuple[Place, str]]:
+def errors(objects: list[ManifestObject], cluster: ManifestObject, secret: Secret | None) -> list[tuple[Place, str]]:
     """Return errors for everything that VyOS cannot store, except the fields of the VyosCluster itself."""
     kept = (cluster, secret.given) if secret else (cluster,)
-    found = [
-        (one.place(), f"{one.title}: VyOS cannot store this document; remove it")
-        for one in objects
-        if not any(one is k for k in kept)
+    problems = [
+        (item.place(), f"{item.title}: VyOS cannot store this document; remove it")
+        for item in objects
+        if not any(item is used for used in kept)
     ]
     if secret is None:
         name = cluster.raw["spec"]["preSharedSecret"]["secretKeyRef"]["name"]
         what = f"the Secret {name} must be in the same file: VyOS stores the secret itself"
-        return [*found, (cluster.place("spec.preSharedSecret"), what)]
-    found += [(secret.given.place(field), f"{secret.given.title}: {field}: {text}") for field, text in _faults(secret)]
+        return [*problems, (cluster.place("spec.preSharedSecret"), what)]
+    problems += [
+        (secret.given.place(field), f"{secret.given.title}: {field}: {text}") for field, text in _secret_errors(secret)
+    ]
     try:
         assert secret.value
-    except Refused as error:
-        found += error.faults
-    return found
+    except InvalidInput as error:
+        problems += error.errors
+    return problems
 
 
-def _faults(secret: Secret) -> Iterator[tuple[str, str]]:
+def _secret_errors(secret: Secret) -> Iterator[tuple[str, str]]:
     for field, value in secret.given.raw.items():
         if field in ("data", "stringData") and isinstance(value, dict):
             yield from ((f"{field}.{key}", NO_OPTION) for key in value if key != secret.key)
@@ -94,15 +98,15 @@ def _faults(secret: Secret) -> Iterator[tuple[str, str]]:
             yield from ((f"metadata.{key}", NO_OPTION) for key in value if key not in (*METADATA, "namespace"))
             namespace = value.get("namespace")
             if namespace is not None and not re.fullmatch(names.DNS_LABEL, str(namespace)):
-                yield "metadata.namespace", "must be 1 to 63 lower-case letters, digits and '-', as Kubernetes has them"
+                yield "metadata.namespace", "must be 1 to 63 lower-case letters, digits and '-'"
         elif value is not None and (field, value) not in _ORDINARY:
             yield str(field), NO_OPTION
 
 
 def notes(text: str, secret: Secret) -> list[Note]:
     """Return notes about what the conversion loses or adds."""
-    found = [Note.comments([Place(line, column) for line, column in yaml_documents.comments(text)])]
+    remarks = [Note.comments([Place(line, column) for line, column in yaml_documents.comments(text)])]
     if secret.given.raw["metadata"].get("namespace") is None:
-        said = f"{secret.given.title}: metadata.namespace: is not given; {secret.namespace} is assumed"
-        found.append(Note(secret.given.place("metadata"), said))
-    return [note for note in found if note]
+        message = f"{secret.given.title}: metadata.namespace: is not given; {secret.namespace} is assumed"
+        remarks.append(Note(secret.given.place("metadata"), message))
+    return [note for note in remarks if note]

@@ -12,9 +12,9 @@ import itertools
 import re
 from collections.abc import Collection, Iterable, Iterator
 
-from vyos_cluster.output.diagnostics import Place, Refused
+from vyos_cluster.output.diagnostics import InvalidInput, Place
 
-Path = tuple["Word", ...]
+ConfigPath = tuple["Word", ...]
 
 _REMARK = re.compile(r"(//|#)[^\n]*")
 PROMPT = r"[\w.-]{1,64}@[\w.-]{1,253}(?::[^\s$#]{0,256})?[$#][ \t]*"
@@ -38,7 +38,7 @@ _VARIABLE = re.compile(r"\$(?:(\w+)|\{(\w+)\})")
 # Atomic groups, because possessive quantifiers give wrong matches before Python 3.11.5 (CPython issue 106052).
 _QUOTED = r"""\"(?>(?:\\["\\]|[^"\n])*)\""""
 _QUOTED_LINES = r"""\"(?>(?:\\["\\]|[^"])*)\""""
-"""In config.boot, a value can have several lines."""
+"""A quoted value in config.boot, which can span several lines."""
 _WORD = re.compile(rf"{_QUOTED_LINES}|(?!\")\S+")
 _COMMAND_WORD = re.compile(rf"(?:{_QUOTED}|'[^'\n]*'|\\[^\n]|[^\s\"'\\])+")
 _PART = re.compile(rf"({_QUOTED_LINES}|'[^'\n]*')|\\(.)", re.DOTALL)
@@ -70,16 +70,16 @@ class Comment:
 class _Line:
     """A line with words: its path (empty if it closes a block), its top-level node, and the position of its end."""
 
-    path: Path
+    path: ConfigPath
     node: str
     end: Place
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Source:
-    """The requested paths, and all comments. One of them may contain names that VyOS has no option for."""
+    """A parsed configuration: the paths below the requested nodes, and all comments."""
 
-    paths: tuple[Path, ...]
+    paths: tuple[ConfigPath, ...]
     comments: tuple[Comment, ...]
 
 
@@ -89,7 +89,7 @@ def texts(words: Iterable[Word]) -> tuple[str, ...]:
 
 
 def read(text: str, nodes: Collection[str] = ("cluster",), file: str = "") -> Source:
-    """Return the paths that begin with one of these top-level nodes. Others are ignored. Raises Refused.
+    """Return the paths that begin with one of these top-level nodes. Others are ignored. Raises InvalidInput.
 
     `file` is the name of the file in all positions.
     """
@@ -98,15 +98,17 @@ def read(text: str, nodes: Collection[str] = ("cluster",), file: str = "") -> So
     commands = bool(lines) and not lines[0][0].quoted and lines[0][0].text in ("set", "delete", "edit")
     # Other text may come before the commands. In config.boot, only `{` can follow `set`.
     commands = commands or any(line[0].text == "set" and len(line) > 2 for line in lines)
-    found = list(_commands(lines, nodes) if commands else _braces(lines))
-    ends = [line.end for line in found]
-    after = ((at, said, bisect.bisect(ends, at)) for at, said in comments)
-    attached = tuple(Comment(said, at, any(line.node in nodes for line in found[i : i + 1])) for at, said, i in after)
-    return Source(tuple(line.path for line in found if line.path and line.node in nodes), attached)
+    parsed = list(_commands(lines, nodes) if commands else _braces(lines))
+    ends = [line.end for line in parsed]
+    after = ((at, remark, bisect.bisect(ends, at)) for at, remark in comments)
+    attached = tuple(
+        Comment(remark, at, any(line.node in nodes for line in parsed[i : i + 1])) for at, remark, i in after
+    )
+    return Source(tuple(line.path for line in parsed if line.path and line.node in nodes), attached)
 
 
-def _commands(lines: list[Path], nodes: Collection[str]) -> Iterator[_Line]:
-    """Yield the `set` commands. Raises Refused if another command may change what they set below these nodes."""
+def _commands(lines: list[ConfigPath], nodes: Collection[str]) -> Iterator[_Line]:
+    """Yield the `set` commands. Raises InvalidInput if another command may change what they set below these nodes."""
     variables: dict[str, str | None] = {}
     blocks: list[Word] = []
     prefixes: set[tuple[str, ...]] = {()}
@@ -118,17 +120,19 @@ def _commands(lines: list[Path], nodes: Collection[str]) -> Iterator[_Line]:
         if assignment := _ASSIGNMENT.fullmatch(text):
             variables[assignment[1]] = None if blocks else assignment[3]
         if first.text == "set" and not path:
-            raise Refused((first.at, "`set` needs arguments"))
+            raise InvalidInput((first.at, "`set` needs arguments"))
         if first.text == "set" and not (blocks and path[0].text in nodes):
             if path[0].text in nodes:
-                _refuse_variables(path, variables)
+                _check_variables(path, variables)
                 prefixes.update(texts(path[:end]) for end in range(min(len(path), WORDS_MOST) + 1))
             yield _Line(path, path[0].text, line[-1].at)
         elif first.text == "delete" and texts(path) not in prefixes:
             pass  # scripts clear a node before they set it
         elif _CHANGE.search(text) or not (blocks or _SESSION.fullmatch(text)):
-            refused, fix = [*blocks, first][0], "remove it, or convert the output of `show configuration commands`"
-            raise Refused((refused.at, f"only `set` commands can be read here, not {refused.text!r}; {fix}"))
+            unsupported, fix = [*blocks, first][0], "remove it, or convert the output of `show configuration commands`"
+            raise InvalidInput(
+                (unsupported.at, f"only `set` commands can be read here, not {unsupported.text!r}; {fix}")
+            )
         if blocks and re.search(r"(^|; ?)(fi|done)\b", text):
             blocks.pop()
 
@@ -139,67 +143,69 @@ def _expanded(word: Word, variables: dict[str, str | None]) -> Word:
     return dataclasses.replace(word, text=text)
 
 
-def _refuse_variables(path: Path, assigned: Collection[str]) -> None:
-    """Raise Refused for a variable without a known value, where its name would pass as a valid value."""
+def _check_variables(path: ConfigPath, assigned: Collection[str]) -> None:
+    """Raise InvalidInput for a variable without a known value, where its name would pass as a valid value."""
     for option, word in itertools.pairwise(path):
         use = _VARIABLE.match(word.text) if option.text in ("interface", "pre-shared-secret") else None
         if use and (not word.quoted or option.text == "interface" or (use[1] or use[2]) in assigned):
-            raise Refused((word.at, f"{option.text}: the value of this variable is unknown; write it in single quotes"))
+            raise InvalidInput(
+                (word.at, f"{option.text}: the value of this variable is unknown; write it in single quotes")
+            )
 
 
-def _braces(lines: list[Path]) -> Iterator[_Line]:
-    above: list[Path] = []
+def _braces(lines: list[ConfigPath]) -> Iterator[_Line]:
+    above: list[ConfigPath] = []
     for line in lines:
         first, last = line[0], line[-1]
         if _is(first, "}"):
             if len(line) > 1:
-                raise Refused((line[1].at, "nothing may follow } on its line"))
+                raise InvalidInput((line[1].at, "nothing may follow } on its line"))
             if not above:
-                raise Refused((first.at, "} closes nothing"))
+                raise InvalidInput((first.at, "} has no matching {"))
             yield _Line((), above.pop()[0].text, first.at)
             continue
         words = line[:-1] if _is(last, "{") else line
         if not words:
-            raise Refused((first.at, "{ needs a name before it"))
+            raise InvalidInput((first.at, "{ needs a name before it"))
         for word in words:
             if _is(word, "{") or _is(word, "}"):
-                raise Refused((word.at, f"{word.text} must be the last of its line, or quoted"))
+                raise InvalidInput((word.at, f"{word.text} must be the last word of its line, or quoted"))
         path = (*(above[-1] if above else ()), *words)
         if len(path) > WORDS_MOST:
-            raise Refused((first.at, f"this and the blocks around it have more than {WORDS_MOST} words"))
+            raise InvalidInput((first.at, f"this line and its enclosing blocks have more than {WORDS_MOST} words"))
         yield _Line(path, path[0].text, last.at)
         if _is(last, "{"):
             above.append(path)
     if above:
-        raise Refused((above[-1][-1].at, f"the block of {above[-1][-1].text!r} is never closed: a }} is missing"))
+        raise InvalidInput((above[-1][-1].at, f"the block of {above[-1][-1].text!r} is never closed: a }} is missing"))
 
 
 def _is(word: Word, text: str) -> bool:
     return not word.quoted and word.text == text
 
 
-def _lines(text: str, comments: list[tuple[Place, str]], file: str) -> Iterator[Path]:
+def _lines(text: str, comments: list[tuple[Place, str]], file: str) -> Iterator[ConfigPath]:
     """Yield the words of each line that has any. Comments are appended to `comments`."""
     line: list[Word] = []
     i, number, start = 0, 1, 0
     while i < len(text):
-        at, here = Place(number, i - start + 1, file=file), text[i]
+        at, char = Place(number, i - start + 1, file=file), text[i]
         command = bool(line) and line[0].text in ("set", "delete", "echo", "printf", "logger")
-        if here.isspace() or here == "\ufeff":
+        if char.isspace() or char == "\ufeff":
             end = i + 1
-            if here == "\n" and line:
+            if char == "\n" and line:
                 yield tuple(line)
                 line = []
         elif text.startswith("/*", i):
             end = text.find("*/", i + 2) + 2
             if end == 1:
-                raise Refused((at, "the comment is never closed: */ is missing"))
+                raise InvalidInput((at, "the comment is never closed: */ is missing"))
             comments.append((at, text[i + 2 : end - 2].strip()))
-        elif not line and (found := _TERMINAL.match(text, i) or _WRAPPER.match(text, i)):
-            end = found.end()
-        elif (not line or (command and text.startswith("# ", i))) and (found := _REMARK.match(text, i)):
-            end = found.end()
-            comments.append((at, found[0].removeprefix("//").removeprefix("#").strip()))
+        elif not line and (match := _TERMINAL.match(text, i) or _WRAPPER.match(text, i)):
+            end = match.end()
+        elif (not line or (command and text.startswith("# ", i))) and (match := _REMARK.match(text, i)):
+            end = match.end()
+            comments.append((at, match[0].removeprefix("//").removeprefix("#").strip()))
         else:
             word, end = _word(text, i, at, command=command)
             line.append(word)
@@ -213,18 +219,18 @@ def _lines(text: str, comments: list[tuple[Place, str]], file: str) -> Iterator[
 def _word(text: str, i: int, at: Place, *, command: bool) -> tuple[Word, int]:
     """Return the word at this index, and its end. In config.boot, only whole words are quoted; in a command, also parts
     of words."""
-    found = (_COMMAND_WORD if command else _WORD).match(text, i)
-    end = found.end() if found else i
+    match = (_COMMAND_WORD if command else _WORD).match(text, i)
+    end = match.end() if match else i
     if end < len(text) and not text[end].isspace():
         *above, last = text[i:end].split("\n")
         after = dataclasses.replace(at, line=at.line + len(above), column=len(last) + (1 if above else at.column))
-        if found and not command:
-            raise Refused((after, "a blank must follow the closing quote"))
+        if match and not command:
+            raise InvalidInput((after, "a space must follow the closing quote"))
         if text[end] == "\\":
-            raise Refused((at, "a command cannot continue on the next line"))
-        raise Refused((after, f"the text is never closed: {text[end]} is missing"))
-    said, quoted = _PART.subn(_unquoted, text[i:end]) if command or text[i] == '"' else (text[i:end], 0)
-    return Word(said, at, bool(quoted)), end
+            raise InvalidInput((at, "a command cannot continue on the next line"))
+        raise InvalidInput((after, f"the string is never closed: {text[end]} is missing"))
+    unquoted, quoted = _PART.subn(_unquoted, text[i:end]) if command or text[i] == '"' else (text[i:end], 0)
+    return Word(unquoted, at, bool(quoted)), end
 
 
 def _unquoted(part: re.Match[str]) -> str:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import dataclasses
 import enum
 from collections.abc import Iterable, Mapping
+from typing import Any
 
 from vyos_api.agent.control_protocol import CheckStatus, ConnectionCounts, Deviation, HandoverReport, Votes
 from vyos_api.agent.node_config import OBJECTS_CHECK
@@ -12,76 +13,76 @@ from vyos_api.models import status
 from vyos_api.states_and_reasons import DeviationKind, State
 from vyos_cluster.output.diagnostics import CommandError
 
-FLUX = frozenset({State.GIVING, State.SUSPENDED, State.YIELDING})
+IN_TRANSITION = frozenset({State.GIVING, State.SUSPENDED, State.YIELDING})
 """States in which a group is changing its owner (docs/protocol.md)."""
 IN_MAINTENANCE = "it is in maintenance"
-LISTENS = "it has just started, and listens"
+LISTENS = "it has just started, and is still listening for peers"
 SILENT = "it reports nothing about this group"
 
 
 class Presence(enum.Enum):
-    """Whether a member is heard."""
+    """Whether heartbeats from a member arrive."""
 
     HEARD = enum.auto()
     UNHEARD = enum.auto()
-    """Never heard."""
+    """No heartbeat has ever arrived from the member."""
     GONE = enum.auto()
-    """Dead, or it has left."""
+    """The member is dead, or has left the cluster."""
     UNKNOWN = enum.auto()
-    """Its agent does not report, and no other member says that it is gone."""
+    """The member's agent does not report, and no other member says that it is gone."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True, kw_only=True)
-class Member:
+class MemberSummary:
     """A member of a group, according to its own report."""
 
     name: str
     state: str | None
-    """None if it reports nothing about this group."""
+    """The member's state in the group; None if it reports none."""
     presence: Presence
     peer: str | None
-    """A word for its presence, such as Dead; None for the member whose view this is."""
+    """The member's state as a peer, such as Dead; None for the member whose view this is."""
     monitors_lost: bool
-    """Whether it does not reach all monitors of the group."""
+    """Whether at least one monitor of the group is unreachable from the member."""
     checks_failed: bool
-    """Whether a health check of the group fails on it."""
+    """Whether a health check of the group fails on the member."""
     monitors: int | None
-    """The number of monitors that it reaches; None if unknown."""
+    """The number of monitors that the member reaches; None if unknown."""
     checks: int | None
-    """The number of health checks that it passes; None if unknown."""
+    """The number of health checks that the member passes; None if unknown."""
     maintenance: bool
     candidate: bool
-    """Whether it offers to take the group. It may still lack the votes."""
+    """Whether the member offers to take the group. It may still lack the votes."""
     hindrances: tuple[str, ...]
-    """Why it cannot take the group, as clauses."""
+    """Why the member cannot take the group, as clauses."""
     ready: bool | None = None
-    """Whether a handover to it could begin. Only a daemon knows this, and `links`."""
+    """Whether a handover to the member could begin; None unless a daemon was queried."""
     links: tuple[str, ...] = ()
-    """The links over which it is heard."""
+    """The links on which the member's heartbeats arrive; empty unless a daemon was queried."""
     in_sync: bool | None = None
-    """Whether it has the group's connections; None if that is unknown, or without connection sync."""
+    """Whether the member has the group's conntrack entries; None if unknown, or without connection sync."""
     unserved: int = 0
-    """How many of its failed checks are those of Kubernetes Services. They count less than monitors."""
+    """The number of Kubernetes Services whose check fails on the member. The ranking compares it after monitors."""
     favored: bool = False
     """Whether the member is preferred for the group's Services, because its Node is Ready and another one is not."""
     problems: tuple[str, ...] = ()
-    """What it reports about this group or the whole cluster, as far as that is known."""
+    """The problems that the member reports about this group or the whole cluster."""
     handicap: tuple[int, ...] = ()
-    """Empty unless it is known not to forward. It counts before the checks, and the lower one is better."""
+    """The ranking penalty of a member that cannot forward traffic. It is compared before checks; lower is better."""
 
     @property
     def own_checks(self) -> int | None:
-        """`checks`, as if those of Services passed."""
+        """The number of passed health checks, counting all checks of Kubernetes Services as passed."""
         return None if self.checks is None else self.checks + self.unserved
 
     @property
     def eligible(self) -> bool:
-        """Whether it could take the group."""
+        """Whether the member could take the group."""
         return not self.hindrances
 
 
 @dataclasses.dataclass(frozen=True, slots=True, kw_only=True)
-class GroupView:
+class GroupSummary:
     """One group. Fields with a default are known only to a daemon, or only to the status of the resource."""
 
     cluster: str
@@ -92,34 +93,34 @@ class GroupView:
     epoch: int | None
     reason: str | None
     """Why the state of `node` last changed. Without `node`: why the owner took the group."""
-    members: tuple[Member, ...]
-    """In order of preference, beginning with the primary."""
-    ranking: tuple[Member, ...]
-    """The members again, best first."""
+    members: tuple[MemberSummary, ...]
+    """The members in order of preference, beginning with the primary."""
+    ranking: tuple[MemberSummary, ...]
+    """The members in the order in which they would take over."""
     resources: tuple[str, ...]
     monitors: Mapping[str, bool | None]
     """Whether `node` or the owner reaches each monitor; None while undecided."""
     checks: Mapping[str, CheckStatus]
-    """The results of the health checks there, by name."""
+    """The results of the health checks on `node` or the owner, by name."""
     in_use: tuple[str, ...]
-    """The addresses that are not added there, because another host has them, each with the fix."""
+    """A message for each address that is not added because another host uses it."""
     failback_ms: int | None
-    """None if autoFailback is off."""
+    """The failback delay; None if autoFailback is off."""
     waits: tuple[str, ...]
     """Why no member makes the first claim of the group, if the reasons are known."""
     votes: Mapping[str, Votes]
-    """By member; empty if the members do not vote."""
+    """The quorum votes that each member has; empty without a quorum."""
     fast_takeover: Mapping[str, str] = dataclasses.field(default_factory=dict)
-    """The Arming of each member that reports one."""
+    """The state of fast takeover on each member that reports one."""
     state: str | None = None
     """The state of `node`."""
     service_state: str | None = None
     objects: tuple[str, ...] = ()
     """The virtual MAC addresses, routes and rules."""
-    refused: tuple[str, ...] = ()
-    """Those that the kernel of `node` or of the owner refuses, as its deviations name them."""
+    rejected_objects: tuple[str, ...] = ()
+    """The virtual MAC addresses, routes and rules that the kernel of `node` or of the owner rejects."""
     connections: ConnectionCounts | None = None
-    """None without connection sync. The status of the resource has no numbers."""
+    """The counters of connection sync, which only a daemon fills in; None if sync is off."""
     uplinks: tuple[str, ...] | None = None
     """The owner's addresses from the provider. None without uplinks, and in the view of a standby's daemon."""
     handover: HandoverReport | None = None
@@ -133,25 +134,46 @@ class GroupView:
     """The key of the label that `labelOwner` asks for."""
 
     @property
-    def me(self) -> Member | None:
+    def me(self) -> MemberSummary | None:
         """The member whose view this is. Raises CommandError."""
         if self.node is None:
             return None
-        found = next((m for m in self.members if m.name == self.node), None)
-        if found is None:
+        member = next((m for m in self.members if m.name == self.node), None)
+        if member is None:
             primary, *secondaries = (m.name for m in self.members)  # the message is VyOS's
             roles = f"neither primary ({primary}) nor secondary ({', '.join(secondaries)})"
             raise CommandError(f"Error: this node ({self.node}) is {roles}")
-        return found
+        return member
 
     @property
     def owner_is_unknown(self) -> bool:
         """Whether a member that cannot report may own the group."""
         return self.owner is None and any(member.presence is Presence.UNKNOWN for member in self.members)
 
-    def lacks(self, found: str) -> bool:
-        """Return whether one of `objects` is refused. For a virtual MAC, only the refusal may name an interface."""
-        return any(name == found or name.startswith(f"{found} on ") for name in self.refused)
+    @property
+    def standbys_in_sync(self) -> dict[str, bool]:
+        """Whether each standby has the owner's conntrack entries, where that is known."""
+        return {m.name: m.in_sync for m in self.members if m.name != self.owner and m.in_sync is not None}
+
+    def feature_fields(self) -> dict[str, Any]:
+        """Return the JSON fields that `explain` and `show status` print only if their feature is in use."""
+        fields: dict[str, Any] = {}
+        if self.uplinks is not None:
+            fields["uplinks"] = list(self.uplinks)
+        if (counts := self.connections) is not None:
+            fields["connections"] = {"entries": counts.entries, "lagMs": counts.lag_ms, "inSync": self.standbys_in_sync}
+        if self.votes:
+            fields["quorum"] = {
+                member: {"votes": votes.present, "needed": votes.needed, "witness": votes.witness}
+                for member, votes in self.votes.items()
+            }
+        if self.fast_takeover:
+            fields["fastTakeover"] = dict(self.fast_takeover)
+        return fields
+
+    def lacks(self, kernel_object: str) -> bool:
+        """Return whether the kernel rejects one of `objects`. A rejected virtual MAC may end with "on INTERFACE"."""
+        return any(name == kernel_object or name.startswith(f"{kernel_object} on ") for name in self.rejected_objects)
 
     def role(self, name: str) -> str:
         """Return "primary" or "secondary"."""
@@ -172,5 +194,5 @@ def problems(
 
 
 def check_title(name: str) -> str:
-    """Return the name of a health check for people, who have not configured the built-in one."""
+    """Return the display name of a health check. The built-in check is named for what it covers."""
     return "routes, rules and virtual MAC" if name == OBJECTS_CHECK else name
